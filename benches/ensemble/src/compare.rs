@@ -1,0 +1,111 @@
+//! The comparison: all systems take turns in each round of each workload.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result};
+use rustix::time::{ClockId, clock_gettime};
+
+use crate::ensemble::Ensemble;
+use crate::machine;
+use crate::options::Options;
+use crate::report::{Report, Row, Unit, median};
+use crate::workload::{LARGE_VALUES, Pattern, WORKLOADS, Workload, prepare};
+
+pub async fn run(options: &Options) -> Result<()> {
+    let mut ensembles = Vec::new();
+    for system in &options.systems {
+        eprintln!("{}: starting and warming up", system.name());
+        let mut ensemble = Ensemble::start(system, options).await?;
+        prepare(&mut ensemble, options).await.with_context(|| ensemble.describe_failure())?;
+        ensembles.push(ensemble);
+    }
+    let mut comparison = Comparison { options, ensembles, rate: options.rate, report: Report::new(options)? };
+    let result = comparison.measure_all().await;
+    // The finished workloads are useful even after a failure.
+    print!("{}", comparison.report.table());
+    result?;
+    let plot = &options.plot;
+    let written = plot
+        .parent()
+        .map_or(Ok(()), fs::create_dir_all)
+        .and_then(|()| fs::write(plot, comparison.report.plot()));
+    written.with_context(|| format!("cannot write {}", plot.display()))?;
+    eprintln!("the plot is in {}", plot.display());
+    Ok(())
+}
+
+struct Comparison<'a> {
+    options: &'a Options,
+    ensembles: Vec<Ensemble>,
+    /// The requests per second of the open loop, once known.
+    rate: Option<f64>,
+    report: Report,
+}
+
+impl Comparison<'_> {
+    async fn measure_all(&mut self) -> Result<()> {
+        for workload in WORKLOADS.iter().filter(|one| self.options.workloads.contains(&one.name)) {
+            self.measure(workload).await.with_context(|| format!("workload {} failed", workload.name))?;
+        }
+        Ok(())
+    }
+
+    async fn measure(&mut self, workload: &Workload) -> Result<()> {
+        let (options, systems) = (self.options, self.ensembles.len());
+        let mut figures = vec![Vec::new(); systems];
+        let (mut syncs, mut round_trips, mut bandwidths) = (Vec::new(), Vec::new(), Vec::new());
+        for round in 0..options.rounds {
+            // Each round starts with another system.
+            for index in (0..systems).map(|turn| (round + turn) % systems) {
+                figures[index].push(self.turn(workload, index, round).await?);
+            }
+            if workload.pattern == Pattern::OneWrite {
+                syncs.push(machine::sync_latency(options.voters, options.turn / 3)?);
+                round_trips.push(machine::round_trip(options.turn / 5)?);
+            } else if workload.pattern == Pattern::LargeSets {
+                bandwidths.push(machine::bandwidth(options.members(), options.turn)?);
+            }
+        }
+        let mut row = Row::new(workload.title, workload.unit(), figures)?;
+        match (workload.pattern, self.rate) {
+            (Pattern::OneWrite, _) => {
+                let (sync, round_trip) = (median(syncs)?, median(round_trips)?);
+                // One between client and leader, and one between leader and followers.
+                let trips = if options.voters > 1 { 2.0 } else { 1.0 };
+                let parts = format!("sync {sync:.3} ms + {trips} × round trip {round_trip:.3} ms");
+                row.limit = Some((sync + trips * round_trip, parts));
+            }
+            (Pattern::LargeSets, _) => {
+                let (bandwidth, logs) = (median(bandwidths)?, options.members());
+                let parts = format!("disk bandwidth {:.0} MB/s for {logs} × 1 KiB", bandwidth / 1e6);
+                row.limit = Some((bandwidth / (logs * LARGE_VALUES.value_size) as f64, parts));
+            }
+            (Pattern::Uniform { percent_gets: 0 }, None) => self.rate = Some(row.medians[0] / 2.0),
+            (Pattern::OpenLoop, Some(rate)) => {
+                row.title += &format!(" of sets at {}", Unit::PerSecond.format(rate))
+            }
+            _ => {}
+        }
+        self.report.rows.push(row);
+        Ok(())
+    }
+
+    /// Runs one turn, and prints its figure and what the load generator has cost.
+    async fn turn(&mut self, workload: &Workload, index: usize, round: usize) -> Result<f64> {
+        let processor_time = || Duration::try_from(clock_gettime(ClockId::ProcessCPUTime));
+        let (ensemble, started, used) = (&mut self.ensembles[index], Instant::now(), processor_time()?);
+        let result = workload.turn(ensemble, self.options, round, self.rate).await;
+        let figure = result.with_context(|| ensemble.describe_failure())?;
+        eprintln!(
+            "{}, round {}, {}: {} (took {:.1} s, load generator {:.0} % of a core)",
+            workload.name,
+            round + 1,
+            ensemble.system.name(),
+            workload.unit().format(figure),
+            started.elapsed().as_secs_f64(),
+            100.0 * (processor_time()? - used).div_duration_f64(started.elapsed()),
+        );
+        Ok(figure)
+    }
+}

@@ -1,0 +1,193 @@
+//! The server processes of one system.
+
+use std::fs::{self, File};
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use futures_util::future::try_join_all;
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use crate::connection::{Connection, Operation, TIMEOUT};
+use crate::options::Options;
+use crate::system::{Member, System};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// A write that is sent during an election may get no reply. The next attempt starts after this time.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A server process. Killed when dropped.
+struct Server {
+    command: Command,
+    child: Child,
+    port: u16,
+    log: PathBuf,
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        if let Err(error) = self.child.kill().and_then(|()| self.child.wait()) {
+            eprintln!("cannot kill process {}: {error}", self.child.id());
+        }
+    }
+}
+
+/// Running servers. Their data is deleted when they are dropped.
+pub struct Ensemble {
+    pub system: System,
+    servers: Vec<Server>,
+    dir: TempDir,
+    _reservation: TcpListener,
+}
+
+impl Ensemble {
+    /// Starts servers without data, and waits until they are ready.
+    pub async fn start(system: &System, options: &Options) -> Result<Self> {
+        let dir = TempDir::with_prefix("ensemble-bench-")?;
+        let (reservation, members) = assign_ports(options)?;
+        let mut servers = Vec::new();
+        for member in &members {
+            let mut command = system.configure(&dir.path().join(member.id.to_string()), member, &members)?;
+            let log = dir.path().join(format!("{}.log", member.id));
+            let output = File::create(&log)?;
+            command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
+            let child = command.spawn().with_context(|| format!("cannot run {command:?}"))?;
+            servers.push(Server { command, child, port: member.client_port, log });
+        }
+        let mut ensemble = Self { system: system.clone(), servers, dir, _reservation: reservation };
+        ensemble.wait_until_ready().await.with_context(|| ensemble.describe_failure())?;
+        Ok(ensemble)
+    }
+
+    /// Waits until a write succeeds through each server. That server has then applied all earlier writes.
+    pub async fn wait_until_ready(&mut self) -> Result<()> {
+        let started = Instant::now();
+        while let Err(error) = try_join_all(self.servers.iter().map(|one| self.probe(one.port))).await {
+            for server in &mut self.servers {
+                if let Some(status) = server.child.try_wait()? {
+                    bail!("the server at port {} has ended: {status}", server.port);
+                }
+            }
+            ensure!(started.elapsed() < TIMEOUT, "the servers are not ready after {TIMEOUT:?}: {error:#}");
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    async fn probe(&self, port: u16) -> Result<()> {
+        let write = async {
+            let mut connection = Connection::open(&self.system, port).await?;
+            let path = format!("/probe-{:x}", fastrand::u64(..));
+            connection.call(Operation::Create, path.as_bytes(), &[]).await?;
+            connection.close().await
+        };
+        timeout(PROBE_TIMEOUT, write).await?
+    }
+
+    /// Suspends the servers and flushes their files, so that they use neither processor nor disk.
+    pub fn pause(&self) -> Result<()> {
+        self.signal(Signal::STOP)?;
+        Ok(rustix::fs::syncfs(File::open(self.dir.path())?)?)
+    }
+
+    pub async fn resume(&mut self) -> Result<()> {
+        self.signal(Signal::CONT)?;
+        // Links may have timed out during the pause. The servers must notice that before they count as ready.
+        sleep(Duration::from_millis(50)).await;
+        self.wait_until_ready().await
+    }
+
+    /// Stops all servers with SIGTERM, and starts them again. Returns the time from the start until they are ready.
+    pub async fn restart(&mut self) -> Result<Duration> {
+        self.signal(Signal::TERM)?;
+        let signalled = Instant::now();
+        for server in &mut self.servers {
+            while server.child.try_wait()?.is_none() {
+                ensure!(signalled.elapsed() < TIMEOUT, "a server still runs {TIMEOUT:?} after SIGTERM");
+                sleep(POLL_INTERVAL).await;
+            }
+        }
+        let started = Instant::now();
+        for server in &mut self.servers {
+            server.child = server.command.spawn()?;
+        }
+        self.wait_until_ready().await?;
+        Ok(started.elapsed())
+    }
+
+    fn signal(&self, signal: Signal) -> Result<()> {
+        Ok(self.servers.iter().try_for_each(|server| kill_process(Pid::from_child(&server.child), signal))?)
+    }
+
+    /// Opens `count` connections, spread evenly over the servers.
+    pub async fn connect(&self, count: usize) -> Result<Vec<Connection>> {
+        let servers = self.servers.iter().cycle().take(count);
+        try_join_all(servers.map(|server| Connection::open(&self.system, server.port))).await
+    }
+
+    pub async fn connect_to_leader(&self) -> Result<Connection> {
+        let (request, markers): (_, &[_]) = match self.system {
+            System::Etcd => ("GET /metrics HTTP/1.0\r\n\r\n", &["etcd_server_is_leader 1"]),
+            _ => ("srvr", &["Mode: leader", "Mode: standalone"]),
+        };
+        for server in &self.servers {
+            let mut stream = TcpStream::connect(("127.0.0.1", server.port)).await?;
+            stream.write_all(request.as_bytes()).await?;
+            let mut status = String::new();
+            timeout(TIMEOUT, stream.read_to_string(&mut status)).await??;
+            if status.lines().any(|line| markers.contains(&line)) {
+                return Connection::open(&self.system, server.port).await;
+            }
+        }
+        bail!("no server is the leader")
+    }
+
+    /// Returns the largest value of a field of `/proc/PID/status` among the servers, in MB.
+    pub fn memory(&self, field: &str) -> Result<f64> {
+        self.servers.iter().try_fold(0.0, |largest: f64, server| {
+            let status = fs::read_to_string(format!("/proc/{}/status", server.child.id()))?;
+            let value = status.lines().find_map(|line| line.strip_prefix(field)?.split_whitespace().nth(1));
+            let kibibytes: f64 = value.with_context(|| format!("the process has no {field}"))?.parse()?;
+            Ok(largest.max(kibibytes * 1024.0 / 1e6))
+        })
+    }
+
+    /// Returns an error message with the end of each server's log.
+    pub fn describe_failure(&self) -> String {
+        let mut message = format!("cannot measure {}", self.system.name());
+        for Server { log, port, .. } in &self.servers {
+            let log = fs::read_to_string(log).unwrap_or_else(|error| format!("(unreadable: {error})"));
+            let lines: Vec<_> = log.lines().collect();
+            let end = lines[lines.len().saturating_sub(8)..].join("\n");
+            message += &format!("\n\nThe log of the server at port {port} ends with:\n{end}");
+        }
+        message
+    }
+}
+
+/// Finds a block of free ports below the range for outgoing connections.
+///
+/// The listener keeps the first port of the block bound, so that no other ensemble picks the same block.
+fn assign_ports(options: &Options) -> Result<(TcpListener, Vec<Member>)> {
+    const BLOCK: u16 = 100;
+    const MAX_MEMBERS: usize = BLOCK as usize / 3 - 1;
+    ensure!(options.members() <= MAX_MEMBERS, "use at most {MAX_MEMBERS} servers");
+    let bind = |port| TcpListener::bind(("127.0.0.1", port));
+    for first in (23_100..30_000).step_by(BLOCK.into()) {
+        let Ok(reservation) = bind(first) else { continue };
+        if (first + 1..first + BLOCK).all(|port| bind(port).is_ok()) {
+            let member = |id| {
+                let (port, observer) = (first + 3 * id as u16, id > options.voters);
+                Member { id, observer, client_port: port, peer_port: port + 1, election_port: port + 2 }
+            };
+            return Ok((reservation, (1..=options.members()).map(member).collect()));
+        }
+    }
+    bail!("no {BLOCK} consecutive ports are free between 23100 and 30000")
+}

@@ -1,0 +1,72 @@
+//! A large tree: its memory, the stalls while it grows, and the time for a restart.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+
+use crate::connection::Operation;
+use crate::ensemble::Ensemble;
+use crate::keys::KeySet;
+use crate::load;
+use crate::options::Options;
+use crate::report::{Report, Row, Unit};
+
+const FIGURES: [(&str, Unit); 6] = [
+    ("create 100 B", Unit::PerSecond),
+    ("longest write of another client", Unit::Milliseconds),
+    ("resident after the creates", Unit::Megabytes),
+    ("resident at the peak", Unit::Megabytes),
+    ("ready after a restart", Unit::Milliseconds),
+    ("resident after the restart", Unit::Megabytes),
+];
+
+pub async fn run(options: &Options) -> Result<()> {
+    let mut results = vec![Vec::new(); options.systems.len()];
+    for round in 1..=options.rounds {
+        for (system, results) in options.systems.iter().zip(&mut results) {
+            eprintln!("round {round}, {}: creating {} nodes", system.name(), options.keys);
+            let mut ensemble = Ensemble::start(system, options).await?;
+            results.push(measure(&mut ensemble, options).await.with_context(|| ensemble.describe_failure())?);
+        }
+    }
+    let mut report = Report::new(options)?;
+    for (index, (title, unit)) in FIGURES.into_iter().enumerate() {
+        let figures = results.iter().map(|rounds| rounds.iter().map(|round| round[index]).collect());
+        report.rows.push(Row::new(title, unit, figures.collect())?);
+    }
+    print!("{}", report.table());
+    Ok(())
+}
+
+/// Returns the values of [`FIGURES`].
+async fn measure(ensemble: &mut Ensemble, options: &Options) -> Result<[f64; 6]> {
+    let keys = KeySet { root: "/bulk", count: options.keys, value_size: 100 };
+    load::create_parents(ensemble, keys).await?;
+    let mut other = ensemble.connect_to_leader().await?;
+    other.call(Operation::Create, b"/other", &[]).await?;
+    let done = Cell::new(false);
+    let create =
+        async { load::create(ensemble, options, keys, 0..keys.count).await.inspect(|_| done.set(true)) };
+    let write = async {
+        let mut longest = Duration::ZERO;
+        while !done.get() {
+            longest = longest.max(other.call(Operation::Set, b"/other", &[7; 100]).await?);
+        }
+        other.close().await.map(|()| longest)
+    };
+    let (rate, stall) = tokio::try_join!(create, write)?;
+    let (resident, peak) = (ensemble.memory("VmRSS")?, ensemble.memory("VmHWM")?);
+
+    let ready = ensemble.restart().await?;
+    let mut last = Vec::new();
+    keys.write_path(keys.count - 1, &mut last);
+    for mut connection in ensemble.connect(options.members()).await? {
+        connection
+            .call(Operation::Get, &last, &[])
+            .await
+            .context("cannot read the last node after the restart")?;
+    }
+    let [stall, ready] = [stall, ready].map(|duration| duration.as_secs_f64() * 1e3);
+    Ok([rate, stall, resident, peak, ready, ensemble.memory("VmRSS")?])
+}
