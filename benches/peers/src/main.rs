@@ -1,0 +1,108 @@
+//! Commits through three servers on one thread: quorate beside other libraries. README.md describes the method.
+
+mod omnipaxos_trio;
+mod openraft_trio;
+#[path = "../../trio/peer.rs"]
+mod peer_trio;
+mod raft_trio;
+#[path = "../../trio/zab.rs"]
+mod zab_trio;
+
+use std::num::NonZeroUsize;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use bytes::Bytes;
+use rustix::time::{ClockId, clock_gettime};
+
+const USAGE: &str = "usage: peers-bench [--rounds N]";
+const BATCHES: [u64; 4] = [1, 64, 256, 1_024];
+/// The commits of a round that are not measured.
+const WARM_UP: u64 = 2_048;
+/// The commits of a round that are measured.
+const COMMITS: u64 = 16_384;
+
+/// A function that runs one round with a batch size, and returns the commits per second.
+type Round = fn(u64) -> Result<f64>;
+
+/// The first library is the base of the ratios.
+const LIBRARIES: [(&str, Round); 5] = [
+    ("omnipaxos 0.2.4", round::<omnipaxos_trio::OmniPaxosTrio>),
+    ("raft 0.7.0", round::<raft_trio::RaftTrio>),
+    ("openraft 0.9.25", round::<openraft_trio::OpenRaftTrio>),
+    ("quorate, ZAB alone", round::<zab_trio::Trio>),
+    ("quorate, whole `Peer`", round::<peer_trio::Trio>),
+];
+
+/// Three servers of one library.
+trait Consensus: Sized {
+    /// Starts the servers, and elects a leader.
+    fn start() -> Result<Self>;
+
+    /// Proposes `payload` `batch` times at the leader, and runs until all of it is committed.
+    fn commit_batch(&mut self, batch: u64, payload: &Bytes) -> Result<()>;
+}
+
+impl Consensus for zab_trio::Trio {
+    fn start() -> Result<Self> {
+        Ok(Self::new())
+    }
+
+    fn commit_batch(&mut self, batch: u64, payload: &Bytes) -> Result<()> {
+        self.commit(batch, payload);
+        Ok(())
+    }
+}
+
+impl Consensus for peer_trio::Trio {
+    fn start() -> Result<Self> {
+        Ok(Self::new(true))
+    }
+
+    fn commit_batch(&mut self, batch: u64, payload: &Bytes) -> Result<()> {
+        self.commit(batch, payload);
+        Ok(())
+    }
+}
+
+fn round<T: Consensus>(batch: u64) -> Result<f64> {
+    let processor_time = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime));
+    let (mut trio, payload) = (T::start()?, Bytes::from(vec![7; 100]));
+    let mut commit = |count| (0..count / batch).try_for_each(|_| trio.commit_batch(batch, &payload));
+    commit(WARM_UP)?;
+    let started = processor_time()?;
+    commit(COMMITS)?;
+    Ok(COMMITS as f64 / (processor_time()? - started).as_secs_f64())
+}
+
+fn main() -> Result<()> {
+    let rounds = match std::env::args().skip(1).collect::<Vec<_>>().as_slice() {
+        [] => 15,
+        [name, rounds] if name == "--rounds" => rounds.parse::<NonZeroUsize>().context(USAGE)?.get(),
+        _ => bail!(USAGE),
+    };
+    let mut rates = LIBRARIES.map(|_| BATCHES.map(|_| Vec::new()));
+    for _ in 0..rounds {
+        for (column, batch) in BATCHES.into_iter().enumerate() {
+            for ((name, round), row) in LIBRARIES.iter().zip(&mut rates) {
+                row[column].push(round(batch).with_context(|| format!("{name}, batches of {batch}"))?);
+            }
+        }
+    }
+    let medians = rates.map(|row| row.map(median));
+    println!(
+        "| million commits per second | {} |",
+        BATCHES.map(|batch| format!("{batch} in flight")).join(" | ")
+    );
+    println!("|---|{}", "---:|".repeat(BATCHES.len()));
+    for ((name, _), row) in LIBRARIES.iter().zip(medians) {
+        let cell = |(rate, base): (f64, f64)| format!(" {:.2} ({:.2} ×) |", rate / 1e6, rate / base);
+        println!("| {name} |{}", row.into_iter().zip(medians[0]).map(cell).collect::<String>());
+    }
+    Ok(())
+}
+
+fn median(mut values: Vec<f64>) -> f64 {
+    values.sort_by(f64::total_cmp);
+    values[values.len() / 2]
+}
