@@ -10,8 +10,7 @@ use crate::types::{
     Zxid,
 };
 
-use super::edit::NewNode;
-use super::node::{Kind, NodeId};
+use super::node::{Kind, NewNode, NodeId, Revision};
 use super::quota::{self, QuotaLimits, Usage};
 use super::tree::Tree;
 
@@ -102,13 +101,19 @@ impl Application<'_> {
             return Err(ErrorCode::NodeExists);
         }
         let above = tree.slab.get(parent);
-        if above.kind.is_ephemeral() {
+        if above.kind().is_ephemeral() {
             return Err(ErrorCode::NoChildrenForEphemerals);
         }
         let parent_acl = tree.acls.get(above.acl).clone();
         let kind = Kind::new(lifetime, self.session);
-        let new = NewNode { name: path.name(), data, acl, kind, zxid: self.zxid, time: self.time };
-        let id = tree.insert(parent, new).ok_or(ErrorCode::Throttled)?;
+        let new = NewNode {
+            name: path.name(),
+            data: data.map(Bytes::as_ref),
+            kind,
+            zxid: self.zxid,
+            time: self.time,
+        };
+        let id = tree.insert(parent, new, acl).ok_or(ErrorCode::Throttled)?;
         tree.count(parent, Usage::of_node(data.map_or(0, Bytes::len)));
         let stat = tree.slab.get(id).stat();
         tree.set_limits(path.as_str(), Some(data));
@@ -146,7 +151,8 @@ impl Application<'_> {
     ) -> Result<WriteResult, ErrorCode> {
         let id = self.find(path)?;
         let tree = &mut *self.tree;
-        tree.replace_data(id, data, version, self.zxid, self.time);
+        let revision = Revision { mzxid: self.zxid, mtime: self.time, version };
+        tree.replace_data(id, data.map(Bytes::as_ref), revision);
         let node = tree.slab.get(id);
         let (stat, acl) = (node.stat(), tree.acls.get(node.acl).clone());
         tree.set_limits(path.as_str(), Some(data));

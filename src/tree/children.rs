@@ -1,3 +1,5 @@
+use std::mem;
+
 use super::ids::NodeId;
 use super::listing::{LISTING_MIN_CHILDREN, Listing};
 use super::quota::Usage;
@@ -12,10 +14,16 @@ const SMALL: usize = 16;
 /// compacted when more than half of its slots are empty.
 #[derive(Debug, Default)]
 pub(super) struct Children {
-    entries: Vec<(u64, NodeId)>,
+    slots: Vec<NodeId>,
+    /// The ordinals of the first slots. The other slots have consecutive ordinals up to `last`, which need no memory.
+    ordinals: Vec<u64>,
+    /// The ordinal of the child that was added last.
+    last: u64,
     /// All slots before this one are empty. This makes it cheap to remove children from the front, as a queue does.
     front: usize,
     len: usize,
+    /// The key of the parent, from which those of the children are computed for the digest.
+    pub(super) parent_key: u64,
     /// The usage of all nodes below the parent.
     pub(super) below: Usage,
     /// The names as text, if there are many.
@@ -23,40 +31,40 @@ pub(super) struct Children {
 }
 
 impl Children {
-    /// Creates an empty list with capacity for one child, the most common number.
-    pub(super) fn new() -> Self {
-        Self { entries: Vec::with_capacity(1), ..Self::default() }
+    pub(super) fn new(parent_key: u64) -> Self {
+        Self { parent_key, ..Self::default() }
     }
 
-    /// Adds a child. Its ordinal must be larger than all others.
+    /// Adds a child. Unless its ordinal is larger than all others, call [`sort`](Self::sort) before any other method.
     pub(super) fn push(&mut self, ordinal: u64, id: NodeId) {
-        debug_assert!(self.entries.last().is_none_or(|(last, _)| *last < ordinal));
-        self.entries.push((ordinal, id));
-        self.len += 1;
-    }
-
-    /// Adds a child with any ordinal. Call [`sort`](Self::sort) before any other method.
-    pub(super) fn push_unsorted(&mut self, ordinal: u64, id: NodeId) {
-        self.entries.push((ordinal, id));
+        if self.last.checked_add(1) != Some(ordinal) {
+            for at in self.ordinals.len()..self.slots.len() {
+                self.ordinals.push(self.ordinal_at(at));
+            }
+        }
+        self.slots.push(id);
+        self.last = ordinal;
         self.len += 1;
     }
 
     /// Sorts by ordinal. Returns `false` if two children have the same ordinal.
     pub(super) fn sort(&mut self) -> bool {
-        if !self.entries.is_sorted_by(|a, b| a.0 < b.0) {
-            self.entries.sort_unstable();
+        if self.ordinals.is_empty() {
+            return true;
         }
-        self.entries.is_sorted_by(|a, b| a.0 < b.0)
+        let mut entries: Vec<_> = self.take_slots().iter().collect();
+        // The stable sort is faster here, because most entries are in order.
+        entries.sort();
+        entries.iter().for_each(|(ordinal, id)| self.push(*ordinal, *id));
+        entries.is_sorted_by(|a, b| a.0 < b.0)
     }
 
     /// Removes the child with this ordinal and name.
-    pub(super) fn remove(&mut self, ordinal: u64, name: &str) {
-        let Ok(at) = self.entries.binary_search_by_key(&ordinal, |entry| entry.0) else { return };
-        let Some(entry) = self.entries.get_mut(at) else { return };
-        if entry.1 == NodeId::NONE {
-            return;
-        }
-        entry.1 = NodeId::NONE;
+    pub(super) fn remove(&mut self, ordinal: u64, name: &[u8]) {
+        let found = self.slots_up_to(ordinal).checked_sub(1).filter(|at| self.ordinal_at(*at) == ordinal);
+        let Some(at) = found else { return };
+        let Some(slot) = self.slots.get_mut(at).filter(|slot| **slot != NodeId::NONE) else { return };
+        *slot = NodeId::NONE;
         self.len -= 1;
         if let Some(listing) = &mut self.listing {
             listing.remove(ordinal, name);
@@ -65,13 +73,10 @@ impl Children {
             self.listing = None;
         }
         if at == self.front {
-            let empty = self.entries.iter().skip(at).take_while(|(_, id)| *id == NodeId::NONE).count();
-            self.front = at + empty;
+            self.front += self.slots.iter().skip(at).take_while(|id| **id == NodeId::NONE).count();
         }
-        if self.entries.len() > SMALL && self.len < self.entries.len() / 2 {
-            self.entries.retain(|(_, id)| *id != NodeId::NONE);
-            self.entries.shrink_to(self.entries.len().saturating_mul(2));
-            self.front = 0;
+        if self.slots.len() > SMALL && self.len < self.slots.len() / 2 {
+            self.take_slots().iter().for_each(|(ordinal, id)| self.push(ordinal, id));
         }
     }
 
@@ -86,11 +91,37 @@ impl Children {
 
     /// Returns the children with larger ordinals than `after`.
     pub(super) fn after(&self, after: u64) -> impl Iterator<Item = (u64, NodeId)> + '_ {
-        self.from(self.entries.partition_point(|(ordinal, _)| *ordinal <= after).max(self.front))
+        self.from(self.slots_up_to(after).max(self.front))
     }
 
-    fn from(&self, at: usize) -> impl Iterator<Item = (u64, NodeId)> + '_ {
-        self.entries.get(at..).unwrap_or_default().iter().copied().filter(|(_, id)| *id != NodeId::NONE)
+    /// Moves all slots to a list of their own, so that the children can be added again.
+    fn take_slots(&mut self) -> Self {
+        Self {
+            slots: mem::replace(&mut self.slots, Vec::with_capacity(self.len)),
+            ordinals: mem::take(&mut self.ordinals),
+            last: self.last,
+            front: mem::take(&mut self.front),
+            len: mem::take(&mut self.len),
+            ..Self::default()
+        }
+    }
+
+    fn from(&self, first: usize) -> impl Iterator<Item = (u64, NodeId)> + '_ {
+        let slots = (first..).zip(self.slots.get(first..).unwrap_or_default());
+        slots.filter(|(_, id)| **id != NodeId::NONE).map(|(at, id)| (self.ordinal_at(at), *id))
+    }
+
+    fn ordinal_at(&self, at: usize) -> u64 {
+        self.ordinals.get(at).copied().unwrap_or_else(|| self.last - (self.slots.len() - 1 - at) as u64)
+    }
+
+    /// Returns how many slots have this ordinal or a smaller one.
+    fn slots_up_to(&self, ordinal: u64) -> usize {
+        let consecutive = self.slots.len() - self.ordinals.len();
+        match usize::try_from(self.last.saturating_sub(ordinal)) {
+            Ok(later) if later < consecutive => self.slots.len() - later,
+            _ => self.ordinals.partition_point(|listed| *listed <= ordinal),
+        }
     }
 }
 
@@ -100,42 +131,67 @@ mod tests {
 
     #[test]
     fn children_stay_in_order_after_removals() {
-        let mut children = Children::new();
+        let mut children = Children::default();
         for ordinal in 0..100 {
             children.push(ordinal, NodeId(ordinal as u32));
         }
         for ordinal in (0..100).filter(|ordinal| ordinal % 7 != 3) {
-            children.remove(ordinal, "");
+            children.remove(ordinal, b"");
         }
-        children.remove(1, "");
+        children.remove(1, b"");
         let left: Vec<u64> = children.iter().map(|(ordinal, _)| ordinal).collect();
         assert_eq!(left, (0..100).filter(|ordinal| ordinal % 7 == 3).collect::<Vec<_>>());
         assert_eq!(children.len(), left.len());
         assert_eq!(children.after(10).map(|(ordinal, _)| ordinal).next(), Some(17));
-        assert!(children.entries.len() < 50, "it was compacted");
+        assert!(children.slots.len() < 50, "it was compacted");
     }
 
     #[test]
     fn removed_front_children_are_skipped() {
-        let mut children = Children::new();
+        let mut children = Children::default();
         for ordinal in 0..1_000 {
             children.push(ordinal, NodeId(ordinal as u32));
         }
         for ordinal in 0..400 {
-            children.remove(ordinal, "");
+            children.remove(ordinal, b"");
         }
         assert_eq!(children.front, 400);
         assert_eq!(children.iter().next(), Some((400, NodeId(400))));
         assert_eq!(children.after(5).next(), Some((400, NodeId(400))));
     }
 
+    proptest::proptest! {
+        #[test]
+        fn children_behave_like_a_sorted_map(
+            steps in proptest::collection::vec((0..8_u64, 0..1_000_usize), 0..400),
+        ) {
+            let mut children = Children::default();
+            let mut model = std::collections::BTreeMap::new();
+            let mut last = 0;
+            for (kind, pick) in steps {
+                if kind < 4 {
+                    last += kind.saturating_sub(1).max(1);
+                    children.push(last, NodeId(last as u32));
+                    model.insert(last, NodeId(last as u32));
+                } else {
+                    let ordinal = model.keys().nth(pick % (model.len() + 1)).map_or(last / 2, |key| *key);
+                    children.remove(ordinal, b"");
+                    model.remove(&ordinal);
+                }
+                let after = pick as u64 % (last + 2);
+                assert!(children.after(after).eq(model.range(after + 1..).map(|(key, id)| (*key, *id))));
+                assert_eq!(children.len(), model.len());
+            }
+        }
+    }
+
     #[test]
     fn equal_ordinals_are_detected() {
-        let mut children = Children::new();
-        children.push_unsorted(4, NodeId(1));
-        children.push_unsorted(2, NodeId(2));
+        let mut children = Children::default();
+        children.push(4, NodeId(1));
+        children.push(2, NodeId(2));
         assert!(children.sort());
-        children.push_unsorted(4, NodeId(3));
+        children.push(4, NodeId(3));
         assert!(!children.sort());
     }
 }

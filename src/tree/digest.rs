@@ -8,33 +8,49 @@ use twox_hash::XxHash3_64;
 use crate::types::Acl;
 
 use super::node::Node;
+use super::slab::Slab;
 
 /// The key of the root.
-pub(super) const ROOT_KEY: u64 = 0x7175_6f72_6174_6531;
+const ROOT_KEY: u64 = 0x7175_6f72_6174_6531;
 
-/// Returns the key of a child, which is a hash of its path, from the key of its parent.
-pub(super) fn child_key(parent: u64, name: &str) -> u64 {
-    words(&[parent, XxHash3_64::oneshot(name.as_bytes())])
+/// Returns the key of a node, which is a hash of its path. The node must be among the children of its parent.
+pub(super) fn key(slab: &Slab, node: &Node) -> u64 {
+    match slab.parent_of(node).and_then(Node::children) {
+        Some(siblings) => words(&[siblings.parent_key, XxHash3_64::oneshot(node.name_bytes())]),
+        None => ROOT_KEY,
+    }
+}
+
+/// Returns what a node adds to the digest.
+pub(super) fn node_hash(node: &Node, key: u64, acl_hash: u64) -> u64 {
+    content_hash(node, key).wrapping_add(stat_hash(node, key, acl_hash))
 }
 
 /// Returns the term for a node's data.
-pub(super) fn content_hash(node: &Node) -> u64 {
-    let data = node.data.as_ref().map_or(u64::MAX, |data| XxHash3_64::oneshot(data));
-    words(&[node.key, node.mzxid.as_u64(), u64::from(node.data.is_some()), data])
+fn content_hash(node: &Node, key: u64) -> u64 {
+    if node.below_quota {
+        return 0;
+    }
+    let data = node.data().map(XxHash3_64::oneshot);
+    words(&[key, node.revision().mzxid.as_u64(), u64::from(data.is_some()), data.unwrap_or(u64::MAX)])
 }
 
 /// Returns the term for everything except the data.
-pub(super) fn stat_hash(node: &Node, acl_hash: u64) -> u64 {
-    let (kind, detail) = node.kind.numbers();
+pub(super) fn stat_hash(node: &Node, key: u64, acl_hash: u64) -> u64 {
+    if node.below_quota {
+        return 0;
+    }
+    let (kind, detail) = node.kind().numbers();
+    let revision = node.revision();
     words(&[
-        node.key,
-        node.czxid.as_u64(),
-        node.pzxid.as_u64(),
-        node.ctime.as_millis() as u64,
-        node.mtime.as_millis() as u64,
-        node.created,
+        key,
+        node.czxid().as_u64(),
+        node.pzxid().as_u64(),
+        node.ctime().as_millis() as u64,
+        revision.mtime.as_millis() as u64,
+        node.created(),
         node.ordinal,
-        (u64::from(node.version as u32) << 32) | u64::from(node.aversion as u32),
+        (u64::from(revision.version as u32) << 32) | u64::from(node.aversion() as u32),
         kind,
         detail,
         acl_hash,

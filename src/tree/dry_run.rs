@@ -87,7 +87,7 @@ impl<'a> DryRun<'a> {
             Some(known) => *known,
             None => self.tree.find(path).map(|id| {
                 let node = self.tree.slab.get(id);
-                NodeSummary { is_ephemeral: node.kind.is_ephemeral(), children: node.child_count() }
+                NodeSummary { is_ephemeral: node.kind().is_ephemeral(), children: node.child_count() }
             }),
         };
         node.ok_or(ErrorCode::NoNode)

@@ -26,12 +26,14 @@ struct Block {
 
 impl Listing {
     /// Adds a child. Its ordinal must be larger than all others.
-    pub(super) fn push(&mut self, ordinal: u64, name: &str) {
+    pub(super) fn push(&mut self, ordinal: u64, name: &[u8]) {
         self.len += name.len();
         match self.blocks.last_mut() {
-            Some(block) if block.text.len() < BLOCK_LEN => put_name(Arc::make_mut(&mut block.text), name),
+            Some(block) if block.text.len() + size_of::<u32>() + name.len() <= BLOCK_LEN => {
+                put_name(Arc::make_mut(&mut block.text), name)
+            }
             _ => {
-                let mut text = Vec::new();
+                let mut text = Vec::with_capacity(BLOCK_LEN);
                 put_name(&mut text, name);
                 self.blocks.push(Block { first: ordinal, text: Arc::new(text) });
             }
@@ -39,7 +41,7 @@ impl Listing {
     }
 
     /// Removes a child, which must be in the list.
-    pub(super) fn remove(&mut self, ordinal: u64, name: &str) {
+    pub(super) fn remove(&mut self, ordinal: u64, name: &[u8]) {
         let behind = self.blocks.partition_point(|block| block.first <= ordinal);
         let Some(at) = behind.checked_sub(1) else { return };
         let Some(block) = self.blocks.get_mut(at) else { return };
@@ -86,17 +88,17 @@ mod tests {
     fn names_stay_in_creation_order_after_removals() {
         let mut listing = Listing::default();
         let mut expected: Vec<(u64, String)> = (0..2_000).map(|n| (n, format!("n{n}"))).collect();
-        expected.iter().for_each(|(ordinal, name)| listing.push(*ordinal, name));
+        expected.iter().for_each(|(ordinal, name)| listing.push(*ordinal, name.as_bytes()));
         let before = listing.names(expected.len());
         let goes = |ordinal: u64| ordinal % 7 != 3 || (500..900).contains(&ordinal);
         for (ordinal, name) in expected.iter().filter(|(ordinal, _)| goes(*ordinal)) {
-            listing.remove(*ordinal, name);
+            listing.remove(*ordinal, name.as_bytes());
         }
-        listing.remove(0, "n0");
+        listing.remove(0, b"n0");
         assert_eq!(before.iter().count(), 2_000, "an earlier result does not change");
         expected.retain(|(ordinal, _)| !goes(*ordinal));
         expected.push((2_000, "n0".to_owned()));
-        listing.push(2_000, "n0");
+        listing.push(2_000, b"n0");
         let names = listing.names(expected.len());
         assert!(names.iter().eq(expected.iter().map(|(_, name)| name.as_str())));
         assert_eq!(listing.len(), expected.iter().map(|(_, name)| name.len()).sum::<usize>());

@@ -1,9 +1,6 @@
 //! Memory faults, for tests.
 
 #[cfg(test)]
-use std::sync::Arc;
-
-#[cfg(test)]
 use super::node::NodeId;
 use super::tree::Tree;
 
@@ -22,11 +19,11 @@ impl Tree {
         let nodes: Vec<NodeId> = (0..self.slab.slots()).map(NodeId).filter(has_data).collect();
         let Some(id) = nodes.get(pick % nodes.len().max(1)) else { return false };
         let node = self.slab.get_mut(*id);
-        let mut data = node.data.as_deref().unwrap_or_default().to_vec();
+        let mut data = node.data().unwrap_or_default().to_vec();
         if let Some(byte) = data.first_mut() {
             *byte ^= 1;
         }
-        node.data = Some(Arc::from(data));
+        node.set_data(Some(&data), node.revision());
         true
     }
 }

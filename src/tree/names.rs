@@ -1,4 +1,4 @@
-use hashbrown::HashTable;
+use hashbrown::hash_table::{Entry, HashTable};
 use twox_hash::XxHash3_64;
 
 use super::node::NodeId;
@@ -14,6 +14,13 @@ pub(super) struct NameIndex {
     shards: Vec<HashTable<NameEntry>>,
 }
 
+/// Builds the index of many nodes. It fills one table after the other, so that the table stays in the processor's cache.
+#[derive(Debug)]
+pub(super) struct NameIndexBuilder {
+    index: NameIndex,
+    shards: Vec<Vec<NameEntry>>,
+}
+
 /// A node and 32 bits of its hash, so that a table can grow without reading nodes.
 #[derive(Clone, Copy, Debug)]
 struct NameEntry {
@@ -26,46 +33,72 @@ impl NameIndex {
         Self { seed, shards: std::iter::repeat_with(HashTable::new).take(1 << SHARD_BITS).collect() }
     }
 
-    /// Reserves capacity for about this many more nodes.
-    pub(super) fn reserve(&mut self, nodes: usize) {
-        for shard in &mut self.shards {
-            shard.reserve(nodes >> SHARD_BITS, |entry| spread(entry.hash));
-        }
-    }
-
     /// Adds a node, which must not be in the index.
-    pub(super) fn insert(&mut self, parent: NodeId, name: &str, id: NodeId) {
+    pub(super) fn insert(&mut self, parent: NodeId, name: &[u8], id: NodeId) {
         let (shard, hash) = self.place(parent, name);
         if let Some(table) = self.shards.get_mut(shard) {
             table.insert_unique(spread(hash), NameEntry { hash, id }, |entry| spread(entry.hash));
         }
     }
 
-    pub(super) fn remove(&mut self, parent: NodeId, name: &str, id: NodeId) {
+    pub(super) fn remove(&mut self, parent: NodeId, name: &[u8], id: NodeId) {
         let (shard, hash) = self.place(parent, name);
         if let Some(table) = self.shards.get_mut(shard)
             && let Ok(entry) = table.find_entry(spread(hash), |entry| entry.id == id)
         {
             entry.remove();
+            if table.len() < table.capacity() / 8 {
+                table.shrink_to(table.len() * 2, |entry| spread(entry.hash));
+            }
         }
     }
 
     /// Returns the child of `parent` with this name.
     pub(super) fn find(&self, slab: &Slab, parent: NodeId, name: &str) -> Option<NodeId> {
-        let (shard, hash) = self.place(parent, name);
+        let (shard, hash) = self.place(parent, name.as_bytes());
         let entry = self.shards.get(shard)?.find(spread(hash), |entry| {
             entry.hash == hash && {
                 let node = slab.get(entry.id);
-                node.parent == parent && *node.name == *name
+                node.parent == parent && node.name_bytes() == name.as_bytes()
             }
         })?;
         Some(entry.id)
     }
 
-    fn place(&self, parent: NodeId, name: &str) -> (usize, u32) {
+    fn place(&self, parent: NodeId, name: &[u8]) -> (usize, u32) {
         let seed = self.seed ^ u64::from(parent.0).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let hash = XxHash3_64::oneshot_with_seed(seed, name.as_bytes());
+        let hash = XxHash3_64::oneshot_with_seed(seed, name);
         ((hash >> (64 - SHARD_BITS)) as usize, hash as u32)
+    }
+}
+
+impl NameIndexBuilder {
+    pub(super) fn new(seed: u64) -> Self {
+        Self { index: NameIndex::new(seed), shards: vec![Vec::new(); 1 << SHARD_BITS] }
+    }
+
+    pub(super) fn push(&mut self, parent: NodeId, name: &[u8], id: NodeId) {
+        let (shard, hash) = self.index.place(parent, name);
+        if let Some(entries) = self.shards.get_mut(shard) {
+            entries.push(NameEntry { hash, id });
+        }
+    }
+
+    /// Returns the index, or `None` if two children of a node have the same name.
+    pub(super) fn finish(mut self, slab: &Slab) -> Option<NameIndex> {
+        let name_of = |id| (slab.get(id).parent, slab.get(id).name_bytes());
+        for (table, entries) in self.index.shards.iter_mut().zip(self.shards) {
+            *table = HashTable::with_capacity(entries.len());
+            for new in entries {
+                let is_same =
+                    |known: &NameEntry| known.hash == new.hash && name_of(known.id) == name_of(new.id);
+                match table.entry(spread(new.hash), is_same, |entry| spread(entry.hash)) {
+                    Entry::Occupied(_) => return None,
+                    Entry::Vacant(vacant) => vacant.insert(new),
+                };
+            }
+        }
+        Some(self.index)
     }
 }
 

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Buf as _, BufMut as _, Bytes};
 
 use crate::types::{Lifetime, SessionId, Stat, Ttl, WallTime, Zxid};
 
@@ -60,79 +60,223 @@ impl Kind {
     }
 }
 
+/// A znode, in 64 bytes and one allocation.
+///
+/// Most nodes of a large tree are persistent, have little data and never had children. Only the others need a second
+/// allocation, for their [`Extra`] fields.
 #[derive(Debug)]
 pub(super) struct Node {
-    /// The last element of the path.
-    pub(super) name: Box<str>,
-    /// The data, in an allocation of its own. `Bytes` would take twice as much memory here, and more once it is shared.
-    pub(super) data: Option<Arc<[u8]>>,
-    /// The children, or `None` if there are none.
-    pub(super) children: Option<Box<Children>>,
-    /// A hash of the path, for the digest.
-    pub(super) key: u64,
-    pub(super) czxid: Zxid,
-    pub(super) mzxid: Zxid,
-    pub(super) pzxid: Zxid,
-    pub(super) ctime: WallTime,
-    pub(super) mtime: WallTime,
-    /// How many children were ever created.
-    pub(super) created: u64,
+    /// The name, then the data unless it is long, then the [`Revision`] if the node `is_revised`.
+    bytes: Box<[u8]>,
+    extra: Option<Box<Extra>>,
+    czxid: Zxid,
+    ctime: WallTime,
     /// The place in the order of the parent's children. Children that are created later have larger ordinals.
     pub(super) ordinal: u64,
-    pub(super) kind: Kind,
-    pub(super) version: i32,
-    pub(super) aversion: i32,
     pub(super) parent: NodeId,
     pub(super) acl: AclId,
-    /// The number of the latest snapshot that must skip this node in the slab: the node was created after that snapshot
-    /// began, or is already saved for it.
-    pub(super) stamp: u32,
+    name_len: u32,
+    has_data: bool,
+    /// Whether the data was set since the node was created.
+    is_revised: bool,
     /// Whether the node is below `/zookeeper/quota`. Such nodes are not part of the digest.
     pub(super) below_quota: bool,
+}
+
+const _: () = assert!(size_of::<Option<Node>>() <= 64);
+
+/// The fields that keep their first value in most nodes.
+#[derive(Debug)]
+pub(super) struct Extra {
+    /// The children, or `None` if there are none.
+    pub(super) children: Option<Box<Children>>,
+    pub(super) pzxid: Zxid,
+    /// How many children were ever created.
+    pub(super) created: u64,
+    pub(super) kind: Kind,
+    pub(super) aversion: i32,
+    /// Data that is longer than [`COPIED_LEN`].
+    long_data: Option<Arc<[u8]>>,
+}
+
+/// When and how often the data of a node was set.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Revision {
+    pub(super) mzxid: Zxid,
+    pub(super) mtime: WallTime,
+    pub(super) version: i32,
+}
+
+/// The fields of a new node.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct NewNode<'a> {
+    pub(super) name: &'a str,
+    pub(super) data: Option<&'a [u8]>,
+    pub(super) kind: Kind,
+    pub(super) zxid: Zxid,
+    pub(super) time: WallTime,
 }
 
 /// Data of up to this length is copied for a reader. Longer data is shared.
 const COPIED_LEN: usize = 1 << 10;
 
 impl Node {
-    pub(super) fn child_count(&self) -> usize {
-        self.children.as_ref().map_or(0, |children| children.len())
+    /// Creates a node. It copies the data, which would otherwise keep a whole network buffer alive.
+    pub(super) fn new(new: NewNode<'_>, parent: NodeId, ordinal: u64, acl: AclId) -> Self {
+        let (short, long) = short_or_long(new.data);
+        let mut node = Self {
+            bytes: [new.name.as_bytes(), short].concat().into(),
+            extra: None,
+            czxid: new.zxid,
+            ctime: new.time,
+            ordinal,
+            parent,
+            acl,
+            // Lossless, because each name was received in one frame.
+            name_len: new.name.len() as u32,
+            has_data: new.data.is_some(),
+            is_revised: false,
+            below_quota: false,
+        };
+        if new.kind != Kind::Persistent || long.is_some() {
+            let extra = node.extra_mut();
+            (extra.kind, extra.long_data) = (new.kind, long);
+        }
+        node
+    }
+
+    pub(super) fn set_data(&mut self, data: Option<&[u8]>, revision: Revision) {
+        let (short, long) = short_or_long(data);
+        let revision = revision.to_bytes();
+        match self.bytes.get_mut(self.name_len as usize..).and_then(<[u8]>::split_last_chunk_mut) {
+            Some((old, old_revision)) if old.len() == short.len() => {
+                old.copy_from_slice(short);
+                *old_revision = revision;
+            }
+            _ => self.bytes = [self.name_bytes(), short, &revision].concat().into(),
+        }
+        (self.has_data, self.is_revised) = (data.is_some(), true);
+        if long.is_some() || self.extra.is_some() {
+            self.extra_mut().long_data = long;
+        }
+    }
+
+    /// Returns the extra fields. Allocates them if the node has none yet.
+    pub(super) fn extra_mut(&mut self) -> &mut Extra {
+        self.extra.get_or_insert_with(|| {
+            Box::new(Extra {
+                children: None,
+                pzxid: self.czxid,
+                created: 0,
+                kind: Kind::Persistent,
+                aversion: 0,
+                long_data: None,
+            })
+        })
+    }
+
+    pub(super) fn children_mut(&mut self) -> Option<&mut Children> {
+        self.extra.as_mut()?.children.as_deref_mut()
+    }
+
+    /// Returns the list of children, for one that is about to be added. `key` is the key of this node.
+    pub(super) fn children_or_new(&mut self, key: u64) -> &mut Children {
+        self.extra_mut().children.get_or_insert_with(|| Box::new(Children::new(key)))
+    }
+
+    /// Returns the last element of the path.
+    pub(super) fn name(&self) -> &str {
+        // Only corrupted memory makes it invalid. The next snapshot detects that.
+        std::str::from_utf8(self.name_bytes()).unwrap_or("?")
+    }
+
+    /// Like [`name`](Self::name), without the cost of validating the text.
+    pub(super) fn name_bytes(&self) -> &[u8] {
+        self.bytes.get(..self.name_len as usize).unwrap_or_default()
+    }
+
+    pub(super) fn data(&self) -> Option<&[u8]> {
+        if let Some(long) = self.long_data() {
+            return Some(long);
+        }
+        let end = self.bytes.len() - if self.is_revised { Revision::LEN } else { 0 };
+        self.bytes.get(self.name_len as usize..end).filter(|_| self.has_data)
     }
 
     pub(super) fn data_len(&self) -> usize {
-        self.data.as_ref().map_or(0, |data| data.len())
-    }
-
-    /// Returns the usage of the node and all nodes below it.
-    pub(super) fn usage(&self) -> Usage {
-        let below = self.children.as_ref().map(|children| children.below);
-        Usage::of_node(self.data_len()).plus(below.unwrap_or_default())
+        self.data().map_or(0, <[u8]>::len)
     }
 
     /// Returns the data for a reader.
     pub(super) fn read_data(&self) -> Option<Bytes> {
-        let data = self.data.as_ref()?;
-        if data.len() <= COPIED_LEN {
-            Some(Bytes::copy_from_slice(data))
-        } else {
-            Some(Bytes::from_owner(Arc::clone(data)))
+        match self.long_data() {
+            Some(long) => Some(Bytes::from_owner(Arc::clone(long))),
+            None => self.data().map(Bytes::copy_from_slice),
         }
+    }
+
+    pub(super) fn revision(&self) -> Revision {
+        match self.bytes.last_chunk() {
+            Some(bytes) if self.is_revised => Revision::from_bytes(bytes),
+            _ => Revision { mzxid: self.czxid, mtime: self.ctime, version: 0 },
+        }
+    }
+
+    pub(super) fn czxid(&self) -> Zxid {
+        self.czxid
+    }
+
+    pub(super) fn ctime(&self) -> WallTime {
+        self.ctime
+    }
+
+    pub(super) fn pzxid(&self) -> Zxid {
+        self.extra.as_ref().map_or(self.czxid, |extra| extra.pzxid)
+    }
+
+    /// Returns how many children were ever created.
+    pub(super) fn created(&self) -> u64 {
+        self.extra.as_ref().map_or(0, |extra| extra.created)
+    }
+
+    pub(super) fn kind(&self) -> Kind {
+        self.extra.as_ref().map_or(Kind::Persistent, |extra| extra.kind)
+    }
+
+    pub(super) fn aversion(&self) -> i32 {
+        self.extra.as_ref().map_or(0, |extra| extra.aversion)
+    }
+
+    /// Returns the children, or `None` if there are none.
+    pub(super) fn children(&self) -> Option<&Children> {
+        self.extra.as_ref()?.children.as_deref()
+    }
+
+    pub(super) fn child_count(&self) -> usize {
+        self.children().map_or(0, Children::len)
+    }
+
+    /// Returns the usage of the node and all nodes below it.
+    pub(super) fn usage(&self) -> Usage {
+        let below = self.children().map(|children| children.below);
+        Usage::of_node(self.data_len()).plus(below.unwrap_or_default())
     }
 
     /// Returns the eleven fields that a client sees. Counters wrap at 32 bits.
     pub(super) fn stat(&self) -> Stat {
         let children = self.child_count();
+        let Revision { mzxid, mtime, version } = self.revision();
         Stat {
             czxid: self.czxid,
-            mzxid: self.mzxid,
-            pzxid: self.pzxid,
+            mzxid,
+            pzxid: self.pzxid(),
             ctime: self.ctime,
-            mtime: self.mtime,
-            version: self.version,
+            mtime,
+            version,
             // The number of creates and deletes together. Like ZooKeeper, a node stores only the creates.
-            cversion: self.created.wrapping_mul(2).wrapping_sub(children as u64) as i32,
-            aversion: self.aversion,
-            ephemeral_owner: self.kind.owner(),
+            cversion: self.created().wrapping_mul(2).wrapping_sub(children as u64) as i32,
+            aversion: self.aversion(),
+            ephemeral_owner: self.kind().owner(),
             data_length: i32::try_from(self.data_len()).unwrap_or(i32::MAX),
             num_children: i32::try_from(children).unwrap_or(i32::MAX),
         }
@@ -140,11 +284,41 @@ impl Node {
 
     /// Returns the node without its children, as snapshots contain it.
     pub(super) fn without_children(&self) -> Self {
-        Self { name: self.name.clone(), data: self.data.clone(), children: None, ..*self }
+        let copy = |extra: &Extra| Extra { children: None, long_data: extra.long_data.clone(), ..*extra };
+        Self { bytes: self.bytes.clone(), extra: self.extra.as_deref().map(copy).map(Box::new), ..*self }
+    }
+
+    fn long_data(&self) -> Option<&Arc<[u8]>> {
+        self.extra.as_ref()?.long_data.as_ref()
     }
 }
 
-/// Copies the data of a node. All empty data shares one allocation.
-pub(super) fn copy_bytes(data: &[u8]) -> Arc<[u8]> {
-    if data.is_empty() { Arc::default() } else { Arc::from(data) }
+impl Revision {
+    const LEN: usize = 20;
+
+    fn from_bytes(bytes: &[u8; Self::LEN]) -> Self {
+        let mut rest = &bytes[..];
+        Self {
+            mzxid: Zxid::from_u64(rest.get_u64_ne()),
+            mtime: WallTime::from_millis(rest.get_i64_ne()),
+            version: rest.get_i32_ne(),
+        }
+    }
+
+    fn to_bytes(self) -> [u8; Self::LEN] {
+        let mut bytes = [0; Self::LEN];
+        let mut free = &mut bytes[..];
+        free.put_u64_ne(self.mzxid.as_u64());
+        free.put_i64_ne(self.mtime.as_millis());
+        free.put_i32_ne(self.version);
+        bytes
+    }
+}
+
+/// Returns the data either as the bytes to store after the name, or as a copy that readers can share.
+fn short_or_long(data: Option<&[u8]>) -> (&[u8], Option<Arc<[u8]>>) {
+    match data.unwrap_or_default() {
+        long if long.len() > COPIED_LEN => (&[], Some(long.into())),
+        short => (short, None),
+    }
 }

@@ -125,13 +125,13 @@ impl Tree {
         let node = self.slab.get(id);
         NodeView {
             acl: self.acls.get(node.acl).clone(),
-            kind: node.kind,
-            version: node.version,
-            aversion: node.aversion,
-            created: node.created,
+            kind: node.kind(),
+            version: node.revision().version,
+            aversion: node.aversion(),
+            created: node.created(),
             children: node.child_count() as u64,
             data_len: node.data_len(),
-            mtime: node.mtime,
+            mtime: node.revision().mtime,
         }
     }
 }

@@ -59,7 +59,7 @@ impl Tree {
         let mut waiting = vec![top];
         std::iter::from_fn(move || {
             let id = waiting.pop()?;
-            let children = self.slab.get(id).children.as_ref();
+            let children = self.slab.get(id).children();
             waiting.extend(children.into_iter().flat_map(|children| children.iter()).map(|(_, child)| child));
             Some(id)
         })
@@ -77,9 +77,9 @@ impl Tree {
         let mut found = Vec::new();
         let mut waiting = vec![(top, path.clone())];
         while let Some((id, path)) = waiting.pop() {
-            let children = self.slab.get(id).children.as_ref();
+            let children = self.slab.get(id).children();
             for (_, child) in children.into_iter().flat_map(|children| children.iter()) {
-                let below = path.child(&self.slab.get(child).name);
+                let below = path.child(self.slab.get(child).name());
                 visit(&below)?;
                 waiting.push((child, below));
             }
@@ -171,7 +171,7 @@ impl Tree {
                 let below = match node.parent {
                     // The count for the root includes `/zookeeper` and the nodes below it, unlike quotas.
                     NodeId::NONE => self.slab.len() as u64 - 1,
-                    _ => node.children.as_ref().map_or(0, |children| children.below.count.unsigned_abs()),
+                    _ => node.children().map_or(0, |children| children.below.count.unsigned_abs()),
                 };
                 Ok(ReadResult::Count(below))
             }
@@ -200,7 +200,7 @@ impl Tree {
     /// Returns what the stats node of a quota shows instead of its data: the current usage of the quota's path. Returns
     /// `None` for any other node, and if the quota has no limits.
     fn shown_usage(&self, node: &Node) -> Option<String> {
-        if !node.below_quota || *node.name != *quota::STATS {
+        if !node.below_quota || node.name() != quota::STATS {
             return None;
         }
         self.names.find(&self.slab, node.parent, quota::LIMITS)?;
@@ -210,7 +210,7 @@ impl Tree {
     }
 
     fn names_of(&self, node: &Node, budget: &mut ReadBudget) -> Result<ChildNames, ErrorCode> {
-        let Some(children) = &node.children else { return Ok(ChildNames::default()) };
+        let Some(children) = node.children() else { return Ok(ChildNames::default()) };
         let Some(listing) = &children.listing else {
             let ids = children.iter().map(|(_, id)| id);
             return self.names(ids, children.len(), budget).map(ChildNames::from);
@@ -227,7 +227,7 @@ impl Tree {
         limit: u32,
         budget: &mut ReadBudget,
     ) -> Result<(Vec<Box<str>>, Option<ChildCursor>), ErrorCode> {
-        let Some(children) = &node.children else { return Ok((Vec::new(), None)) };
+        let Some(children) = node.children() else { return Ok((Vec::new(), None)) };
         let mut rest: Box<dyn Iterator<Item = (u64, NodeId)> + '_> = match after {
             Some(cursor) => Box::new(children.after(cursor.ordinal())),
             None => Box::new(children.iter()),
@@ -250,10 +250,10 @@ impl Tree {
         budget.spend(count.saturating_mul(ITEM_LEN))?;
         let mut names = Vec::with_capacity(count);
         for id in ids {
-            let name = &self.slab.get(id).name;
+            let name = self.slab.get(id).name();
             budget.visit(1, name.len());
             budget.spend(name.len())?;
-            names.push(name.clone());
+            names.push(name.into());
         }
         Ok(names)
     }

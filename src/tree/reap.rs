@@ -31,7 +31,7 @@ impl Tree {
         limit: usize,
     ) -> Vec<ZnodePath> {
         let due = self.due.range(..=(now, NodeId::NONE)).rev().take_while(|(due, _)| *due > trusted);
-        let is_over = |id: NodeId| match self.slab.get(id).kind {
+        let is_over = |id: NodeId| match self.slab.get(id).kind() {
             Kind::Ttl(ttl) => u128::from(ttl.as_millis()) < stable_for.as_millis(),
             _ => self.limits.container_grace <= stable_for,
         };
@@ -78,7 +78,7 @@ impl Tree {
 impl Node {
     /// Returns the earliest time at which the node can be removed, if there is one.
     pub(super) fn due_at(&self, limits: &TreeLimits) -> Option<WallTime> {
-        due_at(limits, self.kind, self.child_count() as u64, self.created, self.mtime)
+        due_at(limits, self.kind(), self.child_count() as u64, self.created(), self.revision().mtime)
     }
 }
 

@@ -10,31 +10,32 @@ use crate::codec;
 use crate::types::{Acl, SessionId, Ttl, WallTime, Zxid};
 
 use super::acls::AclId;
-use super::node::{Kind, Node, NodeId, copy_bytes};
+use super::node::{Kind, NewNode, Node, NodeId, Revision};
 
 /// Appends a node. `acl` is its ACL, or `None` if an earlier node has the same one.
 pub(super) fn put_node(out: &mut BytesMut, id: NodeId, node: &Node, acl: Option<&Acl>) {
-    let (kind, detail) = node.kind.numbers();
-    let (czxid, ctime) = (node.czxid.as_u64(), node.ctime.as_millis());
+    let (kind, detail) = node.kind().numbers();
+    let revision = node.revision();
+    let (czxid, ctime) = (node.czxid().as_u64(), node.ctime().as_millis());
     // Most of these are small, so that they take one byte each.
     let numbers = [
         u64::from(id.0),
         u64::from(node.parent.0),
         u64::from(node.acl.0),
         czxid,
-        node.mzxid.as_u64().wrapping_sub(czxid),
-        node.pzxid.as_u64().wrapping_sub(czxid),
+        revision.mzxid.as_u64().wrapping_sub(czxid),
+        node.pzxid().as_u64().wrapping_sub(czxid),
         ctime as u64,
-        node.mtime.as_millis().wrapping_sub(ctime) as u64,
-        node.created,
+        revision.mtime.as_millis().wrapping_sub(ctime) as u64,
+        node.created(),
         node.ordinal,
-        node.version as u64,
-        node.aversion as u64,
+        revision.version as u64,
+        node.aversion() as u64,
         kind,
         detail,
-        node.name.len() as u64,
+        node.name_bytes().len() as u64,
         // The length plus one, or 0 for no data.
-        node.data.as_ref().map_or(0, |data| data.len() as u64 + 1),
+        node.data().map_or(0, |data| data.len() as u64 + 1),
     ];
     // Collected first, because `out` checks its capacity for every piece. A number has at most ten bytes.
     let mut bytes = [0; 160];
@@ -44,15 +45,14 @@ pub(super) fn put_node(out: &mut BytesMut, id: NodeId, node: &Node, acl: Option<
     }
     let free = free.len();
     out.put_slice(bytes.get(..160 - free).unwrap_or_default());
-    out.put_slice(node.name.as_bytes());
-    out.put_slice(node.data.as_deref().unwrap_or_default());
+    out.put_slice(node.name_bytes());
+    out.put_slice(node.data().unwrap_or_default());
     if let Some(acl) = acl {
         codec::encode_to(out, acl);
     }
 }
 
-/// Decodes what [`put_node`] wrote. The `key` and `children` of the node are not set yet. Returns `None` if the record
-/// is invalid.
+/// Decodes what [`put_node`] wrote. The node has no children yet. Returns `None` if the record is invalid.
 pub(super) fn read_node(mut record: &[u8]) -> Option<(NodeId, Node, Option<Acl>)> {
     let mut numbers = [0; 16];
     for number in &mut numbers {
@@ -62,18 +62,11 @@ pub(super) fn read_node(mut record: &[u8]) -> Option<(NodeId, Node, Option<Acl>)
     let [created, ordinal, version, aversion, kind, detail, name, data] = rest;
     let (name, rest) = record.split_at_checked(usize::try_from(name).ok()?)?;
     let (bytes, rest) = rest.split_at_checked(usize::try_from(data.saturating_sub(1)).ok()?)?;
-    let node = Node {
-        name: std::str::from_utf8(name).ok()?.into(),
-        data: (data > 0).then(|| copy_bytes(bytes)),
-        children: None,
-        key: 0,
-        czxid: Zxid::from_u64(czxid),
-        mzxid: Zxid::from_u64(czxid.wrapping_add(mzxid)),
-        pzxid: Zxid::from_u64(czxid.wrapping_add(pzxid)),
-        ctime: WallTime::from_millis(ctime as i64),
-        mtime: WallTime::from_millis(ctime.wrapping_add(mtime) as i64),
-        created,
-        ordinal,
+    let new = NewNode {
+        name: std::str::from_utf8(name).ok()?,
+        data: (data > 0).then_some(bytes),
+        zxid: Zxid::from_u64(czxid),
+        time: WallTime::from_millis(ctime as i64),
         kind: match kind {
             0 => Kind::Persistent,
             1 => Kind::Ephemeral(SessionId::from_u64(detail)),
@@ -81,13 +74,19 @@ pub(super) fn read_node(mut record: &[u8]) -> Option<(NodeId, Node, Option<Acl>)
             3 => Kind::Ttl(Ttl::new(Duration::from_millis(detail)).ok()?),
             _ => return None,
         },
-        version: version as i32,
-        aversion: aversion as i32,
-        parent: NodeId(u32::try_from(parent).ok()?),
-        acl: AclId(u32::try_from(acl).ok()?),
-        stamp: 0,
-        below_quota: false,
     };
+    let (parent, acl) = (NodeId(u32::try_from(parent).ok()?), AclId(u32::try_from(acl).ok()?));
+    let mut node = Node::new(new, parent, ordinal, acl);
+    if (mzxid, mtime, version) != (0, 0, 0) {
+        let mzxid = Zxid::from_u64(czxid.wrapping_add(mzxid));
+        let mtime = WallTime::from_millis(ctime.wrapping_add(mtime) as i64);
+        node.set_data(new.data, Revision { mzxid, mtime, version: version as i32 });
+    }
+    if (pzxid, created, aversion) != (0, 0, 0) {
+        let extra = node.extra_mut();
+        extra.pzxid = Zxid::from_u64(czxid.wrapping_add(pzxid));
+        (extra.created, extra.aversion) = (created, aversion as i32);
+    }
     let acl = if rest.is_empty() { None } else { Some(codec::decode(rest).ok()?) };
     Some((NodeId(u32::try_from(id).ok()?), node, acl))
 }

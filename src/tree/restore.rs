@@ -3,30 +3,52 @@ use std::collections::BTreeMap;
 use hashbrown::HashTable;
 
 use super::acls::AclId;
-use super::children::Children;
 use super::digest;
 use super::limits::TreeLimits;
+use super::names::NameIndexBuilder;
 use super::node::{FIRST_ORDINAL, NodeId};
-use super::quota;
+use super::quota::{self, Usage};
 use super::record;
 use super::tree::Tree;
 
 /// Builds a [`Tree`] from the nodes of a snapshot. Errors are the reasons why these do not form a valid tree.
 ///
+/// A node is *attached* to its parent as soon as the parent is attached. For most nodes that is at once, while they are
+/// still in the processor's cache.
+///
 /// The input is not trusted. Memory use is proportional to its size, and nothing recurses.
 #[derive(Debug)]
 pub(crate) struct TreeRestore {
     tree: Tree,
-    /// The ids of the restored nodes, by their ids in the snapshot.
-    nodes: NodeIdMap,
+    names: NameIndexBuilder,
+    /// The attached nodes that may have children, parents first.
+    parents: Vec<NodeId>,
+    /// The same nodes, by their ids in the snapshot.
+    parent_ids: NodeIdMap,
+    /// The nodes that are not attached yet, by the id of their parent in the snapshot.
+    orphans: BTreeMap<NodeId, Vec<RestoredId>>,
     /// The ids of the restored ACLs, by their ids in the snapshot.
     acls: BTreeMap<AclId, AclId>,
+}
+
+/// The two ids of a restored node.
+#[derive(Clone, Copy, Debug)]
+struct RestoredId {
+    in_snapshot: NodeId,
+    in_tree: NodeId,
 }
 
 impl TreeRestore {
     /// Starts a restore. The tree will have these limits.
     pub(crate) fn new(limits: TreeLimits) -> Self {
-        Self { tree: Tree::bare(limits), nodes: NodeIdMap::default(), acls: BTreeMap::new() }
+        Self {
+            names: NameIndexBuilder::new(limits.lookup_seed),
+            tree: Tree::bare(limits),
+            parents: Vec::new(),
+            parent_ids: NodeIdMap::default(),
+            orphans: BTreeMap::new(),
+            acls: BTreeMap::new(),
+        }
     }
 
     /// Returns the number of nodes so far.
@@ -36,7 +58,7 @@ impl TreeRestore {
 
     /// Adds the next node.
     pub(crate) fn add(&mut self, record: &[u8]) -> Result<(), &'static str> {
-        let (id, mut node, acl) = record::read_node(record).ok_or("a node is damaged")?;
+        let (in_snapshot, mut node, acl) = record::read_node(record).ok_or("a node is damaged")?;
         if let Some(acl) = acl
             && self.acls.insert(node.acl, self.tree.acls.acquire(&acl)).is_some()
         {
@@ -44,121 +66,127 @@ impl TreeRestore {
         }
         let acl = self.acls.get(&node.acl).ok_or("a node has an unknown ACL")?;
         node.acl = self.tree.acls.acquire_again(*acl);
-        let is_root = node.parent == NodeId::NONE;
-        if is_root != node.name.is_empty() || !(is_root || is_element(&node.name)) {
+        let parent = node.parent;
+        let is_root = parent == NodeId::NONE;
+        if is_root != node.name_bytes().is_empty() || !(is_root || is_element(node.name_bytes())) {
             return Err("a node has an invalid name");
         }
-        let here = self.tree.slab.insert(node).ok_or("it has more nodes than a tree can have")?;
-        if is_root && self.tree.root != NodeId::NONE {
-            return Err("it has two roots");
-        }
-        if is_root {
-            self.tree.root = here;
-        }
-        if self.nodes.insert(id, here) { Ok(()) } else { Err("two nodes have the same id") }
-    }
-
-    /// Returns the tree after the last node.
-    pub(crate) fn finish(mut self) -> Result<Tree, &'static str> {
-        self.link_children()?;
-        self.walk()?;
-        let mut tree = self.tree;
-        for id in self.acls.into_values() {
-            // Each ACL was acquired once for the restore itself.
-            tree.acls.release(id);
-        }
-        tree.quota_root = tree
-            .find(quota::ROOT)
-            .filter(|_| tree.find("/zookeeper/config").is_some())
-            .ok_or("a reserved node is missing")?;
-        tree.zookeeper = tree.slab.get(tree.quota_root).parent;
-        tree.count_all();
-        tree.gather_quotas();
-        Ok(tree)
-    }
-
-    /// Adds every node to the children of its parent.
-    fn link_children(&mut self) -> Result<(), &'static str> {
-        let tree = &mut self.tree;
-        tree.names.reserve(tree.slab.len());
-        for id in (0..tree.slab.slots()).map(NodeId).filter(|id| *id != tree.root) {
-            let node = tree.slab.get(id);
-            let Some(parent) = self.nodes.find(node.parent) else {
-                return Err("a node's parent is missing");
-            };
-            if tree.names.find(&tree.slab, parent, &node.name).is_some() {
-                return Err("two children have the same name");
+        let in_tree = self.tree.slab.insert(node).ok_or("it has more nodes than a tree can have")?;
+        let id = RestoredId { in_snapshot, in_tree };
+        let attached = if is_root { Some(NodeId::NONE) } else { self.parent_ids.find(parent) };
+        let Some(parent) = attached else {
+            self.orphans.entry(parent).or_default().push(id);
+            return Ok(());
+        };
+        let (mut first, mut adopted) = (Some((id, parent)), Vec::new());
+        while let Some((id, parent)) = first.take().or_else(|| adopted.pop()) {
+            if self.attach(id, parent)? {
+                let children = self.orphans.remove(&id.in_snapshot).unwrap_or_default();
+                adopted.extend(children.into_iter().rev().map(|child| (child, id.in_tree)));
             }
-            let ordinal = node.ordinal;
-            tree.names.insert(parent, &node.name, id);
-            tree.slab.get_mut(id).parent = parent;
-            let above = tree.slab.get_mut(parent);
-            if above.kind.is_ephemeral() {
-                return Err("an ephemeral node has children");
-            }
-            if ordinal >= above.created.saturating_add(FIRST_ORDINAL) {
-                return Err("a parent has created fewer children than it has");
-            }
-            above.children.get_or_insert_with(|| Box::new(Children::new())).push_unsorted(ordinal, id);
-        }
-        for id in (0..tree.slab.slots()).map(NodeId) {
-            if let Some(children) = &mut tree.slab.get_mut(id).children
-                && !children.sort()
-            {
-                return Err("two children have the same ordinal");
-            }
-            tree.ensure_listing(id);
         }
         Ok(())
     }
 
-    /// Visits all nodes from the root down and computes what depends on their paths. Fails if it does not reach every
-    /// node.
-    fn walk(&mut self) -> Result<(), &'static str> {
-        let tree = &mut self.tree;
+    /// Returns the tree after the last node.
+    pub(crate) fn finish(self) -> Result<Tree, &'static str> {
+        let mut tree = self.tree;
         if tree.root == NodeId::NONE {
             return Err("it has no root");
         }
-        tree.slab.get_mut(tree.root).key = digest::ROOT_KEY;
-        let quotas = tree.find(quota::ROOT);
-        let mut waiting = vec![tree.root];
-        let mut reached = 0;
-        while let Some(id) = waiting.pop() {
-            reached += 1;
-            tree.index_node(id);
-            let node = tree.slab.get(id);
-            let (key, below_quota) = (node.key, node.below_quota || Some(id) == quotas);
-            let first = waiting.len();
-            waiting.extend(node.children.iter().flat_map(|children| children.iter()).map(|(_, child)| child));
-            for child in waiting.iter().skip(first) {
-                let child = tree.slab.get_mut(*child);
-                child.key = digest::child_key(key, &child.name);
-                child.below_quota = below_quota;
-            }
+        if !self.orphans.is_empty() {
+            return Err("a node's parent is missing, or it has a cycle");
         }
-        // Nodes in a cycle cannot be reached from the root.
-        if reached == tree.slab.len() { Ok(()) } else { Err("it has a cycle") }
+        tree.names = self.names.finish(&tree.slab).ok_or("two children have the same name")?;
+        // Reversed, so that the usage below a node is complete before it is added to that of the parent.
+        for id in self.parents.into_iter().rev() {
+            let node = tree.slab.get_mut(id);
+            let parent = node.parent;
+            let Some(children) = node.children_mut() else { continue };
+            if !children.sort() {
+                return Err("two children have the same ordinal");
+            }
+            let below = children.below;
+            tree.count_in_parent(id, parent, below);
+            tree.ensure_listing(id);
+        }
+        for id in self.acls.into_values() {
+            // Each ACL was acquired once for the restore itself.
+            tree.acls.release(id);
+        }
+        if tree.quota_root == NodeId::NONE || tree.find("/zookeeper/config").is_none() {
+            return Err("a reserved node is missing");
+        }
+        tree.gather_quotas();
+        Ok(tree)
+    }
+
+    /// Makes a node a part of the tree. Returns whether it may have children.
+    fn attach(&mut self, id: RestoredId, parent: NodeId) -> Result<bool, &'static str> {
+        if parent != NodeId::NONE {
+            self.add_child(parent, id.in_tree)?;
+        } else if std::mem::replace(&mut self.tree.root, id.in_tree) != NodeId::NONE {
+            return Err("it has two roots");
+        }
+        self.tree.index_node(id.in_tree);
+        let node = self.tree.slab.get(id.in_tree);
+        // Reserved nodes have children that do not count as created.
+        if node.created() == 0 && node.ordinal >= FIRST_ORDINAL {
+            return Ok(false);
+        }
+        self.parents.push(id.in_tree);
+        if self.parent_ids.insert(id.in_snapshot, id.in_tree) {
+            Ok(true)
+        } else {
+            Err("two nodes have the same id")
+        }
+    }
+
+    fn add_child(&mut self, parent: NodeId, id: NodeId) -> Result<(), &'static str> {
+        let tree = &mut self.tree;
+        let (above, node) = (tree.slab.get(parent), tree.slab.get(id));
+        if above.kind().is_ephemeral() {
+            return Err("an ephemeral node has children");
+        }
+        if node.ordinal >= above.created().saturating_add(FIRST_ORDINAL) {
+            return Err("a parent has created fewer children than it has");
+        }
+        match node.name_bytes() {
+            b"zookeeper" if parent == tree.root => tree.zookeeper = id,
+            b"quota" if parent == tree.zookeeper => tree.quota_root = id,
+            _ => {}
+        }
+        // A node with children is not due for removal.
+        if let Some(due) = above.due_at(&tree.limits) {
+            tree.due.remove(&(due, parent));
+        }
+        self.names.push(parent, node.name_bytes(), id);
+        let key = above.children().map_or_else(|| digest::key(&tree.slab, above), |known| known.parent_key);
+        let below_quota = above.below_quota || parent == tree.quota_root;
+        let (ordinal, usage) = (node.ordinal, node.usage());
+        tree.slab.get_mut(parent).children_or_new(key).push(ordinal, id);
+        tree.count_in_parent(id, parent, usage);
+        let node = tree.slab.get_mut(id);
+        (node.parent, node.below_quota) = (parent, below_quota);
+        Ok(())
     }
 }
 
 impl Tree {
-    /// Computes the usage below each node.
-    pub(super) fn count_all(&mut self) {
-        let nodes: Vec<NodeId> = self.descend(self.root).collect();
-        // Reversed, so that children come before their parents.
-        for id in nodes.into_iter().rev().filter(|id| *id != self.zookeeper && *id != self.root) {
-            let node = self.slab.get(id);
-            let (parent, usage) = (node.parent, node.usage());
-            if let Some(children) = &mut self.slab.get_mut(parent).children {
-                children.below = children.below.plus(usage);
-            }
+    /// Adds usage of the node `id` to that below its parent, but not to the nodes further up.
+    fn count_in_parent(&mut self, id: NodeId, parent: NodeId, usage: Usage) {
+        if id != self.root
+            && id != self.zookeeper
+            && let Some(children) = self.slab.get_mut(parent).children_mut()
+        {
+            children.below = children.below.plus(usage);
         }
     }
 
     /// Reads the limits of all quotas from the nodes that contain them.
     fn gather_quotas(&mut self) {
         let limits: Vec<NodeId> =
-            self.descend(self.quota_root).filter(|id| *self.slab.get(*id).name == *quota::LIMITS).collect();
+            self.descend(self.quota_root).filter(|id| self.slab.get(*id).name() == quota::LIMITS).collect();
         for id in limits {
             let path = self.path_of(id);
             let data = self.slab.get(id).read_data();
@@ -191,11 +219,12 @@ fn spread(id: NodeId) -> u64 {
 }
 
 /// Returns whether `name` is a valid element of a path.
-fn is_element(name: &str) -> bool {
-    let plain = name.bytes().all(|byte| matches!(byte, b' '..=b'~') && byte != b'/');
+fn is_element(name: &[u8]) -> bool {
+    let plain = name.iter().all(|&byte| matches!(byte, b' '..=b'~') && byte != b'/');
     if plain {
-        !matches!(name, "." | "..")
+        !matches!(name, b"." | b"..")
     } else {
+        let name = String::from_utf8_lossy(name);
         !name.contains('/') && crate::types::ZnodePath::parse(format!("/{name}")).is_ok()
     }
 }

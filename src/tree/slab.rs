@@ -66,7 +66,12 @@ impl Slab {
     /// Returns the node in a slot, or `None` if the slot is vacant.
     pub(super) fn peek(&self, id: NodeId) -> Option<&Node> {
         self.visit();
-        self.pieces.get(id.0 as usize / PIECE)?.get(id.0 as usize % PIECE)?.as_ref()
+        self.slot(id)
+    }
+
+    /// Returns the parent, or `None` for the root. This is part of the visit of its child.
+    pub(super) fn parent_of(&self, node: &Node) -> Option<&Node> {
+        self.slot(node.parent)
     }
 
     /// Returns how often a slot was accessed, which is the measure of work.
@@ -87,6 +92,10 @@ impl Slab {
 
     fn visit(&self) {
         self.visits.set(self.visits.get() + 1);
+    }
+
+    fn slot(&self, id: NodeId) -> Option<&Node> {
+        self.pieces.get(id.0 as usize / PIECE)?.get(id.0 as usize % PIECE)?.as_ref()
     }
 
     fn slot_mut(&mut self, id: NodeId) -> Option<&mut Option<Node>> {

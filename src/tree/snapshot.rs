@@ -18,13 +18,16 @@ const STEP_WORK: usize = 1 << 14;
 const NODE_WORK: usize = 6;
 
 /// A running snapshot. Slots before `next` are written. Slots from `end` on did not exist when the snapshot began.
-/// Before a node in between changes or is removed, its old state is saved in `saved`, and its `stamp` is set so that
-/// this happens only once.
+/// Before a node in between changes or is removed, its old state is saved in `saved`, and its slot is skipped from
+/// then on.
 #[derive(Debug)]
 pub(super) struct RunningSnapshot {
     next: u32,
     end: u32,
-    saved: VecDeque<(NodeId, Node)>,
+    /// Nodes with their ids and keys.
+    saved: VecDeque<(NodeId, Node, u64)>,
+    /// One bit for each slot: whether its node is already saved, or was created after the snapshot began.
+    skipped: Vec<u64>,
     /// Which ACLs are written, by id.
     acls: Vec<bool>,
     digest: u64,
@@ -35,15 +38,15 @@ pub(super) struct RunningSnapshot {
 }
 
 impl Tree {
-    /// Begins a snapshot of the current state, in constant time. If another one is running, it is abandoned.
+    /// Begins a snapshot of the current state. If another one is running, it is abandoned.
     pub(crate) fn begin_snapshot(&mut self) {
         self.end_snapshot();
-        self.snapshots_begun = self.snapshots_begun.wrapping_add(1);
         self.acls.pin_ids();
         self.snapshot = Some(RunningSnapshot {
             next: 0,
             end: self.slab.slots(),
             saved: VecDeque::new(),
+            skipped: vec![0; (self.slab.slots() as usize).div_ceil(64)],
             acls: Vec::new(),
             digest: self.digest,
             computed_digest: 0,
@@ -58,17 +61,18 @@ impl Tree {
         let mut work = 0;
         while out.len() < max && work < STEP_WORK {
             work += 1;
-            if let Some((id, node)) = snapshot.saved.pop_front() {
-                snapshot.write(out, id, &node, &self.acls);
+            if let Some((id, node, key)) = snapshot.saved.pop_front() {
+                snapshot.write(out, id, &node, key, &self.acls);
                 work += NODE_WORK;
             } else if snapshot.next < snapshot.end {
                 let id = NodeId(snapshot.next);
+                let is_needed = snapshot.skip(id);
                 snapshot.next += 1;
-                if let Some(node) = self.slab.peek(id).filter(|node| node.stamp != self.snapshots_begun) {
-                    let parent = self.slab.peek(node.parent);
-                    snapshot.hashes_match &=
-                        parent.is_none_or(|parent| digest::child_key(parent.key, &node.name) == node.key);
-                    snapshot.write(out, id, node, &self.acls);
+                if let Some(node) = self.slab.peek(id).filter(|_| is_needed) {
+                    // The digest covers the names of all other nodes.
+                    snapshot.hashes_match &= !node.below_quota
+                        || self.names.find(&self.slab, node.parent, node.name()) == Some(id);
+                    snapshot.write(out, id, node, digest::key(&self.slab, node), &self.acls);
                     work += NODE_WORK;
                 }
             } else {
@@ -89,15 +93,24 @@ impl Tree {
 }
 
 impl RunningSnapshot {
-    /// Saves a node that is about to change, if it is not written yet. `number` is the number of this snapshot.
-    pub(super) fn preserve(&mut self, id: NodeId, node: &mut Node, number: u32) {
-        if id.0 >= self.next && id.0 < self.end && node.stamp != number {
-            node.stamp = number;
-            self.saved.push_back((id, node.without_children()));
+    /// Saves a node that is about to change, if it is not written yet.
+    pub(super) fn preserve(&mut self, id: NodeId, node: &Node, key: u64) {
+        if self.skip(id) {
+            self.saved.push_back((id, node.without_children(), key));
         }
     }
 
-    fn write(&mut self, out: &mut BytesMut, id: NodeId, node: &Node, acls: &AclTable) {
+    /// Skips a slot from now on. Returns whether the snapshot would have written it otherwise.
+    pub(super) fn skip(&mut self, id: NodeId) -> bool {
+        let bit = 1 << (id.0 % 64);
+        (self.next..self.end).contains(&id.0)
+            && self
+                .skipped
+                .get_mut(id.0 as usize / 64)
+                .is_some_and(|bits| mem::replace(bits, *bits | bit) & bit == 0)
+    }
+
+    fn write(&mut self, out: &mut BytesMut, id: NodeId, node: &Node, key: u64, acls: &AclTable) {
         let at = node.acl.0 as usize;
         if at >= self.acls.len() {
             self.acls.resize(at + 1, false);
@@ -110,10 +123,7 @@ impl RunningSnapshot {
         // The record always fits: name and data are from one write and the ACL from another, and a write has at most half
         // of a record's size.
         codec::append_record(out, |out| record::put_node(out, id, node, acl));
-        if !node.below_quota {
-            let stat = digest::stat_hash(node, acls.hash(node.acl));
-            self.computed_digest =
-                self.computed_digest.wrapping_add(digest::content_hash(node)).wrapping_add(stat);
-        }
+        let hash = digest::node_hash(node, key, acls.hash(node.acl));
+        self.computed_digest = self.computed_digest.wrapping_add(hash);
     }
 }

@@ -1,6 +1,5 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -10,7 +9,7 @@ use super::acls::AclTable;
 use super::digest;
 use super::limits::TreeLimits;
 use super::names::NameIndex;
-use super::node::{FIRST_ORDINAL, Kind, Node, NodeId};
+use super::node::{FIRST_ORDINAL, Kind, NewNode, Node, NodeId};
 use super::quota::{QuotaTable, Usage};
 use super::slab::Slab;
 use super::snapshot::RunningSnapshot;
@@ -41,8 +40,6 @@ pub struct Tree {
     pub(super) digest: u64,
     pub(super) bytes: u64,
     pub(super) snapshot: Option<RunningSnapshot>,
-    /// The number of snapshots begun so far.
-    pub(super) snapshots_begun: u32,
     /// Whether the nodes matched the digest in every snapshot so far.
     pub(super) intact: bool,
 }
@@ -191,7 +188,6 @@ impl Tree {
             digest: 0,
             bytes: 0,
             snapshot: None,
-            snapshots_begun: 0,
             intact: true,
         }
     }
@@ -211,7 +207,7 @@ impl Tree {
         let mut at = id;
         while at != self.root {
             let node = self.slab.get(at);
-            names.push(&*node.name);
+            names.push(node.name());
             at = node.parent;
         }
         if names.is_empty() {
@@ -236,37 +232,17 @@ impl Tree {
         aversion: i32,
     ) -> NodeId {
         debug_assert!(ordinal < FIRST_ORDINAL);
-        let key = if parent == NodeId::NONE {
-            digest::ROOT_KEY
-        } else {
-            digest::child_key(self.slab.get(parent).key, name)
-        };
-        let node = Node {
-            name: name.into(),
-            data: Some(Arc::default()),
-            children: None,
-            key,
-            czxid: Zxid::ZERO,
-            mzxid: Zxid::ZERO,
-            pzxid: Zxid::ZERO,
-            ctime: WallTime::default(),
-            mtime: WallTime::default(),
-            created: 0,
-            ordinal,
-            kind: Kind::Persistent,
-            version: 0,
-            aversion,
-            parent,
-            acl: self.acls.acquire(acl),
-            stamp: 0,
-            below_quota: false,
-        };
+        let (zxid, time) = (Zxid::ZERO, WallTime::default());
+        let new = NewNode { name, data: Some(&[]), kind: Kind::Persistent, zxid, time };
+        let mut node = Node::new(new, parent, ordinal, self.acls.acquire(acl));
+        node.extra_mut().aversion = aversion;
         let id = self.slab.insert(node).expect("capacity for a reserved node");
-        self.index_node(id);
         if parent != NodeId::NONE {
-            self.names.insert(parent, name, id);
-            self.slab.get_mut(parent).children.get_or_insert_default().push(ordinal, id);
+            self.names.insert(parent, name.as_bytes(), id);
+            let key = digest::key(&self.slab, self.slab.get(parent));
+            self.slab.get_mut(parent).children_or_new(key).push(ordinal, id);
         }
+        self.index_node(id);
         if parent != self.root {
             self.count(parent, Usage::of_node(0));
         }

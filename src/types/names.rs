@@ -15,7 +15,7 @@ pub struct ChildNames {
     count: usize,
 }
 
-/// The length of a block, in bytes, without its last name. Adding or removing a child copies one block at most; listing
+/// The approximate length of a block, in bytes. Adding or removing a child copies one block at most; listing
 /// all children costs one step for each block.
 pub(crate) const BLOCK_LEN: usize = 2 << 10;
 
@@ -34,7 +34,7 @@ impl ChildNames {
 
     /// Returns the names, in order.
     pub fn iter(&self) -> impl Iterator<Item = &str> {
-        self.blocks.iter().flat_map(|block| names_in(block))
+        self.blocks.iter().flat_map(|block| names_in(block)).filter_map(|name| std::str::from_utf8(name).ok())
     }
 
     /// Creates a list from blocks that contain `count` names together.
@@ -56,20 +56,20 @@ impl ChildNames {
 }
 
 /// Appends a name to a block.
-pub(crate) fn put_name(block: &mut Vec<u8>, name: &str) {
+pub(crate) fn put_name(block: &mut Vec<u8>, name: &[u8]) {
     // No name is that long, because each was received in one frame.
     let len = u32::try_from(name.len()).unwrap_or(u32::MAX);
     block.extend_from_slice(&len.to_be_bytes());
-    block.extend_from_slice(name.as_bytes());
+    block.extend_from_slice(name);
 }
 
 /// Returns the names in a block.
-pub(crate) fn names_in(mut block: &[u8]) -> impl Iterator<Item = &str> {
+pub(crate) fn names_in(mut block: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let (len, rest) = block.split_first_chunk()?;
         let (name, rest) = rest.split_at_checked(u32::from_be_bytes(*len) as usize)?;
         block = rest;
-        std::str::from_utf8(name).ok()
+        Some(name)
     })
 }
 
@@ -77,7 +77,7 @@ impl<T: AsRef<str>> FromIterator<T> for ChildNames {
     fn from_iter<I: IntoIterator<Item = T>>(names: I) -> Self {
         let (mut blocks, mut block, mut count) = (Vec::new(), Vec::new(), 0);
         for name in names {
-            put_name(&mut block, name.as_ref());
+            put_name(&mut block, name.as_ref().as_bytes());
             count += 1;
             if block.len() >= BLOCK_LEN {
                 blocks.push(Arc::new(std::mem::take(&mut block)));

@@ -1,7 +1,6 @@
 use crate::types::{AclEntry, ChangeKind, ChildCursor, Permissions, RequestPath};
 
-use super::super::edit::NewNode;
-use super::super::node::Kind;
+use super::super::node::{Kind, NewNode, Revision};
 use super::*;
 
 #[test]
@@ -103,7 +102,7 @@ fn sequence_counter_does_not_wrap_at_32_bits() {
         (1 << 32, "/q/n4294967296"),
         (10_000_000_000, "/q/n10000000000"),
     ] {
-        leader.tree.slab.get_mut(id).created = created;
+        leader.tree.slab.get_mut(id).extra_mut().created = created;
         let written = leader.write(&create("/q/n", CreateMode::PERSISTENT_SEQUENTIAL));
         assert!(
             matches!(&written, Ok(WriteResult::Created { path, .. }) if path.as_str() == name),
@@ -117,7 +116,9 @@ fn versions_skip_minus_one() {
     let mut leader = TestLeader::new();
     leader.create("/a");
     let id = leader.tree.find("/a").unwrap();
-    (leader.tree.slab.get_mut(id).version, leader.tree.slab.get_mut(id).aversion) = (-2, -2);
+    let node = leader.tree.slab.get_mut(id);
+    node.set_data(None, Revision { version: -2, ..node.revision() });
+    node.extra_mut().aversion = -2;
     leader.write(&set("/a", "x")).unwrap();
     leader.write(&set_acl("/a", Acl::open())).unwrap();
     let stat = leader.stat("/a");
@@ -643,20 +644,14 @@ fn deep_tree_is_read_saved_and_dropped_without_recursion() {
     let mut leader = TestLeader::new();
     let mut at = leader.tree.root;
     for _ in 0..50_000 {
-        let new = NewNode {
-            name: "d",
-            data: None,
-            acl: &Acl::open(),
-            kind: Kind::Persistent,
-            zxid: zxid(1),
-            time: leader.time,
-        };
-        at = leader.tree.insert(at, new).unwrap();
+        let new = NewNode { name: "d", data: None, kind: Kind::Persistent, zxid: zxid(1), time: leader.time };
+        at = leader.tree.insert(at, new, &Acl::open()).unwrap();
     }
-    leader.tree.count_all();
+    // Counting each new node up to the root would take long. A restore counts them all at once.
+    let digest = leader.tree.digest();
+    leader.tree = restore(&snapshot(&mut leader.tree, 1 << 16));
     assert_eq!(leader.read(&Read::CountDescendants { path: "/d".into() }), Ok(ReadResult::Count(49_999)));
-    let bytes = snapshot(&mut leader.tree, 1 << 16);
-    assert_eq!(restore(&bytes).digest(), leader.tree.digest());
+    assert_eq!(leader.tree.digest(), digest);
 }
 
 #[test]

@@ -97,34 +97,81 @@ fn snapshot_of_a_mostly_vacant_tree_takes_several_short_steps() {
     assert_eq!(restore(&records).digest(), leader.tree.digest());
 }
 
+#[test]
+fn children_that_come_before_their_parents_are_restored() {
+    let mut leader = TestLeader::new();
+    let fillers = ["/1", "/2", "/3", "/4"];
+    for path in fillers {
+        leader.create(path);
+    }
+    for path in fillers {
+        leader.write(&delete(path)).unwrap();
+    }
+    // These take the vacant slots, the last one first.
+    leader.write(&create("/a", CreateMode::CONTAINER)).unwrap();
+    for path in ["/a/b", "/a/b/c", "/a/b/d"] {
+        leader.create(path);
+    }
+    let copy = restore(&snapshot(&mut leader.tree, 100));
+    assert_eq!((copy.digest(), contents(&copy)), (leader.tree.digest(), contents(&leader.tree)));
+    assert_eq!(copy.slab.get(copy.root).usage(), leader.tree.slab.get(leader.tree.root).usage());
+    assert_eq!(copy.next_reap_time(), None, "the container has children");
+}
+
+#[test]
+fn data_of_any_length_replaces_any_other_while_a_snapshot_keeps_the_old() {
+    let values = [None, Some(0), Some(20), Some(40), Some(1_024), Some(1_025)];
+    let data = |len: Option<usize>, byte| len.map(|len| Bytes::from(vec![byte; len]));
+    let path = ZnodePath::parse("/node").unwrap();
+    for (first, second) in values.iter().flat_map(|first| values.map(|second| (*first, second))) {
+        let mut tree = Tree::new(TreeLimits::default());
+        let apply = |tree: &mut Tree, txn| {
+            tree.apply(zxid(1), session(1), WallTime::default(), &txn, &mut Vec::new())
+        };
+        let (acl, lifetime) = (Acl::open(), crate::types::Lifetime::Persistent);
+        apply(&mut tree, Txn::Create { path: path.clone(), data: data(first, 0), acl, lifetime }).unwrap();
+        for (version, len) in [(1, second), (2, first)] {
+            let (old, new) = (contents(&tree), data(len, version as u8));
+            tree.begin_snapshot();
+            apply(&mut tree, Txn::SetData { path: path.clone(), data: new.clone(), version }).unwrap();
+            assert_eq!((tree.data("/node"), tree.lookup("/node").unwrap().0.version), (new, version));
+            assert_eq!(contents(&restore(&finish_snapshot(&mut tree, BytesMut::new(), 100))), old);
+            assert!(tree.is_intact());
+        }
+    }
+}
+
+#[test]
+fn snapshot_detects_a_corrupted_name() {
+    use super::super::node::{NewNode, Node};
+
+    for (path, name) in [("/a", "a"), ("/a", "c"), ("/zookeeper/quota/a", "a"), ("/zookeeper/quota/a", "c")] {
+        let mut leader = TestLeader::new();
+        leader.create(path);
+        let id = leader.tree.find(path).unwrap();
+        let old = leader.tree.slab.get_mut(id);
+        let new = NewNode { name, data: old.data(), kind: old.kind(), zxid: old.czxid(), time: old.ctime() };
+        let mut renamed = Node::new(new, old.parent, old.ordinal, old.acl);
+        renamed.below_quota = old.below_quota;
+        *old = renamed;
+        snapshot(&mut leader.tree, 100);
+        assert_eq!(leader.tree.is_intact(), name == "a", "{path}");
+    }
+}
+
 /// Hand-written nodes, as only a faulty or malicious server would send them.
 mod forged {
     use super::super::super::acls::AclId;
-    use super::super::super::node::{Kind, Node, NodeId};
+    use super::super::super::node::{Kind, NewNode, Node, NodeId};
     use super::super::super::record;
     use super::*;
 
     fn node(parent: u32, name: &str, ordinal: u64) -> Node {
-        Node {
-            name: name.into(),
-            data: None,
-            children: None,
-            key: 0,
-            czxid: zxid(1),
-            mzxid: zxid(1),
-            pzxid: zxid(1),
-            ctime: WallTime::default(),
-            mtime: WallTime::default(),
-            created: 5,
-            ordinal,
-            kind: Kind::Persistent,
-            version: 0,
-            aversion: 0,
-            parent: NodeId(parent),
-            acl: AclId(0),
-            stamp: 0,
-            below_quota: false,
-        }
+        let new =
+            NewNode { name, data: None, kind: Kind::Persistent, zxid: zxid(1), time: WallTime::default() };
+        let mut node = Node::new(new, NodeId(parent), ordinal, AclId(0));
+        node.extra_mut().created = 5;
+        node
     }
 
     /// Returns why these nodes are refused. The first one has an open ACL with the id 0.
@@ -142,15 +189,17 @@ mod forged {
     #[test]
     fn scn_42_snapshot_with_an_unknown_acl_is_refused() {
         let root = || (0, node(u32::MAX, "", 0));
-        let unknown = Node { acl: AclId(1), ..node(0, "a", 2) };
+        let mut unknown = node(0, "a", 2);
+        unknown.acl = AclId(1);
         assert!(why(vec![root(), (1, unknown)]).contains("unknown ACL"));
     }
 
     #[test]
     fn nodes_that_do_not_form_a_tree_are_refused() {
         let root = || (0, node(u32::MAX, "", 0));
-        let ephemeral = Node { kind: Kind::Ephemeral(session(1)), ..node(0, "a", 2) };
-        let foreign = Node { acl: AclId(4), ..node(0, "a", 2) };
+        let (mut ephemeral, mut foreign) = (node(0, "a", 2), node(0, "a", 2));
+        ephemeral.extra_mut().kind = Kind::Ephemeral(session(1));
+        foreign.acl = AclId(4);
         assert!(why(vec![]).contains("no root"));
         assert!(why(vec![root(), (1, node(9, "a", 2))]).contains("parent is missing"));
         assert!(why(vec![root(), (1, node(0, "a", 2)), (2, node(0, "a", 3))]).contains("same name"));
