@@ -114,6 +114,7 @@ pub struct Limits {
     pub log_window: usize,
     /// The largest number of transactions between two snapshots. For each snapshot a server draws a random limit
     /// between half of this and all of it, so that the servers do not write their snapshots at the same time.
+    /// In a large tree the limit counts once for each 400,000 nodes.
     pub snapshot_every: u64,
     /// The largest number of bytes of transactions between two snapshots, drawn in the same way. If the state itself is
     /// larger, its size is used instead. This bounds the log that a server reads when it starts.

@@ -13,6 +13,10 @@ use super::{Replica, ReplicatedState, RestoreError, StateRestore};
 /// The value of `share` that stands for the full limit.
 const FULL_SHARE: u64 = 1024;
 
+/// [`Limits::snapshot_every`] counts once for this many nodes. With its default, replaying the log then takes at most about
+/// as long as restoring the snapshot.
+const NODES_PER_INTERVAL: u64 = 400_000;
+
 /// Snapshots in progress. At most one chunk is in flight to the storage at a time.
 #[derive(Debug)]
 pub(super) struct SnapshotTasks {
@@ -68,12 +72,13 @@ impl SnapshotTasks {
         self.applied_len += len as u64;
     }
 
-    /// Returns whether a snapshot is due. The size of the state, `state_len`, counts as well: a large state is written
-    /// only after the log has grown by a similar amount.
-    fn is_due(&self, limits: &Limits, state_len: u64) -> bool {
+    /// Returns whether a snapshot is due. A large tree is written only after the log has grown by a similar amount, so
+    /// that snapshots add the same cost to a write for every size of the tree.
+    fn is_due(&self, limits: &Limits, nodes: usize, state_len: u64) -> bool {
+        let transactions = limits.snapshot_every.saturating_mul((nodes as u64 / NODES_PER_INTERVAL).max(1));
         let share =
             |limit: u64| (u128::from(limit) * u128::from(self.share)).div_ceil(u128::from(FULL_SHARE));
-        u128::from(self.applied) >= share(limits.snapshot_every)
+        u128::from(self.applied) >= share(transactions)
             || u128::from(self.applied_len) >= share(limits.snapshot_len.max(state_len))
     }
 
@@ -134,9 +139,9 @@ impl Replica {
 
     /// Starts the next snapshot if it is due. It is written once a quorum is known to have this state.
     pub(super) fn begin_snapshot(&mut self, core: &mut Core) {
-        let state_len = core.state.tree.approximate_data_size();
+        let (nodes, state_len) = (core.state.tree.len(), core.state.tree.approximate_data_size());
         let snapshots = &mut self.snapshots;
-        let is_due = snapshots.is_due(&core.config.limits, state_len)
+        let is_due = snapshots.is_due(&core.config.limits, nodes, state_len)
             || snapshots.needed.is_some_and(|at_least| at_least <= core.state.applied);
         if is_due && snapshots.own.is_none() && snapshots.restore.is_none() {
             let lineage = core.zab.lineage(core.state.applied);
@@ -262,5 +267,19 @@ impl Replica {
             core.event(PeerEvent::PeerMisbehaved { peer: leader, what });
         }
         core.zab.handle_snapshot_refused(core.now.time);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn snapshots_become_rarer_as_the_tree_grows() {
+        let is_due = |applied, nodes| {
+            SnapshotTasks { applied, ..SnapshotTasks::new([7; 32]) }.is_due(&Limits::default(), nodes, 0)
+        };
+        assert!(!is_due(49_999, 4) && is_due(100_000, 400_000));
+        assert!(!is_due(499_999, 4_000_000) && is_due(1_000_000, 4_000_000));
     }
 }
