@@ -1,9 +1,8 @@
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-
-use hashbrown::HashMap;
 
 use crate::types::{ClientId, ZnodePath};
+
+use super::path_map::PathMap;
 
 /// The kinds of watches. A client can have all of them at the same path.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,21 +22,11 @@ pub(super) enum WatchKind {
 pub(super) struct WatchKinds(u8);
 
 /// The watched paths and their watchers, for one kind of watch.
-#[derive(Default)]
+#[derive(Default, Debug)]
 pub(super) struct WatchTable {
-    // This map is used only for lookups, because its order is random.
-    watchers: HashMap<ZnodePath, Watchers>,
+    watchers: PathMap<Watchers>,
     /// The number of watched paths of each length, or `None` in a table that does not look up ancestors.
     lengths: Option<BTreeMap<usize, usize>>,
-}
-
-/// Sorts the paths, so that equal tables print the same.
-impl fmt::Debug for WatchTable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { watchers, lengths } = self;
-        let watchers: BTreeMap<_, _> = watchers.iter().collect();
-        f.debug_struct("Table").field("watchers", &watchers).field("lengths", lengths).finish()
-    }
 }
 
 /// The clients that watch a path, in order. Most paths have only one, which needs no allocation.
@@ -106,16 +95,16 @@ impl WatchTable {
 
     /// Returns the watchers of `path`, in order.
     pub(super) fn get(&self, path: &str) -> Option<impl Iterator<Item = ClientId>> {
-        self.watchers.get(path).map(Watchers::iter)
+        self.watchers.get(path).map(|(_, watchers)| watchers.iter())
     }
 
     /// Returns the table's copy of `path`, if anyone watches it.
     pub(super) fn key(&self, path: &str) -> Option<&ZnodePath> {
-        self.watchers.get_key_value(path).map(|(path, _)| path)
+        self.watchers.get(path).map(|(path, _)| path)
     }
 
     pub(super) fn insert(&mut self, path: ZnodePath, client: ClientId) {
-        if let Some(watchers) = self.watchers.get_mut(&path) {
+        if let Some(watchers) = self.watchers.get_mut(path.as_str()) {
             watchers.insert(client);
             return;
         }
