@@ -177,7 +177,8 @@ impl Future for Sleeper {
         });
         self.number = Some(number);
         let waker = table.sleepers.insert((self.deadline, number), context.waker().clone());
-        if table.sleepers.keys().next() == Some(&(self.deadline, number)) {
+        // A node polls its sleep in every turn. The thread needs to learn the deadline only once.
+        if waker.is_none() && table.sleepers.keys().next() == Some(&(self.deadline, number)) {
             handle.timers.changed.notify_one();
         }
         release(table, waker);
