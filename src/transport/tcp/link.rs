@@ -13,6 +13,9 @@ const PING: [u8; 4] = *b"QRT~";
 /// How many bytes of buffer are reserved for a read. The buffer grows with the data that arrives, not with the announced length.
 const READ_LEN: usize = 64 << 10;
 
+/// The rest of a buffer is used for the next read if it has at least this many bytes.
+const MIN_READ_LEN: usize = 8 << 10;
+
 /// A connection, encrypted or not.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -50,7 +53,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             if let Some(frame) = self.take_frame()? {
                 return Ok(frame);
             }
-            self.buffer.reserve(READ_LEN);
+            // Frames keep their buffer alive. With a new one for each read, every small frame would hold a whole buffer.
+            if !self.buffer.try_reclaim(READ_LEN) && self.buffer.capacity() - self.buffer.len() < MIN_READ_LEN
+            {
+                self.buffer.reserve(READ_LEN);
+            }
             match timeout(self.idle_timeout, self.stream.read_buf(&mut self.buffer)).await {
                 Err(_) => return Err(LinkError::Silent),
                 Ok(Err(error)) => return Err(LinkError::Closed(error.to_string())),
@@ -115,6 +122,20 @@ mod tests {
             peer.write_all(&vec![0; 500_000]).await.unwrap();
             assert_eq!(reader.next().await, Err(LinkError::Silent));
             assert!(reader.buffer.capacity() <= 2 << 20, "{}", reader.buffer.capacity());
+        });
+    }
+
+    #[test]
+    fn small_frames_that_arrive_one_by_one_share_a_buffer() {
+        run(async {
+            let (mut peer, stream) = tokio::io::duplex(1 << 10);
+            let mut reader = FrameReader::new(stream, NEVER);
+            let mut frames = Vec::new();
+            for number in 0..100_u8 {
+                peer.write_all(&codec::encode_frame(&number).unwrap()).await.unwrap();
+                frames.push(reader.next().await.unwrap());
+            }
+            assert!(frames.is_sorted_by(|frame, next| frame.as_ptr_range().end == next.as_ptr()));
         });
     }
 
