@@ -1,16 +1,16 @@
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 
-use futures::channel::mpsc;
-use futures::{SinkExt as _, Stream, StreamExt};
+use futures::{Stream, StreamExt};
 use thiserror::Error;
 
 use crate::peer::{CloseReason, Request, SessionRequest};
 use crate::types::{ClientId, WatchEvent};
 
+use super::channel::{Receiver, SendError, Sender, channel};
 use super::delivery::{Delivery, delivery_size, event_size};
-use super::queue;
 use super::unsent::{Budget, Unsent};
 
 /// When this many bytes wait for a client, its requests wait too.
@@ -79,9 +79,9 @@ impl Connection {
         outbound_len: usize,
         budget: Arc<Budget>,
     ) -> (Self, ServerEnd) {
-        let (request_sender, request_receiver) = queue(inbound);
-        let (delivery_sender, delivery_receiver) = queue(outbound);
-        let (heartbeat_sender, heartbeat_receiver) = queue(MAX_HEARTBEATS);
+        let (request_sender, request_receiver) = channel(inbound);
+        let (delivery_sender, delivery_receiver) = channel(outbound);
+        let (heartbeat_sender, heartbeat_receiver) = channel(MAX_HEARTBEATS);
         let reason = Arc::new(OnceLock::new());
         let unsent = Unsent::new(budget, PAUSE_REQUESTS_AT.min(outbound_len / 4).max(1));
         let connection = Self {
@@ -148,8 +148,8 @@ impl Connection {
 #[derive(Debug)]
 pub struct Requests {
     client: ClientId,
-    queue: mpsc::Sender<(u64, Request)>,
-    heartbeats: mpsc::Sender<u64>,
+    queue: Sender<(u64, Request)>,
+    heartbeats: Sender<u64>,
     limit: usize,
 }
 
@@ -172,7 +172,8 @@ impl Requests {
     ///
     /// Returns an error if the connection is closed. The last delivery has the reason.
     pub async fn send(&mut self, tag: u64, request: Request) -> Result<(), Disconnected> {
-        self.queue.send((tag, request)).await.map_err(|_| Disconnected)
+        poll_fn(|context| self.poll_ready(context)).await?;
+        self.start_send(tag, request)
     }
 
     /// Returns `Ready` when the queue has space for a request. Otherwise the task is woken as soon as it has.
@@ -190,7 +191,7 @@ impl Requests {
     ///
     /// Returns an error if the connection is closed or the queue is full.
     pub fn start_send(&mut self, tag: u64, request: Request) -> Result<(), Disconnected> {
-        self.queue.start_send((tag, request)).map_err(|_| Disconnected)
+        self.queue.try_send((tag, request)).map_err(|_| Disconnected)
     }
 
     /// Sends a [`Heartbeat`](Request::Heartbeat) ahead of the waiting requests. Returns false, and sends nothing, if the connection is
@@ -208,7 +209,7 @@ pub struct Disconnected;
 /// The half of a [`Connection`] that receives deliveries; also a `Stream`.
 #[derive(Debug)]
 pub struct Deliveries {
-    queue: Option<mpsc::Receiver<(usize, Queued)>>,
+    queue: Option<Receiver<(usize, Queued)>>,
     /// The events that were taken from the queue together, and not returned yet.
     events: std::vec::IntoIter<WatchEvent>,
     unsent: Arc<Unsent>,
@@ -258,7 +259,7 @@ impl Stream for Deliveries {
                 this.unsent.remove(event_size(&event));
                 return Poll::Ready(Some(Delivery::Watch(event)));
             } else {
-                ready!(queue.poll_next_unpin(context))
+                ready!(queue.poll_next(context))
             };
             let Some((size, queued)) = next else {
                 this.queue = None;
@@ -299,8 +300,8 @@ pub struct ServerEnd {
 #[derive(Debug)]
 pub struct Inbound {
     client: ClientId,
-    queue: mpsc::Receiver<(u64, Request)>,
-    heartbeats: mpsc::Receiver<u64>,
+    queue: Receiver<(u64, Request)>,
+    heartbeats: Receiver<u64>,
     unsent: Arc<Unsent>,
 }
 
@@ -321,14 +322,14 @@ impl Stream for Inbound {
     type Item = (u64, Request);
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        if let Poll::Ready(Some(tag)) = self.heartbeats.poll_next_unpin(context) {
+        if let Poll::Ready(Some(tag)) = self.heartbeats.poll_next(context) {
             return Poll::Ready(Some((tag, Request::Heartbeat)));
         }
         ready!(self.unsent.poll_accepts_requests(context));
         if self.unsent.is_cut_off_while_held() {
             return Poll::Ready(None);
         }
-        self.queue.poll_next_unpin(context)
+        self.queue.poll_next(context)
     }
 }
 
@@ -336,7 +337,7 @@ impl Stream for Inbound {
 #[derive(Debug)]
 pub struct Outbound {
     /// Deliveries, each with its size in memory.
-    queue: mpsc::Sender<(usize, Queued)>,
+    queue: Sender<(usize, Queued)>,
     unsent: Arc<Unsent>,
     limit: usize,
     reason: Arc<OnceLock<CloseReason>>,
@@ -363,17 +364,14 @@ impl Outbound {
     }
 
     fn enqueue(&mut self, size: usize, queued: Queued) -> Result<(), Undeliverable> {
-        if self.queue.is_closed() {
-            return Err(Undeliverable::Gone);
-        }
         let unsent = self.unsent.len();
         if unsent > 0 && unsent.saturating_add(size) > self.limit {
-            return Err(Undeliverable::Full);
+            return Err(if self.is_gone() { Undeliverable::Gone } else { Undeliverable::Full });
         }
         self.unsent.add(size);
         self.queue.try_send((size, queued)).map_err(|error| {
             self.unsent.remove(size);
-            if error.is_full() { Undeliverable::Full } else { Undeliverable::Gone }
+            if error == SendError::Full { Undeliverable::Full } else { Undeliverable::Gone }
         })
     }
 

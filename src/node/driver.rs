@@ -1,5 +1,6 @@
 mod backups;
 mod held;
+mod inbounds;
 mod requests;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -13,10 +14,11 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::channel::{mpsc, oneshot};
 use futures::future::BoxFuture;
-use futures::stream::{self, BoxStream, FuturesUnordered, SelectAll};
+use futures::stream::{self, BoxStream, FuturesUnordered};
 
 use backups::Backups;
 use held::HeldRequests;
+use inbounds::Inbounds;
 
 use super::alarm::Alarm;
 use super::events::{self, EventSink};
@@ -26,9 +28,7 @@ use super::{
 };
 
 use crate::codec;
-use crate::peer::{
-    Detail, Input, Inspection, ListCursor, Message, Output, Peer, Request, SessionRequest, Status,
-};
+use crate::peer::{Detail, Input, Inspection, ListCursor, Message, Output, Peer, SessionRequest, Status};
 use crate::storage::{Storage, StorageError};
 use crate::transport::Transport;
 use crate::types::{ClientId, Lane, Now, PersistId, ServerId, Time};
@@ -88,8 +88,7 @@ pub(super) struct Driver {
     frames: BoxStream<'static, (ServerId, Bytes)>,
     /// Servers whose processes have ended.
     gone: BoxStream<'static, ServerId>,
-    /// The requests of all clients.
-    requests: SelectAll<BoxStream<'static, ClientInput>>,
+    requests: Inbounds,
     clients: BTreeMap<ClientId, Outbound>,
     held: HeldRequests,
     /// When the driver last reported to the peer the clients whose requests it holds back.
@@ -126,9 +125,6 @@ pub(super) struct Driver {
     /// Callers that wait for a change of the status, each with the status that it knows.
     status_waiters: Vec<(Box<Status>, oneshot::Sender<Status>)>,
 }
-
-/// A request with its client and the client's number for it, or `None` when the client is gone.
-type ClientInput = (ClientId, Option<(u64, Request)>);
 
 /// The number and the result of a storage call that has ended.
 type EndedCall = (u64, Result<Completion, StorageError>);
@@ -175,7 +171,7 @@ impl Driver {
             commands,
             frames: frames.boxed(),
             gone: gone.boxed(),
-            requests: SelectAll::new(),
+            requests: Inbounds::default(),
             clients: BTreeMap::new(),
             held: HeldRequests::default(),
             held_reported_at: Time::ZERO,

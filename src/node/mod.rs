@@ -5,6 +5,7 @@
 //! its outputs.
 
 mod alarm;
+mod channel;
 mod clock;
 mod config;
 mod connection;

@@ -1,11 +1,8 @@
 //! Processes the requests of clients in turn. Holds back expensive reads, and writes for which the peer has no capacity.
 
 use std::sync::atomic::Ordering;
-use std::task::{Context, Poll};
+use std::task::Context;
 use std::time::Duration;
-
-use futures::StreamExt as _;
-use futures::stream;
 
 use crate::node::{Delivery, ServerEnd, Undeliverable};
 use crate::peer::{ClientRequest, CloseReason, Input, Reply, SessionRequest};
@@ -16,25 +13,32 @@ use super::{Driver, MAX_INPUTS, TIME_SLICE};
 /// How much work the peer may do for requests in one turn, as measured by `Peer::work_done`.
 const WORK_SLICE: u64 = 20_000;
 
+/// After a request that took this long, the other clients come first.
+const SLOW_REQUEST: Duration = Duration::from_micros(50);
+
 /// How often the driver reports the clients whose requests it holds back. The report keeps their sessions alive.
 const HELD_REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Driver {
-    /// Processes at least one request, if there is one. Continues with the next connection in the next turn. Returns whether there was a
-    /// request.
+    /// Processes at least one request, if there is one. Returns whether there was a request.
     pub(super) fn process_requests(&mut self, context: &mut Context<'_>, now: Now) -> bool {
         let (started, work_before) = (self.clock.now().time, self.peer.work_done());
+        let mut previous = started;
         for count in 0..MAX_INPUTS {
             // End the turn after much work, so that the answers are added to the clients' queues. While a client's queue is too long, its
             // next requests wait.
             let is_much = self.peer.work_done() - work_before >= WORK_SLICE;
-            self.slice_over = count > 0 && (is_much || self.clock.now().time.since(started) >= TIME_SLICE);
+            let time = if count > 0 { self.clock.now().time } else { started };
+            if is_much || time.since(std::mem::replace(&mut previous, time)) >= SLOW_REQUEST {
+                self.requests.end_run();
+            }
+            self.slice_over = is_much || time.since(started) >= TIME_SLICE;
             if self.slice_over {
                 return true;
             }
-            match self.requests.poll_next_unpin(context) {
-                Poll::Pending | Poll::Ready(None) => return count > 0,
-                Poll::Ready(Some((client, None))) => {
+            match self.requests.next(context) {
+                None => return count > 0,
+                Some((client, None)) => {
                     self.shared.open_connections.fetch_sub(1, Ordering::AcqRel);
                     // Otherwise clients that write and disconnect repeatedly would fill the memory.
                     self.held.remove_client(client);
@@ -43,17 +47,15 @@ impl Driver {
                     }
                 }
                 // The server has disconnected this client, which may not have noticed yet.
-                Poll::Ready(Some((client, Some(_)))) if !self.clients.contains_key(&client) => {}
+                Some((client, Some(_))) if !self.clients.contains_key(&client) => {}
                 // When there are too many requests, clients are slowed down instead of refused.
-                Poll::Ready(Some((client, Some((tag, request)))))
-                    if self.held.must_hold(&self.peer, client, &request) =>
-                {
+                Some((client, Some((tag, request)))) if self.held.must_hold(&self.peer, client, &request) => {
                     if let Some(outbound) = self.clients.get(&client) {
                         outbound.hold_requests(true);
                         self.held.push((client, tag, request));
                     }
                 }
-                Poll::Ready(Some((client, Some((tag, request))))) => {
+                Some((client, Some((tag, request)))) => {
                     self.feed(now, Input::Request(ClientRequest { client, tag, request }));
                 }
             }
@@ -94,8 +96,7 @@ impl Driver {
     pub(super) fn open(&mut self, now: Now, request: SessionRequest, end: ServerEnd) {
         let client = end.inbound.client();
         self.clients.insert(client, end.outbound);
-        let requests = end.inbound.map(move |request| (client, Some(request)));
-        self.requests.push(requests.chain(stream::iter([(client, None)])).boxed());
+        self.requests.push(end.inbound);
         self.feed(now, Input::Connect(client, request));
     }
 
