@@ -154,9 +154,9 @@ impl Core {
             kept.last().copied()
         };
         let Some(oldest) = oldest else { return Ok(()) };
-        self.poison_on_error(log.purge(oldest))?;
-        let obsolete = self.poison_on_error(self.forget_snapshots_before(oldest, &index))?;
-        // Removing a file of many gigabytes can take seconds. Writes must not wait for it.
+        let mut obsolete = self.poison_on_error(log.purge(oldest))?;
+        obsolete.extend(self.poison_on_error(self.forget_snapshots_before(oldest, &index))?);
+        // Removing large files can take seconds. Writes must not wait for it.
         drop(log_guard);
         self.poison_on_error(obsolete.iter().try_for_each(|name| self.remove(name)))
     }

@@ -19,7 +19,7 @@ pub(super) const CONFLICT: &str = "conflict";
 /// Zeros for preallocation, written in pieces of this length.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 /// No zeros are written after a batch of at least this length, in bytes.
-const LARGE_BATCH: usize = 256 << 10;
+const LARGE_BATCH: usize = 64 << 10;
 /// The capacity that the buffer keeps after a larger batch, in bytes.
 const BUFFER_KEPT: usize = 4 << 20;
 
@@ -120,25 +120,24 @@ impl Log {
         self.fs.sync_dir().map_err(&to_error)
     }
 
-    /// Removes the segments that contain no entry after `oldest_kept`, the zxid of a snapshot.
-    pub(super) fn purge(&mut self, oldest_kept: Zxid) -> Result<(), StorageError> {
+    /// Excludes the segments that contain no entry after `oldest_kept`, the zxid of a snapshot. Returns the names of
+    /// their files, which the caller must remove.
+    pub(super) fn purge(&mut self, oldest_kept: Zxid) -> Result<Vec<String>, StorageError> {
         let first = self.index.lock().segment_of_next(oldest_kept);
         if first.number == self.control.first_segment {
-            return Ok(());
+            return Ok(Vec::new());
         }
         // The control record excludes them first: after a power cut, some of the removed files may be there again.
         let control = Control { first_segment: first.number, ..self.control.clone() };
         self.write_control(control)?;
-        let removed: Vec<u64> = {
-            let mut index = self.index.lock();
-            index.outline.cut_front(first.start);
-            let kept = index.segments.iter().position(|segment| segment.number == first.number);
-            index.segments.drain(..kept.unwrap_or_default()).map(|segment| segment.number).collect()
-        };
-        for number in removed {
-            self.remove(&segment_name(number))?;
-        }
-        Ok(())
+        let mut index = self.index.lock();
+        index.outline.cut_front(first.start);
+        let kept = index.segments.iter().position(|segment| segment.number == first.number);
+        Ok(index
+            .segments
+            .drain(..kept.unwrap_or_default())
+            .map(|segment| segment_name(segment.number))
+            .collect())
     }
 
     fn append(&mut self, entries: Vec<LogEntry>) -> Result<(), StorageError> {

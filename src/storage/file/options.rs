@@ -14,7 +14,7 @@ pub struct FileStorageOptions {
     /// The maximum length of a log segment, in bytes. From 4 KiB to 1 GiB; other values are adjusted.
     pub segment_len: u64,
     /// How far ahead the log file is filled with zeros, in bytes. Most writes then do not change the length of the
-    /// file.
+    /// file. The write that extends the file waits until the zeros are written.
     pub preallocate: u64,
     /// How much disk space is reserved for the log, in bytes. When the disk is full, the server continues with this
     /// reserve: the ensemble refuses writes that add data, and deleting nodes frees space. With 0, a server stops
@@ -35,7 +35,7 @@ impl FileStorageOptions {
             if_empty,
             recovery: RecoveryPolicy::Strict,
             segment_len: 64 << 20,
-            preallocate: 4 << 20,
+            preallocate: 256 << 10,
             reserve: 16 << 20,
             snapshots_kept: 2,
         }

@@ -19,7 +19,7 @@ const HEADER_LEN: u64 = 40;
 const TRAILER_LEN: u64 = 52;
 const BLOCK: usize = 64 << 10;
 /// How many bytes are written between two syncs. A single sync of a large snapshot would delay those of the log.
-const SYNC_DISTANCE: u64 = 16 << 20;
+const SYNC_DISTANCE: u64 = 1 << 20;
 const SUM_LEN: usize = 4;
 /// The offset in the trailer of the checksum of all blocks.
 const SUM_AT: u64 = 44;
@@ -144,12 +144,13 @@ impl SnapshotReader {
     /// Like [`verify`](Self::verify), but stops and returns `false` as soon as `is_wanted` does.
     pub(super) fn verify_while(&self, is_wanted: impl Fn() -> bool) -> io::Result<bool> {
         let mut chain = self.identity.seed();
+        let mut buffer = Vec::new();
         for block in 0..self.len.div_ceil(BLOCK as u64) {
             if !is_wanted() {
                 return Ok(false);
             }
-            let Some(bytes) = self.block(block)? else { return Ok(false) };
-            chain = crc32c_append(chain, &self.identity.block_checksum(block, &bytes).to_be_bytes());
+            let Some((_, sum)) = self.block(block, &mut buffer)? else { return Ok(false) };
+            chain = crc32c_append(chain, sum);
         }
         let mut sum = [0; 4];
         let at = HEADER_LEN + self.len + sums_len(self.len) + SUM_AT;
@@ -165,10 +166,10 @@ impl SnapshotReader {
     pub(super) fn read(&self, offset: u64, limit: usize) -> io::Result<Option<SnapshotChunk>> {
         let end = self.len.min(offset.saturating_add(limit as u64));
         let mut bytes = Vec::with_capacity((end - offset) as usize);
-        let mut at = offset;
+        let (mut at, mut buffer) = (offset, Vec::new());
         while at < end {
             let block = at / BLOCK as u64;
-            let Some(found) = self.block(block)? else { return Ok(None) };
+            let Some((found, _)) = self.block(block, &mut buffer)? else { return Ok(None) };
             let begin = (at - block * BLOCK as u64) as usize;
             let wanted = ((end - at) as usize).min(found.len() - begin);
             bytes.extend_from_slice(found.get(begin..begin + wanted).unwrap_or_default());
@@ -178,16 +179,17 @@ impl SnapshotReader {
         Ok(Some(SnapshotChunk { zxid, offset, bytes: Bytes::from(bytes), last: end == self.len }))
     }
 
-    fn block(&self, number: u64) -> io::Result<Option<Vec<u8>>> {
+    /// Reads a block into `bytes`. Returns its content and its checksum, or `None` if it is damaged.
+    fn block<'a>(&self, number: u64, bytes: &'a mut Vec<u8>) -> io::Result<Option<(&'a [u8], &'a [u8])>> {
         let begin = number * BLOCK as u64;
         let len = (self.len - begin).min(BLOCK as u64) as usize;
-        let mut bytes = vec![0; len + SUM_LEN];
+        bytes.resize(len + SUM_LEN, 0);
         let at = HEADER_LEN + begin + number * SUM_LEN as u64;
-        if self.file.read_at(at, &mut bytes)? < bytes.len() {
+        if self.file.read_at(at, bytes)? < bytes.len() {
             return Ok(None);
         }
-        let sum = bytes.split_off(len);
-        Ok((sum == self.identity.block_checksum(number, &bytes).to_be_bytes()).then_some(bytes))
+        let (content, sum) = bytes.split_at(len);
+        Ok((sum == self.identity.block_checksum(number, content).to_be_bytes()).then_some((content, sum)))
     }
 }
 
