@@ -1,3 +1,5 @@
+use futures::future::join;
+
 use super::{Clock, NodeConfig, NodeError};
 
 use crate::peer::{Peer, ReplicatedState, RestoreError, StateRestore};
@@ -5,7 +7,7 @@ use crate::storage::Storage;
 use crate::types::{DiskState, Epoch, Zxid};
 
 /// How many bytes of the log are read at a time while it is replayed.
-const REPLAY_LEN: usize = 4 << 20;
+const REPLAY_LEN: usize = 1 << 20;
 
 /// Opens the storage and creates the peer from the snapshot and the log.
 pub(super) async fn recover(
@@ -47,15 +49,26 @@ pub(super) async fn recover(
         None => None,
     };
     let mut peer = Peer::new(config.peer.clone(), recovered, state, clock.now())?;
+    replay(&mut peer, storage).await?;
+    Ok(peer)
+}
+
+/// Applies the committed entries of the log. The storage reads the next ones meanwhile.
+async fn replay(peer: &mut Peer, storage: &dyn Storage) -> Result<(), NodeError> {
+    let Some(first) = peer.replay_after() else { return Ok(()) };
+    let mut read = storage.read_log(first, REPLAY_LEN).await;
     while let Some(after) = peer.replay_after() {
-        peer.replay(storage.read_log(after, REPLAY_LEN).await?);
+        let entries = read?;
+        let last = entries.last().map_or(after, |entry| entry.zxid);
+        (read, ()) = join(storage.read_log(last, REPLAY_LEN), async { peer.replay(entries) }).await;
         if peer.replay_after() == Some(after) {
             return Err(NodeError::LogGap { after });
         }
     }
-    Ok(peer)
+    Ok(())
 }
 
+/// Restores the snapshot at `zxid`. The storage reads the next chunk while one is decoded.
 async fn restore(
     config: &NodeConfig,
     storage: &dyn Storage,
@@ -68,17 +81,20 @@ async fn restore(
     };
     let mut restore = StateRestore::new(&config.peer);
     let mut offset = 0_u64;
+    let read = |offset| storage.read_snapshot(zxid, offset, limits.snapshot_chunk);
+    let mut chunk = read(offset).await?;
     loop {
-        let chunk = storage.read_snapshot(zxid, offset, limits.snapshot_chunk).await?;
         // Without this check, a faulty storage that returns empty chunks would make this loop endless.
         let stuck = chunk.bytes.is_empty() && !chunk.last;
         if chunk.zxid != zxid || chunk.offset != offset || stuck {
             return Err(NodeError::SnapshotGap { zxid, offset });
         }
-        restore.feed(&chunk).map_err(invalid)?;
         if chunk.last {
-            return restore.finish().map_err(invalid);
+            return restore.feed(&chunk).and_then(|()| restore.finish()).map_err(invalid);
         }
         offset = offset.saturating_add(chunk.bytes.len() as u64);
+        let (next, fed) = join(read(offset), async { restore.feed(&chunk) }).await;
+        fed.map_err(invalid)?;
+        chunk = next?;
     }
 }
