@@ -110,7 +110,7 @@ impl ClientDriver {
         self.report_validity();
         let answered = self.session.take_answered();
         if answered.calls > 0 {
-            self.shared.free(answered, self.session.last_seen());
+            self.shared.free(answered);
             // This may have let waiting calls into the window.
             any = true;
         }
@@ -158,7 +158,10 @@ impl ClientDriver {
                     }
                     action
                 }
-                Some(Delivery::Reply(reply)) => self.session.reply(reply),
+                Some(Delivery::Reply(reply)) => {
+                    self.shared.record_seen(reply.zxid.max(self.session.last_seen()));
+                    self.session.reply(reply)
+                }
                 Some(Delivery::Watch(event)) => {
                     self.session.watch(&event);
                     DriverAction::Continue

@@ -157,10 +157,14 @@ impl Shared {
     }
 
     /// Frees the space of calls that were answered.
-    pub(super) fn free(&self, answered: Load, last_seen: Zxid) {
+    pub(super) fn free(&self, answered: Load) {
+        self.0.lock().window.free(answered);
+    }
+
+    /// Records the zxid of an answer. Call this before the caller gets the answer.
+    pub(super) fn record_seen(&self, zxid: Zxid) {
         let mut inner = self.0.lock();
-        inner.last_seen = inner.last_seen.max(last_seen);
-        inner.window.free(answered);
+        inner.last_seen = inner.last_seen.max(zxid);
     }
 
     pub(super) fn set_state(&self, state: SessionState, session: Option<SessionId>) {

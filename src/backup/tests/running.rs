@@ -38,7 +38,8 @@ fn restored_ensemble_has_the_state_and_its_clients_continue_unless_they_have_see
         assert_eq!(client.get("/a").await.unwrap().bytes(), "old");
         let mine = client.exists("/mine").await.unwrap().expect("the session continues");
         assert_eq!(Some(mine.ephemeral_owner), session);
-        assert!(client.create("/b", "").await.unwrap().stat.czxid > facts.zxid);
+        let created = client.create("/b", "").await.unwrap().stat.czxid;
+        assert!(created > facts.zxid && client.last_seen() >= created);
         assert_eq!(witness.get("/a").await.map(drop), Err(ClientError::OtherHistory));
         new.stop().await;
     });
