@@ -84,7 +84,7 @@ impl Peer {
             }
             // Last, because the other servers do not wait for it.
             idle &= !self.apply_some_held();
-            self.begin_election();
+            idle &= !self.begin_election();
             if self.halted || idle && !self.hand_over_without_vote() {
                 break;
             }
@@ -146,9 +146,10 @@ impl Peer {
     }
 
     /// Starts the wanted election once the end of the log is durable. Only then can the server vote with it.
-    pub(super) fn begin_election(&mut self) {
+    /// Returns whether it did.
+    pub(super) fn begin_election(&mut self) -> bool {
         if !self.wants_election || !self.core.zab.is_settled() {
-            return;
+            return false;
         }
         self.wants_election = false;
         let own = self.core.config.server;
@@ -157,6 +158,7 @@ impl Peer {
         let candidate = self.core.zab.candidate().map(vote);
         self.election.set_quorum(quorum.clone());
         self.election.start(self.core.now.time, candidate);
+        true
     }
 
     fn handle_election_output(&mut self, output: ElectionOutput) {
