@@ -115,7 +115,8 @@ impl Members {
         let next: Option<Ensemble> = text(NEXT).and_then(|text| text.parse().ok());
         let current = text(CONFIG).and_then(|text| Configuration::parse(&text));
         let mut known = Ensemble::default();
-        known.extend(current.iter().map(|current| &*current.members));
+        // A standalone server may have the data of a larger ensemble, but has left it.
+        known.extend(current.iter().filter(|_| !core.config.standalone).map(|current| &*current.members));
         // After a backup was restored, or the server left its ensemble, other voters decide than in the nodes.
         let Membership { voters, previous, .. } = core.zab.membership();
         let decides = |members: &Ensemble| {
@@ -127,10 +128,10 @@ impl Members {
         let configured = &core.config.ensemble;
         let is_old =
             |current: &Configuration| current.lists.get(&core.config.server) == Some(&hash_of(configured));
-        if !current.as_ref().is_some_and(is_old) {
+        if core.config.standalone || !current.as_ref().is_some_and(is_old) {
             known.extend([configured]);
         }
-        known.extend(next.as_ref());
+        known.extend(next.iter().filter(|_| !core.config.standalone));
         let version =
             core.state.tree.lookup(CONFIG).map_or(Zxid::ZERO, |(stat, _)| stat.mzxid.max(stat.pzxid));
         self.received.take_if(|(received, _)| *received <= version);

@@ -1,6 +1,6 @@
 //! A server serves clients while it is connected to a leader, or leads itself.
 
-use crate::types::{ClientId, Epoch, Read};
+use crate::types::{ClientId, Epoch, Read, VoterList};
 
 use super::leader_messages::LeaderRequest;
 use super::size::expensive_cost;
@@ -68,6 +68,21 @@ impl Peer {
         }
         self.update_role();
         self.forget_removed();
+        self.notify_absent_voters();
+    }
+
+    /// If this server is the only voter, sends its vote to the configured voters that have not joined.
+    /// If a backup was restored on several servers, each leads an ensemble of its own. The vote makes them report that.
+    fn notify_absent_voters(&mut self) {
+        let own = self.core.config.server;
+        if self.core.zab.membership().voters != VoterList::equal([own]) {
+            return;
+        }
+        for (server, member) in self.core.config.ensemble.members() {
+            if member.voting && self.core.zab.learners().all(|learner| learner.server != server) {
+                self.election.send_vote(server);
+            }
+        }
     }
 
     /// Reports to the leader whether this server's disk is full.

@@ -62,6 +62,46 @@ fn await_sync(cluster: &mut Cluster, server: u64) {
 }
 
 #[test]
+fn servers_that_each_lead_an_ensemble_of_their_own_report_each_other() {
+    let mut cluster = Cluster::new(3);
+    for server in [1, 2] {
+        cluster.lists.insert(sid(server), voter(server));
+        cluster.start(sid(server));
+        await_sync(&mut cluster, server);
+        cluster.stop(sid(server));
+    }
+    cluster.lists.clear();
+    // Their elections end before they can reach each other.
+    cluster.cut(sid(1), sid(2));
+    for server in [1, 2] {
+        cluster.start(sid(server));
+        await_sync(&mut cluster, server);
+    }
+    cluster.run_for(Duration::from_secs(1));
+    cluster.heal();
+    for server in [1, 2].map(sid) {
+        cluster.run_until("it reports the other", |c| {
+            c.events
+                .iter()
+                .any(|(at, event)| *at == server && matches!(event, PeerEvent::OtherEnsemble { .. }))
+        });
+    }
+}
+
+#[test]
+fn standalone_server_forgets_the_members_of_its_former_ensemble() {
+    let mut cluster = Cluster::running(3);
+    let admin = cluster.connect_admin(sid(1));
+    change(&mut cluster, admin, MemberChange::remove([sid(2)])).unwrap();
+    (1..=3).for_each(|server| cluster.stop(sid(server)));
+    cluster.lists.insert(sid(1), voter(1));
+    let mut cluster = cluster.tuned(|config| config.standalone = true);
+    cluster.start(sid(1));
+    await_sync(&mut cluster, 1);
+    assert_eq!(members(&cluster, 1), [sid(1)]);
+}
+
+#[test]
 fn observer_joins_and_leaves() {
     let mut cluster = Cluster::running(3);
     let admin = cluster.connect_admin(sid(1));
