@@ -14,7 +14,7 @@ use bytes::Bytes;
 use quorate::tree::{Tree, TreeLimits};
 use quorate::types::{Acl, Caller, Change, Lifetime, Read, SessionId, Txn, WallTime, ZnodePath, Zxid};
 
-use self::pauses::{Pauses, cpu_time};
+use self::pauses::{Pauses, cpu_time, resident};
 
 const NODES: u64 = 1_000_000;
 const DIRECTORIES: u64 = 1_000;
@@ -66,10 +66,4 @@ fn apply(tree: &mut Tree, number: u64, txn: &Txn, changes: &mut Vec<Change>) {
 
 fn per_node(before: u64) -> u64 {
     resident().saturating_sub(before) / NODES
-}
-
-/// Returns the size of the resident set in bytes, or 0 if there is no `/proc`.
-fn resident() -> u64 {
-    let pages = std::fs::read_to_string("/proc/self/statm").ok();
-    pages.and_then(|text| text.split(' ').nth(1)?.parse::<u64>().ok()).map_or(0, |pages| pages * 4096)
 }

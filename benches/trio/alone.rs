@@ -33,6 +33,8 @@ pub struct SingleServer {
     tag: u64,
     /// The most work and the longest time of any step since [`take_largest`](Self::take_largest) was last called.
     largest: Step,
+    /// Whether the time of each step is measured. That takes longer than a small request.
+    pub is_timed: bool,
 }
 
 impl SingleServer {
@@ -53,7 +55,8 @@ impl SingleServer {
         };
         let peer = Peer::new(config, recovered, None, now).expect("the configuration is valid");
         let (finished, answers, largest) = (VecDeque::new(), BTreeMap::new(), Step::default());
-        let mut server = Self { peer, now, finished, answers, last_client: 0, tag: 0, largest };
+        let mut server =
+            Self { peer, now, finished, answers, last_client: 0, tag: 0, largest, is_timed: true };
         server.step(Peer::handle_timeout);
         server.advance(Duration::from_secs(1));
         assert!(server.peer.status(server.now).serving);
@@ -151,10 +154,11 @@ impl SingleServer {
 
     /// Runs and measures one step: a call, and the outputs that follow from it.
     fn step(&mut self, call: impl FnOnce(&mut Peer, Now)) {
-        let (work, started) = (self.peer.work_done(), cpu_time());
+        let (work, started) = (self.peer.work_done(), self.is_timed.then(cpu_time));
         call(&mut self.peer, self.now);
         let outputs: Vec<Output> = std::iter::from_fn(|| self.peer.poll_output()).collect();
-        let step = Step { work: self.peer.work_done() - work, time: cpu_time() - started };
+        let time = started.map_or(Duration::ZERO, |started| cpu_time() - started);
+        let step = Step { work: self.peer.work_done() - work, time };
         self.largest.work = self.largest.work.max(step.work);
         self.largest.time = self.largest.time.max(step.time);
         for output in outputs {

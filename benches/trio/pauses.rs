@@ -1,4 +1,4 @@
-//! Measures how long single steps take, in processor time of the thread.
+//! Measures how long single steps take, in processor time of the thread, and how much memory the process uses.
 
 use std::fmt;
 use std::time::Duration;
@@ -33,4 +33,11 @@ impl fmt::Display for Pauses {
 pub fn cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
+/// Returns the size of the resident set in bytes, or 0 if there is no `/proc`.
+#[allow(dead_code, reason = "not every bench uses it")]
+pub fn resident() -> u64 {
+    let pages = std::fs::read_to_string("/proc/self/statm").ok();
+    pages.and_then(|text| text.split(' ').nth(1)?.parse::<u64>().ok()).map_or(0, |pages| pages * 4096)
 }
