@@ -5,15 +5,53 @@
 
 One server becomes three, then five, then three again. Then one that was removed replaces a killed one, and all servers move to new addresses.
 Meanwhile a client writes at each server. After each step it prints the longest time without a write at a server that the step did not stop. At the end every
-acknowledged write must exist. Needs only Python.
+acknowledged write must exist, and every ephemeral of a session that lasted through all steps. Needs only Python.
 """
 
 import argparse
+import itertools
 import os
 import subprocess
+import threading
 import time
 
+from load import OPEN
 from members import Servers, Writes, check_writes
+from wire import Closed, Session
+
+EPHEMERAL = 1
+
+
+class Ephemerals(threading.Thread):
+    """Creates ephemerals in one session. If its server is lost, it resumes the session at the next one."""
+
+    def __init__(self, ports):
+        super().__init__(daemon=True)
+        self.addresses = itertools.cycle(f"127.0.0.1:{port}" for port in ports)
+        self.session, self.done, self.stops = Session(next(self.addresses)), [], False
+        self.resume = (self.session.id, self.session.password)
+        self.start()
+
+    def run(self):
+        for number in itertools.takewhile(lambda _: not self.stops, itertools.count()):
+            try:
+                self.session = self.session or Session(next(self.addresses), resume=self.resume)
+                if self.session.call("create", f"/e-{number}", b"", OPEN, EPHEMERAL).error == 0:
+                    self.done.append(f"e-{number}")
+            except (OSError, Closed):
+                self.session = None
+            time.sleep(0.005)
+
+    def check(self):
+        """Stops. The session must still exist, and so must every acknowledged ephemeral."""
+        self.stops = True
+        self.join()
+        if not self.session or self.session.id != self.resume[0]:
+            raise SystemExit("the session with the ephemerals is lost")
+        lost = set(self.done) - set(self.session.call("children", "/").body[0])
+        print(f"{len(self.done)} ephemerals acknowledged, {len(lost)} lost")
+        if lost:
+            raise SystemExit(f"ephemerals are lost, for example {min(lost)}")
 
 
 class Ensemble(Servers):
@@ -59,6 +97,7 @@ def main():
 
     ensemble.run("1", members="1")
     ensemble.wait("1", 30)
+    ephemerals = Ephemerals(ensemble.clients.values())
     ensemble.run("2", "3", members="123")
     ensemble.step("one server becomes three", lambda: ensemble.command("1", "join", ensemble.line("2"), ensemble.line("3")), "1")
     ensemble.run("4", "5", members="12345")
@@ -82,6 +121,7 @@ def main():
 
         ensemble.step(f"server {server} moves to another address", move, others)
     print(ensemble.command("2", "members").strip())
+    ephemerals.check()
     check_writes(ensemble, list(ensemble.writers.values()), "2")
 
 
