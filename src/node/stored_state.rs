@@ -5,7 +5,7 @@ use crate::storage::{Storage, StorageError};
 use crate::types::{EnsembleId, LogEntry, SnapshotChunk, WallTime, Zxid};
 
 /// How many bytes of a snapshot or of the log are read at a time.
-const PIECE_LEN: usize = 1 << 20;
+const PIECE_LEN: usize = 128 << 10;
 
 /// The state of a running server at one zxid, as its storage has it.
 #[derive(Debug)]

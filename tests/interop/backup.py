@@ -94,6 +94,7 @@ def main():
     parser.add_argument("--rate", type=int, default=1_500, help="writes per second, all servers together")
     parser.add_argument("--rounds", type=int, default=10)
     parser.add_argument("--pause", type=float, default=3, help="seconds without a backup in each round")
+    parser.add_argument("--file", help="where to save the backups; by default on the disk of the servers")
     options = parser.parse_args()
     servers = Servers(options.program)
     try:
@@ -122,7 +123,7 @@ def measure(servers, options):
     writes = []
     threading.Thread(target=collect, args=(results, writes), daemon=True).start()
     time.sleep(3)
-    file = os.path.join(servers.dir, "backup")
+    file = options.file or os.path.join(servers.dir, "backup")
     windows = []
     for number in range(options.rounds):
         began = time.monotonic()

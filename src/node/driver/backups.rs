@@ -13,6 +13,16 @@ use crate::types::{LogOp, Now, Time, WriteBatch, Zxid};
 /// How long the server keeps data for one backup. Without a limit, a backup that never ends would fill the disk.
 const MAX_AGE: Duration = Duration::from_secs(60 * 60);
 
+/// After each read, a backup pauses for this many times the duration of the read. At full speed, it would take a
+/// processor and the disk away from the clients' writes.
+const PAUSE_AFTER_READ: u32 = 50;
+
+/// The upper limit for that pause. It allows about 10 MB per second.
+const LONGEST_PAUSE: Duration = Duration::from_millis(10);
+
+/// After this time a backup no longer pauses, so that a very large one ends before [`MAX_AGE`].
+const FULL_SPEED_AFTER: Duration = Duration::from_secs(10 * 60);
+
 /// The running backups. The storage must keep the data that they still read.
 #[derive(Default)]
 pub(super) struct Backups(Vec<RunningBackup>);
@@ -31,6 +41,14 @@ impl Backups {
         let reader = Arc::new(());
         self.0.push(RunningBackup { from, started: now, reader: Arc::downgrade(&reader) });
         reader
+    }
+
+    /// Returns how long a backup may pause after a read.
+    fn longest_pause(&self, now: Time) -> Duration {
+        let is_late = |backup: &RunningBackup| {
+            backup.reader.strong_count() > 0 && now.since(backup.started) >= FULL_SPEED_AFTER
+        };
+        if self.0.iter().any(is_late) { Duration::ZERO } else { LONGEST_PAUSE }
     }
 
     /// Restricts the purges of a batch to what no backup reads. The peer may assume that more was removed.
@@ -63,8 +81,11 @@ impl Driver {
         mut reader: StateReader,
         answer: oneshot::Sender<StateRead>,
     ) {
+        let (clock, longest_pause) = (Arc::clone(&self.clock), self.backups.longest_pause(now.time));
         self.call_storage(now, "reading the data of a backup", |storage| async move {
             let part = reader.next(&*storage).await;
+            let ended = clock.now().time;
+            clock.sleep_until(ended + (ended.since(now.time) * PAUSE_AFTER_READ).min(longest_pause)).await;
             // Fails only if the backup was abandoned.
             drop(answer.send((reader, part)));
             Ok(Completion::Done)
@@ -75,6 +96,16 @@ impl Driver {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn backup_that_takes_long_continues_at_full_speed() {
+        let mut backups = Backups::default();
+        let running = backups.begin(Time::ZERO, Zxid::ZERO);
+        assert_eq!(backups.longest_pause(Time::ZERO), LONGEST_PAUSE);
+        assert_eq!(backups.longest_pause(Time::ZERO + FULL_SPEED_AFTER), Duration::ZERO);
+        drop(running);
+        assert_eq!(backups.longest_pause(Time::ZERO + FULL_SPEED_AFTER), LONGEST_PAUSE);
+    }
 
     #[test]
     fn storage_keeps_what_the_oldest_running_backup_reads() {
