@@ -49,7 +49,7 @@ pub(super) fn stat_hash(node: &Node, key: u64, acl_hash: u64) -> u64 {
         node.ctime().as_millis() as u64,
         revision.mtime.as_millis() as u64,
         node.created(),
-        node.ordinal,
+        node.ordinal(),
         (u64::from(revision.version as u32) << 32) | u64::from(node.aversion() as u32),
         kind,
         detail,

@@ -87,7 +87,7 @@ impl Tree {
             let parent = parent.extra_mut();
             parent.pzxid = zxid;
             if let Some(children) = &mut parent.children {
-                children.remove(node.ordinal, node.name_bytes());
+                children.remove(node.ordinal(), node.name_bytes());
                 if children.len() == 0 {
                     parent.children = None;
                     if let Kind::Container(emptied) = &mut parent.kind {

@@ -60,30 +60,30 @@ impl Kind {
     }
 }
 
-/// A znode, in 64 bytes and one allocation.
+/// A znode, in 56 bytes and one allocation.
 ///
 /// Most nodes of a large tree are persistent, have little data and never had children. Only the others need a second
 /// allocation, for their [`Extra`] fields.
 #[derive(Debug)]
 pub(super) struct Node {
-    /// The name, then the data unless it is long, then the [`Revision`] if the node `is_revised`.
+    /// The name, then the data unless it is long, then the [`Revision`] if the node [`IS_REVISED`].
     bytes: Box<[u8]>,
     extra: Option<Box<Extra>>,
     czxid: Zxid,
     ctime: WallTime,
-    /// The place in the order of the parent's children. Children that are created later have larger ordinals.
-    pub(super) ordinal: u64,
+    /// The largest value means that the ordinal is in `extra`.
+    ordinal: u32,
     pub(super) parent: NodeId,
     pub(super) acl: AclId,
-    name_len: u32,
-    has_data: bool,
-    /// Whether the data was set since the node was created.
-    is_revised: bool,
+    /// The largest value means that the length is in `extra`.
+    name_len: u16,
+    /// [`HAS_DATA`] and [`IS_REVISED`].
+    flags: u8,
     /// Whether the node is below `/zookeeper/quota`. Such nodes are not part of the digest.
     pub(super) below_quota: bool,
 }
 
-const _: () = assert!(size_of::<Option<Node>>() <= 64);
+const _: () = assert!(size_of::<Option<Node>>() <= 56);
 
 /// The fields that keep their first value in most nodes.
 #[derive(Debug)]
@@ -97,6 +97,8 @@ pub(super) struct Extra {
     pub(super) aversion: i32,
     /// Data that is longer than [`COPIED_LEN`].
     long_data: Option<Arc<[u8]>>,
+    ordinal: u64,
+    name_len: u32,
 }
 
 /// When and how often the data of a node was set.
@@ -120,6 +122,11 @@ pub(super) struct NewNode<'a> {
 /// Data of up to this length is copied for a reader. Longer data is shared.
 const COPIED_LEN: usize = 1 << 10;
 
+/// The flag for a node that has data, even if it is empty.
+const HAS_DATA: u8 = 1;
+/// The flag for a node whose data was set after it was created.
+const IS_REVISED: u8 = 2;
+
 impl Node {
     /// Creates a node. It copies the data, which would otherwise keep a whole network buffer alive.
     pub(super) fn new(new: NewNode<'_>, parent: NodeId, ordinal: u64, acl: AclId) -> Self {
@@ -129,33 +136,34 @@ impl Node {
             extra: None,
             czxid: new.zxid,
             ctime: new.time,
-            ordinal,
+            ordinal: ordinal.try_into().unwrap_or(u32::MAX),
             parent,
             acl,
-            // Lossless, because each name was received in one frame.
-            name_len: new.name.len() as u32,
-            has_data: new.data.is_some(),
-            is_revised: false,
+            name_len: new.name.len().try_into().unwrap_or(u16::MAX),
+            flags: new.data.map_or(0, |_| HAS_DATA),
             below_quota: false,
         };
-        if new.kind != Kind::Persistent || long.is_some() {
+        let is_large = long.is_some() || node.ordinal == u32::MAX || node.name_len == u16::MAX;
+        if is_large || new.kind != Kind::Persistent {
             let extra = node.extra_mut();
             (extra.kind, extra.long_data) = (new.kind, long);
+            // Lossless, because each name was received in one frame.
+            (extra.ordinal, extra.name_len) = (ordinal, new.name.len() as u32);
         }
         node
     }
 
     pub(super) fn set_data(&mut self, data: Option<&[u8]>, revision: Revision) {
         let (short, long) = short_or_long(data);
-        let revision = revision.to_bytes();
-        match self.bytes.get_mut(self.name_len as usize..).and_then(<[u8]>::split_last_chunk_mut) {
+        let (revision, name_len) = (revision.to_bytes(), self.name_len());
+        match self.bytes.get_mut(name_len..).and_then(<[u8]>::split_last_chunk_mut) {
             Some((old, old_revision)) if old.len() == short.len() => {
                 old.copy_from_slice(short);
                 *old_revision = revision;
             }
             _ => self.bytes = [self.name_bytes(), short, &revision].concat().into(),
         }
-        (self.has_data, self.is_revised) = (data.is_some(), true);
+        self.flags = IS_REVISED | data.map_or(0, |_| HAS_DATA);
         if long.is_some() || self.extra.is_some() {
             self.extra_mut().long_data = long;
         }
@@ -171,6 +179,8 @@ impl Node {
                 kind: Kind::Persistent,
                 aversion: 0,
                 long_data: None,
+                ordinal: self.ordinal.into(),
+                name_len: self.name_len.into(),
             })
         })
     }
@@ -192,15 +202,15 @@ impl Node {
 
     /// Like [`name`](Self::name), without the cost of validating the text.
     pub(super) fn name_bytes(&self) -> &[u8] {
-        self.bytes.get(..self.name_len as usize).unwrap_or_default()
+        self.bytes.get(..self.name_len()).unwrap_or_default()
     }
 
     pub(super) fn data(&self) -> Option<&[u8]> {
         if let Some(long) = self.long_data() {
             return Some(long);
         }
-        let end = self.bytes.len() - if self.is_revised { Revision::LEN } else { 0 };
-        self.bytes.get(self.name_len as usize..end).filter(|_| self.has_data)
+        let end = self.bytes.len() - if self.has(IS_REVISED) { Revision::LEN } else { 0 };
+        self.bytes.get(self.name_len()..end).filter(|_| self.has(HAS_DATA))
     }
 
     pub(super) fn data_len(&self) -> usize {
@@ -217,8 +227,16 @@ impl Node {
 
     pub(super) fn revision(&self) -> Revision {
         match self.bytes.last_chunk() {
-            Some(bytes) if self.is_revised => Revision::from_bytes(bytes),
+            Some(bytes) if self.has(IS_REVISED) => Revision::from_bytes(bytes),
             _ => Revision { mzxid: self.czxid, mtime: self.ctime, version: 0 },
+        }
+    }
+
+    /// Returns the place in the order of the parent's children. Children that are created later have larger ordinals.
+    pub(super) fn ordinal(&self) -> u64 {
+        match &self.extra {
+            Some(extra) if self.ordinal == u32::MAX => extra.ordinal,
+            _ => self.ordinal.into(),
         }
     }
 
@@ -288,6 +306,17 @@ impl Node {
         Self { bytes: self.bytes.clone(), extra: self.extra.as_deref().map(copy).map(Box::new), ..*self }
     }
 
+    fn has(&self, flag: u8) -> bool {
+        self.flags & flag != 0
+    }
+
+    fn name_len(&self) -> usize {
+        match &self.extra {
+            Some(extra) if self.name_len == u16::MAX => extra.name_len as usize,
+            _ => self.name_len.into(),
+        }
+    }
+
     fn long_data(&self) -> Option<&Arc<[u8]>> {
         self.extra.as_ref()?.long_data.as_ref()
     }
@@ -320,5 +349,25 @@ fn short_or_long(data: Option<&[u8]>) -> (&[u8], Option<Arc<[u8]>>) {
     match data.unwrap_or_default() {
         long if long.len() > COPIED_LEN => (&[], Some(long.into())),
         short => (short, None),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_names_and_large_ordinals_are_kept() {
+        let (zxid, time) = (Zxid::ZERO, WallTime::default());
+        for name in [1, 0xfffe, 0xffff, 0x1_0000].map(|len| "n".repeat(len)) {
+            for ordinal in [2, 0xffff_fffe, 0xffff_ffff, 0x1_0000_0000] {
+                let new = NewNode { name: &name, data: None, kind: Kind::Persistent, zxid, time };
+                let mut node = Node::new(new, NodeId::NONE, ordinal, AclId(0));
+                node.set_data(Some(b"data"), Revision { mzxid: zxid, mtime: time, version: 1 });
+                let copy = node.without_children();
+                assert_eq!((copy.name().len(), copy.ordinal()), (name.len(), ordinal));
+                assert_eq!(copy.data(), Some(&b"data"[..]));
+            }
+        }
     }
 }

@@ -28,7 +28,7 @@ pub(super) fn put_node(out: &mut BytesMut, id: NodeId, node: &Node, acl: Option<
         ctime as u64,
         revision.mtime.as_millis().wrapping_sub(ctime) as u64,
         node.created(),
-        node.ordinal,
+        node.ordinal(),
         revision.version as u64,
         node.aversion() as u64,
         kind,

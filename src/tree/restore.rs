@@ -131,7 +131,7 @@ impl TreeRestore {
         self.tree.index_node(id.in_tree);
         let node = self.tree.slab.get(id.in_tree);
         // Reserved nodes have children that do not count as created.
-        if node.created() == 0 && node.ordinal >= FIRST_ORDINAL {
+        if node.created() == 0 && node.ordinal() >= FIRST_ORDINAL {
             return Ok(false);
         }
         self.parents.push(id.in_tree);
@@ -148,7 +148,7 @@ impl TreeRestore {
         if above.kind().is_ephemeral() {
             return Err("an ephemeral node has children");
         }
-        if node.ordinal >= above.created().saturating_add(FIRST_ORDINAL) {
+        if node.ordinal() >= above.created().saturating_add(FIRST_ORDINAL) {
             return Err("a parent has created fewer children than it has");
         }
         match node.name_bytes() {
@@ -163,7 +163,7 @@ impl TreeRestore {
         self.names.push(parent, node.name_bytes(), id);
         let key = above.children().map_or_else(|| digest::key(&tree.slab, above), |known| known.parent_key);
         let below_quota = above.below_quota || parent == tree.quota_root;
-        let (ordinal, usage) = (node.ordinal, node.usage());
+        let (ordinal, usage) = (node.ordinal(), node.usage());
         tree.slab.get_mut(parent).children_or_new(key).push(ordinal, id);
         tree.count_in_parent(id, parent, usage);
         let node = tree.slab.get_mut(id);

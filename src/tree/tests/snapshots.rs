@@ -151,7 +151,7 @@ fn snapshot_detects_a_corrupted_name() {
         let id = leader.tree.find(path).unwrap();
         let old = leader.tree.slab.get_mut(id);
         let new = NewNode { name, data: old.data(), kind: old.kind(), zxid: old.czxid(), time: old.ctime() };
-        let mut renamed = Node::new(new, old.parent, old.ordinal, old.acl);
+        let mut renamed = Node::new(new, old.parent, old.ordinal(), old.acl);
         renamed.below_quota = old.below_quota;
         *old = renamed;
         snapshot(&mut leader.tree, 100);
