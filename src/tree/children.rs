@@ -1,11 +1,20 @@
+use std::cell::OnceCell;
 use std::mem;
 
 use super::ids::NodeId;
-use super::listing::{LISTING_MIN_CHILDREN, Listing};
+use super::listing::Listing;
 use super::quota::Usage;
 
 /// Lists with at most this many slots are not compacted.
 const SMALL: usize = 16;
+
+/// The smallest number of children that get a [`Listing`]. The first read makes it, so it takes no memory if nobody lists them.
+const LISTING_MIN_CHILDREN: usize = 1_000;
+
+/// From this number of children, or this length of their names, a listing is kept even before the first read. Making it
+/// later would take too long.
+const ALWAYS_LISTED_CHILDREN: usize = 4_000;
+const ALWAYS_LISTED_LEN: usize = 1 << 20;
 
 /// The children of one node in the order of their creation, which is the same on all replicas.
 ///
@@ -26,8 +35,10 @@ pub(super) struct Children {
     pub(super) parent_key: u64,
     /// The usage of all nodes below the parent.
     pub(super) below: Usage,
+    /// The length of all names together, in bytes.
+    names_len: usize,
     /// The names as text, if there are many.
-    pub(super) listing: Option<Box<Listing>>,
+    listing: OnceCell<Box<Listing>>,
 }
 
 impl Children {
@@ -36,7 +47,15 @@ impl Children {
     }
 
     /// Adds a child. Unless its ordinal is larger than all others, call [`sort`](Self::sort) before any other method.
-    pub(super) fn push(&mut self, ordinal: u64, id: NodeId) {
+    pub(super) fn add(&mut self, ordinal: u64, id: NodeId, name: &[u8]) {
+        self.push(ordinal, id);
+        self.names_len += name.len();
+        if let Some(listing) = self.listing.get_mut() {
+            listing.push(ordinal, name);
+        }
+    }
+
+    fn push(&mut self, ordinal: u64, id: NodeId) {
         if self.last.checked_add(1) != Some(ordinal) {
             for at in self.ordinals.len()..self.slots.len() {
                 self.ordinals.push(self.ordinal_at(at));
@@ -66,11 +85,12 @@ impl Children {
         let Some(slot) = self.slots.get_mut(at).filter(|slot| **slot != NodeId::NONE) else { return };
         *slot = NodeId::NONE;
         self.len -= 1;
-        if let Some(listing) = &mut self.listing {
+        self.names_len -= name.len();
+        if let Some(listing) = self.listing.get_mut() {
             listing.remove(ordinal, name);
         }
         if self.len < LISTING_MIN_CHILDREN / 2 {
-            self.listing = None;
+            self.listing.take();
         }
         if at == self.front {
             self.front += self.slots.iter().skip(at).take_while(|id| **id == NodeId::NONE).count();
@@ -82,6 +102,28 @@ impl Children {
 
     pub(super) fn len(&self) -> usize {
         self.len
+    }
+
+    /// Returns the length of all names together, in bytes.
+    pub(super) fn names_len(&self) -> usize {
+        self.names_len
+    }
+
+    /// Returns whether the listing must be made now, instead of at the first read.
+    pub(super) fn needs_listing(&self) -> bool {
+        self.len >= ALWAYS_LISTED_CHILDREN || self.names_len >= ALWAYS_LISTED_LEN
+    }
+
+    /// Returns the names as text, or `None` if there are few. The first call collects them with `name_of`.
+    pub(super) fn listing<'a>(&self, mut name_of: impl FnMut(NodeId) -> &'a [u8]) -> Option<&Listing> {
+        if self.len < LISTING_MIN_CHILDREN {
+            return self.listing.get().map(Box::as_ref);
+        }
+        Some(self.listing.get_or_init(|| {
+            let mut listing = Box::<Listing>::default();
+            self.iter().for_each(|(ordinal, id)| listing.push(ordinal, name_of(id)));
+            listing
+        }))
     }
 
     /// Returns the children with their ordinals, in order.
@@ -183,6 +225,21 @@ mod tests {
                 assert_eq!(children.len(), model.len());
             }
         }
+    }
+
+    #[test]
+    fn listing_is_made_by_the_first_read_and_then_kept_up_to_date() {
+        let names: Vec<_> = (0..1_002).map(|number| format!("n{number}")).collect();
+        let mut children = Children::default();
+        (0..1_001).for_each(|at| children.add(at as u64, NodeId(at as u32), names[at].as_bytes()));
+        assert!(!children.needs_listing() && children.listing.get().is_none());
+        children.listing(|id| names[id.0 as usize].as_bytes());
+
+        children.remove(0, b"n0");
+        children.add(1_001, NodeId(1_001), b"n1001");
+        let listed = children.listing(|_| panic!("no node is read again")).unwrap().names(children.len());
+        assert!(listed.iter().eq(&names[1..]));
+        assert_eq!(children.names_len(), names[1..].concat().len());
     }
 
     #[test]

@@ -5,7 +5,6 @@ use std::collections::btree_map::Entry;
 use crate::types::{Acl, WallTime, Zxid};
 
 use super::digest;
-use super::listing::{LISTING_MIN_CHILDREN, Listing};
 use super::node::{FIRST_ORDINAL, Kind, NewNode, Node, NodeId, Revision};
 use super::quota::Usage;
 use super::tree::Tree;
@@ -31,29 +30,17 @@ impl Tree {
             let extra = parent.extra_mut();
             extra.created = extra.created.saturating_add(1);
             extra.pzxid = new.zxid;
-            let children = parent.children_or_new(key);
-            children.push(ordinal, id);
-            if let Some(listing) = &mut children.listing {
-                listing.push(ordinal, new.name.as_bytes());
-            }
+            parent.children_or_new(key).add(ordinal, id, new.name.as_bytes());
         });
         self.index_node(id);
         self.ensure_listing(parent);
         Some(id)
     }
 
-    /// Starts to keep the names of a node's children as text, if there are many.
+    /// Starts to keep the names of a node's children as text, if there are too many to collect them for a read.
     pub(super) fn ensure_listing(&mut self, parent: NodeId) {
-        let Some(children) = self.slab.get(parent).children() else { return };
-        if children.len() < LISTING_MIN_CHILDREN || children.listing.is_some() {
-            return;
-        }
-        let mut listing = Box::new(Listing::default());
-        for (ordinal, id) in children.iter() {
-            listing.push(ordinal, self.slab.get(id).name_bytes());
-        }
-        if let Some(children) = self.slab.get_mut(parent).children_mut() {
-            children.listing = Some(listing);
+        if let Some(children) = self.slab.get(parent).children().filter(|children| children.needs_listing()) {
+            children.listing(|id| self.slab.get(id).name_bytes());
         }
     }
 

@@ -3,9 +3,6 @@ use std::sync::Arc;
 use crate::types::ChildNames;
 use crate::types::names::{BLOCK_LEN, names_in, put_name};
 
-/// The smallest number of children whose names are kept as text.
-pub(super) const LISTING_MIN_CHILDREN: usize = 1_000;
-
 /// The names of many children as text, in the order of their creation. The text is stored in blocks, which the results
 /// of reads share.
 ///
@@ -13,8 +10,6 @@ pub(super) const LISTING_MIN_CHILDREN: usize = 1_000;
 #[derive(Debug, Default)]
 pub(super) struct Listing {
     blocks: Vec<Block>,
-    /// The length of all names together, in bytes.
-    len: usize,
 }
 
 #[derive(Debug)]
@@ -27,7 +22,6 @@ struct Block {
 impl Listing {
     /// Adds a child. Its ordinal must be larger than all others.
     pub(super) fn push(&mut self, ordinal: u64, name: &[u8]) {
-        self.len += name.len();
         match self.blocks.last_mut() {
             Some(block) if block.text.len() + size_of::<u32>() + name.len() <= BLOCK_LEN => {
                 put_name(Arc::make_mut(&mut block.text), name)
@@ -56,7 +50,6 @@ impl Listing {
         if end > block.text.len() {
             return;
         }
-        self.len -= name.len();
         if end - start == block.text.len() {
             self.blocks.remove(at);
         } else {
@@ -67,11 +60,6 @@ impl Listing {
     /// Returns the names. `count` is their number.
     pub(super) fn names(&self, count: usize) -> ChildNames {
         ChildNames::from_blocks(self.blocks.iter().map(|block| Arc::clone(&block.text)).collect(), count)
-    }
-
-    /// Returns the length of all names together, in bytes.
-    pub(super) fn len(&self) -> usize {
-        self.len
     }
 
     /// Returns the number of blocks.
@@ -101,7 +89,6 @@ mod tests {
         listing.push(2_000, b"n0");
         let names = listing.names(expected.len());
         assert!(names.iter().eq(expected.iter().map(|(_, name)| name.as_str())));
-        assert_eq!(listing.len(), expected.iter().map(|(_, name)| name.len()).sum::<usize>());
         assert!(listing.blocks() < 10);
     }
 }

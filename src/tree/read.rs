@@ -211,11 +211,12 @@ impl Tree {
 
     fn names_of(&self, node: &Node, budget: &mut ReadBudget) -> Result<ChildNames, ErrorCode> {
         let Some(children) = node.children() else { return Ok(ChildNames::default()) };
-        let Some(listing) = &children.listing else {
+        // Making the listing does not count against the budget. Otherwise the result would depend on earlier reads.
+        let Some(listing) = children.listing(|id| self.slab.get(id).name_bytes()) else {
             let ids = children.iter().map(|(_, id)| id);
             return self.names(ids, children.len(), budget).map(ChildNames::from);
         };
-        budget.spend(children.len().saturating_mul(ITEM_LEN).saturating_add(listing.len()))?;
+        budget.spend(children.len().saturating_mul(ITEM_LEN).saturating_add(children.names_len()))?;
         budget.visit(listing.blocks(), 0);
         Ok(listing.names(children.len()))
     }

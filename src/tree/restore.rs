@@ -29,6 +29,8 @@ pub(crate) struct TreeRestore {
     orphans: BTreeMap<NodeId, Vec<RestoredId>>,
     /// The ids of the restored ACLs, by their ids in the snapshot.
     acls: BTreeMap<AclId, AclId>,
+    /// The name of the node that is being attached. A field only to reuse its memory.
+    name: Vec<u8>,
 }
 
 /// The two ids of a restored node.
@@ -48,6 +50,7 @@ impl TreeRestore {
             parent_ids: NodeIdMap::default(),
             orphans: BTreeMap::new(),
             acls: BTreeMap::new(),
+            name: Vec::new(),
         }
     }
 
@@ -164,7 +167,8 @@ impl TreeRestore {
         let key = above.children().map_or_else(|| digest::key(&tree.slab, above), |known| known.parent_key);
         let below_quota = above.below_quota || parent == tree.quota_root;
         let (ordinal, usage) = (node.ordinal(), node.usage());
-        tree.slab.get_mut(parent).children_or_new(key).push(ordinal, id);
+        node.name_bytes().clone_into(&mut self.name);
+        tree.slab.get_mut(parent).children_or_new(key).add(ordinal, id, &self.name);
         tree.count_in_parent(id, parent, usage);
         let node = tree.slab.get_mut(id);
         (node.parent, node.below_quota) = (parent, below_quota);

@@ -240,7 +240,7 @@ impl Tree {
         if parent != NodeId::NONE {
             self.names.insert(parent, name.as_bytes(), id);
             let key = digest::key(&self.slab, self.slab.get(parent));
-            self.slab.get_mut(parent).children_or_new(key).push(ordinal, id);
+            self.slab.get_mut(parent).children_or_new(key).add(ordinal, id, name.as_bytes());
         }
         self.index_node(id);
         if parent != self.root {
