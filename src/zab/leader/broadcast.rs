@@ -200,15 +200,9 @@ impl Leader {
     }
 
     /// Steps down if there is no quorum, or if a quorum continues while this server's disk hangs.
-    pub(super) fn check_quorum(&self, core: &Core) -> Result<(), StepDownReason> {
+    pub(super) fn check_quorum(&mut self, core: &Core) -> Result<(), StepDownReason> {
         if !self.is_established() {
-            let timeout = |learner: &LearnerLink| {
-                core.timeouts().max(learner.timeouts).init + learner.link.transfer_time()
-            };
-            let longest = self.learners.values().map(timeout).fold(core.timeouts().init, Duration::max);
-            if self.progress + longest <= core.now {
-                return Err(StepDownReason::NoQuorum);
-            }
+            self.check_bid(core)?;
             if !self.serves {
                 return Ok(());
             }
@@ -224,6 +218,20 @@ impl Leader {
             Some(heard) if heard + core.config.sync_timeout > core.now => Ok(()),
             _ => Err(StepDownReason::QuorumLost),
         }
+    }
+
+    /// Gives up a bid that makes no progress. Slow disks and links get more time, but only while a quorum is connected.
+    fn check_bid(&mut self, core: &Core) -> Result<(), StepDownReason> {
+        let timeout =
+            |learner: &LearnerLink| core.timeouts().max(learner.timeouts).init + learner.link.transfer_time();
+        let longest = self.learners.values().map(timeout).fold(core.timeouts().init, Duration::max);
+        let has_joined = |server| self.satisfies(core, true, server, |learner| learner.counts_for_quorum);
+        let usual = core.config.init_timeout;
+        let lacks_quorum = longest > usual && !self.quorum.is_reached(has_joined);
+        self.lacks_quorum_since = lacks_quorum.then(|| self.lacks_quorum_since.unwrap_or(core.now));
+        let is_over = self.progress + longest <= core.now
+            || self.lacks_quorum_since.is_some_and(|since| since.max(self.progress) + usual <= core.now);
+        if is_over { Err(StepDownReason::NoQuorum) } else { Ok(()) }
     }
 
     /// Sends a heartbeat to all learners.

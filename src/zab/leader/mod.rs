@@ -43,6 +43,8 @@ pub(super) struct Leader {
     voters_heard: BTreeMap<ServerId, Time>,
     /// When the bid last made progress: it entered a stage, or the synchronisation of a learner advanced.
     progress: Time,
+    /// Since when a bid with an extended timeout has had too few learners.
+    lacks_quorum_since: Option<Time>,
     next_tick: Time,
     /// The number of the last heartbeat.
     round: u64,
@@ -89,6 +91,7 @@ impl Leader {
             learners: BTreeMap::new(),
             voters_heard: BTreeMap::new(),
             progress: core.now,
+            lacks_quorum_since: None,
             next_tick: core.now + core.config.heartbeat,
             round: 0,
             requested: None,
@@ -404,6 +407,7 @@ impl Leader {
     pub(super) fn each_time(&mut self, mut change: impl FnMut(&mut Time)) {
         change(&mut self.progress);
         change(&mut self.next_tick);
+        self.lacks_quorum_since.iter_mut().for_each(&mut change);
         self.requests_processed_at.iter_mut().for_each(&mut change);
         self.voters_heard.values_mut().for_each(&mut change);
         self.learners.values_mut().for_each(|learner| learner.each_time(&mut change));

@@ -27,7 +27,7 @@ pub(super) struct Learner {
     /// The current link. `None` while the learner waits to open the next one.
     link: Option<LinkEnd>,
     phase: LearnerPhase,
-    /// When the last message of the leader arrived.
+    /// When the leader last sent a message as a leader.
     heard: Time,
     /// The timeouts that the leader reported.
     leader_timeouts: Timeouts,
@@ -138,7 +138,9 @@ impl Learner {
                 }
             }
         }
-        self.heard = core.now;
+        if !matches!(body, Body::NotLeading) {
+            self.heard = core.now;
+        }
         if self.phase == LearnerPhase::Conflicting && sequence > 0 {
             // The leader sent this before it knew of the conflict.
             return Ok(());
@@ -386,10 +388,14 @@ impl Learner {
     /// Returns when the leader has been silent for too long.
     fn silence_deadline(&self, core: &Core) -> Time {
         let Timeouts { sync, init } = self.timeouts(core);
+        // A slow disk makes `init` longer. But it does not delay heartbeats, so it is no reason to accept longer silence.
+        let silence = core.config.init_timeout.max(sync).min(init);
         match self.phase {
-            LearnerPhase::Joining => self.joining_since + init,
+            LearnerPhase::Joining => {
+                (self.joining_since + init).min(self.joining_since.max(self.heard) + silence)
+            }
             _ if self.synced => self.heard + sync,
-            _ => self.heard + init,
+            _ => self.heard + silence,
         }
     }
 

@@ -7,5 +7,6 @@ mod load;
 mod net;
 mod recovery;
 mod replaced_disk;
+mod slow_disk;
 mod synchronise;
 mod voters;

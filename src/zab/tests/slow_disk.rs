@@ -1,0 +1,61 @@
+//! A slow disk makes servers wait longer for writes, but not for servers that are absent.
+
+use std::time::Duration;
+
+use crate::zab::StepDownReason;
+
+use super::net::Net;
+
+/// Returns three servers without roles, whose last write took 20 to 40 s, and twice their configured init timeout.
+fn after_a_slow_write() -> (Net, Duration) {
+    let mut net = Net::new(3, 0, 1);
+    net.form(1, &[2, 3]);
+    net.disk_delay = Duration::from_secs(20);
+    net.propose(1, 1);
+    net.run(Duration::from_millis(50));
+    [3, 2, 1].into_iter().for_each(|server| net.step_down(server));
+    net.run(Duration::from_secs(41));
+    let timeout = net.server(1).config.init_timeout;
+    (net, timeout * 2)
+}
+
+#[test]
+fn learner_gives_up_a_server_that_does_not_lead() {
+    let (mut net, timeout) = after_a_slow_write();
+    net.follow(2, 1);
+    net.run(timeout);
+    assert_eq!(net.server(2).ended, [StepDownReason::LeaderSilent]);
+}
+
+#[test]
+fn learner_gives_up_a_leader_that_crashes_during_discovery() {
+    let (mut net, timeout) = after_a_slow_write();
+    net.lead(1);
+    net.follow(2, 1);
+    net.run(Duration::from_secs(41));
+    assert_eq!(net.server(2).ended, [], "it waits for both slow disks");
+    net.crash_hard(1);
+    net.run(timeout);
+    assert_eq!(net.server(2).ended, [StepDownReason::LeaderSilent]);
+}
+
+#[test]
+fn leader_that_nobody_joins_steps_down() {
+    let (mut net, timeout) = after_a_slow_write();
+    net.lead(1);
+    net.run(timeout);
+    assert_eq!(net.server(1).ended, [StepDownReason::NoQuorum]);
+}
+
+#[test]
+fn slow_bid_continues_after_a_short_loss_of_its_quorum() {
+    let (mut net, timeout) = after_a_slow_write();
+    net.lead(1);
+    net.follow(2, 1);
+    net.run(timeout);
+    net.step_down(2);
+    net.run(timeout / 4);
+    net.follow(2, 1);
+    net.run(timeout);
+    assert_eq!(net.server(1).ended, []);
+}
