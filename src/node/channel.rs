@@ -52,11 +52,23 @@ impl<T> Sender<T> {
     }
 
     pub(super) fn try_send(&mut self, item: T) -> Result<(), SendError> {
+        self.push(item).map(wake)
+    }
+
+    /// Like [`try_send`](Self::try_send), but the receiver sleeps on until [`wake`](Self::wake) or the next item.
+    pub(super) fn try_queue(&mut self, item: T) -> Result<(), SendError> {
+        self.push(item).map(drop)
+    }
+
+    pub(super) fn wake(&self) {
+        wake(self.0.lock());
+    }
+
+    fn push(&mut self, item: T) -> Result<MutexGuard<'_, ChannelState<T>>, SendError> {
         let mut state = self.0.lock();
         state.check_space()?;
         state.items.push_back(item);
-        wake(state);
-        Ok(())
+        Ok(state)
     }
 
     pub(super) fn is_closed(&self) -> bool {

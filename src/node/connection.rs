@@ -350,7 +350,7 @@ impl Outbound {
     ///
     /// Returns an error if the queue is full or the client is gone. Close the connection then.
     pub fn deliver(&mut self, delivery: Delivery) -> Result<(), Undeliverable> {
-        self.enqueue(delivery_size(&delivery), Queued::Delivery(delivery))
+        self.enqueue(delivery_size(&delivery), Queued::Delivery(delivery), Sender::try_send)
     }
 
     /// Queues events for the client. Each is delivered as a [`Delivery::Watch`].
@@ -359,17 +359,32 @@ impl Outbound {
     ///
     /// Returns an error if the queue is full or the client is gone. Close the connection then.
     pub fn deliver_events(&mut self, events: Vec<WatchEvent>) -> Result<(), Undeliverable> {
-        let size = events.iter().map(event_size).sum();
-        if events.is_empty() { Ok(()) } else { self.enqueue(size, Queued::Events(events)) }
+        self.queue_events(events).inspect(|()| self.wake())
     }
 
-    fn enqueue(&mut self, size: usize, queued: Queued) -> Result<(), Undeliverable> {
+    /// Like [`deliver_events`](Self::deliver_events), without waking the client.
+    pub(super) fn queue_events(&mut self, events: Vec<WatchEvent>) -> Result<(), Undeliverable> {
+        let size = events.iter().map(event_size).sum();
+        if events.is_empty() { Ok(()) } else { self.enqueue(size, Queued::Events(events), Sender::try_queue) }
+    }
+
+    /// Wakes the client if it waits for a delivery.
+    pub(super) fn wake(&self) {
+        self.queue.wake();
+    }
+
+    fn enqueue(
+        &mut self,
+        size: usize,
+        queued: Queued,
+        send: impl FnOnce(&mut Sender<(usize, Queued)>, (usize, Queued)) -> Result<(), SendError>,
+    ) -> Result<(), Undeliverable> {
         let unsent = self.unsent.len();
         if unsent > 0 && unsent.saturating_add(size) > self.limit {
             return Err(if self.is_gone() { Undeliverable::Gone } else { Undeliverable::Full });
         }
         self.unsent.add(size);
-        self.queue.try_send((size, queued)).map_err(|error| {
+        send(&mut self.queue, (size, queued)).map_err(|error| {
             self.unsent.remove(size);
             if error == SendError::Full { Undeliverable::Full } else { Undeliverable::Gone }
         })

@@ -2,6 +2,7 @@ mod backups;
 mod held;
 mod inbounds;
 mod requests;
+mod wakes;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
@@ -19,6 +20,7 @@ use futures::stream::{self, BoxStream, FuturesUnordered};
 use backups::Backups;
 use held::HeldRequests;
 use inbounds::Inbounds;
+use wakes::DelayedWakes;
 
 use super::alarm::Alarm;
 use super::events::{self, EventSink};
@@ -90,6 +92,7 @@ pub(super) struct Driver {
     gone: BoxStream<'static, ServerId>,
     requests: Inbounds,
     clients: BTreeMap<ClientId, Outbound>,
+    wakes: DelayedWakes,
     held: HeldRequests,
     /// When the driver last reported to the peer the clients whose requests it holds back.
     held_reported_at: Time,
@@ -173,6 +176,7 @@ impl Driver {
             gone: gone.boxed(),
             requests: Inbounds::default(),
             clients: BTreeMap::new(),
+            wakes: DelayedWakes::default(),
             held: HeldRequests::default(),
             held_reported_at: Time::ZERO,
             io: FuturesUnordered::new(),
@@ -250,6 +254,7 @@ impl Driver {
 
     /// Passes all that is ready to the peer, up to a limit for each source. Returns whether there was anything.
     fn process_inputs(&mut self, context: &mut Context<'_>, now: Now) -> Result<bool, NodeError> {
+        self.wakes.begin_turn(now.time, &self.clients);
         let mut any = self.process_completions(context, now)?;
         self.check_hung_calls(now)?;
         if self.stopping {
@@ -540,7 +545,8 @@ impl Driver {
     fn set_alarm(&mut self, context: &mut Context<'_>) -> bool {
         let peer = self.peer.poll_timeout().filter(|_| !self.stopping);
         let read = self.held.next_read_at().filter(|_| !self.stopping);
-        let deadline = peer.into_iter().chain(self.calls.next_check()).chain(read).min();
+        let deadline =
+            [peer, self.calls.next_check(), read, self.wakes.next_check()].into_iter().flatten().min();
         self.alarm.set(context, &*self.clock, deadline)
     }
 }
