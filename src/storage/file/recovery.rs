@@ -68,7 +68,7 @@ struct Recovery<'a> {
 struct Files {
     names: Vec<String>,
     segments: Vec<u64>,
-    snapshots: Vec<Zxid>,
+    snapshots: BTreeSet<Zxid>,
 }
 
 impl Recovery<'_> {
@@ -85,8 +85,7 @@ impl Recovery<'_> {
         self.finish_reset(&control, &files)?;
         // Listed again: the steps above may have created and renamed files.
         let files = self.list()?;
-        let sound = self.sound_snapshots(&files)?;
-        let mut survey = survey(&*self.fs, self.options, &control, &files.segments, &sound)?;
+        let mut survey = self.survey(&control, &files)?;
         self.assess(&mut control, &mut survey, &files)?;
         self.finish(control_file, control, survey, &files)
     }
@@ -268,16 +267,31 @@ impl Recovery<'_> {
         Ok(created)
     }
 
-    /// Returns the snapshots of this server whose every byte is as it was written.
-    fn sound_snapshots(&self, files: &Files) -> Result<BTreeSet<Zxid>, StorageError> {
+    /// Reads the log, and verifies the snapshot that the server will start from.
+    ///
+    /// Older snapshots are usually most of the data, so they are not read now. A purge verifies them before it relies on them.
+    fn survey(&self, control: &Control, files: &Files) -> Result<Survey, StorageError> {
+        let with = |snapshots| survey(&*self.fs, self.options, control, &files.segments, snapshots);
+        let snapshots = self.sound_snapshots(files, 1)?;
+        let survey = with(&snapshots)?;
+        if survey.outline.newest_snapshot() == snapshots.last().copied() {
+            return Ok(survey);
+        }
+        // The newest one does not belong to this log, so an older one may be needed.
+        let verified = self.sound_snapshots(files, usize::MAX)?;
+        if verified == snapshots { Ok(survey) } else { with(&verified) }
+    }
+
+    /// Returns the complete snapshots of this server. In the newest `verified` of them, every byte is as it was written.
+    fn sound_snapshots(&self, files: &Files, verified: usize) -> Result<BTreeSet<Zxid>, StorageError> {
         let mut sound = BTreeSet::new();
-        for zxid in &files.snapshots {
+        for zxid in files.snapshots.iter().rev() {
             let name = snapshot_name(*zxid);
             let to_error = io_error(|| format!("reading {}", self.fs.display(&name)));
             let identity =
                 SnapshotIdentity { cluster: self.options.cluster, server: self.options.server, zxid: *zxid };
             if let Some(reader) = SnapshotReader::open(self.open(&name)?, identity).map_err(&to_error)?
-                && reader.verify().map_err(&to_error)?
+                && (sound.len() >= verified || reader.verify().map_err(&to_error)?)
             {
                 sound.insert(*zxid);
             }

@@ -189,3 +189,19 @@ fn snapshots_without_their_log_are_refused_with_the_likely_cause() {
     );
     assert_eq!(disk.files(), ["snapshot-0000000100000005"], "nothing was changed");
 }
+
+#[test]
+fn older_snapshot_is_verified_if_the_newest_belongs_to_another_history() {
+    let disk = SimDisk::new();
+    let (storage, _) = Driver::open(&disk);
+    storage.append(entries(1, 1..=4, 30)).unwrap();
+    [1, 2, 4].into_iter().for_each(|at| storage.save(zxid(1, at), &[7; 300]).unwrap());
+    let removed = disk.contents("snapshot-0000000100000004").unwrap();
+    storage.write(vec![LogOp::TruncateAfter(zxid(1, 3))]).unwrap();
+    storage.append(entries(2, 1..=1, 30)).unwrap();
+    drop(storage);
+
+    disk.put_file("snapshot-0000000100000004", &removed);
+    assert!(disk.flip_bit("snapshot-0000000100000002", 200, 0));
+    assert_eq!(Driver::open(&disk).1.snapshot, Some(zxid(1, 1)));
+}
