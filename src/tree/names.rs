@@ -54,12 +54,13 @@ impl NameIndex {
     }
 
     /// Returns the child of `parent` with this name.
-    pub(super) fn find(&self, slab: &Slab, parent: NodeId, name: &str) -> Option<NodeId> {
-        let (shard, hash) = self.place(parent, name.as_bytes());
+    pub(super) fn find(&self, slab: &Slab, parent: NodeId, name: impl AsRef<[u8]>) -> Option<NodeId> {
+        let name = name.as_ref();
+        let (shard, hash) = self.place(parent, name);
         let entry = self.shards.get(shard)?.find(spread(hash), |entry| {
             entry.hash == hash && {
                 let node = slab.get(entry.id);
-                node.parent == parent && node.name_bytes() == name.as_bytes()
+                node.parent == parent && node.name_bytes() == name
             }
         })?;
         Some(entry.id)

@@ -198,7 +198,9 @@ impl Tree {
         if rest.is_empty() {
             return Some(self.root);
         }
-        rest.split('/').try_fold(self.root, |parent, name| self.names.find(&self.slab, parent, name))
+        // Names are short, so a plain loop finds their ends faster than `str::split` does.
+        let mut names = rest.as_bytes().split(|byte| *byte == b'/');
+        names.try_fold(self.root, |parent, name| self.names.find(&self.slab, parent, name))
     }
 
     #[expect(clippy::expect_used, reason = "every name was part of a valid path when its node was made")]

@@ -1,5 +1,6 @@
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 
+use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quorate::node::Monitor;
 use quorate::peer::{Input, Output, PeerEvent, Request, Role, Status};
