@@ -121,6 +121,26 @@ impl Ensemble {
         Ok(started.elapsed())
     }
 
+    /// Restarts the last server of quorate without its data. Returns the time from the start until it is ready.
+    pub async fn replace_last(&mut self) -> Result<Duration> {
+        let id = self.servers.len().to_string();
+        let data = self.dir.path().join(&id).join("data");
+        let server = self.servers.last_mut().context("there is no server")?;
+        server.child.kill().and_then(|()| server.child.wait())?;
+        fs::remove_dir_all(&data)?;
+        fs::create_dir(&data)?;
+        fs::write(data.join("myid"), id)?;
+        let started = Instant::now();
+        server.child = server.command.spawn()?;
+        self.wait_until_ready().await?;
+        Ok(started.elapsed())
+    }
+
+    /// Returns the client port of the last server, which is an observer if there is one.
+    pub fn last_port(&self) -> Result<u16> {
+        Ok(self.servers.last().context("there is no server")?.port)
+    }
+
     fn signal(&self, signal: Signal) -> Result<()> {
         Ok(self.servers.iter().try_for_each(|server| kill_process(Pid::from_child(&server.child), signal))?)
     }

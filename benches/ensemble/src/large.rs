@@ -1,4 +1,4 @@
-//! A large tree: its memory, the stalls while it grows, and the time for a restart.
+//! A large tree: its memory, the stalls while it grows, and the times for a restart and for catching up.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -8,18 +8,12 @@ use anyhow::{Context as _, Result};
 use crate::connection::Operation;
 use crate::ensemble::Ensemble;
 use crate::keys::KeySet;
-use crate::load;
 use crate::options::Options;
 use crate::report::{Report, Row, Unit};
+use crate::{load, watchers};
 
-const FIGURES: [(&str, Unit); 6] = [
-    ("create 100 B", Unit::PerSecond),
-    ("longest write of another client", Unit::Milliseconds),
-    ("resident after the creates", Unit::Megabytes),
-    ("resident at the peak", Unit::Megabytes),
-    ("ready after a restart", Unit::Milliseconds),
-    ("resident after the restart", Unit::Megabytes),
-];
+/// The title, the unit and the value of a measurement.
+type Figure = (&'static str, Unit, f64);
 
 pub async fn run(options: &Options) -> Result<()> {
     let mut results = vec![Vec::new(); options.systems.len()];
@@ -31,16 +25,15 @@ pub async fn run(options: &Options) -> Result<()> {
         }
     }
     let mut report = Report::new(options)?;
-    for (index, (title, unit)) in FIGURES.into_iter().enumerate() {
-        let figures = results.iter().map(|rounds| rounds.iter().map(|round| round[index]).collect());
+    for (index, &(title, unit, _)) in results[0][0].iter().enumerate() {
+        let figures = results.iter().map(|rounds| rounds.iter().map(|round| round[index].2).collect());
         report.rows.push(Row::new(title, unit, figures.collect())?);
     }
     print!("{}", report.table());
     Ok(())
 }
 
-/// Returns the values of [`FIGURES`].
-async fn measure(ensemble: &mut Ensemble, options: &Options) -> Result<[f64; 6]> {
+async fn measure(ensemble: &mut Ensemble, options: &Options) -> Result<Vec<Figure>> {
     let keys = KeySet { root: "/bulk", count: options.keys, value_size: 100 };
     load::create_parents(ensemble, keys).await?;
     let mut other = ensemble.connect_to_leader().await?;
@@ -67,6 +60,22 @@ async fn measure(ensemble: &mut Ensemble, options: &Options) -> Result<[f64; 6]>
             .await
             .context("cannot read the last node after the restart")?;
     }
-    let [stall, ready] = [stall, ready].map(|duration| duration.as_secs_f64() * 1e3);
-    Ok([rate, stall, resident, peak, ready, ensemble.memory("VmRSS")?])
+    let time = |title, duration: Duration| (title, Unit::Milliseconds, duration.as_secs_f64() * 1e3);
+    let mut figures = vec![
+        ("create 100 B", Unit::PerSecond, rate),
+        time("longest write of another client", stall),
+        ("resident after the creates", Unit::Megabytes, resident),
+        ("resident at the peak", Unit::Megabytes, peak),
+        time("ready after a restart", ready),
+        ("resident after the restart", Unit::Megabytes, ensemble.memory("VmRSS")?),
+    ];
+    if options.observers > 0 {
+        figures.push(time("an empty observer has caught up", ensemble.replace_last().await?));
+    }
+    if options.watchers > 0 {
+        let (notified, longest) = watchers::measure(ensemble, options.watchers, &last, b"/other").await?;
+        figures.push(time("all watchers are notified", notified));
+        figures.push(time("longest write at the leader meanwhile", longest));
+    }
+    Ok(figures)
 }

@@ -11,6 +11,7 @@ mod machine;
 mod options;
 mod report;
 mod system;
+mod watchers;
 mod workload;
 mod zookeeper;
 

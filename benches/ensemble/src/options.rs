@@ -31,6 +31,7 @@ For the comparison:
 
 For large:
   --nodes N          nodes of 100 bytes [1000000]
+  --watchers N       connections that watch one node while it changes [0]
 
 The data is in TMPDIR, which must be on the disk that you want to measure.";
 
@@ -47,6 +48,7 @@ pub struct Options {
     pub turn: Duration,
     pub warm_up: Duration,
     pub keys: usize,
+    pub watchers: usize,
     pub rate: Option<f64>,
     pub plot: PathBuf,
 }
@@ -67,6 +69,7 @@ impl Options {
             turn: Duration::from_millis(1_500),
             warm_up: Duration::from_secs(30),
             keys: 1_000_000,
+            watchers: 0,
             rate: None,
             plot: "target/ensemble.svg".into(),
         };
@@ -110,6 +113,7 @@ impl Options {
             ("--seconds", false) => self.turn = seconds()?,
             ("--warm-up", false) => self.warm_up = seconds()?,
             ("--keys", false) | ("--nodes", true) => self.keys = positive()?,
+            ("--watchers", true) => self.watchers = value.parse()?,
             ("--rate", false) => self.rate = Some(positive()? as f64),
             ("--plot", false) => self.plot = value.into(),
             _ => bail!("this command has no such option"),

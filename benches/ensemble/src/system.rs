@@ -92,6 +92,7 @@ impl System {
             config.push_str("peerType=observer\n");
         }
         if members.len() > 1 {
+            config.push_str("standaloneEnabled=false\n");
             for Member { id, observer, peer_port, election_port, .. } in members {
                 let role = if *observer { "observer" } else { "participant" };
                 writeln!(config, "server.{id}=127.0.0.1:{peer_port}:{election_port}:{role}")?;

@@ -14,6 +14,7 @@ const CREATE: i32 = 1;
 const GET_DATA: i32 = 4;
 const SET_DATA: i32 = 5;
 const CLOSE_SESSION: i32 = -11;
+const EVENT_XID: i32 = -1;
 const ALL_PERMISSIONS: i32 = 31;
 const SESSION_TIMEOUT_MILLIS: i32 = 40_000;
 
@@ -83,6 +84,24 @@ impl ZooKeeperConnection {
             answered.push(due);
             self.input.advance(4 + length);
         }
+        Ok(())
+    }
+
+    /// Registers a watch for the data of a node.
+    pub async fn watch(&mut self, path: &[u8]) -> Result<()> {
+        self.request(GET_DATA, Instant::now(), |out| {
+            put_buffer(out, path);
+            out.put_u8(1);
+        });
+        self.exchange(&mut Vec::new()).await
+    }
+
+    /// Waits for the event of the only watch.
+    pub async fn receive_event(&mut self) -> Result<()> {
+        self.wait_for_frame().await?;
+        let mut event = self.input.split();
+        let (_length, xid) = (event.try_get_i32()?, event.try_get_i32()?);
+        ensure!(xid == EVENT_XID, "received reply {xid} instead of an event");
         Ok(())
     }
 

@@ -1,0 +1,51 @@
+//! A change that many clients watch, and how long it delays another client.
+
+use std::cell::Cell;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result};
+use tokio::net::TcpStream;
+use tokio::task::yield_now;
+use tokio::time::timeout;
+
+use crate::connection::{Operation, TIMEOUT};
+use crate::ensemble::Ensemble;
+use crate::zookeeper::ZooKeeperConnection;
+
+/// Changes `watched`, which `count` clients of the last server watch. Returns the time until all have their events, and
+/// the longest write to `other` that a client of the leader made meanwhile.
+pub async fn measure(
+    ensemble: &Ensemble,
+    count: usize,
+    watched: &[u8],
+    other: &[u8],
+) -> Result<(Duration, Duration)> {
+    let mut watchers = Vec::new();
+    for _ in 0..count {
+        let stream = TcpStream::connect(("127.0.0.1", ensemble.last_port()?)).await;
+        let stream = stream.context("cannot connect a watcher; check the limit of open files (ulimit -n)")?;
+        watchers.push(timeout(TIMEOUT, ZooKeeperConnection::open(stream)).await??);
+    }
+    for watcher in &mut watchers {
+        timeout(TIMEOUT, watcher.watch(watched)).await??;
+    }
+    let mut writer = ensemble.connect_to_leader().await?;
+    let (started, done) = (Instant::now(), Cell::new(false));
+    let write = async {
+        let mut longest = writer.call(Operation::Set, watched, &[]).await?;
+        while !done.get() {
+            longest = longest.max(writer.call(Operation::Set, other, &[]).await?);
+        }
+        Ok(longest)
+    };
+    let receive = async {
+        for watcher in &mut watchers {
+            timeout(TIMEOUT, watcher.receive_event()).await??;
+            // The writer shares this thread.
+            yield_now().await;
+        }
+        done.set(true);
+        Ok(started.elapsed())
+    };
+    tokio::try_join!(receive, write)
+}
