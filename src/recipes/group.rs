@@ -73,7 +73,7 @@ impl Group {
 /// A member of a [`Group`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-pub struct Member {
+pub struct GroupMember {
     /// The member's node.
     pub path: ZnodePath,
     /// The member's data, as it is in the node.
@@ -84,7 +84,7 @@ pub struct Member {
     pub joined: Zxid,
 }
 
-impl Member {
+impl GroupMember {
     fn new(path: &ZnodePath, node: &NodeData) -> Self {
         Self {
             path: path.clone(),
@@ -113,7 +113,7 @@ pub struct Members {
     mirror: Option<(Mirror, MirrorChanges)>,
     /// Whether the mirror has changed since `members` was read from it.
     is_stale: bool,
-    members: Vec<Member>,
+    members: Vec<GroupMember>,
 }
 
 impl Members {
@@ -123,7 +123,7 @@ impl Members {
     /// # Errors
     ///
     /// Returns an error if the session has ended or the quorum refuses.
-    pub async fn current(&mut self) -> Result<&[Member], RecipeError> {
+    pub async fn current(&mut self) -> Result<&[GroupMember], RecipeError> {
         self.update(Wait::No).await?;
         Ok(&self.members)
     }
@@ -134,7 +134,7 @@ impl Members {
     /// # Errors
     ///
     /// Returns the same errors as [`current`](Self::current).
-    pub async fn changed(&mut self) -> Result<&[Member], RecipeError> {
+    pub async fn changed(&mut self) -> Result<&[GroupMember], RecipeError> {
         while !self.update(Wait::ForChange).await? {}
         Ok(&self.members)
     }
@@ -170,7 +170,7 @@ impl Members {
         }
         let nodes = mirror.nodes();
         let children = nodes.iter().filter(|(path, _)| **path != self.path);
-        let mut members: Vec<_> = children.map(|(path, node)| Member::new(path, node)).collect();
+        let mut members: Vec<_> = children.map(|(path, node)| GroupMember::new(path, node)).collect();
         members.sort_by(|one, other| (one.joined, &one.path).cmp(&(other.joined, &other.path)));
         let differs = members != self.members;
         self.members = members;
@@ -178,7 +178,7 @@ impl Members {
     }
 
     /// Returns the members, without looking for changes.
-    pub(super) fn known(&self) -> &[Member] {
+    pub(super) fn known(&self) -> &[GroupMember] {
         &self.members
     }
 }

@@ -47,7 +47,7 @@ pub use barrier::Barrier;
 pub use config::{Config, ConfigChanges};
 pub use double_barrier::{BarrierMember, DoubleBarrier};
 pub use error::RecipeError;
-pub use group::{Group, Member, Members};
+pub use group::{Group, GroupMember, Members};
 pub use guard::{Guard, Loss};
 pub use leadership::{Leaders, Leadership, Term};
 pub use lock::Lock;

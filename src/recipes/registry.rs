@@ -250,7 +250,7 @@ impl Instances {
     }
 
     fn decode(&mut self) {
-        let decode = |member: &super::Member| match member.json::<ServiceInstance>() {
+        let decode = |member: &super::GroupMember| match member.json::<ServiceInstance>() {
             Ok(instance) => Some(instance).filter(|instance| instance.enabled),
             Err(error) => {
                 tracing::warn!(path = %member.path, %error, "ignored a node that describes no service instance");

@@ -51,7 +51,7 @@ pub use search::{
     quorum_scenario,
 };
 pub use world::{
-    Process, Server, Workload, World, WorldConfig, WorldCounters, check, check_determinism, check_with,
+    Process, SimServer, Workload, World, WorldConfig, WorldCounters, check, check_determinism, check_with,
 };
 
 /// Runs the examples in the guide for users of the simulator.

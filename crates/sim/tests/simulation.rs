@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate::client::ClientError;
 use quorate::types::{Acl, CreateMode, ErrorCode, ExpectedVersion, Write};
-use quorate_sim::{CoreShape, Fault, FaultKind, Mode, Server, Swarm, World, WorldConfig};
+use quorate_sim::{CoreShape, Fault, FaultKind, Mode, SimServer, Swarm, World, WorldConfig};
 
 fn assert_survives(swarm: &Swarm, seeds: impl IntoIterator<Item = u64>) {
     let mut committed = 0;
@@ -222,7 +222,7 @@ fn five_servers() -> WorldConfig {
 }
 
 /// Cuts all links between servers, except those for which `kept` returns true.
-fn keep_links(world: &World, kept: impl Fn(&Server, &Server) -> bool) {
+fn keep_links(world: &World, kept: impl Fn(&SimServer, &SimServer) -> bool) {
     let servers = world.servers();
     for (index, a) in servers.iter().enumerate() {
         for b in servers.iter().skip(index + 1) {

@@ -21,6 +21,6 @@ pub mod words;
 pub use activity::{Activity, LastRequest, LatencyStats};
 pub use connection::{ClientConnection, ConnectionEvent, ConnectionOptions};
 #[cfg(feature = "tokio")]
-pub use listener::{Registry, ServeOptions, Service, ServiceDriver, serve};
+pub use listener::{ConnectionRegistry, ServeOptions, Service, ServiceDriver, serve};
 #[cfg(feature = "tokio")]
 pub use quorate::remote::{ClientTls, ClientTlsConfig, TlsError};

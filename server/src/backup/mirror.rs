@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use quorate::node::{Clock as _, SystemClock};
 use quorate::types::{HostPort, ServerLine};
-use quorate_zookeeper::files::Mirror;
+use quorate_zookeeper::files::ZooKeeperMirror;
 use thiserror::Error;
 
 use super::import::write;
@@ -134,13 +134,13 @@ impl ZooKeeper {
     ///
     /// A leader does not wait until its observers have everything. So after a leader is lost, its copy counts only if no quorum is left
     /// that could have newer data.
-    fn follow(&self, signal: &Receiver<Infallible>) -> Result<Mirror, MirrorError> {
+    fn follow(&self, signal: &Receiver<Infallible>) -> Result<ZooKeeperMirror, MirrorError> {
         let mut copy = None;
         let mut last_error = String::new();
         loop {
             if let Some((leader, stream)) = self.connect_to_leader() {
                 copy = None;
-                let joined = stream.try_clone().and_then(|output| Mirror::join(stream, output));
+                let joined = stream.try_clone().and_then(|output| ZooKeeperMirror::join(stream, output));
                 let followed = joined.and_then(|joined| {
                     last_error.clear();
                     eprintln!(

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate::node::Node;
 use quorate_zookeeper::{
-    ClientTls, ClientTlsConfig, ConnectionOptions, Registry, ServeOptions, Service, serve,
+    ClientTls, ClientTlsConfig, ConnectionOptions, ConnectionRegistry, ServeOptions, Service, serve,
 };
 use tokio::net::TcpSocket;
 use tokio::task::JoinSet;
@@ -62,7 +62,7 @@ pub(super) fn open(
         connections_per_address: usize::try_from(clients.per_address).unwrap_or(usize::MAX),
         connections: limits::connections(usize::try_from(clients.total).unwrap_or(usize::MAX)),
         super_subject: cfg.super_subject.as_deref().map(Into::into),
-        registry: Arc::new(Registry::new()),
+        registry: Arc::new(ConnectionRegistry::new()),
         host: Arc::new(host),
         ..ServeOptions::default()
     };

@@ -126,7 +126,7 @@ impl World {
             .servers()
             .iter()
             .filter(|server| server.status().is_some_and(|status| status.serving))
-            .map(crate::Server::id)
+            .map(crate::SimServer::id)
             .collect();
         let kept =
             self.writes_on_disks(|server, file| file.starts_with("removed-") || !serves.contains(&server));
@@ -169,11 +169,11 @@ fn numbers(mut bytes: &[u8]) -> BTreeSet<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Fault, Server, WorldConfig};
+    use crate::{Fault, SimServer, WorldConfig};
 
     const SOON: Duration = Duration::from_secs(3);
 
-    fn run(test: impl AsyncFnOnce(&World, &[Server])) {
+    fn run(test: impl AsyncFnOnce(&World, &[SimServer])) {
         let world = World::new(5);
         let servers = world.servers();
         world.run(test(&world, &servers)).unwrap();
@@ -256,7 +256,7 @@ mod tests {
         run(async |world, servers| {
             world.write_to_ledger(world.now() + SOON).await;
             world.inner().checker().disable();
-            servers.iter().for_each(Server::wipe_disk);
+            servers.iter().for_each(SimServer::wipe_disk);
             assert_eq!(world.check_disks_keep_writes(), Ok(()));
         });
     }

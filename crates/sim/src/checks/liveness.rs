@@ -207,7 +207,7 @@ impl World {
             }
         });
         let done = futures::future::try_join_all(writes).await;
-        let servers: Vec<_> = self.servers().iter().map(crate::Server::id).collect();
+        let servers: Vec<_> = self.servers().iter().map(crate::SimServer::id).collect();
         done.map(drop).map_err(|what| self.too_slow(&servers, &what))
     }
 
@@ -318,7 +318,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::{Latency, Server, Workload, WorldConfig};
+    use crate::{Latency, SimServer, Workload, WorldConfig};
     use quorate::peer::{ClientRequest, Input, Request, SessionRequest};
     use quorate::transport::Transport as _;
     use quorate::types::{ClientId, Lane, Time};
@@ -326,10 +326,10 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(10);
 
     fn all(world: &World) -> Vec<ServerId> {
-        world.servers().iter().map(Server::id).collect()
+        world.servers().iter().map(SimServer::id).collect()
     }
 
-    async fn follower(world: &World) -> Server {
+    async fn follower(world: &World) -> SimServer {
         let leader = world.leader().await.id();
         world.servers().into_iter().find(|server| server.id() != leader).unwrap()
     }
@@ -361,7 +361,7 @@ mod tests {
 
     #[test]
     fn core_without_a_quorum_is_reported() {
-        let outcome = demand(|world| world.servers().iter().for_each(Server::isolate));
+        let outcome = demand(|world| world.servers().iter().for_each(SimServer::isolate));
         assert!(matches!(outcome, Err(Failure::TooSlow { .. })), "{outcome:?}");
     }
 

@@ -219,13 +219,13 @@ impl ReferenceHistory {
         }
         let Some(known) = self.sessions.get_mut(session) else {
             return Err((
-                "SessionLives",
+                "SessionIsOpen",
                 format!("{zxid} belongs to session {session}, which was never created"),
             ));
         };
         if let Some(ended) = known.ended {
             return Err((
-                "SessionLives",
+                "SessionIsOpen",
                 format!("{zxid} belongs to session {session}, which ended at {ended}"),
             ));
         }
@@ -233,7 +233,7 @@ impl ReferenceHistory {
             && !matches!(txn, Txn::DeleteEphemerals { .. } | Txn::CloseSession { .. })
         {
             return Err((
-                "SessionLives",
+                "SessionIsOpen",
                 format!("{zxid} belongs to session {session}, which began to end at {ending}"),
             ));
         }
@@ -251,7 +251,7 @@ impl ReferenceHistory {
         Ok(())
     }
 
-    /// Checks a transaction without a session. The quorum itself changes the list of members, raises the feature level, and
+    /// Checks a transaction without a session. The leader itself changes the list of members, raises the feature level, and
     /// deletes containers that have lost their last child and TTL nodes whose time to live is over. (ZooKeeper:
     /// `ContainerManager`.)
     fn check_cleanup(&self, zxid: Zxid, transaction: &Transaction) -> Result<(), Violation> {
@@ -261,7 +261,7 @@ impl ReferenceHistory {
         let path = match &transaction.txn {
             Txn::Delete { path } => path,
             Txn::FeatureLevel(_) => return Ok(()),
-            txn => return Err(("OwnDeeds", format!("the quorum itself executes {txn:?} at {zxid}"))),
+            txn => return Err(("LeaderWrites", format!("the leader itself executes {txn:?} at {zxid}"))),
         };
         let Some(node) = self.tree.latest(path.as_str()) else { return Ok(()) };
         let due = match node.lifetime {
@@ -276,7 +276,11 @@ impl ReferenceHistory {
             Lifetime::Container => CoveragePoint::ContainerReaped,
             _ => CoveragePoint::TtlReaped,
         });
-        if due { Ok(()) } else { Err(("OwnDeeds", format!("{path} is deleted at {zxid} before it is due"))) }
+        if due {
+            Ok(())
+        } else {
+            Err(("LeaderWrites", format!("{path} is deleted at {zxid} before it is due")))
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use quorate::storage::RecoveryPolicy;
 use quorate::types::{SeededRng, ServerId};
 
 use crate::machine::disk::SimDisk;
-use crate::{Fault, Server, StorageConfig, World, WorldConfig};
+use crate::{Fault, SimServer, StorageConfig, World, WorldConfig};
 
 /// The files of a directory: names and contents.
 type Directory = Vec<(String, Vec<u8>)>;
@@ -40,7 +40,7 @@ impl Operators {
         self.world.inner().ledger.len() - before
     }
 
-    fn directory(&self, server: &Server) -> Directory {
+    fn directory(&self, server: &SimServer) -> Directory {
         let read = |disk: &SimDisk| {
             let files = disk.files().into_iter();
             files.map(|name| (name.clone(), disk.contents(&name).unwrap())).collect()
@@ -54,7 +54,7 @@ impl Operators {
     }
 
     /// Replaces the files of a stopped server whose names match `which`.
-    fn put(&self, server: &Server, directory: &Directory, which: impl Fn(&str) -> bool) {
+    fn put(&self, server: &SimServer, directory: &Directory, which: impl Fn(&str) -> bool) {
         let replace = |disk: &SimDisk| {
             disk.files().iter().filter(|name| which(name)).for_each(|name| disk.lose_file(name));
             directory
@@ -66,7 +66,7 @@ impl Operators {
     }
 
     /// Applies a random action of an operator to a stopped server.
-    fn act(&mut self, server: &Server) {
+    fn act(&mut self, server: &SimServer) {
         let number = server.id();
         let copy = self.copies.get(&number).cloned();
         let action = self.rng.below(6);
@@ -131,7 +131,7 @@ fn run(seed: u64) {
             operators.write(Duration::from_secs(2)).await;
             operators.world.sleep(Duration::from_secs(6)).await;
             let lost: Vec<_> = on_disks.difference(&operators.writes_on_disks()).copied().collect();
-            let ended: Vec<_> = operators.world.servers().iter().map(Server::exit_reason).collect();
+            let ended: Vec<_> = operators.world.servers().iter().map(SimServer::exit_reason).collect();
             assert!(
                 lost.is_empty(),
                 "seed {seed}: {} of {} acknowledged writes are no longer on any disk, the first is {:?}\n{}\n{ended:#?}",

@@ -33,7 +33,7 @@ pub struct SimDisk {
 /// Which unsynced changes a power loss undoes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Loss {
+pub enum DiskLoss {
     /// Each file, and the directory, keeps its changes up to a random point in their order. The last write of a file may be torn between two
     /// sectors. Most journalling file systems behave like this.
     Ordered,
@@ -167,7 +167,7 @@ impl SimDisk {
     }
 
     /// Cuts the power: the process ends, and the unsynced changes that `loss` and `rng` choose are lost.
-    pub fn power_loss(&self, rng: &mut SeededRng, loss: Loss) {
+    pub fn power_loss(&self, rng: &mut SeededRng, loss: DiskLoss) {
         self.kill();
         let mut state = self.state.lock();
         for data in state.files.values_mut() {
@@ -176,11 +176,11 @@ impl SimDisk {
         let pending = std::mem::take(&mut state.pending_names);
         let mut names = state.durable_names.clone();
         match loss {
-            Loss::Ordered => {
+            DiskLoss::Ordered => {
                 let kept = rng.below(pending.len() as u64 + 1) as usize;
                 pending.iter().take(kept).for_each(|change| change.apply(&mut names));
             }
-            Loss::Adversarial => {
+            DiskLoss::Adversarial => {
                 pending.iter().filter(|_| rng.chance(1, 2)).for_each(|change| change.apply(&mut names));
             }
         }

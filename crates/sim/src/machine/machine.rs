@@ -9,7 +9,7 @@ use quorate::storage::{FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy,
 use quorate::types::{ClusterId, SeededRng, ServerId, VersionRange};
 
 use crate::SimClock;
-use crate::machine::disk::{self, Loss, SimDisk};
+use crate::machine::disk::{self, DiskLoss, SimDisk};
 use crate::text::RecoveryPolicyText;
 
 /// The machine of one server, and its process if it runs.
@@ -47,7 +47,7 @@ pub(crate) struct Machine {
 #[serde(default, deny_unknown_fields)]
 pub struct StorageConfig {
     /// Which unsynced data a power loss destroys.
-    pub loss: Loss,
+    pub loss: DiskLoss,
     /// What a server does if its data has damage that no power loss explains.
     #[serde(with = "RecoveryPolicyText")]
     pub recovery: RecoveryPolicy,
@@ -62,10 +62,10 @@ pub struct StorageConfig {
 }
 
 impl Default for StorageConfig {
-    /// Small files, and the [worst](Loss::Adversarial) disks.
+    /// Small files, and the [worst](DiskLoss::Adversarial) disks.
     fn default() -> Self {
         Self {
-            loss: Loss::Adversarial,
+            loss: DiskLoss::Adversarial,
             recovery: RecoveryPolicy::Resynchronise,
             segment_len: 1 << 16,
             preallocate: 1 << 12,

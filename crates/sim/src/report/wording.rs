@@ -45,7 +45,7 @@ fn entry(entry: &LogEntry) -> String {
     let zxid = entry.zxid;
     match codec::decode(&entry.payload) {
         Ok(LoggedTransaction::V1(Transaction { session: SessionId::NONE, txn, .. })) => {
-            format!("{zxid} by the quorum itself: {txn:?}")
+            format!("{zxid} by the leader itself: {txn:?}")
         }
         Ok(LoggedTransaction::V1(Transaction { session, txn, .. })) => {
             format!("{zxid} of session {session}: {txn:?}")
@@ -228,7 +228,7 @@ mod tests {
         let text = describe_proposal(codec::encode(&LoggedTransaction::V1(transaction)).unwrap());
         let (summary, all) = text.split_once(DETAILS_SEPARATOR).unwrap();
         assert_eq!(summary, "Propose 3.7, committed 0.0");
-        assert!(all.starts_with("number 9 on link 1/2\n3.7 by the quorum itself: Delete"), "{all}");
+        assert!(all.starts_with("number 9 on link 1/2\n3.7 by the leader itself: Delete"), "{all}");
         assert!(all.contains("\"/a\""), "{all}");
         assert!(describe_proposal(Bytes::from_static(b"\xff")).contains("3.7, which cannot be decoded"));
     }

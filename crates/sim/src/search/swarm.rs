@@ -8,7 +8,7 @@ use quorate::storage::RecoveryPolicy;
 use quorate::types::{SeededRng, ServerId, Time};
 
 use crate::faults::maintenance;
-use crate::machine::disk::Loss;
+use crate::machine::disk::DiskLoss;
 use crate::{
     Case, CoreShape, Failure, FaultKind, FinalFaults, JoinHandle, KeptEvents, Latency, Plan,
     RegisterCounters, StorageConfig, Topology, TraceEvent, Workload, World, WorldConfig, WorldCounters,
@@ -290,7 +290,7 @@ fn draw_config(rng: &mut SeededRng) -> WorldConfig {
 
 fn draw_files(rng: &mut SeededRng) -> StorageConfig {
     StorageConfig {
-        loss: if rng.chance(1, 2) { Loss::Ordered } else { Loss::Adversarial },
+        loss: if rng.chance(1, 2) { DiskLoss::Ordered } else { DiskLoss::Adversarial },
         recovery: RecoveryPolicy::Resynchronise,
         segment_len: 4096 << rng.below(8),
         preallocate: 512 << rng.below(6),

@@ -1,10 +1,10 @@
 use quorate::storage::fs::FileSystem as _;
 
 use super::*;
-use crate::{Fault, Server};
+use crate::{Fault, SimServer};
 
 /// Returns the outcome of a world in which `action` stops a server whose disk works.
-fn outcome_of(action: impl AsyncFnOnce(&World, &Server)) -> Result<(), Failure> {
+fn outcome_of(action: impl AsyncFnOnce(&World, &SimServer)) -> Result<(), Failure> {
     let world = World::new(11);
     let server = world.server(1);
     let ran = world.run(async {

@@ -19,6 +19,6 @@ pub use counters::WorldCounters;
 pub(crate) use lifecycle::STORAGE_TIMEOUT;
 pub use process::Process;
 pub use runner::{check, check_determinism, check_with};
-pub use server::Server;
+pub use server::SimServer;
 pub use workload::Workload;
 pub use world::{World, WorldConfig};

@@ -42,7 +42,7 @@ impl Process {
     #[must_use]
     #[track_caller]
     pub fn client_with(&self, options: ClientOptions) -> Client {
-        let mut servers: Vec<_> = self.world.servers().iter().map(crate::Server::id).collect();
+        let mut servers: Vec<_> = self.world.servers().iter().map(crate::SimServer::id).collect();
         let first = self.world.fork_rng().below(servers.len() as u64);
         servers.rotate_left(usize::try_from(first).unwrap_or(0));
         self.client_of(&servers, options)

@@ -9,12 +9,12 @@ use crate::{Actor, Fault, World};
 
 /// A handle to a server of a [`World`], to inspect it and to inject faults.
 #[derive(Clone)]
-pub struct Server {
+pub struct SimServer {
     world: World,
     id: ServerId,
 }
 
-impl Server {
+impl SimServer {
     pub(crate) fn new(world: World, id: ServerId) -> Self {
         Self { world, id }
     }
@@ -152,8 +152,8 @@ impl Server {
     }
 }
 
-impl fmt::Debug for Server {
+impl fmt::Debug for SimServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Server({:?})", self.id)
+        write!(f, "SimServer({:?})", self.id)
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::select;
 
-use crate::{CoveragePoint, LinkFaults, Server, World, WorldConfig};
+use crate::{CoveragePoint, LinkFaults, SimServer, World, WorldConfig};
 
 /// Measures small writes at every server during a large write.
 fn write_over(bytes_per_milli: u64, len: usize, seed: u64) {
@@ -15,7 +15,7 @@ fn write_over(bytes_per_milli: u64, len: usize, seed: u64) {
         .run(async {
             let leader = world.leader().await;
             let epoch = leader.status().unwrap().epoch;
-            let servers: Vec<_> = world.servers().iter().map(Server::id).collect();
+            let servers: Vec<_> = world.servers().iter().map(SimServer::id).collect();
             let follower = servers.iter().find(|server| **server != leader.id()).unwrap();
             for through in [follower, &leader.id()] {
                 let writer = world.process().client_of(&[*through], world.client_options());

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::{Fault, Server, World, WorldConfig};
+use crate::{Fault, SimServer, World, WorldConfig};
 use quorate::peer::{Ensemble, Member, MemberChange, Role};
 use quorate::types::{ErrorCode, ServerId, VoterList};
 
@@ -71,9 +71,9 @@ async fn restart_one_by_one(world: &World, order: &[u64], ensemble: &Ensemble) -
         world.server(*number).configure(ensemble.clone());
         world.sleep(STEP).await;
     }
-    let all = |is: &dyn Fn(&Server) -> bool| order.iter().all(|number| is(&world.server(*number)));
-    let serves = |server: &Server| server.status().is_some_and(|status| status.serving);
-    let is_settled = |server: &Server| deciding_voters(world, server) == Some(ensemble.voters());
+    let all = |is: &dyn Fn(&SimServer) -> bool| order.iter().all(|number| is(&world.server(*number)));
+    let serves = |server: &SimServer| server.status().is_some_and(|status| status.serving);
+    let is_settled = |server: &SimServer| deciding_voters(world, server) == Some(ensemble.voters());
     let until = world.now() + Duration::from_secs(20);
     while !all(&serves) || !all(&is_settled) {
         let states = || {
@@ -97,7 +97,7 @@ async fn restart_one_by_one(world: &World, order: &[u64], ensemble: &Ensemble) -
 }
 
 /// Returns the voters that decide, as far as a server knows, or `None` while they are changing.
-fn deciding_voters(world: &World, server: &Server) -> Option<VoterList> {
+fn deciding_voters(world: &World, server: &SimServer) -> Option<VoterList> {
     world.inner().checker().with_cluster(|cluster| {
         let membership = &cluster.servers.get(&server.id())?.durable.membership;
         membership.previous.is_none().then(|| membership.voters.clone())
@@ -241,14 +241,14 @@ fn random_changes_and_crashes_lose_nothing() {
             match rng.below(4) {
                 0 => servers[rng.below(3) as usize].bounce(),
                 1 => servers[rng.below(3) as usize].pause(),
-                2 => servers.iter().for_each(Server::resume),
+                2 => servers.iter().for_each(SimServer::resume),
                 _ => {
                     world.apply(Fault::ChangeMembers([0b1110, 0b0110, 0b1010, 0b1100][rng.below(4) as usize]))
                 }
             }
             world.sleep(Duration::from_millis(100 << rng.below(6))).await;
         }
-        servers.iter().for_each(Server::resume);
+        servers.iter().for_each(SimServer::resume);
         writes.await.unwrap();
         world.sleep(Duration::from_secs(10)).await;
         change(&world, MemberChange::replace_all(voters(&[1, 2, 3]))).await;

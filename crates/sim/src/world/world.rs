@@ -22,8 +22,8 @@ use crate::machine::{ClientLinks, Machine};
 use crate::text::{LimitsText, TimingText, duration};
 use crate::world::workload::ActiveClients;
 use crate::{
-    Actor, Executor, Failure, JoinHandle, KeptEvents, Latency, LinkFaults, Network, Process, Server,
-    SimClock, Sleep, Step, StorageConfig, Trace, WorldCounters,
+    Actor, Executor, Failure, JoinHandle, KeptEvents, Latency, LinkFaults, Network, Process, SimClock,
+    SimServer, Sleep, Step, StorageConfig, Trace, WorldCounters,
 };
 
 /// The configuration of a [`World`].
@@ -241,8 +241,8 @@ impl World {
 
     /// Returns all servers, voters first.
     #[must_use]
-    pub fn servers(&self) -> Vec<Server> {
-        self.inner.ensemble.members().map(|(server, _)| Server::new(self.clone(), server)).collect()
+    pub fn servers(&self) -> Vec<SimServer> {
+        self.inner.ensemble.members().map(|(server, _)| SimServer::new(self.clone(), server)).collect()
     }
 
     /// Returns the server with this id. Ids start at 1.
@@ -252,10 +252,10 @@ impl World {
     /// Panics if the world has no such server.
     #[must_use]
     #[track_caller]
-    pub fn server(&self, number: u64) -> Server {
+    pub fn server(&self, number: u64) -> SimServer {
         let server = ServerId::new(number);
         assert!(self.inner.ensemble.member(server).is_some(), "the world has no server {number}");
-        Server::new(self.clone(), server)
+        SimServer::new(self.clone(), server)
     }
 
     /// Returns the network between the servers.
@@ -266,7 +266,7 @@ impl World {
 
     /// Returns the established leader. If an old leader has not stepped down yet, this is the one with the newest epoch.
     #[must_use]
-    pub fn current_leader(&self) -> Option<Server> {
+    pub fn current_leader(&self) -> Option<SimServer> {
         let leader = self.inner.checker.with_cluster(|cluster| {
             cluster
                 .servers
@@ -276,11 +276,11 @@ impl World {
                 .max_by_key(|status| status.epoch)
                 .map(|status| status.server)
         });
-        leader.map(|server| Server::new(self.clone(), server))
+        leader.map(|server| SimServer::new(self.clone(), server))
     }
 
     /// Waits until there is an established leader, and returns it.
-    pub async fn leader(&self) -> Server {
+    pub async fn leader(&self) -> SimServer {
         loop {
             if let Some(leader) = self.current_leader() {
                 return leader;

@@ -7,13 +7,13 @@ use quorate::storage::conformance::{self, Harness};
 use quorate::storage::fs::OsFileSystem;
 use quorate::storage::{FileStorage, FileStorageOptions, Storage};
 use quorate::types::SeededRng;
-use quorate_sim::disk::{Loss, SimDisk};
+use quorate_sim::disk::{DiskLoss, SimDisk};
 
 /// A simulated disk whose power is cut at every restart.
 struct OnSimDisk {
     disk: SimDisk,
     rng: Mutex<SeededRng>,
-    loss: Loss,
+    loss: DiskLoss,
     options: FileStorageOptions,
 }
 
@@ -30,7 +30,7 @@ impl Harness for OnSimDisk {
 
 #[test]
 fn file_storage_passes_the_conformance_suite_with_power_cuts() {
-    for loss in [Loss::Ordered, Loss::Adversarial] {
+    for loss in [DiskLoss::Ordered, DiskLoss::Adversarial] {
         for (seed, segment_len) in [(1, 4096), (2, 4096), (3, 1 << 20)] {
             conformance::check(&|| {
                 Box::new(OnSimDisk {

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use quorate::backup::{BackupError, NewEnsemble};
 use quorate::storage::{FileStorageOptions, IfEmpty};
 use quorate::types::{DiskState, Epoch, SeededRng, ServerId, SnapshotChunk, VoterList};
-use quorate_sim::disk::{DiskFault, Loss, SimDisk};
+use quorate_sim::disk::{DiskFault, DiskLoss, SimDisk};
 
 /// Founds an ensemble from a snapshot and the log after it, as a restore does.
 fn restore(disk: &SimDisk) -> Result<(), BackupError> {
@@ -28,7 +28,7 @@ fn interrupted_restore_leaves_a_server_that_does_not_vote() {
                 let disk = SimDisk::new();
                 disk.fail_at(at, fault);
                 let is_complete = restore(&disk).is_ok();
-                disk.power_loss(&mut SeededRng::seed_from_u64(seed), Loss::Adversarial);
+                disk.power_loss(&mut SeededRng::seed_from_u64(seed), DiskLoss::Adversarial);
                 let options = FileStorageOptions { if_empty: IfEmpty::SyncBeforeVoting, ..options() };
                 let (_, found) = Driver::open_with(&disk, options).unwrap();
                 let case = format!("{fault:?} at operation {at}, seed {seed}: {found:?}");

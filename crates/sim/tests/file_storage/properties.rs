@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use super::support::*;
 use quorate::storage::{MemoryStorage, Storage, StorageError};
 use quorate::types::{Epoch, LogOp, SeededRng, SnapshotChunk, WriteBatch, Zxid};
-use quorate_sim::disk::{Loss, SimDisk};
+use quorate_sim::disk::{DiskLoss, SimDisk};
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -82,7 +82,7 @@ proptest! {
                 }
                 Step::Restart { seed, adversarial } => {
                     drop(storage);
-                    let loss = if adversarial { Loss::Adversarial } else { Loss::Ordered };
+                    let loss = if adversarial { DiskLoss::Adversarial } else { DiskLoss::Ordered };
                     disk.power_loss(&mut SeededRng::seed_from_u64(seed), loss);
                     let (again, mut on_disk) = Driver::open(&disk);
                     found = block_on(model.recover()).unwrap();

@@ -3,7 +3,7 @@
 use super::support::*;
 use quorate::storage::{FileStorage, FileStorageOptions, RecoveryPolicy, StorageError};
 use quorate::types::{DiskState, Epoch, LeadershipId, LogEntry, LogOp, SeededRng, ServerId, Zxid};
-use quorate_sim::disk::{DiskFault, Loss, SimDisk};
+use quorate_sim::disk::{DiskFault, DiskLoss, SimDisk};
 
 #[test]
 fn scn_45_failed_sync_is_not_retried_and_unsynced_data_is_not_trusted() {
@@ -31,7 +31,7 @@ fn scn_45_failed_sync_is_not_retried_and_unsynced_data_is_not_trusted() {
         storage.append(entries(2, 1..=1, 100)).unwrap();
         let log = [found.log, entries(2, 1..=1, 100)].concat();
         drop(storage);
-        disk.power_loss(&mut SeededRng::seed_from_u64(seed), Loss::Adversarial);
+        disk.power_loss(&mut SeededRng::seed_from_u64(seed), DiskLoss::Adversarial);
         assert_eq!(Driver::open(&disk).1.log, log);
     }
 }
@@ -142,7 +142,7 @@ fn scn_50_directory_entries_are_durable_before_anything_relies_on_them() {
         storage.append(entries(1, 1..=20, 500)).unwrap();
         storage.save(zxid(1, 12), &[1; 5000]).unwrap();
         drop(storage);
-        disk.power_loss(&mut SeededRng::seed_from_u64(seed), Loss::Adversarial);
+        disk.power_loss(&mut SeededRng::seed_from_u64(seed), DiskLoss::Adversarial);
         let (_, found) = Driver::open(&disk);
         assert_eq!(found.accepted_epoch, Epoch::new(1));
         assert_eq!((found.snapshot, found.log), (Some(zxid(1, 12)), entries(1, 13..=20, 500)));
@@ -342,7 +342,7 @@ fn scn_61_single_server_acknowledges_only_durable_entries() {
     for at in 1..=40 {
         storage.as_ref().unwrap().append(entries(1, at..=at, 150)).unwrap();
         storage = None;
-        disk.power_loss(&mut rng, Loss::Adversarial);
+        disk.power_loss(&mut rng, DiskLoss::Adversarial);
         let (again, found) = Driver::open(&disk);
         assert_eq!(found.log, entries(1, 1..=at, 150));
         storage.replace(again);

@@ -9,7 +9,7 @@ use quorate::storage::{
     FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy, Storage as _, StorageError,
 };
 use quorate::types::{DiskState, Epoch, LogOp, SeededRng, Zxid};
-use quorate_sim::disk::{DiskFault, Loss, SimDisk};
+use quorate_sim::disk::{DiskFault, DiskLoss, SimDisk};
 
 #[test]
 fn scn_14_received_snapshot_does_not_count_until_it_is_installed() {
@@ -43,7 +43,7 @@ fn scn_15_lost_snapshot_never_leaves_a_gap_before_the_log() {
         storage.save(zxid(4, 9), &[9; 3000]).unwrap();
         storage.write(vec![LogOp::ResetTo(zxid(4, 9)), LogOp::Append(entries(4, 10..=12, 50))]).unwrap();
         drop(storage);
-        disk.power_loss(&mut SeededRng::seed_from_u64(seed), Loss::Adversarial);
+        disk.power_loss(&mut SeededRng::seed_from_u64(seed), DiskLoss::Adversarial);
         let (storage, found) = Driver::open(&disk);
         assert_eq!((found.snapshot, found.log), (Some(zxid(4, 9)), entries(4, 10..=12, 50)));
         assert_eq!(storage.read_snapshot(zxid(4, 9)).unwrap(), [9; 3000]);
@@ -141,7 +141,7 @@ fn scn_16_interrupted_format_can_be_repeated() {
             [DiskFault::CrashBefore, DiskFault::CrashAfter, DiskFault::Torn][cut as usize % 3],
         );
         let done = FileStorage::format_on(Arc::new(disk.clone()), &options()).is_ok();
-        disk.power_loss(&mut SeededRng::seed_from_u64(cut), Loss::Adversarial);
+        disk.power_loss(&mut SeededRng::seed_from_u64(cut), DiskLoss::Adversarial);
         let (storage, found) = Driver::open(&disk);
         assert_eq!(
             (found.disk_state, found.log),
@@ -164,7 +164,7 @@ fn scn_17_appends_continue_where_the_log_was_truncated() {
             storage.write(vec![LogOp::TruncateAfter(at)]).unwrap();
             storage.append(entries(2, 1..=3, len + 16)).unwrap();
             drop(storage);
-            disk.power_loss(&mut SeededRng::seed_from_u64(u64::from(cut)), Loss::Adversarial);
+            disk.power_loss(&mut SeededRng::seed_from_u64(u64::from(cut)), DiskLoss::Adversarial);
             let (storage, found) = Driver::open(&disk);
             let log = [entries(1, 1..=cut, len), entries(2, 1..=3, len + 16)].concat();
             assert_eq!(found.log, log, "{len} bytes, cut after {cut}");
@@ -183,7 +183,7 @@ fn scn_21_truncation_removes_later_snapshots() {
     storage.write(vec![LogOp::TruncateAfter(zxid(7, 3))]).unwrap();
     storage.append(entries(8, 1..=1, 30)).unwrap();
     drop(storage);
-    disk.power_loss(&mut SeededRng::seed_from_u64(5), Loss::Adversarial);
+    disk.power_loss(&mut SeededRng::seed_from_u64(5), DiskLoss::Adversarial);
     let (_, found) = Driver::open(&disk);
     assert_eq!(found.snapshot, Some(zxid(7, 2)));
     assert_eq!(found.log, [entries(7, 3..=3, 30), entries(8, 1..=1, 30)].concat());
@@ -216,7 +216,7 @@ fn scn_22_a_crash_at_any_point_of_an_epoch_change_leaves_a_legal_state() {
                 disk.fail_at(at, fault);
                 assert!(change(&storage).is_err());
                 drop(storage);
-                disk.power_loss(&mut SeededRng::seed_from_u64(seed), Loss::Adversarial);
+                disk.power_loss(&mut SeededRng::seed_from_u64(seed), DiskLoss::Adversarial);
                 let (_, found) = Driver::open(&disk);
                 let state = (found.accepted_epoch.number(), found.current_epoch.number(), found.log.len());
                 assert_eq!(found.disk_state, DiskState::Intact, "{fault:?} at {at}, seed {seed}");
@@ -248,7 +248,7 @@ fn scn_25_truncation_and_new_entries_are_durable_before_the_epoch() {
             ])
             .unwrap();
         drop(storage);
-        disk.power_loss(&mut SeededRng::seed_from_u64(seed), Loss::Adversarial);
+        disk.power_loss(&mut SeededRng::seed_from_u64(seed), DiskLoss::Adversarial);
         let (_, found) = Driver::open(&disk);
         assert_eq!(found.log, [entries(1, 1..=6, 200), entries(2, 1..=9, 200)].concat());
         assert_eq!(found.current_epoch, Epoch::new(2));
@@ -291,7 +291,7 @@ fn scn_27_recovered_entries_survive_the_next_power_cut() {
                 disk.kill();
                 let (_, from_cache) = Driver::open(&disk);
                 reported += usize::from(from_cache.log.len() == 6);
-                disk.power_loss(&mut SeededRng::seed_from_u64(seed), Loss::Adversarial);
+                disk.power_loss(&mut SeededRng::seed_from_u64(seed), DiskLoss::Adversarial);
                 let (_, after) = Driver::open(&disk);
                 assert_eq!(after.log, from_cache.log, "{fault:?} at {at}, seed {seed}");
             }

@@ -4,7 +4,7 @@ use quorate::types::{
     DiskState, Epoch, LeadershipId, LogEntry, LogOp, Membership, Recovered, SeededRng, ServerId, VoterList,
     Zxid,
 };
-use quorate_sim::disk::{DiskFault, Loss, SimDisk};
+use quorate_sim::disk::{DiskFault, DiskLoss, SimDisk};
 
 /// One call of a server to its storage.
 enum Step {
@@ -135,9 +135,9 @@ fn a_crash_at_any_operation_loses_nothing_acknowledged_and_leaves_a_legal_state(
         for fault in [DiskFault::CrashBefore, DiskFault::CrashAfter, DiskFault::Torn, DiskFault::Error] {
             for (seed, loss) in [
                 (0, None),
-                (1, Some(Loss::Ordered)),
-                (2, Some(Loss::Adversarial)),
-                (3, Some(Loss::Adversarial)),
+                (1, Some(DiskLoss::Ordered)),
+                (2, Some(DiskLoss::Adversarial)),
+                (3, Some(DiskLoss::Adversarial)),
             ] {
                 let disk = SimDisk::new();
                 let (storage, _) = Driver::open(&disk);
@@ -167,7 +167,7 @@ fn a_crash_at_any_operation_loses_nothing_acknowledged_and_leaves_a_legal_state(
                 };
                 storage.append(vec![next.clone()]).unwrap();
                 drop(storage);
-                disk.power_loss(&mut SeededRng::seed_from_u64(at), Loss::Adversarial);
+                disk.power_loss(&mut SeededRng::seed_from_u64(at), DiskLoss::Adversarial);
                 let (_, again) = Driver::open(&disk);
                 assert_eq!(
                     again.log,
@@ -191,7 +191,7 @@ fn crash_during_recovery_does_not_change_what_the_next_one_finds() {
         disk.fail_at(before + 5 + seed % 4, DiskFault::CrashAfter);
         let _ = storage.write(vec![LogOp::TruncateAfter(zxid(1, 5))]);
         drop(storage);
-        disk.power_loss(&mut SeededRng::seed_from_u64(seed), Loss::Adversarial);
+        disk.power_loss(&mut SeededRng::seed_from_u64(seed), DiskLoss::Adversarial);
         disk
     };
     for seed in 0..12 {
@@ -202,7 +202,7 @@ fn crash_during_recovery_does_not_change_what_the_next_one_finds() {
             let disk = broken(seed);
             disk.fail_at(at, DiskFault::Torn);
             assert!(Driver::open_with(&disk, options()).is_err());
-            disk.power_loss(&mut SeededRng::seed_from_u64(seed + at), Loss::Adversarial);
+            disk.power_loss(&mut SeededRng::seed_from_u64(seed + at), DiskLoss::Adversarial);
             assert_eq!(Driver::open(&disk).1, whole, "operation {at} of the recovery, seed {seed}");
         }
     }
@@ -218,7 +218,7 @@ fn server_starts_again_after_a_crash_during_its_first_start() {
                 let disk = SimDisk::new();
                 disk.fail_at(at, fault);
                 assert!(Driver::open_with(&disk, options()).is_err());
-                disk.power_loss(&mut SeededRng::seed_from_u64(seed), Loss::Adversarial);
+                disk.power_loss(&mut SeededRng::seed_from_u64(seed), DiskLoss::Adversarial);
                 let (storage, found) = Driver::open(&disk);
                 assert_eq!((found.tip(), found.disk_state), (Zxid::ZERO, DiskState::Intact));
                 storage.append(entries(1, 1..=1, 10)).unwrap();

@@ -22,7 +22,7 @@ fn members_are_known_in_the_order_in_which_they_joined() {
             while members.current().await.unwrap().len() != count {
                 members.changed().await.unwrap();
             }
-            let decode = |member: &quorate::recipes::Member| member.json::<(String, u32)>().unwrap().0;
+            let decode = |member: &quorate::recipes::GroupMember| member.json::<(String, u32)>().unwrap().0;
             members.current().await.unwrap().iter().map(decode).collect::<Vec<_>>()
         };
         assert_eq!(names(2).await, ["ann", "bob"]);

@@ -7,7 +7,7 @@ use quorate::client::{Client, ClientError, SessionState};
 use quorate::recipes::{Leadership, Lock, RecipeError, Term, contenders};
 use quorate::types::Time;
 use quorate::{ExpectedVersion, SeededRng, Zxid};
-use quorate_sim::{JoinHandle, Process, Server, World};
+use quorate_sim::{JoinHandle, Process, SimServer, World};
 
 use crate::support::{TIMEOUT, assert_nothing_left, check, dropped_after, inject_fault, options};
 
@@ -276,7 +276,7 @@ fn rcp_25_leadership_ends_in_time_when_no_server_answers() {
         let (process, terms) = (world.process(), Terms::default());
         candidate(&world, &process, &process.client_with(options()), &terms, 100 * SECOND);
         terms.begun(&world, 1).await;
-        world.servers().iter().for_each(Server::crash);
+        world.servers().iter().for_each(SimServer::crash);
         world.sleep(TIMEOUT).await;
         assert!(terms.all()[0].end.is_some());
     });
@@ -312,9 +312,9 @@ fn rcp_27_each_term_of_one_session_has_its_own_node_and_token() {
         candidate(&world, &process, &client, &terms, 100 * SECOND);
         terms.begun(&world, 2).await;
         // The session outlives the servers' outage, because a new leader renews it. The term does not.
-        world.servers().iter().for_each(Server::crash);
+        world.servers().iter().for_each(SimServer::crash);
         world.sleep(TIMEOUT).await;
-        world.servers().iter().for_each(Server::restart);
+        world.servers().iter().for_each(SimServer::restart);
         terms.begun(&world, 3).await;
         assert_eq!((client.session_id(), client.state()), (session, SessionState::Connected));
         terms.assert_no_overlap();

@@ -27,7 +27,7 @@ const SIGNATURE: &str = "BenWasHere";
 /// clients, so the ensemble does not depend on it. The whole state must fit in memory.
 ///
 /// If the connection ends, start again with a new copy from the next leader.
-pub struct Mirror {
+pub struct ZooKeeperMirror {
     input: Source<BufReader<Box<dyn Read>>>,
     output: Box<dyn Write>,
     pub(super) database: Database,
@@ -38,7 +38,7 @@ pub struct Mirror {
     proposed: Option<Transaction>,
 }
 
-impl Mirror {
+impl ZooKeeperMirror {
     /// Receives the data of a leader. `input` and `output` are a connection to its quorum port. Set a read timeout, because all calls
     /// wait for the leader.
     ///
@@ -158,9 +158,9 @@ impl Mirror {
     }
 }
 
-impl fmt::Debug for Mirror {
+impl fmt::Debug for ZooKeeperMirror {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Mirror").field("last_zxid", &self.last_zxid).finish_non_exhaustive()
+        f.debug_struct("ZooKeeperMirror").field("last_zxid", &self.last_zxid).finish_non_exhaustive()
     }
 }
 

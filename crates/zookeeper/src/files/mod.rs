@@ -1,4 +1,4 @@
-//! Reads the data directory of a ZooKeeper server, so that an ensemble can continue with it. A [`Mirror`] gets the same data from a
+//! Reads the data directory of a ZooKeeper server, so that an ensemble can continue with it. A [`ZooKeeperMirror`] gets the same data from a
 //! running one.
 //!
 //! The versions 3.4 to 3.9 are supported. Nodes keep everything that clients see: data, ACLs and stats. Clients keep their sessions
@@ -52,7 +52,7 @@ use self::database::Database;
 use self::password::password_of;
 
 pub use self::error::ReadError;
-pub use self::mirror::Mirror;
+pub use self::mirror::ZooKeeperMirror;
 
 /// The node with the configuration of the old ensemble.
 const CONFIG: &str = "/zookeeper/config";

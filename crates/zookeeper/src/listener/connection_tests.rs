@@ -25,7 +25,7 @@ struct TestConnection {
     task: ConnectionTask<DuplexStream>,
     socket: DuplexStream,
     node: ServerEnd,
-    registry: Arc<crate::Registry>,
+    registry: Arc<crate::ConnectionRegistry>,
 }
 
 impl TestConnection {

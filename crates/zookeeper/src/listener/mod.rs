@@ -26,7 +26,7 @@ use super::ConnectionOptions;
 use super::words::{self, Needs, ServerReport, Word};
 
 pub use options::ServeOptions;
-pub use registry::Registry;
+pub use registry::ConnectionRegistry;
 
 use accept::Acceptor;
 
@@ -81,7 +81,7 @@ impl Service {
 
     /// Returns the registry: the connections, and their counters, of all listeners that share it.
     #[must_use]
-    pub fn registry(&self) -> &Arc<Registry> {
+    pub fn registry(&self) -> &Arc<ConnectionRegistry> {
         &self.server.options.registry
     }
 

@@ -7,7 +7,7 @@ use quorate::remote::ClientTls;
 use crate::ConnectionOptions;
 use crate::words::{HostFacts, NoHostFacts};
 
-use super::Registry;
+use super::ConnectionRegistry;
 
 /// The options of [`serve`](super::serve).
 #[derive(Clone)]
@@ -33,7 +33,7 @@ pub struct ServeOptions {
     /// `X509AuthenticationProvider.superUser`. `None` if no certificate does.
     pub super_subject: Option<Box<str>>,
     /// Counts the connections. The limits apply to all listeners that share it.
-    pub registry: Arc<Registry>,
+    pub registry: Arc<ConnectionRegistry>,
     /// Provides the parts of the responses to four-letter words that only the program around the node knows.
     pub host: Arc<dyn HostFacts>,
 }

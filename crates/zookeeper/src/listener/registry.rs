@@ -18,7 +18,7 @@ use super::long_requests::LongRequests;
 
 /// The connections of one or several listeners, with their counters.
 #[derive(Debug)]
-pub struct Registry {
+pub struct ConnectionRegistry {
     started: Instant,
     state: Mutex<RegistryState>,
     /// Total length of the outstanding requests on all connections, in bytes.
@@ -63,12 +63,12 @@ struct ConnectionCounters {
 /// The registration of one connection. Dropping it removes the connection from the registry.
 #[derive(Debug)]
 pub(super) struct Registration {
-    registry: Arc<Registry>,
+    registry: Arc<ConnectionRegistry>,
     number: u64,
     pub(super) entry: Arc<ConnectionEntry>,
 }
 
-impl Registry {
+impl ConnectionRegistry {
     /// Creates a registry without connections. The uptime in reports counts from here.
     #[must_use]
     pub fn new() -> Self {
@@ -244,7 +244,7 @@ impl RegistryState {
     }
 }
 
-impl Default for Registry {
+impl Default for ConnectionRegistry {
     fn default() -> Self {
         Self::new()
     }

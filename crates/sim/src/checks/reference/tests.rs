@@ -66,11 +66,11 @@ fn numbered(id: u64, txn: Txn) -> Transaction {
 fn transaction_of_an_unknown_or_ended_session_is_found() {
     let mut reference = with_two_sessions();
     let stranger = transaction(session(9), create("/a", Lifetime::Persistent));
-    assert_eq!(violation(&mut reference, 3, &stranger), "SessionLives");
+    assert_eq!(violation(&mut reference, 3, &stranger), "SessionIsOpen");
     let end = Txn::CloseSession { ephemerals: 0 };
     reference.add(zxid(3), &transaction(session(1), end)).unwrap();
     let late = transaction(session(1), create("/a", Lifetime::Persistent));
-    assert_eq!(violation(&mut reference, 4, &late), "SessionLives");
+    assert_eq!(violation(&mut reference, 4, &late), "SessionIsOpen");
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn a_version_that_does_not_grow_by_one_is_found() {
 }
 
 #[test]
-fn quorum_itself_deletes_only_nodes_that_are_due() {
+fn leader_itself_deletes_only_nodes_that_are_due() {
     let mut reference = with_two_sessions();
     let ttl = Lifetime::Ttl(Ttl::new(Duration::from_millis(10)).unwrap());
     for (counter, path, lifetime) in
@@ -162,9 +162,9 @@ fn quorum_itself_deletes_only_nodes_that_are_due() {
     }
     let own = |txn| transaction(SessionId::NONE, txn);
     for path in ["/plain", "/container", "/ttl"] {
-        assert_eq!(violation(&mut reference, 6, &own(delete(path))), "OwnDeeds");
+        assert_eq!(violation(&mut reference, 6, &own(delete(path))), "LeaderWrites");
     }
-    assert_eq!(violation(&mut reference, 6, &own(create("/b", Lifetime::Persistent))), "OwnDeeds");
+    assert_eq!(violation(&mut reference, 6, &own(create("/b", Lifetime::Persistent))), "LeaderWrites");
     let late = Transaction { time: WallTime::from_millis(1_011), ..own(delete("/ttl")) };
     reference.add(zxid(6), &late).unwrap();
 }

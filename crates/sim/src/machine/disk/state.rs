@@ -3,7 +3,7 @@ use std::io;
 use std::sync::Arc;
 use std::task::Waker;
 
-use super::{DiskFault, FaultCounters, Loss, OperationKind, SECTOR};
+use super::{DiskFault, DiskLoss, FaultCounters, OperationKind, SECTOR};
 use quorate::types::SeededRng;
 
 #[derive(Debug, Default)]
@@ -146,10 +146,10 @@ impl FileData {
         }
     }
 
-    pub(super) fn drop_unsynced(&mut self, rng: &mut SeededRng, loss: Loss) {
+    pub(super) fn drop_unsynced(&mut self, rng: &mut SeededRng, loss: DiskLoss) {
         let pending = std::mem::take(&mut self.pending);
         match loss {
-            Loss::Ordered => {
+            DiskLoss::Ordered => {
                 let kept = rng.below(pending.len() as u64 + 1) as usize;
                 for change in pending.iter().take(kept) {
                     Self::apply(&mut self.durable, change);
@@ -162,7 +162,7 @@ impl FileData {
                     }
                 }
             }
-            Loss::Adversarial => {
+            DiskLoss::Adversarial => {
                 let mut len = self.durable.len();
                 for change in &pending {
                     match change {

@@ -7,7 +7,7 @@ fn written(disk: &SimDisk, name: &str, bytes: &[u8]) -> Box<dyn File> {
 }
 
 /// Returns the possible contents of `file` after a power loss, from many random draws.
-fn outcomes(loss: Loss, prepare: impl Fn(&SimDisk)) -> std::collections::BTreeSet<Option<Vec<u8>>> {
+fn outcomes(loss: DiskLoss, prepare: impl Fn(&SimDisk)) -> std::collections::BTreeSet<Option<Vec<u8>>> {
     (0..200)
         .map(|seed| {
             let disk = SimDisk::new();
@@ -20,7 +20,7 @@ fn outcomes(loss: Loss, prepare: impl Fn(&SimDisk)) -> std::collections::BTreeSe
 
 #[test]
 fn synced_file_with_synced_name_survives_any_power_loss() {
-    for loss in [Loss::Ordered, Loss::Adversarial] {
+    for loss in [DiskLoss::Ordered, DiskLoss::Adversarial] {
         let left = outcomes(loss, |disk| {
             written(disk, "file", b"synced").sync_data().unwrap();
             disk.sync_dir().unwrap();
@@ -31,13 +31,13 @@ fn synced_file_with_synced_name_survives_any_power_loss() {
 
 #[test]
 fn synced_file_without_synced_name_may_be_lost() {
-    let left = outcomes(Loss::Adversarial, |disk| written(disk, "file", b"synced").sync_data().unwrap());
+    let left = outcomes(DiskLoss::Adversarial, |disk| written(disk, "file", b"synced").sync_data().unwrap());
     assert_eq!(left.into_iter().collect::<Vec<_>>(), [None, Some(b"synced".to_vec())]);
 }
 
 #[test]
 fn contents_and_length_are_lost_independently() {
-    let left = outcomes(Loss::Adversarial, |disk| {
+    let left = outcomes(DiskLoss::Adversarial, |disk| {
         drop(written(disk, "file", b"new"));
         disk.sync_dir().unwrap();
     });
@@ -57,8 +57,8 @@ fn adversarial_loss_keeps_any_sectors_and_ordered_loss_only_the_first_ones() {
         let left = outcomes(loss, prepare).into_iter().flatten();
         left.map(|bytes| bytes.iter().step_by(SECTOR).copied().collect()).collect()
     };
-    assert_eq!(sectors(Loss::Adversarial).len(), 8);
-    assert_eq!(sectors(Loss::Ordered), [vec![0, 0, 0], vec![1, 0, 0], vec![1, 1, 0], vec![1, 1, 1]]);
+    assert_eq!(sectors(DiskLoss::Adversarial).len(), 8);
+    assert_eq!(sectors(DiskLoss::Ordered), [vec![0, 0, 0], vec![1, 0, 0], vec![1, 1, 0], vec![1, 1, 1]]);
 }
 
 #[test]
@@ -73,13 +73,13 @@ fn failed_sync_leaves_data_readable_but_never_durable() {
     file.sync_data().unwrap();
     disk.kill();
     assert_eq!(disk.contents("file"), Some(b"new".to_vec()));
-    disk.power_loss(&mut SeededRng::seed_from_u64(1), Loss::Ordered);
+    disk.power_loss(&mut SeededRng::seed_from_u64(1), DiskLoss::Ordered);
     assert_eq!(disk.contents("file"), Some(b"old".to_vec()));
 }
 
 #[test]
 fn rename_is_atomic() {
-    let left = outcomes(Loss::Adversarial, |disk| {
+    let left = outcomes(DiskLoss::Adversarial, |disk| {
         written(disk, "file", b"old").sync_data().unwrap();
         written(disk, "new", b"new").sync_data().unwrap();
         disk.sync_dir().unwrap();
@@ -162,7 +162,7 @@ fn forced_fault_happens_even_if_faults_were_cleared() {
     disk.fail_at(2, DiskFault::Error);
     disk.force_fault_at(3, DiskFault::Error);
     disk.clear_faults();
-    disk.power_loss(&mut SeededRng::seed_from_u64(1), Loss::Ordered);
+    disk.power_loss(&mut SeededRng::seed_from_u64(1), DiskLoss::Ordered);
     let file = disk.create_new("file").unwrap();
     file.write_at(0, b"a").unwrap();
     assert!(disk.is_forced_fault_pending());

@@ -331,7 +331,7 @@ impl Story {
     fn read_world(&mut self, event: &TraceEvent) {
         match event.kind {
             "fault" => {
-                // Some faults are only described; see `Server::power_loss`.
+                // Some faults are only described; see `SimServer::power_loss`.
                 let fault = toml::de::ValueDeserializer::parse(&event.detail).and_then(Fault::deserialize);
                 if let Ok(fault) = fault {
                     self.faults.add(event.at, fault);

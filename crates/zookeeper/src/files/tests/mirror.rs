@@ -9,7 +9,7 @@ use bytes::{BufMut as _, Bytes};
 use quorate::Zxid;
 use quorate::types::WallTime;
 
-use super::super::mirror::Mirror;
+use super::super::mirror::ZooKeeperMirror;
 use super::super::packet::Packet;
 use super::super::snapshot;
 use super::super::source::Source;
@@ -34,7 +34,7 @@ impl Write for Received {
 
 /// Returns the error of a mirror whose leader sends this.
 fn refusal(sends: &[u8]) -> io::Error {
-    Mirror::join(Cursor::new(sends.to_vec()), io::sink()).unwrap_err()
+    ZooKeeperMirror::join(Cursor::new(sends.to_vec()), io::sink()).unwrap_err()
 }
 
 fn file(name: &str) -> PathBuf {
@@ -95,7 +95,7 @@ fn copy_of_a_running_ensemble_has_what_clients_saw() {
     put(&mut sends, Packet::SYNC, 0, &[]);
     let received = Received::default();
 
-    let mut mirror = Mirror::join(Cursor::new(sends), received.clone()).unwrap();
+    let mut mirror = ZooKeeperMirror::join(Cursor::new(sends), received.clone()).unwrap();
     assert_eq!(mirror.last_zxid().as_u64(), early[8].0);
     // It stops before the last transaction, which arrives before the answer to its request.
     let mut packets = late.iter();

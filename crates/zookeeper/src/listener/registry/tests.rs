@@ -12,7 +12,7 @@ use quorate::types::{ClientId, Password};
 
 use super::*;
 
-fn register(registry: &Arc<Registry>) -> Registration {
+fn register(registry: &Arc<ConnectionRegistry>) -> Registration {
     registry.register("10.0.0.1:4711".parse().unwrap(), false, 0, 0).unwrap()
 }
 
@@ -50,7 +50,7 @@ fn send_request(connection: &mut ClientConnection) {
     connection.handle_bytes(Time::ZERO, &frame);
 }
 
-fn report(registry: &Registry, lists_connections: bool) -> ServerReport {
+fn report(registry: &ConnectionRegistry, lists_connections: bool) -> ServerReport {
     let mut report = ServerReport::stopped();
     registry.fill(&mut report, lists_connections);
     report
@@ -58,7 +58,7 @@ fn report(registry: &Registry, lists_connections: bool) -> ServerReport {
 
 #[test]
 fn total_of_outstanding_requests_is_the_sum_over_all_connections() {
-    let registry = Arc::new(Registry::new());
+    let registry = Arc::new(ConnectionRegistry::new());
     let (ann, bob) = (register(&registry), register(&registry));
     let (mut ann_connection, mut bob_connection) = (open(), open());
     let check = |each: &[usize]| {
@@ -87,7 +87,7 @@ fn total_of_outstanding_requests_is_the_sum_over_all_connections() {
 
 #[tokio::test]
 async fn connections_without_a_session_are_closed_oldest_first() {
-    let registry = Arc::new(Registry::new());
+    let registry = Arc::new(ConnectionRegistry::new());
     let mut tasks = Vec::new();
     for number in 0..4 {
         let registration = register(&registry);
@@ -112,7 +112,7 @@ async fn connections_without_a_session_are_closed_oldest_first() {
 
 #[test]
 fn reading_only_the_counters_locks_no_connection() {
-    let registry = Arc::new(Registry::new());
+    let registry = Arc::new(ConnectionRegistry::new());
     let registration = register(&registry);
     let locked = registration.entry.counters.lock();
     let (sender, receiver) = mpsc::channel();
