@@ -28,12 +28,12 @@ pub fn negotiate_timeout(requested_millis: u32, min: Duration, max: Duration) ->
 /// with every heartbeat.
 ///
 /// *Patience.* A leader that is always late, on a machine with too little processor time, still receives messages from
-/// its clients, and must expire dead sessions. So the excused stalls are added up, and punctual time reduces the sum
-/// again. A stall moves the deadlines only if the sum before it is at most the patience.
+/// its clients, and must expire dead sessions. So the excused stalls are added up, and time without stalls reduces the sum again.
+/// A stall moves the deadlines only if the sum before it is at most the patience.
 pub struct SessionDeadlines {
     stall_guard: Duration,
     patience: Duration,
-    /// The sum of excused stalls, less the punctual time since. At most twice the patience.
+    /// The sum of excused stalls, minus the time that has passed without stalls. At most twice the patience.
     excused: Duration,
     /// The latest `now` that was passed to any method.
     latest: Option<Time>,

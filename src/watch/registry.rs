@@ -85,7 +85,7 @@ impl Watches {
         self.add(client, path, kind);
     }
 
-    /// Removes the client's watches at a path that `target` selects. Returns whether there were any.
+    /// Removes the client's watches at `path` whose kind matches `target`. Returns whether there were any.
     pub fn remove(&mut self, client: ClientId, path: &str, target: WatchTarget) -> bool {
         let removed = self.kinds(client, path).intersection(selected_by(target));
         for kind in removed.iter() {
@@ -179,7 +179,7 @@ impl Watches {
         self.previous_recipients.clear();
     }
 
-    /// Returns whether the client has a watch at the path that `target` selects.
+    /// Returns whether the client has a watch at `path` whose kind matches `target`.
     #[must_use]
     pub fn has(&self, client: ClientId, path: &str, target: WatchTarget) -> bool {
         !self.kinds(client, path).intersection(selected_by(target)).is_empty()

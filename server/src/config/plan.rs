@@ -16,7 +16,7 @@ const SUBDIRECTORY: &str = "quorate";
 /// The maximum number of open connections if `maxCnxns` sets no limit.
 const MAX_CONNECTIONS: usize = 100_000;
 
-/// How long a server looks for a leader before it becomes read-only, if a tick is not longer. As in ZooKeeper.
+/// How long a server looks for a leader before it becomes read-only: this duration or one tick, whichever is longer. As in ZooKeeper.
 const READ_ONLY_AFTER: Duration = Duration::from_secs(2);
 
 /// The file in `dataDir` that records that the server has had data. If the data is missing later, it was lost; the server is not new.
@@ -29,7 +29,7 @@ pub struct DataDirState {
     pub my_id: Option<String>,
     /// Whether the file `initialize` exists. With it, the operator allows a server without data to vote.
     pub initialize: bool,
-    /// Whether the file [`HAD_DATA`] exists, or data of ZooKeeper.
+    /// Whether the directory contains the file [`HAD_DATA`] or ZooKeeper's data.
     pub had_data: bool,
 }
 
@@ -44,9 +44,9 @@ pub struct Plan {
     /// How the storage is opened.
     pub storage: FileStorageOptions,
     /// Whether a server without data may start as a member of a new ensemble and vote. It may if the file `initialize` exists.
-    /// Without that file, `db.autocreate` decides. If that is not set either, only a server that never had data may, not even as a
-    /// ZooKeeper server. Otherwise the
-    /// server does not vote until a leader has synchronised it, and a standalone server does not start.
+    /// Without that file, `db.autocreate` decides. If that is not set either, it may only if it never had data (ZooKeeper's data
+    /// counts too). If this is `false`, a server without data does not vote until a leader has synchronised it, and a standalone
+    /// one does not start.
     pub may_start_new: bool,
     /// The connection to the other servers, or `None` for a standalone server.
     pub peers: Option<PeerPlan>,

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use crate::json::hex;
 use crate::shell::acl_text;
 
-/// A node as a line of JSON. What has its usual value is left out.
+/// A node as a line of JSON. Fields with default values are omitted.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Line {
@@ -15,7 +15,7 @@ pub(super) struct Line {
     /// The data in hexadecimal, if it is not text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     hex: Option<String>,
-    /// The entries of the ACL, as `scheme:id:permissions`, unless everyone may do everything.
+    /// The entries of the ACL, as `scheme:id:permissions`, or `None` for the open ACL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     acl: Option<Vec<String>>,
     /// The session that owns the node, if it is ephemeral.
@@ -39,7 +39,7 @@ impl Line {
     /// Returns the data, or the reason why it is invalid.
     pub(super) fn data(&self) -> Result<Option<Vec<u8>>, String> {
         match (&self.data, &self.hex) {
-            (Some(_), Some(_)) => Err("there are both `data` and `hex`; remove one".to_owned()),
+            (Some(_), Some(_)) => Err("`data` and `hex` are both set; remove one".to_owned()),
             (Some(text), None) => Ok(Some(text.clone().into_bytes())),
             (None, Some(hex)) => {
                 from_hex(hex).map(Some).ok_or("`hex` needs pairs of hexadecimal digits".to_owned())

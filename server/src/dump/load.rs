@@ -16,7 +16,7 @@ use super::{PARALLEL, ServerOptions, report};
 pub struct LoadOptions {
     #[command(flatten)]
     server: ServerOptions,
-    /// The file to read, or the standard input if it is missing
+    /// The file to read; standard input by default
     file: Option<PathBuf>,
 }
 

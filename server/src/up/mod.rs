@@ -1,6 +1,6 @@
 //! `quorate up`: runs a whole ensemble on this machine, for development.
 //!
-//! The servers are complete ones. Each has its own process, `zoo.cfg` and data directory. So one can be killed to watch how the
+//! These are real servers. Each has its own process, `zoo.cfg` and data directory. So one can be killed to watch how the
 //! others continue.
 
 mod configs;
@@ -64,7 +64,7 @@ async fn run(options: &Options, dir: &std::path::Path) -> Result<(), Failure> {
     let (rows, mut received) = mpsc::unbounded_channel();
     let (running, up) = watch::channel(());
     let mut servers = JoinSet::new();
-    // Now, because the file may be replaced by a newer build while this runs.
+    // Look up the path once, at the start: a newer build may replace the executable while the ensemble runs.
     let program =
         std::env::current_exe().map_err(|source| Failure::System { what: "path of the program", source })?;
     for file in configs::write(options, dir)? {

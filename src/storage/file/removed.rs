@@ -9,9 +9,9 @@ use crate::types::Zxid;
 
 use super::index::read_ranges;
 
-/// How many such files are kept. The oldest ones are removed first.
+/// How many files of removed entries are kept. The oldest ones are removed first.
 const MAX_FILES: usize = 8;
-/// How many bytes of payload such a file contains at most. With the default limits, a leader never has more
+/// Copying stops once the file has this many bytes of records. With the default limits, a leader never has more
 /// uncommitted data in flight.
 const MAX_LEN: usize = 64 << 20;
 /// How many bytes are copied at a time.

@@ -19,7 +19,8 @@ impl Leader {
             LeaderStage::Established { .. } => (true, true),
             _ => return,
         };
-        // Learners are sent the voters. So they wait until the end of a change is durable here: a restart must not undo it.
+        // Synchronisation sends the list of voters. So learners wait until the write that completes a change of the voters is
+        // durable here: a restart must not undo what they received.
         let is_completing = self.completion.is_some_and(|ticket| !core.is_durable(ticket));
         for (server, learner) in &mut self.learners {
             if let SyncPhase::Waiting { requested } = learner.phase

@@ -284,7 +284,7 @@ impl ReferenceHistory {
     }
 }
 
-/// Returns whether a transaction changes only the nodes with the members of the ensemble.
+/// Returns whether a transaction changes only the znodes that list the members of the ensemble.
 fn changes_members(txn: &Txn) -> bool {
     let txns = if let Txn::Multi(txns) = txn { &txns[..] } else { std::slice::from_ref(txn) };
     txns.iter().all(|txn| match txn {

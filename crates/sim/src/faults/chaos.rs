@@ -229,7 +229,7 @@ impl World {
         a != b
     }
 
-    /// Mounts a server's directory again. Does nothing if the server already votes with the data in the replacement, because
+    /// Mounts a server's directory again. Does nothing if the server already votes with the data in the replacement directory, because
     /// discarding that data is like losing a disk.
     pub(crate) fn mount(&self, server: ServerId) -> bool {
         let checker = self.inner().checker();

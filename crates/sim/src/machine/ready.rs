@@ -27,7 +27,7 @@ pub(crate) struct Woken {
 #[derive(Default)]
 struct Queue {
     ready: VecDeque<TaskId>,
-    /// The threads that woke tasks since the last check. Two are enough: one of them must be foreign.
+    /// The threads that woke tasks since the last check. At most two are kept: that is enough to detect a thread other than the executor's.
     threads: Vec<ThreadId>,
 }
 

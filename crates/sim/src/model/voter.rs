@@ -10,13 +10,13 @@ use quorate::types::{Epoch, SeededRng, ServerId, Time, Zxid};
 use super::intern::Interner;
 use super::search::Violation;
 
-/// The time at which every server always is: its machine is moved back to it after each step.
+/// The time at which every step begins. After each step, the server's clock is shifted back to it.
 const NOW: Time = Time::from_millis(1_000);
 
 /// The epoch of an established leader: larger than that of any history.
 const ESTABLISHED: Epoch = Epoch::new(1_000);
 
-/// The servers of an election, each in every state that occurred.
+/// The servers of an election, with all states that the search has reached for each.
 ///
 /// The real machine computes each step once for each state of one server and each input. Later steps look up the result.
 pub(super) struct Voters {

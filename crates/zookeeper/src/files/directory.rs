@@ -35,7 +35,7 @@ pub(super) fn load(data_dir: &Path, log_dir: &Path) -> Result<Loaded, ReadError>
         };
         let last = replay(&mut database, &logs, start)?;
         let (last_zxid, digest) = last.unwrap_or((start, end.filter(|end| end.zxid == start)));
-        // The snapshot contains some changes up to its end, and the log has the rest of them.
+        // The snapshot is fuzzy: it may lack some changes up to `end.zxid`. So the log must reach at least that zxid.
         if let Some(end) = end
             && end.zxid > last_zxid
         {

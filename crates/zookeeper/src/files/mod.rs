@@ -76,7 +76,7 @@ pub struct Imported {
     pub snapshot: SnapshotChunks,
 }
 
-/// Reads the state from `data_dir`, the `dataDir` of a ZooKeeper server that does not run. `log_dir` is its `dataLogDir`, if it has
+/// Reads the state from `data_dir`, the `dataDir` of a ZooKeeper server that is stopped. `log_dir` is its `dataLogDir`, if it has
 /// one.
 ///
 /// Use the server with the largest zxid. The whole state must fit in memory, twice. `now` is the current time: containers without
@@ -128,7 +128,9 @@ fn convert(database: Database) -> Result<StateBuilder, ReadError> {
         let copy = NodeCopy {
             path: ZnodePath::parse(shown).map_err(|cause| ReadError::node(shown, cause))?,
             data: node.data,
-            acl: node.acl.ok_or_else(|| ReadError::node(shown, "its ACL is in no file"))?,
+            acl: node
+                .acl
+                .ok_or_else(|| ReadError::node(shown, "its ACL is missing from the snapshot and the log"))?,
             lifetime,
             owner: if lifetime == Lifetime::Ephemeral { node.stat.owner } else { SessionId::NONE },
             czxid: node.stat.czxid,
@@ -145,7 +147,7 @@ fn convert(database: Database) -> Result<StateBuilder, ReadError> {
     Ok(state)
 }
 
-/// Returns a random number, which is no secret.
+/// Returns a random number. Not suitable for secrets.
 fn random() -> u64 {
     RandomState::new().hash_one(0)
 }

@@ -91,7 +91,7 @@ impl Service {
         self.stop.send_replace(true);
     }
 
-    /// Collects what the response to a four-letter word shows, for use in another format. The report has lists and an inspection only if
+    /// Collects the data for the response to a four-letter word, without formatting it. The report has lists and an inspection only if
     /// the response shows them.
     pub async fn report(&self, word: Word) -> ServerReport {
         self.server.report(word).await

@@ -252,7 +252,7 @@ impl MultiResult {
     }
 }
 
-/// Decodes the header of the next operation: its number and error, or `None` at the end.
+/// Decodes the header of the next operation: its opcode and error code, or `None` at the end.
 fn next_header(input: &mut Decoder) -> Result<Option<(OpCode, i32)>, DecodeError> {
     let (op, done, err) = (OpCode::decode(input)?, input.boolean()?, input.int()?);
     Ok(if done { None } else { Some((op, err)) })

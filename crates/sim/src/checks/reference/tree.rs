@@ -121,7 +121,7 @@ impl ReferenceTree {
         let Some(children) = self.children.get(path) else { return Vec::new() };
         let alive = children.alive.iter().filter(|(_, (_, born))| *born <= zxid);
         let mut found: Vec<_> = alive.map(|(ordinal, (name, _))| (*ordinal, name.clone())).collect();
-        // If the children have not changed since, no former child still existed then.
+        // Deleted children matter only if the list of children may have changed after `zxid`.
         if self.latest(path).is_none_or(|node| node.stat.pzxid > zxid) {
             let dead = children.dead.iter().filter(|(_, _, born, died)| *born <= zxid && zxid < *died);
             found.extend(dead.map(|(ordinal, name, _, _)| (*ordinal, name.clone())));

@@ -23,7 +23,7 @@ fn fixture(version: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(version)
 }
 
-/// A copy of a fixture in a temporary directory, which is removed in the end.
+/// A copy of a fixture in a temporary directory, which is removed on drop.
 struct Copy(PathBuf);
 
 impl Copy {
