@@ -118,6 +118,11 @@ impl Looking {
         self.reports.keys().copied()
     }
 
+    /// Returns the servers that others vote for or follow. A server may occur several times.
+    pub(super) fn voted_for(&self) -> impl Iterator<Item = ServerId> + '_ {
+        self.reports.values().filter_map(|report| Some(report.notification.vote?.sid))
+    }
+
     /// Returns whether this server has links in both directions to a quorum of looking servers, itself included, that
     /// could vote for it.
     ///

@@ -179,7 +179,7 @@ impl Election {
             self.reset_interval(now);
         }
         if is_ahead {
-            self.notify_voters(false);
+            self.notify_voters();
         }
         if notification.wants_answer || is_behind || (is_first && is_looking) {
             self.notify(from, false);
@@ -323,7 +323,7 @@ impl Election {
             self.reset_interval(now);
         }
         if has_changed {
-            self.notify_voters(false);
+            self.notify_voters();
         }
         self.try_lead(now);
     }
@@ -387,10 +387,17 @@ impl Election {
     /// Asks all voters for an answer, forgets those that have not answered for long, and doubles the interval.
     fn ask_voters(&mut self, now: Time) {
         let Some(looking) = &mut self.looking else { return };
-        self.config.quorum.voters().for_each(|voter| looking.count_request(voter));
+        // A server that gets votes may be a new voter that is unknown here. Its last notification must not count for ever.
+        let voted_for = looking.voted_for().chain(self.vote.map(|vote| vote.sid));
+        let voters: BTreeSet<_> = self.config.quorum.voters().chain(voted_for).collect();
+        for voter in voters {
+            looking.count_request(voter);
+            if self.config.peers.binary_search(&voter).is_ok() {
+                self.pending.insert(voter, true);
+            }
+        }
         looking.resend_at = now + with_jitter(&mut self.rng, looking.interval);
         looking.interval = looking.interval.saturating_mul(2).min(self.config.notification_max);
-        self.notify_voters(true);
     }
 
     /// Resets the interval between resends to the shortest one.
@@ -401,9 +408,9 @@ impl Election {
         looking.resend_at = looking.resend_at.min(soon);
     }
 
-    fn notify_voters(&mut self, wants_answer: bool) {
+    fn notify_voters(&mut self) {
         for peer in self.config.peers.iter().filter(|peer| self.config.quorum.is_voter(**peer)) {
-            *self.pending.entry(*peer).or_default() |= wants_answer;
+            self.pending.entry(*peer).or_default();
         }
     }
 

@@ -353,6 +353,18 @@ fn returning_server_accepts_new_voters_that_it_does_not_know() {
 }
 
 #[test]
+fn unknown_new_voter_is_asked_again_and_forgotten_if_it_is_silent() {
+    let mut election = looking(3);
+    receive(&mut election, NOW, 9, Notification { round: 50, ..candidate(vote(2, 9, 9)) });
+    let outputs = drain_at(&mut election, NOW + GIVE_UP);
+    assert!(sent_to(&outputs, 9).iter().any(|notification| notification.wants_answer));
+    for resend in 2..=4 {
+        drain_at(&mut election, NOW + GIVE_UP * resend);
+    }
+    assert_ne!(election.vote(), Some(vote(2, 9, 9)));
+}
+
+#[test]
 fn voter_of_weight_zero_never_wins() {
     let quorum = Quorum::hierarchical((1..=4).map(|server| (sid(server), u32::from(server != 4), 0)));
     let mut net = Network::new(3, quorum.clone(), &[]);
