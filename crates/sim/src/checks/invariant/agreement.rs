@@ -39,6 +39,8 @@ impl Invariant for Agreement {
     ) -> Result<(), String> {
         let Some(view) = cluster.servers.get_mut(&server) else { return Ok(()) };
         let committed = match (event, &view.status) {
+            // The server has installed a snapshot. The reset of its log still waits for an earlier write.
+            (ServerEvent::Status(status), _) if status.applied > view.requested.tip() => view.compared,
             // Entries after `logged` are still being written, or were dropped and will be truncated.
             (ServerEvent::Status(status), _) => status.committed.min(status.logged),
             (ServerEvent::Writing(_), Some(status)) => status.committed,
