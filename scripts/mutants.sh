@@ -130,7 +130,7 @@ restore
 missed=0
 for name in "${all[@]}"; do
     mapfile -t touched < <(sed -n 's/^+++ b\///p' "mutants/$name.patch")
-    if ! patch -s -p1 -F3 --no-backup-if-mismatch -d "$tree" <"mutants/$name.patch" >"$work/patch.log" 2>&1; then
+    if ! patch -s -p1 --no-backup-if-mismatch -d "$tree" <"mutants/$name.patch" >"$work/patch.log" 2>&1; then
         row "$name" - - "DOES NOT APPLY: $(head -n 1 "$work/patch.log")"
         missed=$((missed + 1))
     else
