@@ -55,10 +55,12 @@ impl ZabMessage {
 }
 
 /// The content of a [`ZabMessage`]. Each variant names the sender first, and ZooKeeper's packet in parentheses.
+///
+/// Large and rare variants are boxed. Otherwise all inputs and outputs of a peer would be as large, and slower to move.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Body {
     /// Learner: opens a link (FOLLOWERINFO, OBSERVERINFO; step CEPOCH of the ZAB paper).
-    Join(Join),
+    Join(Box<Join>),
     /// Leader: announces the epoch that starts or is in progress (LEADERINFO; NEWEPOCH of the paper). The leader has
     /// promised it durably.
     LeaderInfo {
@@ -76,7 +78,7 @@ pub enum Body {
     /// Leader: announces the ensemble, and the voters that decide from this epoch on. Sent before any entries, unless
     /// the learner already knows the voters. A voter sends the message back once it has durably recorded that only the
     /// new voters decide.
-    Membership(Membership),
+    Membership(Box<Membership>),
     /// Leader: states how the learner's history becomes a prefix of the leader's (DIFF, TRUNC, SNAP).
     Sync(SyncMode),
     /// Learner: refuses to synchronise, because it has committed entries that the leader lacks.

@@ -86,7 +86,7 @@ pub(super) fn zab_bodies() -> Vec<Body> {
     };
     let entries = || vec![LogEntry { zxid: ZXID, leadership: LEADERSHIP, payload: payload() }];
     vec![
-        Body::Join(join),
+        Body::Join(Box::new(join)),
         Body::LeaderInfo { epoch: EPOCH, leadership: LEADERSHIP, disk: DISK.disk, history_epoch: EPOCH },
         Body::AckEpoch(AckEpoch {
             epoch: EPOCH,
@@ -94,7 +94,7 @@ pub(super) fn zab_bodies() -> Vec<Body> {
             current: EPOCH,
             lineage: lineage(),
         }),
-        Body::Membership(membership()),
+        Body::Membership(Box::new(membership())),
         Body::Sync(SyncMode::Diff(ZXID)),
         Body::Conflict { epoch: EPOCH, committed: lineage(), common: Some(ZXID) },
         Body::Chunk(SnapshotChunk { zxid: ZXID, offset: 1, bytes: payload(), last: true }),

@@ -112,7 +112,7 @@ impl Leader {
     ) -> Result<(), StepDownReason> {
         let ZabMessage { link: id, sequence, body } = message;
         if let Body::Join(join) = body {
-            return self.handle_join(core, from, id, sequence, join);
+            return self.handle_join(core, from, id, sequence, *join);
         }
         let Some(learner) = self.learners.get_mut(&from).filter(|learner| learner.link.id() == id) else {
             self.answer_unknown_link(core, from, id, sequence, &body);
@@ -151,7 +151,7 @@ impl Leader {
                 Ok(())
             }
             (Body::Membership(membership), true) => {
-                self.handle_membership(from, membership);
+                self.handle_membership(from, *membership);
                 Ok(())
             }
             (Body::Forward { payloads }, true) => {

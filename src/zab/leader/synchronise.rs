@@ -39,7 +39,7 @@ impl Leader {
                 };
                 if learner.membership != core.membership {
                     learner.membership.clone_from(&core.membership);
-                    learner.send(core, *server, Body::Membership(core.membership.clone()));
+                    learner.send(core, *server, Body::Membership(Box::new(core.membership.clone())));
                 }
                 core.event(ZabEvent::LearnerSync { learner: *server, mode });
                 learner.send(core, *server, Body::Sync(mode));

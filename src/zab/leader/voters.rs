@@ -143,7 +143,7 @@ impl Leader {
             for (server, learner) in &mut self.learners {
                 if learner.was_sent_voters() && learner.membership != core.membership {
                     learner.membership.clone_from(&core.membership);
-                    learner.send(core, *server, Body::Membership(core.membership.clone()));
+                    learner.send(core, *server, Body::Membership(Box::new(core.membership.clone())));
                 }
             }
         }

@@ -23,7 +23,7 @@ impl Learner {
             timeouts: core.timeouts(),
             history_epoch: core.history_epoch(),
         };
-        let message = link.numbered(core.now, Body::Join(join));
+        let message = link.numbered(core.now, Body::Join(Box::new(join)));
         core.send(self.leader, message);
         self.link = Some(link);
         self.schedule_retry(core);

@@ -149,7 +149,7 @@ impl Learner {
             (Body::LeaderInfo { epoch, leadership, disk, history_epoch }, true) => {
                 return self.handle_leader_info(core, epoch, leadership, disk, history_epoch);
             }
-            (Body::Membership(membership), true) => return self.handle_membership(core, membership),
+            (Body::Membership(membership), true) => return self.handle_membership(core, *membership),
             (Body::Sync(mode), true) => self.handle_sync(core, mode),
             (Body::Chunk(chunk), true) => self.handle_chunk(core, chunk),
             // A server that has lost its vote still receives proposals.
@@ -220,7 +220,7 @@ impl Learner {
     pub(super) fn handle_persisted(&mut self, core: &mut Core) {
         let Some(link) = &mut self.link else { return };
         if self.completion.take_if(|ticket| core.is_durable(*ticket)).is_some() {
-            let message = link.numbered(core.now, Body::Membership(core.membership.clone()));
+            let message = link.numbered(core.now, Body::Membership(Box::new(core.membership.clone())));
             core.send(self.leader, message);
         }
         match self.phase {
@@ -389,13 +389,13 @@ impl Learner {
     fn silence_deadline(&self, core: &Core) -> Time {
         let Timeouts { sync, init } = self.timeouts(core);
         // A slow disk makes `init` longer. But it does not delay heartbeats, so it is no reason to accept longer silence.
-        let silence = core.config.init_timeout.max(sync).min(init);
+        let silence = || core.config.init_timeout.max(sync).min(init);
         match self.phase {
             LearnerPhase::Joining => {
-                (self.joining_since + init).min(self.joining_since.max(self.heard) + silence)
+                (self.joining_since + init).min(self.joining_since.max(self.heard) + silence())
             }
             _ if self.synced => self.heard + sync,
-            _ => self.heard + silence,
+            _ => self.heard + silence(),
         }
     }
 

@@ -67,7 +67,7 @@ fn all_bodies() -> Vec<Body> {
         lineage: lineage(tip),
     };
     vec![
-        Body::Join(join),
+        Body::Join(Box::new(join)),
         Body::LeaderInfo {
             epoch: Epoch::new(0),
             leadership: LeadershipId::new(1),
@@ -221,7 +221,7 @@ fn leader_refuses_invalid_joins() {
         };
         change(&mut join);
         let id = LinkId { incarnation: 5, number: 1 };
-        net.inject(sid(from), sid(1), ZabMessage { link: id, sequence: 1, body: Body::Join(join) });
+        net.inject(sid(from), sid(1), ZabMessage { link: id, sequence: 1, body: Body::Join(Box::new(join)) });
         net.run(Duration::from_millis(50));
         assert_eq!(net.zab(1).epoch(), None, "{refusal:?} does not help to choose an epoch");
         assert!(net.bodies(1, from).contains(&&Body::Refused(refusal)));

@@ -75,7 +75,8 @@ fn vote(notification: &Notification) -> String {
 
 fn body(body: &Body) -> (&'static str, String) {
     match body {
-        Body::Join(Join { accepted, observer, may_have_lost_data, needs_snapshot, .. }) => {
+        Body::Join(join) => {
+            let Join { accepted, observer, may_have_lost_data, needs_snapshot, .. } = &**join;
             let mut summary = format!("promised epoch {accepted}");
             for (word, is_so) in [
                 ("observer", observer),
