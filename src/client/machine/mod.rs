@@ -344,17 +344,19 @@ impl SessionMachine {
         }
     }
 
-    /// Returns whether this read must wait until an earlier request to remove a watch is answered. The server could
-    /// otherwise handle the read first, and then remove the new watch too. Only local reads can overtake an earlier
-    /// request.
+    /// Returns whether this read must wait for the answer to an earlier request about watches. Only local reads can
+    /// overtake one. An overtaken removal would remove the new watch too. After an overtaken restore, the server
+    /// could keep a watch that nobody waits for.
     fn must_wait(&self, call: &PendingCall) -> bool {
         let CallBody::Request(Request::Read { read, level: ReadLevel::Local, watch: true }) = &call.body
         else {
             return false;
         };
-        self.chores_sent.values().any(
-            |chore| matches!(chore, Chore::Remove { path, target } if watched_by(read) == Some((*target, path))),
-        )
+        self.chores_sent.values().any(|chore| match chore {
+            Chore::Remove { path, target } => watched_by(read) == Some((*target, path)),
+            Chore::Restore(_) => true,
+            _ => false,
+        })
     }
 
     /// Returns whether there is something to send.

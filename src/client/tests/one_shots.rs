@@ -234,6 +234,16 @@ impl Model {
     }
 }
 
+#[test]
+fn local_read_that_is_dropped_during_a_restore_leaves_no_watch() {
+    let read = || Step::Read { path: 0, level: ReadLevel::Local, refused: false };
+    let mut model = Model::new();
+    for step in [read(), Step::Send, read(), Step::Break, Step::Change(0), Step::Send, Step::Drop(1)] {
+        model.apply(&step);
+    }
+    model.settle();
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 512, failure_persistence: None, ..ProptestConfig::default() })]
 
