@@ -13,7 +13,7 @@ pub const USAGE: &str = "\
 usage: ensemble-bench [OPTIONS]         compares ZooKeeper, etcd and quorate
        ensemble-bench large [OPTIONS]   measures quorate with a large tree
 
-  --program PATH     quorate's program; repeat it to compare builds [target/release/quorate]
+  --program PATH     quorate's program; repeat it to compare builds [target/production/quorate]
   --servers N        voters [3; large: 1]
   --observers N      additional observers [0]
   --rounds N         each figure is the median of this many rounds [5; large: 1]
@@ -84,7 +84,7 @@ impl Options {
             }
         }
         if programs.is_empty() {
-            programs.push("target/release/quorate".into());
+            programs.push("target/production/quorate".into());
         }
         options.systems = System::find(&systems, &programs, options.observers)?;
         ensure!(options.keys >= options.rounds, "there must be at least as many keys as rounds");
