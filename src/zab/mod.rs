@@ -363,7 +363,7 @@ impl Zab {
     /// the link is reset. Leader only.
     pub fn reply(&mut self, to: ServerId, payload: Bytes) {
         if let RoleState::Leader(leader) = &mut self.role {
-            leader.reply(to, payload);
+            leader.reply(&self.core, to, payload);
             self.core.dirty = true;
         }
     }

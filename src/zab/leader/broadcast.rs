@@ -141,15 +141,10 @@ impl Leader {
                 (learner.up_to_date, learner.serves) = (true, true);
                 learner.sent_commit = committed;
                 learner.send(core, *server, Body::UpToDate { committed });
-            } else if committed > learner.sent_commit {
-                learner.sent_commit = committed;
-                learner.send(core, *server, Body::Commit { zxid: committed });
+            } else {
+                learner.send_commit(core, *server, committed);
             }
-            if !learner.replies.is_empty() {
-                for payloads in core.group_payloads(std::mem::take(&mut learner.replies)) {
-                    learner.send(core, *server, Body::Reply { payloads });
-                }
-            }
+            learner.send_replies(core, *server);
         }
         for server in broken {
             self.drop_learner(core, server, "the learner's last entry is not in the leader's history");

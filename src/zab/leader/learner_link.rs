@@ -73,8 +73,8 @@ pub(super) struct LearnerLink {
     /// How many bytes of its requests were processed, and how many of them were reported to it.
     pub(super) processed: u64,
     reported: u64,
-    /// Replies that were not sent yet.
-    pub(super) replies: Vec<Bytes>,
+    /// Replies that were not sent yet, each with the commit point at the time when it was made.
+    pub(super) replies: Vec<(Zxid, Bytes)>,
 }
 
 /// How far the synchronisation of a learner has come.
@@ -206,6 +206,26 @@ impl LearnerLink {
     pub(super) fn send(&mut self, core: &mut Core, to: ServerId, body: Body) {
         let message = self.link.numbered(core.now, body);
         core.send(to, message);
+    }
+
+    /// Notifies the learner that all entries up to `zxid` are committed, unless it knows that.
+    pub(super) fn send_commit(&mut self, core: &mut Core, to: ServerId, zxid: Zxid) {
+        if zxid > self.sent_commit {
+            self.sent_commit = zxid;
+            self.send(core, to, Body::Commit { zxid });
+        }
+    }
+
+    /// Sends the waiting replies, each after the commit point at which it was made.
+    pub(super) fn send_replies(&mut self, core: &mut Core, to: ServerId) {
+        let mut replies = std::mem::take(&mut self.replies).into_iter().peekable();
+        while let Some(&(committed, _)) = replies.peek() {
+            self.send_commit(core, to, committed);
+            let group = std::iter::from_fn(|| replies.next_if(|(made_at, _)| *made_at == committed));
+            for payloads in core.group_payloads(group.map(|(_, payload)| payload).collect()) {
+                self.send(core, to, Body::Reply { payloads });
+            }
+        }
     }
 
     /// Sends a heartbeat.

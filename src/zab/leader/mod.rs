@@ -314,9 +314,9 @@ impl Leader {
         self.leadership
     }
 
-    pub(super) fn reply(&mut self, to: ServerId, payload: Bytes) {
+    pub(super) fn reply(&mut self, core: &Core, to: ServerId, payload: Bytes) {
         if let Some(learner) = self.learners.get_mut(&to).filter(|learner| learner.serves) {
-            learner.replies.push(payload);
+            learner.replies.push((core.history.committed(), payload));
         }
     }
 

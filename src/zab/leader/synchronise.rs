@@ -49,6 +49,8 @@ impl Leader {
                     SyncMode::Snapshot(zxid) => SyncPhase::Snapshot(SnapshotTransfer::new(zxid)),
                     SyncMode::Diff(from) | SyncMode::Truncate(from) => {
                         learner.acked = from;
+                        // Replies have waited while the learner joined the next epoch. Later commits must not overtake them.
+                        learner.send_replies(core, *server);
                         SyncPhase::Streaming(from)
                     }
                 };

@@ -286,17 +286,16 @@ impl Learner {
             let message = link.numbered(core.now, Body::Ack { zxid: self.acked });
             core.send(self.leader, message);
         }
+        if let Some(committed) = self.up_to_date {
+            // Replies can be older than UPTODATE if the leader has started its next epoch on this link.
+            deliver_replies_before(&mut self.replies, core, committed);
+        }
         if self.up_to_date.take_if(|committed| core.deliver_up_to(*committed)).is_some() {
             self.synced = true;
             self.attempts = 0;
             core.outputs.push_back(ZabOutput::Synced { epoch: self.epoch });
         }
-        // A reply comes after everything that was committed before it, and before everything that was committed later.
-        while let Some((_, payload)) =
-            pop_front_if(&mut self.replies, |(barrier, _)| core.deliver_up_to(*barrier))
-        {
-            core.outputs.push_back(ZabOutput::Replied { payload });
-        }
+        deliver_replies_before(&mut self.replies, core, Zxid::MAX);
         let max_in_flight = core.config.max_in_flight() as u64;
         let mut requests = Vec::new();
         while self.sent_bytes - self.processed_bytes < max_in_flight
@@ -421,6 +420,16 @@ pub(super) const MAX_WAITING_BYTES: usize = 64 << 20;
 
 /// A violation of the protocol by the leader.
 struct ProtocolError(String);
+
+/// Delivers the replies that were made before `end` was committed. A reply comes after everything that was committed
+/// before it, and before everything that was committed later.
+fn deliver_replies_before(replies: &mut VecDeque<(Zxid, Bytes)>, core: &mut Core, end: Zxid) {
+    while let Some((_, payload)) =
+        pop_front_if(replies, |(barrier, _)| *barrier < end && core.deliver_up_to(*barrier))
+    {
+        core.outputs.push_back(ZabOutput::Replied { payload });
+    }
+}
 
 /// Answers a message on an unknown link, so that its sender learns that this server does not have that link.
 pub(super) fn answer_unknown_link(core: &mut Core, from: ServerId, message: &ZabMessage) {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::types::{Epoch, LogOp};
 use crate::zab::{Body, ForwardError, ProposeError, StepDownReason};
 
 use super::net::{Net, sid, zx};
@@ -105,10 +106,7 @@ fn reply_precedes_later_commits_even_if_one_sync_makes_both_durable() {
     let mut net = Net::new(3, 0, 4);
     net.form(1, &[2, 3]);
     let before = net.propose(1, 1)[0];
-    net.until("S2 writes it", |net| !net.server(2).writes.is_empty());
-    // Later writes wait for this one.
-    let late = net.now + Duration::from_millis(300);
-    net.server(2).writes.iter_mut().for_each(|write| write.0 = late);
+    net.delay_write(2, |op| matches!(op, LogOp::Append(_)));
     net.until("it is committed", |net| net.zab(1).committed() == before);
     net.zab(1).reply(sid(2), Bytes::from_static(b"denied"));
     net.drain(1);
@@ -117,6 +115,39 @@ fn reply_precedes_later_commits_even_if_one_sync_makes_both_durable() {
     assert!(net.zab(2).delivered() < before);
     net.sync_all(2);
     assert_eq!(net.zab(2).delivered(), after[4]);
+    assert_eq!(net.server(2).replies, [(before, Bytes::from_static(b"denied"))]);
+}
+
+#[test]
+fn reply_precedes_later_commits_while_its_learner_joins_the_next_epoch() {
+    let mut net = Net::with(3, 0, 4, |config| config.last_counter = 2);
+    net.form(1, &[2, 3]);
+    net.propose(1, 2);
+    net.delay_write(2, |op| matches!(op, LogOp::AcceptedEpoch(_)));
+    net.until("the next epoch begins without S2", |net| net.zab(1).next_zxid() == Some(zx(2, 1)));
+    net.zab(1).reply(sid(2), Bytes::from_static(b"denied"));
+    net.commit(1, 1, &[1, 2, 3]);
+    net.until("the reply arrives", |net| !net.server(2).replies.is_empty());
+    assert_eq!(net.server(2).replies, [(zx(1, 2), Bytes::from_static(b"denied"))]);
+}
+
+#[test]
+fn reply_precedes_the_commits_of_a_later_uptodate() {
+    let mut net = Net::with(3, 0, 4, |config| config.last_counter = 3);
+    net.form(1, &[2, 3]);
+    net.propose(1, 3);
+    net.until("S2 enters the next epoch", |net| net.zab(2).current_epoch() == Epoch::new(2));
+    net.sync_all(2);
+    let late_ack = net.hold_messages(2, 1);
+    net.until("the next epoch begins without S2", |net| net.zab(1).next_zxid() == Some(zx(2, 1)));
+    let before = net.propose(1, 1)[0];
+    net.delay_write(2, |op| matches!(op, LogOp::Append(_)));
+    net.until("it is committed", |net| net.zab(1).committed() == before);
+    net.zab(1).reply(sid(2), Bytes::from_static(b"denied"));
+    net.commit(1, 1, &[1, 3]);
+    late_ack.into_iter().for_each(|message| net.inject(sid(2), sid(1), message));
+    net.run(Duration::from_millis(20));
+    net.sync_all(2);
     assert_eq!(net.server(2).replies, [(before, Bytes::from_static(b"denied"))]);
 }
 

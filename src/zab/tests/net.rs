@@ -451,6 +451,30 @@ impl Net {
         self.drain(number);
     }
 
+    /// Runs until the server requests a write that satisfies `is`. Delays it, and so all later writes, by 300 ms.
+    pub(super) fn delay_write(&mut self, number: u64, is: impl Fn(&LogOp) -> bool) {
+        self.until("it writes", |net| net.server(number).writes.iter().any(|(.., op)| is(op)));
+        let late = self.now + Duration::from_millis(300);
+        self.server(number).writes.iter_mut().for_each(|write| write.0 = late);
+    }
+
+    /// Removes and returns the messages in flight from one server to another.
+    pub(super) fn hold_messages(&mut self, from: u64, to: u64) -> Vec<ZabMessage> {
+        let wire = std::mem::take(&mut self.wire).into_iter();
+        let (held, rest): (BTreeMap<_, _>, _) =
+            wire.partition(|(_, (a, b, _))| (*a, *b) == (sid(from), sid(to)));
+        self.wire = rest;
+        held.into_values().map(|(.., message)| message).collect()
+    }
+
+    /// Returns whether the server is saving the last chunk of a received snapshot, and delays that by 100 ms if so.
+    pub(super) fn delay_last_chunk(&mut self, number: u64) -> bool {
+        let late = self.now + Duration::from_millis(100);
+        let mut answers = self.server(number).answers.iter_mut();
+        let last = answers.find(|(_, answer)| matches!(answer, Answer::Saved(chunk) if chunk.last));
+        last.map(|(time, _)| *time = late).is_some()
+    }
+
     /// Makes all writes in progress durable at once.
     pub(super) fn sync_all(&mut self, number: u64) {
         let now = self.now;
