@@ -45,7 +45,10 @@ impl Learner {
     pub(in super::super) fn handle_chunk_saved(&mut self, core: &mut Core, saved: &PendingChunk) {
         let Some(link) = self.link.as_mut().filter(|link| link.id() == saved.link) else {
             // The chunk came on an earlier link. This server may have waited for it before reporting its history on the
-            // current link.
+            // current link. If the snapshot has replaced that history, the reset of the log must be durable too.
+            if let LearnerPhase::Promising { ticket, .. } = &mut self.phase {
+                *ticket = core.last_ticket();
+            }
             self.handle_persisted(core);
             return;
         };

@@ -401,3 +401,22 @@ fn entries_durable_together_with_the_epoch_are_acknowledged_too() {
     net.sync_all(2);
     assert!(net.bodies(2, 1).iter().any(|body| matches!(body, Body::Ack { zxid } if *zxid == last)));
 }
+
+#[test]
+fn snapshot_of_an_earlier_link_is_reported_only_once_it_has_replaced_the_log() {
+    let mut net = Net::with(3, 0, 4, |config| config.window = 2);
+    net.form(1, &[2]);
+    for _ in 0..3 {
+        net.commit(1, 30, &[1, 2]);
+        net.snapshot(1);
+    }
+    net.follow(3, 1);
+    net.until("it saves the last chunk", |net| net.delay_last_chunk(3));
+    net.follow(3, 1);
+    net.keep_trace = true;
+    net.delay_write(3, |op| matches!(op, LogOp::ResetTo(_)));
+    let has_reported = |net: &Net| net.bodies(3, 1).iter().any(|body| matches!(body, Body::AckEpoch(_)));
+    assert!(!has_reported(&net));
+    net.until("it is synced", |net| net.zab(3).is_synced());
+    assert!(has_reported(&net));
+}
