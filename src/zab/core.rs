@@ -45,6 +45,8 @@ pub(super) struct Core {
     pub(super) persisted_commit: Zxid,
     /// Whether acknowledged data may be lost.
     pub(super) may_have_lost_data: bool,
+    /// The write that marks the data as intact again.
+    intact_after: Option<Ticket>,
     /// The snapshot chunk that is being saved. It outlives the role that received it.
     pub(super) saving: Option<PendingChunk>,
     /// The lineage of the received snapshot that is about to replace the history.
@@ -111,6 +113,7 @@ impl Core {
             is_disk_id_stored,
             // `History::new` drops entries after a gap.
             may_have_lost_data: may_have_lost_data || history.tip() != tip || current > accepted,
+            intact_after: None,
             history,
             feature_level: config.levels.lowest,
             config,
@@ -219,6 +222,16 @@ impl Core {
         self.persist(LogOp::AcceptedEpoch(epoch))
     }
 
+    /// Records durably that the history is complete for `epoch`. From then on the data is intact, even if the link to
+    /// the leader has ended meanwhile: a restart would find the same.
+    pub(super) fn enter_epoch(&mut self, epoch: Epoch) {
+        self.current = epoch;
+        let ticket = self.persist(LogOp::CurrentEpoch(epoch));
+        if self.may_have_lost_data {
+            self.intact_after.get_or_insert(ticket);
+        }
+    }
+
     /// Returns the epoch of this server's history.
     pub(super) fn history_epoch(&self) -> Epoch {
         self.current.max(self.history.tip().epoch())
@@ -275,6 +288,9 @@ impl Core {
             pop_front_if(&mut self.log_writes, |(write, _)| *write <= self.last_durable)
         {
             self.history.set_durable(tip);
+        }
+        if self.intact_after.take_if(|write| *write <= self.last_durable).is_some() {
+            self.may_have_lost_data = false;
         }
         if let Some((_, conflict)) = self.pending_conflict.take_if(|(write, _)| *write <= self.last_durable) {
             self.outputs.push_back(ZabOutput::SteppedDown { reason: StepDownReason::Conflict(conflict) });

@@ -127,8 +127,7 @@ impl Learner {
         // This record marks a server that may have lost data as intact again. So it is written even if the epoch did
         // not change.
         if core.current < epoch || core.may_have_lost_data {
-            core.current = epoch;
-            core.persist(LogOp::CurrentEpoch(epoch));
+            core.enter_epoch(epoch);
         }
         // The order matters: first the history is durable, then the epoch, and only then it is acknowledged
         // (ZOOKEEPER-4643, -4646, -3911).

@@ -234,7 +234,6 @@ impl Learner {
                 self.phase = LearnerPhase::Promised;
             }
             LearnerPhase::Entering { ticket, tip } if core.is_durable(ticket) => {
-                core.may_have_lost_data = false;
                 let message = link.numbered(core.now, Body::AckNewLeader { epoch: self.epoch });
                 core.send(self.leader, message);
                 self.phase = LearnerPhase::Entered;

@@ -1,6 +1,6 @@
 //! A server's data is lost and replaced, and the old data comes back.
 
-use crate::types::Zxid;
+use crate::types::{Epoch, LogOp, Zxid};
 use crate::zab::StepDownReason;
 
 use super::disk::Disk;
@@ -55,4 +55,22 @@ fn old_disk_of_a_replaced_server_cannot_lose_newer_entries() {
     net.start(2);
     net.form(2, &[3]);
     assert!(net.zab(3).delivered() >= last.last().copied().unwrap_or(Zxid::MAX));
+}
+
+#[test]
+fn synced_server_votes_even_if_its_link_ends_before_the_epoch_is_durable() {
+    let mut net = Net::new(3, 0, 52);
+    net.form(1, &[2, 3]);
+    net.commit(1, 2, &[1, 2, 3]);
+    net.crash(2);
+    net.server(2).disk = Disk { may_have_lost_data: true, ..Disk::default() };
+    net.start(2);
+    net.follow(2, 1);
+    net.delay_write(2, |op| matches!(op, LogOp::CurrentEpoch(_)));
+    net.crash(1);
+    net.step_down(2);
+    assert!(net.zab(2).may_have_lost_data());
+    net.sync_all(2);
+    assert_eq!(net.zab(2).candidate(), Some((Epoch::new(1), zx(1, 2))));
+    net.form(3, &[2]);
 }
