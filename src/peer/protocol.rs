@@ -46,6 +46,9 @@ impl Peer {
                     }
                     return self.report_other_ensemble(from, own, other);
                 }
+                if let Some(candidate) = notification.candidate {
+                    self.core.zab.handle_candidate(self.core.now.time, from, candidate.epoch);
+                }
                 self.election.handle_notification(self.core.now.time, from, notification);
             }
             Message::Members { version, members } => self.handle_members(version, members),

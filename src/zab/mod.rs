@@ -167,6 +167,16 @@ impl Zab {
         self.end_role_on_error(result);
     }
 
+    /// Handles a report that `peer` is a candidate in an election, with a history of `epoch`. If it led this server in that
+    /// epoch, it has restarted or stepped down since, and this server steps down at once. A report of an earlier epoch
+    /// may be a delayed one, and is ignored.
+    pub fn handle_candidate(&mut self, now: Time, peer: ServerId, epoch: Epoch) {
+        if self.is_synced() && self.leader() == Some(peer) && epoch >= self.core.current {
+            self.core.advance(now);
+            self.end_role_on_error(Err(StepDownReason::LeaderNotLeading));
+        }
+    }
+
     /// Handles the report that all writes up to and including `ticket` are durable.
     pub fn handle_persisted(&mut self, now: Time, ticket: Ticket) {
         self.core.advance(now);

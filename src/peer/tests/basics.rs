@@ -6,7 +6,7 @@ use futures::executor::block_on;
 
 use super::cluster::{Cluster, create, read, set, sid, write};
 use crate::codec;
-use crate::peer::{Answer, PeerEvent, Role};
+use crate::peer::{Answer, PeerEvent, Role, Timing};
 use crate::storage::Storage;
 use crate::types::{
     Acl, CreateMode, Epoch, LeadershipId, Lifetime, LogEntry, LogOp, LoggedTransaction, Read, ReadResult,
@@ -223,6 +223,18 @@ fn returning_leader_rolls_back() {
     assert!(cluster.exists(client, "/new"));
     assert!(!cluster.exists(client, "/lost"));
     assert_eq!(cluster.status(sid(2)).digest, cluster.status(sid(3)).digest);
+}
+
+#[test]
+fn leader_that_restarts_at_once_is_replaced_before_the_sync_timeout() {
+    let mut cluster = Cluster::running(3);
+    let leader = cluster.leader().unwrap();
+    let restarted_at = cluster.clock().time;
+    cluster.stop(leader);
+    cluster.start(leader);
+    cluster.await_serving();
+    let pause = cluster.clock().time.since(restarted_at);
+    assert!(pause < Timing::default().sync_timeout() / 4, "{pause:?}");
 }
 
 #[test]

@@ -265,6 +265,20 @@ fn follower_steps_down_at_once_only_if_its_own_leader_is_gone() {
 }
 
 #[test]
+fn follower_steps_down_at_once_if_its_leader_is_a_candidate_again() {
+    let mut net = Net::new(3, 0, 5);
+    net.form(1, &[2, 3]);
+    let now = net.now;
+    net.zab(2).handle_candidate(now, sid(1), Epoch::ZERO);
+    net.zab(2).handle_candidate(now, sid(3), Epoch::new(1));
+    net.drain(2);
+    assert_eq!(net.server(2).ended, [], "a delayed vote of the leader, and a vote of another server");
+    net.zab(2).handle_candidate(now, sid(1), Epoch::new(1));
+    net.drain(2);
+    assert_eq!(net.server(2).ended, [StepDownReason::LeaderNotLeading]);
+}
+
+#[test]
 fn leader_survives_a_short_absence_of_its_followers() {
     let mut net = Net::new(3, 0, 13);
     net.form(1, &[2, 3]);
