@@ -2,6 +2,7 @@ mod backups;
 mod held;
 mod inbounds;
 mod requests;
+mod status;
 mod wakes;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -45,10 +46,6 @@ const TIME_SLICE: Duration = Duration::from_millis(2);
 
 /// How often the storage is asked to free space while the disk is full.
 const FREE_SPACE_INTERVAL: Duration = Duration::from_secs(10);
-
-/// How long a server may be unable to serve before it logs the reason, and how often it repeats that.
-const FIRST_WARNING_AFTER: Duration = Duration::from_secs(10);
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How many turns one poll makes before other tasks of the executor run.
 const TURNS_PER_POLL: usize = 16;
@@ -437,29 +434,6 @@ impl Driver {
         Ok(any)
     }
 
-    /// Answers the callers that wait for a change of the status, if it has changed.
-    fn answer_status_waiters(&mut self, now: Now) {
-        // Usually there are none, and computing the status would be wasted.
-        if self.status_waiters.is_empty() {
-            return;
-        }
-        let status = self.peer.status(now);
-        let waiting = std::mem::take(&mut self.status_waiters).into_iter();
-        self.status_waiters = waiting
-            .filter_map(|(known, answer)| {
-                if answer.is_canceled() {
-                    None
-                } else if *known == status {
-                    Some((known, answer))
-                } else {
-                    // Fails only if the caller no longer waits.
-                    drop(answer.send(status.clone()));
-                    None
-                }
-            })
-            .collect();
-    }
-
     fn send(&self, to: ServerId, lane: Lane, message: &Message) {
         match codec::encode_frame(message) {
             Ok(frame) => self.transport.send(to, lane, frame),
@@ -490,25 +464,6 @@ impl Driver {
                 outbound.cut_off();
             }
             self.feed(now, Input::Disconnect(client));
-        }
-    }
-
-    /// Logs from time to time why the server does not serve.
-    fn warn_if_not_serving(&mut self, now: Now) {
-        if now.time < self.serving_check_at {
-            return;
-        }
-        let Status { members, missing, .. } = self.peer.status(now);
-        let was_not_serving = std::mem::replace(&mut self.was_not_serving, missing.is_some());
-        let pause = if was_not_serving { WARNING_INTERVAL } else { FIRST_WARNING_AFTER };
-        self.serving_check_at = now.time + pause;
-        match missing.filter(|_| was_not_serving) {
-            Some(_) if members.member(self.server).is_none() => tracing::warn!(
-                server = %self.server,
-                "the server does not serve, because it was removed from the ensemble; stop it, or add it again"
-            ),
-            Some(missing) => tracing::warn!(server = %self.server, "the server does not serve: {missing}"),
-            None => {}
         }
     }
 

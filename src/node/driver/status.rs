@@ -1,0 +1,55 @@
+//! Reports the status of the server: to callers that wait for a change, and to the log.
+
+use std::time::Duration;
+
+use super::Driver;
+use crate::peer::Status;
+use crate::types::Now;
+
+/// How long a server may be unable to serve before it logs the reason, and how often it repeats that.
+const FIRST_WARNING_AFTER: Duration = Duration::from_secs(10);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+impl Driver {
+    /// Answers the callers that wait for a change of the status, if it has changed.
+    pub(super) fn answer_status_waiters(&mut self, now: Now) {
+        // Usually there are none, and computing the status would be wasted.
+        if self.status_waiters.is_empty() {
+            return;
+        }
+        let status = self.peer.status(now);
+        let waiting = std::mem::take(&mut self.status_waiters).into_iter();
+        self.status_waiters = waiting
+            .filter_map(|(known, answer)| {
+                if answer.is_canceled() {
+                    None
+                } else if *known == status {
+                    Some((known, answer))
+                } else {
+                    // Fails only if the caller no longer waits.
+                    drop(answer.send(status.clone()));
+                    None
+                }
+            })
+            .collect();
+    }
+
+    /// Logs from time to time why the server does not serve.
+    pub(super) fn warn_if_not_serving(&mut self, now: Now) {
+        if now.time < self.serving_check_at {
+            return;
+        }
+        let Status { members, missing, .. } = self.peer.status(now);
+        let was_not_serving = std::mem::replace(&mut self.was_not_serving, missing.is_some());
+        let pause = if was_not_serving { WARNING_INTERVAL } else { FIRST_WARNING_AFTER };
+        self.serving_check_at = now.time + pause;
+        match missing.filter(|_| was_not_serving) {
+            Some(_) if members.member(self.server).is_none() => tracing::warn!(
+                server = %self.server,
+                "the server does not serve, because it was removed from the ensemble; stop it, or add it again"
+            ),
+            Some(missing) => tracing::warn!(server = %self.server, "the server does not serve: {missing}"),
+            None => {}
+        }
+    }
+}
