@@ -516,13 +516,16 @@ impl Future for Driver {
             self.slice_over = false;
             let turn_began = now.time;
             let mut any = self.process_inputs(context, now)?;
-            any |= self.carry_out(context, now)?;
+            let had_outputs = self.carry_out(context, now);
+            any |= !matches!(had_outputs, Ok(false));
             let work_done = self.peer.work_done();
             let work = work_done - std::mem::replace(&mut self.work_done, work_done);
             if let Some(monitor) = self.monitor.as_ref().filter(|_| any) {
                 monitor.worked(work);
                 monitor.turn(now, &self.peer.status(now));
             }
+            // The monitor sees the last turn of a peer that halts, too: its replies were sent.
+            had_outputs?;
             if any {
                 self.answer_status_waiters(now);
                 self.warn_if_not_serving(now);

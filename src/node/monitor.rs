@@ -17,6 +17,6 @@ pub trait Monitor: Send + Sync {
     /// [`Peer::work_done`](crate::peer::Peer::work_done).
     fn worked(&self, _work: u64) {}
 
-    /// Called at the end of each turn in which anything happened. All outputs have been carried out or started.
+    /// Called at the end of each turn in which anything happened, also if the peer halts in it. All outputs have been carried out or started.
     fn turn(&self, now: Now, status: &Status);
 }

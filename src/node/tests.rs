@@ -1,3 +1,4 @@
+mod monitor;
 mod overload;
 
 use std::future::Future as _;
