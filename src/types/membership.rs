@@ -41,7 +41,7 @@ impl fmt::Debug for EnsembleId {
 /// The random id of a server's data.
 ///
 /// The server draws it when it has no data yet. So data that replaces lost data has another id than the lost data had.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct DiskId(u64);
 
 impl DiskId {

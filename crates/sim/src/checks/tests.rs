@@ -11,6 +11,7 @@ use quorate::zab::{AckEpoch, Body, LinkId, Promise, SyncMode, ZabMessage};
 use super::*;
 
 mod links;
+mod promises;
 mod writers;
 
 const A: ServerId = ServerId::new(1);
@@ -388,18 +389,6 @@ fn an_acknowledgement_of_what_is_not_durable_is_found() {
         script.sends(B, A, body);
         script.expect_violation(expected);
     }
-}
-
-#[test]
-fn a_promise_to_two_leaders_of_one_epoch_is_found_even_across_a_restart() {
-    let script = committed();
-    script.persists(B, &[LogOp::AcceptedEpoch(Epoch::new(2))]);
-    script.sends(B, A, promise(2, 1));
-    script.sends(B, A, promise(2, 1));
-    script.expect_sound();
-    script.event(B, &ServerEvent::Down);
-    script.sends(B, C, promise(2, 1));
-    script.expect_violation("PromiseOnce");
 }
 
 #[test]

@@ -1,16 +1,19 @@
 use std::collections::BTreeMap;
 
 use quorate::peer::Message;
-use quorate::types::{Epoch, ServerId};
+use quorate::types::{DiskId, Epoch, ServerId};
 use quorate::zab::{Body, Promise};
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
 /// A voter promises an epoch to only one leader, also across restarts. The promises of a server whose disk was damaged
-/// do not count, because it may have forgotten earlier ones. (ZAB paper, phase 1, step f1; SCN-18, SCN-50.)
+/// do not count, because it may have forgotten earlier ones. New data has never seen the promises of the data that it
+/// replaced, so each is checked by itself. `Leadership` checks that no two leaders succeed with them. (ZAB paper, phase 1, step f1; SCN-18, SCN-50.)
 #[derive(Default)]
 pub(super) struct PromiseOnce {
-    given: BTreeMap<(ServerId, Epoch), ServerId>,
+    /// The id of each server's data, from its last Join.
+    disks: BTreeMap<ServerId, DiskId>,
+    given: BTreeMap<(ServerId, Option<DiskId>, Epoch), ServerId>,
 }
 
 impl Invariant for PromiseOnce {
@@ -24,12 +27,16 @@ impl Invariant for PromiseOnce {
 
     fn before(&mut self, server: ServerId, event: &ServerEvent<'_>, cluster: &Cluster) -> Result<(), String> {
         let ServerEvent::Sends { to, message: Message::Zab(message) } = event else { return Ok(()) };
+        if let Body::Join(join) = &message.body {
+            self.disks.insert(server, join.disk);
+        }
         let Body::AckEpoch(promise) = &message.body else { return Ok(()) };
         let damaged = cluster.servers.get(&server).is_none_or(|view| view.damaged || !view.voting);
         if damaged || promise.promise != Promise::Given {
             return Ok(());
         }
-        let first = *self.given.entry((server, promise.epoch)).or_insert(*to);
+        let disk = self.disks.get(&server).copied();
+        let first = *self.given.entry((server, disk, promise.epoch)).or_insert(*to);
         if first == *to {
             return Ok(());
         }
