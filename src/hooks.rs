@@ -6,6 +6,7 @@ use crate::codec::CodecError;
 use crate::election::Election;
 use crate::node::Node;
 use crate::peer;
+use crate::storage;
 use crate::types::{SessionId, Time};
 use crate::zab::Zab;
 
@@ -17,6 +18,12 @@ pub use crate::transport::tcp::link::Stream;
 /// Flips a bit in the server's memory, as a hardware fault could.
 pub fn flip_bit(node: &Node) {
     node.flip_bit();
+}
+
+/// Returns the part of a log file's contents that consists of complete records.
+#[must_use]
+pub fn complete_log_records(file: &[u8]) -> &[u8] {
+    storage::complete_records(file)
 }
 
 /// Moves all times of an election from `now` to `to`. Elections that differ only in their times become equal.

@@ -17,6 +17,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use thiserror::Error;
 
+pub(crate) use file::complete_records;
 pub use file::{FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy, removed_entries_file_name};
 pub use memory::MemoryStorage;
 

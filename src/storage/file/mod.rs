@@ -45,6 +45,7 @@ use crate::types::{LogEntry, Recovered, SnapshotChunk, WriteBatch, Zxid};
 
 pub use options::{FileStorageOptions, IfEmpty, RecoveryPolicy};
 pub use removed::removed_entries_file_name;
+pub(crate) use scan::complete_records;
 
 /// A [`Storage`] in a directory of files.
 ///

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 
 use super::record::{ALIGN, HEAD_LEN, Head, MARK, SECTOR};
+use super::segment::{SEGMENT_HEADER_LEN, SegmentHeader, segment_seed};
 use crate::storage::fs::File;
 
 /// The length of a checksum, and of an end mark, in bytes.
@@ -177,4 +178,18 @@ impl SegmentReader {
         }
         Ok(false)
     }
+}
+
+/// Returns the complete records at the start of a segment's contents. Returns nothing if it has no valid header.
+pub(crate) fn complete_records(segment: &[u8]) -> &[u8] {
+    let Some(header) = SegmentHeader::decode(segment) else { return &[] };
+    let seed = segment_seed(header.cluster, header.server, header.number);
+    let end_of_record = |at: &usize| {
+        let head = Head::parse(segment.get(*at..at + HEAD_LEN)?, seed, *at as u64)?;
+        let end = at + head.record_len() as usize;
+        head.check(segment.get(at + HEAD_LEN..end)?).map(|_| end)
+    };
+    let start = SEGMENT_HEADER_LEN as usize;
+    let end = std::iter::successors(Some(start), end_of_record).last().unwrap_or(start);
+    segment.get(start..end).unwrap_or_default()
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use quorate::client::ClientError;
+use quorate::hooks;
 use quorate::types::{ServerId, Time};
 
 use crate::{Failure, World};
@@ -70,8 +71,12 @@ impl World {
             let files = self.with_machine(server.id(), |machine| machine.disk.durable_files());
             for (name, bytes) in files.unwrap_or_default() {
                 if counts(server.id(), &name) {
-                    let is_snapshot = name.starts_with("snapshot");
-                    on_disks.extend(numbers(&if is_snapshot { without_checksums(&bytes) } else { bytes }));
+                    on_disks.extend(if name.starts_with("snapshot") {
+                        numbers(&without_checksums(&bytes))
+                    } else {
+                        // A torn record may contain the name of a write, but no server can read it.
+                        numbers(hooks::complete_log_records(&bytes))
+                    });
                 }
             }
         }
@@ -87,6 +92,7 @@ impl World {
     /// Returns [`Failure::Violated`] if a write has disappeared. All later calls return the same error.
     pub(crate) fn check_disks_keep_writes(&self) -> Result<(), Failure> {
         let on_disks = self.writes_on_disks(|_, _| true);
+        let complete = self.writes_on_disks(|_, file| !is_unfinished(file));
         let mut state = self.inner().ledger.0.lock();
         let State { on_disks: before, lost, acknowledged, .. } = &mut *state;
         let missing: Vec<_> = before.difference(&on_disks).collect();
@@ -99,14 +105,14 @@ impl World {
             );
             *lost = Some(Failure::Violated { at: self.now(), invariant: "DisksKeep", what });
         }
-        *before = on_disks;
+        before.extend(complete);
         lost.clone().map_or(Ok(()), Err)
     }
 
     /// Records the current contents of the disks as those that they must keep from now on. Called after an
     /// operator has changed them.
     pub(crate) fn accept_disk_contents(&self) {
-        let on_disks = self.writes_on_disks(|_, _| true);
+        let on_disks = self.writes_on_disks(|_, file| !is_unfinished(file));
         self.inner().ledger.0.lock().on_disks = on_disks;
     }
 
@@ -143,6 +149,12 @@ impl World {
         );
         Err(Failure::Violated { at: self.now(), invariant: "ServedOrKept", what })
     }
+}
+
+/// Returns whether a file is a snapshot that is still being written, or that was received but has not replaced the history.
+/// A restart removes such a file, like a torn record.
+fn is_unfinished(file: &str) -> bool {
+    file.starts_with("snapshot") && file.contains('.')
 }
 
 /// Returns the contents of a snapshot file without the checksum after each 64 KiB, which can be in the middle of a name.
@@ -239,6 +251,45 @@ mod tests {
             })
             .unwrap();
         world.end();
+    }
+
+    #[test]
+    fn torn_record_does_not_hold_its_write() {
+        run(async |world, servers| {
+            world.write_to_ledger(world.now() + Duration::from_secs(1)).await;
+            let server = servers[0].id();
+            servers[0].crash();
+            let in_log = || world.writes_on_disks(|of, file| of == server && file.starts_with("log-"));
+            let last = *in_log().last().unwrap();
+            let disk = world.with_machine(server, |machine| machine.disk.clone()).unwrap();
+            let (file, log) =
+                disk.durable_files().into_iter().find(|(file, _)| file.starts_with("log-")).unwrap();
+            let name = format!("w-{last:08}");
+            let name_at = log.windows(name.len()).rposition(|bytes| bytes == name.as_bytes()).unwrap();
+            disk.put_file(&file, &log[..name_at + name.len()]);
+            assert_eq!(in_log().last(), Some(&(last - 1)));
+        });
+    }
+
+    #[test]
+    fn received_snapshot_holds_writes_but_need_not_be_kept() {
+        run(async |world, servers| {
+            let disk = world.with_machine(servers[0].id(), |machine| machine.disk.clone()).unwrap();
+            let check_with = |file: &str| {
+                disk.wipe();
+                disk.put_file(file, &[&[0; 40][..], b"w-00000007"].concat());
+                world.check_disks_keep_writes()
+            };
+            servers[0].crash();
+            world.inner().ledger.0.lock().acknowledged.insert(7);
+            assert_eq!(check_with("snapshot-1.received"), Ok(()));
+            disk.wipe();
+            assert_eq!(world.check_disks_keep_writes(), Ok(()));
+            assert_eq!(check_with("snapshot-1"), Ok(()));
+            assert_eq!(check_with("snapshot-2.received"), Ok(()));
+            disk.wipe();
+            assert_eq!(violated(&world.check_disks_keep_writes()), "DisksKeep");
+        });
     }
 
     #[test]
