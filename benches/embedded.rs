@@ -109,7 +109,7 @@ fn serve(dir: &Path, number: u64, peers: &[String]) -> Result<()> {
     for line in io::stdin().lines() {
         let line = line?;
         let (call, in_flight) = line.split_once(' ').ok_or("expected a call and a number")?;
-        // A service makes its calls from tasks. The main thread would need another wake-up for each.
+        // A service makes its calls from tasks. Calls from the main thread would each cost an extra wake-up.
         let task = runtime.spawn(round(client.clone(), path.clone(), call == "set", in_flight.parse()?));
         println!("{}", runtime.block_on(task)??);
     }

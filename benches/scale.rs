@@ -33,7 +33,7 @@ fn main() {
     for nodes in [1_000, 100_000, 10_000_000 / divisor] {
         bench.grow("nodes", bench.nodes, nodes, Bench::add_node);
     }
-    // The first server stays, so that the second does not reuse its memory.
+    // The first `Bench` is shadowed, not dropped, so that the second cannot reuse its memory.
     let mut bench = Bench::new();
     (0..FAN_OUT).for_each(|_| bench.add_node());
     for sessions in [100, 100_000 / divisor] {
@@ -61,7 +61,7 @@ impl Bench {
         Self { client: server.connect(), server, clients: Vec::new(), nodes: 0, watches: 0, used: 0 }
     }
 
-    /// Calls `add` until there are `to` instead of `from`, and prints a row.
+    /// Calls `add` to raise the number of `what` from `from` to `to`, and prints a row.
     fn grow(&mut self, what: &str, from: u64, to: u64, add: fn(&mut Self)) {
         let before = resident();
         self.server.is_timed = true;

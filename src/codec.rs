@@ -123,7 +123,7 @@ pub(crate) fn append_record(stream: &mut BytesMut, write: impl FnOnce(&mut Bytes
     stream.put_u32(0);
     let body = stream.len();
     write(stream);
-    // A length that does not fit is refused by the reader, like every length above the limit.
+    // If the length overflows, write `u32::MAX`. The reader refuses that, like every length above the limit.
     let len = u32::try_from(stream.len() - body).unwrap_or(u32::MAX);
     if let Some(place) = stream.get_mut(start..body) {
         place.copy_from_slice(&len.to_be_bytes());
@@ -174,8 +174,8 @@ pub fn encode<T: Serialize>(record: &T) -> Result<Bytes, CodecError> {
     encode_after(&[], record).map(BytesMut::freeze)
 }
 
-/// Encodes a record after `header`. The length is counted first, so that no payload is copied to a larger buffer when a
-/// short field follows it.
+/// Encodes a record after `header`. Computes the length first, so that the buffer never grows: growing would copy a
+/// large payload just to append a short field after it.
 fn encode_after<T: Serialize>(header: &[u8], record: &T) -> Result<BytesMut, CodecError> {
     let to_error = |error: bincode::error::EncodeError| CodecError::Encode(error.to_string());
     let mut size = SizeWriter::default();

@@ -53,18 +53,18 @@ pub struct ServerOptions {
     pub peers: BTreeMap<ServerId, String>,
     /// How the servers prove to each other who they are. By default they prove nothing, and must use loopback addresses.
     pub security: Security,
-    /// The address at which the server accepts clients in other processes, 500 at a time; see [`Client::connect`]. `None` if it accepts none.
+    /// The address at which the server accepts clients in other processes; see [`Client::connect`]. `None` if it accepts none.
     pub clients: Option<String>,
     /// The certificates for these clients. `None` if their connections are not encrypted.
     pub client_tls: Option<ClientTlsConfig>,
-    /// How many such clients may be connected; see [`RemoteClients::with_limit`].
+    /// How many such clients may be connected, 500 by default; see [`RemoteClients::with_limit`].
     pub connections: usize,
     /// The id of the ensemble. Ensembles that could reach each other by mistake need different ones.
     pub cluster: ClusterId,
 }
 
 impl ServerOptions {
-    /// Returns the options of server `number`, counted from 1, of the servers at `peers`.
+    /// Returns the default options for server `number`. `peers` lists the addresses of all servers, starting with server 1.
     pub fn new(
         dir: impl Into<PathBuf>,
         number: u64,

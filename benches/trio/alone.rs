@@ -33,7 +33,7 @@ pub struct SingleServer {
     tag: u64,
     /// The most work and the longest time of any step since [`take_largest`](Self::take_largest) was last called.
     largest: Step,
-    /// Whether the time of each step is measured. That takes longer than a small request.
+    /// Whether the time of each step is measured. Measuring costs more than a small request does.
     pub is_timed: bool,
 }
 

@@ -85,9 +85,10 @@ enum Command {
     Members(ConfigFile),
     /// Add servers to the running ensemble, or change their roles or addresses
     ///
-    /// First start the new server, with a zoo.cfg that has its own line and those of the members. Then run this on the machine of a member,
-    /// as its user. The new server receives the data, and then votes. If it does not answer within seconds, nothing is changed. Clients stay
-    /// connected. The files of the other members need no change, but keep them true for the next reader.
+    /// First start the new server, with a zoo.cfg that has its own line and those of the members. Then run this on the machine of
+    /// a member, as its user. The new server receives the data, and then votes. If it does not answer within seconds, nothing is
+    /// changed. Clients stay connected. The files of the other members need no change, but update them so that they do not
+    /// mislead anyone.
     Join(JoinOptions),
     /// Remove servers from the running ensemble
     ///
@@ -95,7 +96,7 @@ enum Command {
     Remove(RemoveOptions),
     /// Replace a server of the running ensemble by a new one, in one step
     ///
-    /// Like `join` and `remove` together, so the number of voters never changes. The old server may be lost.
+    /// Like `join` and `remove` together, so the number of voters never changes. This works even if the old server is gone.
     Replace(ReplaceOptions),
     /// Save a backup of the running ensemble to a file
     ///

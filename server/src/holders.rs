@@ -39,7 +39,7 @@ pub enum Contested {
     Leadership,
 }
 
-/// Prints the client that holds the lock or leads, and those that wait, in order. It is a success if there are none.
+/// Prints the client that holds the lock or leads, and those that wait, in order. Succeeds even if there are none.
 pub async fn main(contested: Contested, options: Options) -> ExitCode {
     let found = match read(&options).await {
         Ok(found) => found,

@@ -12,7 +12,7 @@ const SYNC_DISTANCE: u64 = 16 << 20;
 
 /// A backup file that is being written, for example from the bytes of a [`Backup`](super::Backup).
 ///
-/// Only its owner may read it. It has a temporary name until it is complete, and is removed if this is dropped before.
+/// Only its owner may read it. It has a temporary name until it is complete, and is removed if dropped before then.
 /// All calls wait for the disk.
 pub struct BackupFile {
     path: PathBuf,

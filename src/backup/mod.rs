@@ -29,9 +29,9 @@
 //!
 //! # Sessions
 //!
-//! The new ensemble has the sessions of the old one. Their clients can return to them, with their watches and ephemeral
-//! nodes. The others expire. All new zxids are larger than those that a client can have seen, so fencing tokens keep
-//! growing.
+//! The new ensemble has the sessions of the old one. A client that reconnects keeps its session, with its watches and
+//! ephemeral nodes. All other sessions expire. New zxids are larger than any that a client can have seen, so fencing
+//! tokens keep growing.
 
 mod error;
 mod file;

@@ -14,8 +14,8 @@ use crate::types::{
     SessionId, SnapshotChunk, Transaction, Txn, VoterList, WallTime, WriteBatch, Zxid,
 };
 
-/// How many epochs a new ensemble leaves out. The old one may have had more elections after the backup. Because their
-/// zxids are not used again, servers recognise the clients that have seen what was lost.
+/// How many epochs a new ensemble skips. The old one may have had more elections after the backup. The zxids of those
+/// epochs are never reused, so servers can recognise a client that has seen lost transactions.
 const SKIPPED_EPOCHS: u32 = 1 << 20;
 
 /// Restores a backup into an empty directory, for the first server of a new ensemble.
@@ -51,8 +51,8 @@ pub fn restore(
 /// Writes the data of the first server of a new ensemble into an empty directory: a snapshot of the state, entries of
 /// the log after it, or both.
 ///
-/// Until [`finish`](Self::finish), the directory contains the data of a server that does not vote. Remove it if that is
-/// never reached. All calls wait for the disk.
+/// Until [`finish`](Self::finish), the directory contains the data of a server that does not vote. Remove the directory
+/// if `finish` does not complete. All calls wait for the disk.
 #[derive(Debug)]
 pub struct NewEnsemble {
     storage: FileStorage,
@@ -73,7 +73,7 @@ impl NewEnsemble {
         let voters = VoterList::equal([options.server]);
         let storage = FileStorage::open_inline(into, options)?;
         let found = complete(storage.recover())?;
-        // A formatted server without data votes. If this were interrupted, it would found an empty ensemble.
+        // Refuse a formatted directory too: its server may vote, so after an interruption it could found an empty ensemble.
         let is_new = found.disk_state != DiskState::Intact
             && (found.tip(), found.accepted_epoch) == (Zxid::ZERO, Epoch::ZERO);
         if !is_new {
@@ -82,7 +82,7 @@ impl NewEnsemble {
         Ok(Self { storage, voters, tip: Zxid::ZERO })
     }
 
-    /// Adds the next chunk of the snapshot. The history begins with it.
+    /// Adds the next chunk of the snapshot with which the history begins.
     ///
     /// # Errors
     ///
@@ -107,8 +107,8 @@ impl NewEnsemble {
         self.write(vec![LogOp::Append(entries)])
     }
 
-    /// Founds the ensemble. From now on, the server votes. `epoch` is the last one that the old ensemble is known to
-    /// have had. The new one starts with a much later one, because clients may have seen later ones too.
+    /// Founds the ensemble. From now on, the server votes. `epoch` is the last known epoch of the old ensemble. The new
+    /// ensemble starts at a much later epoch, because clients may have seen epochs after `epoch`.
     ///
     /// # Errors
     ///

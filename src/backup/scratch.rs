@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use crate::storage::fs::{DirLock, File, FileSystem};
 
-/// A directory of which nothing is changed: all changes stay in memory and are lost when this is dropped. Only the lock
+/// A copy-on-write view of a directory: all changes stay in memory and are lost when the view is dropped. Only the lock
 /// file is real.
 ///
 /// It is for data of which there is no other copy. Opening a storage repairs its files, and so could remove something.
@@ -30,7 +30,7 @@ struct ScratchFile {
 
 struct Content {
     len: u64,
-    /// The length of the part that the real file still has. What follows was truncated.
+    /// How many bytes at the start of the real file are still visible. The rest was truncated, in memory only.
     real_len: u64,
     /// Everything that was written, in order, with the offsets.
     writes: Vec<(u64, Vec<u8>)>,

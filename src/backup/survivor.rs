@@ -68,8 +68,8 @@ impl Survivor {
         }
     }
 
-    /// Creates the first server of a new ensemble, with the same ids and with everything that this server had. What only
-    /// the lost servers had is lost. For the directory `into`, and for the other servers, the same applies as for
+    /// Creates the first server of a new ensemble, with the same ids and all of this server's data. Transactions that only
+    /// the lost servers had are lost. The directory `into` and the other servers must meet the same requirements as for
     /// [`restore`](super::restore).
     ///
     /// # Errors

@@ -102,7 +102,7 @@ impl ClientDriver {
     /// Does everything that can be done now. Returns whether anything was done.
     fn turn(&mut self, context: &mut Context<'_>, now: Time) -> Result<bool, SessionEnd> {
         let mut any = self.take_work(context)?;
-        // Before the session is closed, its handles must know.
+        // If a close was just queued, the handles must see that the session is no longer valid before the close is sent.
         self.report_validity();
         any |= self.handle_deliveries(context, now)?;
         any |= self.handle_deadline(now)?;
@@ -350,7 +350,7 @@ impl ClientDriver {
             }
             match requests.poll_ready(context) {
                 Poll::Pending => break,
-                // The reason for the close is the last delivery, which the next turn handles.
+                // The connection is closed. Its last delivery gives the reason, and a later turn handles it.
                 Poll::Ready(Err(_)) => break,
                 Poll::Ready(Ok(())) => {}
             }

@@ -23,16 +23,16 @@ pub enum ClientError {
          another client"
     )]
     OtherHistory,
-    /// The client was closed. A write that was under way may have been executed, if the session could not be reached
-    /// again.
+    /// The client was closed. If it lost its connection while closing, a write that was under way may or may not have
+    /// been executed.
     #[error("the client was closed; open another one")]
     Closed,
-    /// The client's future was dropped, or its executor has stopped. Calls under way may or may not have been
+    /// The client's driver was dropped, or its executor has stopped. Calls under way may or may not have been
     /// executed. The session expires by itself.
     #[error("the client's driver was dropped; spawn it, and keep its executor running")]
     Stopped,
-    /// No answer arrived within the call's timeout. A call that had not been issued yet never will be. A write that
-    /// had been issued may still be executed. Other calls are not affected.
+    /// No answer arrived within the call's timeout. A call that was still waiting for space in the window is never sent.
+    /// Any other write may still be executed. Other calls are not affected.
     #[error("no answer within the timeout; a write may still be executed")]
     TimedOut,
     /// All servers of the client have stopped, and none of its connectors can lead to another. A write that was under

@@ -328,8 +328,8 @@ impl Client {
 
     /// Changes the members of the ensemble. Resolves when the change is complete, with the members after it.
     ///
-    /// The client needs WRITE permission for `/zookeeper/config`. By default only the superuser has it, which a client in
-    /// a server's process can be: see [`ClientOptions::identities`].
+    /// The client needs WRITE permission for `/zookeeper/config`. By default only the superuser has it. A client in a
+    /// server's process can act as the superuser: see [`ClientOptions::identities`].
     ///
     /// Fails with [`NewConfigNoQuorum`](crate::ErrorCode::NewConfigNoQuorum) if a new voter does not join in time, and
     /// with [`ReconfigInProgress`](crate::ErrorCode::ReconfigInProgress) while another change is in progress. In both
@@ -353,7 +353,7 @@ impl Client {
                 Answer::Found(ReadResult::Data { data, .. }) => data.unwrap_or_default(),
                 _ => Bytes::new(),
             };
-            // An ensemble whose members have no addresses may have no list before the first change.
+            // The member list may be missing before the first change, if the members have no addresses.
             Ok(String::from_utf8_lossy(&data).parse().unwrap_or_default())
         })
     }
@@ -383,7 +383,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Returns an error if the client was already closed, or its future was dropped.
+    /// Returns an error if the client was already closed, or its driver was dropped.
     pub async fn close(&self) -> Result<(), ClientError> {
         let operation = Operation::Request(Request::CloseSession);
         Call::new(self.clone(), operation, |outcome| outcome.accepted().map(|_| ())).await

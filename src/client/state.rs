@@ -5,7 +5,7 @@ use futures::Stream;
 
 use super::mailbox::Mailbox;
 
-/// How many state changes may wait for a reader. A slower reader gets only the latest of the others.
+/// How many state changes are buffered for a reader. While the buffer is full, only the latest further change is kept.
 pub(super) const STATES_CAPACITY: usize = 64;
 
 /// The state of a client's session.
@@ -23,7 +23,7 @@ pub enum SessionState {
     /// The quorum has ended the session, or the client has ended it
     /// [by itself](super::ClientOptions::expire_locally). Every call fails. This state is final.
     Expired,
-    /// The client was closed, its future was dropped, or all of its servers have stopped permanently. Every call fails.
+    /// The client was closed, its driver was dropped, or all of its servers have stopped permanently. Every call fails.
     /// This state is final.
     Closed,
 }

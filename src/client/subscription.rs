@@ -66,8 +66,8 @@ impl Subscription {
     /// Handles the server's answer that the watch is registered again. `missed` are all events after
     /// [`since`](Self::since), up to `now`.
     pub(super) fn resumed(&mut self, missed: Vec<WatchEvent>, now: Zxid) {
-        // The stream has these events already. `missed` usually begins with them, in the same order. Reversed, the
-        // next one to match is the last.
+        // The stream has these events already. `missed` usually begins with them, in the same order. The list is reversed
+        // so that each match is usually removed from its end, which is cheap.
         let mut known: Vec<_> = std::mem::take(&mut self.newest).into_iter().rev().collect();
         for event in missed {
             let is_of_newest = known.first().is_some_and(|known| known.zxid == event.zxid);

@@ -179,9 +179,8 @@ impl OneShots {
         }
     }
 
-    /// Notifies the watches that an event is for. An event at [`Zxid::ZERO`] is a change that the server found when
-    /// watches were registered again after a reconnect, and is only for those. Any other event is for the watches
-    /// whose read came before it.
+    /// Fires the watches that match an event. An event at [`Zxid::ZERO`] reports a change that the client missed while it
+    /// was disconnected, and fires only restored watches. Any other event fires the watches whose read came before it.
     pub(super) fn fire(&mut self, event: &WatchEvent) {
         use WatchEventKind::{ChildrenChanged, Created, DataChanged, Deleted};
 

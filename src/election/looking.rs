@@ -13,7 +13,7 @@ const MAX_UNANSWERED: u32 = 3;
 pub(super) struct Looking {
     /// The server itself as a candidate, or `None` if it votes for nobody.
     pub(super) candidate: Option<Vote>,
-    /// The server as a candidate if it had a vote, or `None` if it may have lost data.
+    /// The candidate that this server would be as a voter, or `None` if it may have lost data.
     history: Option<Vote>,
     /// When it entered its current round.
     pub(super) since: Time,
@@ -78,8 +78,8 @@ impl Looking {
         is_first
     }
 
-    /// Lets this server vote if a server with a later epoch asks for its vote: it may have become a voter in that epoch
-    /// without knowing.
+    /// Lets this server vote if a candidate with a later epoch asks for its vote. This server may have become a voter in
+    /// that epoch without knowing.
     pub(super) fn accept_vote_request(&mut self, notification: &Notification) {
         let epoch = |vote: Option<Vote>| vote.map(|vote| vote.epoch);
         if notification.wants_answer && epoch(notification.candidate) > epoch(self.history) {
@@ -174,8 +174,8 @@ impl Looking {
     /// Returns the other candidates of `round` that hear this server. For each, returns whether it reaches a quorum,
     /// when it became a candidate, and its vote.
     ///
-    /// Some of them may no longer be voters as far as this server knows. They do not know yet that the new voters
-    /// decide alone, and may still be needed.
+    /// This includes servers that are no longer voters as far as this server knows. They have not learned yet that the
+    /// change of voters is complete, and the election may still need them.
     fn candidates(&self, round: u64) -> impl Iterator<Item = (bool, Time, Vote)> + '_ {
         self.reports.values().filter_map(move |report| {
             let notification = &report.notification;

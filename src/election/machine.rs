@@ -387,7 +387,7 @@ impl Election {
     /// Asks all voters for an answer, forgets those that have not answered for long, and doubles the interval.
     fn ask_voters(&mut self, now: Time) {
         let Some(looking) = &mut self.looking else { return };
-        // A server that gets votes may be a new voter that is unknown here. Its last notification must not count for ever.
+        // Also ask the servers that receive votes: they may be new voters, and their last notifications must expire too.
         let voted_for = looking.voted_for().chain(self.vote.map(|vote| vote.sid));
         let voters: BTreeSet<_> = self.config.quorum.voters().chain(voted_for).collect();
         for voter in voters {

@@ -4,7 +4,7 @@ use crate::types::ServerId;
 
 /// The voters that an election still lacks, because they do not answer or have no data.
 ///
-/// The text explains what an operator can do.
+/// The `Display` text explains what an operator can do.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct MissingVoters {
     /// Voters from which no notification has arrived.

@@ -87,7 +87,7 @@ impl From<PeerConfig> for NodeConfig {
     }
 }
 
-/// Returns how many deliveries can be queued for a client that keeps to its limits before it has had time to take one.
+/// Returns the default queue capacity: the largest burst of deliveries that a client within its limits can get at once.
 fn outbound(limits: &Limits) -> usize {
     // Creating or deleting a node triggers the watches on the node and those on its parent.
     let transaction = TreeLimits::default().multi_ops.saturating_mul(2);

@@ -16,8 +16,8 @@ use super::unsent::{Budget, Unsent};
 /// When this many bytes wait for a client, its requests wait too.
 const PAUSE_REQUESTS_AT: usize = 1 << 20;
 
-/// How many heartbeats of a client may wait for the server. If the server processes none, the client leaves it before
-/// this queue is full.
+/// How many heartbeats of a client may wait for the server. If the server stops processing them, the client disconnects
+/// before this queue is full.
 const MAX_HEARTBEATS: usize = 4;
 
 /// A server that clients can connect to: a [`Node`](super::Node), or a substitute for one.
@@ -390,8 +390,9 @@ impl Outbound {
         })
     }
 
-    /// Closes the connection. The waiting deliveries still arrive, and then the reason, even if the queue is full. They are dropped
-    /// only if much waits both for this client and for all clients together.
+    /// Closes the connection. The waiting deliveries still arrive, and then the reason, even if the queue is full. The
+    /// deliveries are dropped only if this client's backlog is large enough to pause its requests, and more than half of
+    /// the limit for all clients is used.
     pub fn close(self, reason: CloseReason) {
         // The reason is set only once, because `close` consumes `self`.
         let _first = self.reason.set(reason);

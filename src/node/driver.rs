@@ -119,8 +119,8 @@ pub(super) struct Driver {
     serving_check_at: Time,
     /// Whether the server did not serve at the last check.
     was_not_serving: bool,
-    /// The commands of handles. Fields are dropped in order. Dropping this one and the next wakes those who wait for the end of the
-    /// server, so the port and the storage must be free by then.
+    /// The commands of handles. Fields are dropped in order. Keep `commands` and `status_waiters` last: dropping them wakes
+    /// the callers that wait for the server to stop, and the port and the storage must be free by then.
     commands: mpsc::Receiver<Command>,
     /// Callers that wait for a change of the status, each with the status that it knows.
     status_waiters: Vec<(Box<Status>, oneshot::Sender<Status>)>,

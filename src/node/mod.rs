@@ -366,7 +366,7 @@ impl Shared {
         commands: &mpsc::Sender<Command>,
         request: SessionRequest,
     ) -> Result<Connection, OpenError> {
-        // A stopped server does not count down its connections. It is not full.
+        // Checked first: a stopped server no longer decrements `open_connections`, so it could wrongly be reported as full.
         if commands.is_closed() {
             return Err(OpenError::Stopped);
         }
@@ -452,7 +452,7 @@ impl Connector for ClientConnector {
     }
 }
 
-/// Passes the handle on: it keeps the server running until the result is dropped.
+/// Uses the `Node` itself as the connector, which keeps the server running until the connector is dropped.
 impl From<Node> for Arc<dyn Connector> {
     fn from(node: Node) -> Self {
         Arc::new(node)

@@ -3,8 +3,8 @@ use std::time::Duration;
 
 use crate::types::Time;
 
-/// How many checks fit into the time limit. A call counts as hung when more checks than these have found it running. So after a jump
-/// of the clock, or a pause of the whole machine, a running call still gets time to end.
+/// How many checks fit into the time limit. A call counts as hung once more than this many checks have found it running. So
+/// after a jump of the clock, or a pause of the whole machine, a running call still gets time to end.
 const CHECKS: u32 = 4;
 
 /// The running calls of the storage, and the limit on how long each may take.

@@ -195,7 +195,7 @@ fn a_quorum_of_one_leads_and_answers() {
 #[test]
 fn failed_storage_stops_the_server_with_the_cause() {
     let mut config = config();
-    // All connections are in use when the server stops. Even so it is stopped, not full.
+    // All connections are in use when the server stops. `open` must still fail with `Stopped`, not `Full`.
     config.connections = 1;
     let mut world = World::new(config);
     let mut connection = world.connect();
@@ -607,7 +607,7 @@ fn expensive_reads_behind_a_write_are_answered_as_time_passes() {
 
 #[test]
 fn stop_returns_after_the_transport_is_dropped() {
-    /// Records whether the transport is dropped when it is first woken.
+    /// A waker that records, on its first wake-up, whether the transport has already been dropped.
     struct TransportCheck(Weak<HubTransport>, OnceLock<bool>);
     impl Wake for TransportCheck {
         fn wake(self: Arc<Self>) {

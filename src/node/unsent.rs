@@ -119,7 +119,7 @@ impl Unsent {
         self.cut_off_waker.wake();
     }
 
-    /// Cuts the client off if much waits for it and more than half of the limit for all clients is used.
+    /// Cuts the client off if at least `pause_at` bytes wait for it and more than half of the limit for all clients is used.
     pub(super) fn cut_off_if_scarce(&self) {
         if self.len() >= self.pause_at && self.budget.is_scarce() {
             self.cut_off();

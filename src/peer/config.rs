@@ -37,8 +37,8 @@ pub struct Timing {
     pub session_min: Duration,
     /// The longest session timeout that a client can get.
     pub session_max: Duration,
-    /// How long a container stays after its last child was deleted. The counter for sequential children is deleted with
-    /// it.
+    /// How long a container stays after its last child was deleted. Deleting the container also discards its counter for
+    /// sequential children.
     pub container_grace: Duration,
     /// How long a server looks for a leader before it serves reads to clients that
     /// [accept this](super::SessionRequest::accepts_read_only). With `None` it never does.
@@ -88,8 +88,9 @@ pub struct Limits {
     pub answers_len: usize,
     /// How many requests may wait at a leader before it refuses more with `Throttled`.
     pub outstanding: usize,
-    /// How many bytes of requests may wait at a leader before it refuses more with `Throttled`. The same limit applies
-    /// to the writes that a server holds back behind a read that waits for the leader.
+    /// How many bytes of requests may wait at a leader before it refuses more with `Throttled`. The same limit applies to
+    /// the writes that a server holds back behind syncs and linearizable reads, for all its clients together. A client
+    /// whose write exceeds that limit is disconnected as `Overloaded`.
     pub outstanding_len: usize,
     /// How many sessions the whole ensemble may have. At this limit a leader opens no more, and closes the connection
     /// as [`NotServing`](super::CloseReason::NotServing). The configuration of the leader applies.
@@ -114,7 +115,7 @@ pub struct Limits {
     pub log_window: usize,
     /// The largest number of transactions between two snapshots. For each snapshot a server draws a random limit
     /// between half of this and all of it, so that the servers do not write their snapshots at the same time.
-    /// In a large tree the limit counts once for each 400,000 nodes.
+    /// In a large tree the limit is multiplied by the number of nodes divided by 400,000, rounded down.
     pub snapshot_every: u64,
     /// The largest number of bytes of transactions between two snapshots, drawn in the same way. If the state itself is
     /// larger, its size is used instead. This bounds the log that a server reads when it starts.
@@ -160,8 +161,9 @@ pub struct PeerConfig {
     /// The servers of a new ensemble. The same on every server.
     ///
     /// An existing ensemble has a list of its own, which [`Request::ChangeMembers`](super::Request::ChangeMembers)
-    /// changes. If you edit this one and restart the servers one by one, the ensemble adopts it once quorums of the
-    /// current and of the new voters have it. A list that was not edited since the last change has no effect.
+    /// changes. You can also edit this field and restart the servers one by one. The ensemble adopts the edited list once a
+    /// quorum of the current voters and a quorum of the new voters are configured with it. A server's configured list is
+    /// ignored unless it was edited after the last change of the members.
     pub ensemble: Ensemble,
     /// Whether this server runs alone. If its data belongs to a larger ensemble, it leaves that ensemble for good.
     pub standalone: bool,

@@ -84,7 +84,8 @@ impl Peer {
         if self.replica.changes.iter().any(|change| concerns_members(&change.path)) {
             // After a restart, this server must know the addresses of all voters.
             self.core.zab.persist_committed();
-            // While a leader sends older changes, this server waits for the last one: it could forget the leader.
+            // Not while this server catches up with a leader: an older list of members might not contain that leader. The
+            // members are refreshed when the server starts to serve.
             if self.is_serving() || self.role == Role::Looking {
                 self.refresh_members();
             }

@@ -78,7 +78,8 @@ pub struct SessionRequest {
     pub resume: Option<(SessionId, Password)>,
     /// The requested session timeout in milliseconds. The granted one is within the configured bounds.
     pub timeout_millis: u32,
-    /// The largest zxid that the client has seen. A server that has not applied it refuses the client.
+    /// The largest zxid that the client has seen. A server that has not applied it refuses a new session. For a resumed
+    /// session it first catches up, or refuses the client if the ensemble's history lacks this zxid.
     pub last_seen: Zxid,
     /// The identities that the connection itself proves, such as its address.
     pub identities: Vec<Identity>,

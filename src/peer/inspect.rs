@@ -112,7 +112,7 @@ impl Peer {
         let is_shown = |path: &ZnodePath| !is_public || self.core.state.tree.is_public(path.as_str());
         let mut place = Some(place);
         let mut left = PAGE;
-        // Each entry counts as one, and leaves at least one for its contents.
+        // Each iteration uses one unit of the page. `left > 1` leaves room for at least one path after that.
         while left > 1
             && let Some(at) = place
         {

@@ -35,8 +35,8 @@ impl Peer {
         is_sent
     }
 
-    /// Sends a request to the leader ahead of clients' writes. On a slow link sessions could expire while those are
-    /// being sent. The request may be lost.
+    /// Sends a request to the leader ahead of clients' writes. Otherwise sessions could expire while a slow link is busy
+    /// with the writes. The request may be lost.
     pub(super) fn send_urgently_to_leader(&mut self, request: LeaderRequest) {
         if self.is_read_only(self.core.now.time) {
             self.answer_without_leader(request);

@@ -1,6 +1,6 @@
 //! The members of the ensemble, as far as this server knows them.
 //!
-//! Two nodes have them. `/zookeeper/config` has the members in effect, as in ZooKeeper. Its child `next` exists while
+//! They are stored in two znodes. `/zookeeper/config` has the members in effect, as in ZooKeeper. Its child `next` exists while
 //! they are being changed, and has the new ones; see `leader/members`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -117,7 +117,8 @@ impl Members {
         let mut known = Ensemble::default();
         // A standalone server may have the data of a larger ensemble, but has left it.
         known.extend(current.iter().filter(|_| !core.config.standalone).map(|current| &*current.members));
-        // After a backup was restored, or the server left its ensemble, other voters decide than in the nodes.
+        // After a backup was restored, or the server left its ensemble, ZAB's voters differ from those listed in the
+        // znodes. The content of `/zookeeper/config` is then ignored.
         let Membership { voters, previous, .. } = core.zab.membership();
         let decides = |members: &Ensemble| {
             let listed = members.voters();

@@ -60,7 +60,7 @@ pub enum Output {
     /// parallel with a `Persist`.
     SaveSnapshot(SnapshotChunk),
     /// These are the members of the ensemble from now on, and their addresses. This server may be among them. Exchange
-    /// messages with no others. Only for members that have an address in the configuration.
+    /// messages with no others. Members without a configured address are not listed.
     SetPeers(BTreeMap<ServerId, String>),
     /// A client is attached.
     Connected(Connected),
@@ -217,7 +217,7 @@ pub enum CloseReason {
     Moved,
     /// The client closed its session.
     ClosedByClient,
-    /// The client violated the protocol, or has too many requests waiting.
+    /// The client violated the protocol, has too many requests waiting, or reads its replies and events too slowly.
     Overloaded,
 }
 

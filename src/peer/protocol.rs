@@ -26,7 +26,8 @@ impl Peer {
         }
         if from == self.core.config.server || self.core.members.known.member(from).is_none() {
             if from != self.core.config.server && matches!(message, Message::Zab(_)) {
-                // It found this leader just before its removal, and would wait for an answer until its link is closed.
+                // The sender found this leader just before the sender was removed. Without the new members, it would wait
+                // for an answer until its link is closed.
                 self.send_members(from);
             }
             // All unknown servers share one entry, under this server's own id, which no peer has.
@@ -85,7 +86,7 @@ impl Peer {
                 idle = false;
                 self.handle_zab_output(output);
             }
-            // Last, because the other servers do not wait for it.
+            // Held transactions are applied last, because the other servers do not wait for them.
             idle &= !self.apply_some_held();
             idle &= !self.begin_election();
             if self.halted || idle && !self.hand_over_without_vote() {
@@ -109,7 +110,7 @@ impl Peer {
         self.core.zab.poll_output()
     }
 
-    /// Lets another server lead, if this one leads without a vote: the voters have changed. Returns whether it did.
+    /// Hands the leadership over if this leader has lost its vote in a change of the voters. Returns whether it did.
     fn hand_over_without_vote(&mut self) -> bool {
         let is_over = self.leader.is_some()
             && self.core.members.next.is_none()
@@ -148,8 +149,8 @@ impl Peer {
         }
     }
 
-    /// Starts the wanted election once the end of the log is durable. Only then can the server vote with it.
-    /// Returns whether it did.
+    /// Starts a pending election once the whole log is durable, because the server's vote contains its last zxid. Returns
+    /// whether an election was started.
     pub(super) fn begin_election(&mut self) -> bool {
         if !self.wants_election || !self.core.zab.is_settled() {
             return false;

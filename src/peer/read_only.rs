@@ -28,7 +28,7 @@ pub(super) fn is_read_only(password: &Password) -> bool {
 
 impl Peer {
     /// Returns whether this server serves clients that accept a read-only server. It does so if that is configured, and
-    /// it has looked for a leader for some time. A server that has lost its data waits for that of the others instead.
+    /// it has looked for a leader for some time. A server that may have lost data never does: it waits to be synchronised.
     pub(super) fn is_read_only(&self, now: Time) -> bool {
         let delay = self.core.config.timing.read_only_after;
         self.role == Role::Looking

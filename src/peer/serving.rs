@@ -72,7 +72,8 @@ impl Peer {
     }
 
     /// If this server is the only voter, sends its vote to the configured voters that have not joined.
-    /// If a backup was restored on several servers, each leads an ensemble of its own. The vote makes them report that.
+    /// If a backup was restored on several servers, each leads an ensemble of its own. The vote makes them report
+    /// `OtherEnsemble`.
     fn notify_absent_voters(&mut self) {
         let own = self.core.config.server;
         if self.core.zab.membership().voters != VoterList::equal([own]) {

@@ -35,8 +35,8 @@ impl Guard {
         Self { token: place.created_at(), place }
     }
 
-    /// Replaces the guard's node by one of another kind, in one transaction. Keeps the place in the order, and the token:
-    /// the tokens of the contenders that wait are larger.
+    /// Replaces the guard's node by one of another kind, in one transaction. Keeps the place in the order. Also keeps the
+    /// token, so that it stays smaller than the tokens of the waiting contenders.
     pub(super) async fn change_kind(self, from: &str, to: &str, name: &str) -> Result<Self, RecipeError> {
         Ok(Self { place: self.place.change_kind(from, to, name).await?, token: self.token })
     }
@@ -136,7 +136,7 @@ pub(super) async fn write_while_held(
     match add(client.multi()).only_if_exist(nodes).await {
         Ok(results) => Ok(results.into_iter().skip(nodes.len()).collect()),
         Err(ClientError::Refused(Refusal { code, operation: Some(operation) })) => {
-            // The caller does not know of the checks, which come first.
+            // The existence checks come first in the multi. The caller did not add them, so subtract them from the index.
             let operation = operation as usize;
             match nodes.get(operation) {
                 Some(node) if code == ErrorCode::NoNode => Err(RecipeError::Removed((*node).clone())),

@@ -96,7 +96,7 @@ impl Mirror {
         Arc::clone(&self.copy.lock().nodes)
     }
 
-    /// Returns whether the client is connected and the copy has everything that the servers had at that time. Later
+    /// Returns whether the client is connected and the copy has caught up with the servers since it last connected. Later
     /// changes reach the copy a moment after they happen.
     #[must_use]
     pub fn is_synced(&self) -> bool {
@@ -137,8 +137,8 @@ pub enum MirrorChange {
     Synced,
 }
 
-/// A `Stream` of the changes of a [`Mirror`], from the moment when it was opened. The mirror has a change before the
-/// stream reports it.
+/// A `Stream` of the changes of a [`Mirror`] since it was opened. Each change is applied to the mirror before the stream
+/// reports it.
 ///
 /// The stream ends with an error, usually because the session has ended. The mirror then keeps its last state. Dropping
 /// the stream removes its watch.
@@ -182,7 +182,7 @@ impl MirrorCopy {
     /// Replaces these nodes by what was found. Returns the changes: first what was deleted, children before their
     /// parents, then the others, parents before their children.
     ///
-    /// Compares zxids, because versions wrap, and start again if a node is deleted and created again.
+    /// Compares zxids rather than versions: versions wrap around, and restart at 0 when a node is deleted and created again.
     pub(super) fn update(&mut self, found: FoundNodes) -> Vec<MirrorChange> {
         let mut changes = Vec::new();
         let nodes = Arc::make_mut(&mut self.nodes);

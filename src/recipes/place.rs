@@ -103,7 +103,7 @@ impl Place {
         kinds: Kinds,
         name: &str,
     ) -> Result<Self, RecipeError> {
-        // `connected` alone has no timeout.
+        // Call `sync` first: it can time out, whereas `connected` would wait forever.
         let session = match client.session_id() {
             Some(session) => session.as_u64(),
             None => {

@@ -181,7 +181,7 @@ impl Entry {
 }
 
 impl Consumer {
-    /// Waits for an item that no consumer processes, and takes it. If the future is dropped, no item is taken.
+    /// Waits until an item is due and no other consumer holds it, then takes it. If the future is dropped, no item is taken.
     ///
     /// # Errors
     ///
@@ -283,7 +283,7 @@ impl Consumer {
         self.taken.insert(name.clone());
         let Some(place) = place else { return Ok(None) };
         let Some(found) = if_readable(client.get(&path).await)? else {
-            // Otherwise an item that this client may not read would be taken again and again.
+            // Forget the item. Otherwise, if this client may not read it, it would be taken again and again.
             self.entries.retain(|entry| entry.name != name);
             return Ok(None);
         };
@@ -317,8 +317,9 @@ impl Item {
     ///
     /// # Errors
     ///
-    /// Returns [`Removed`](RecipeError::Removed) if the item was lost. Returns an error if the session has ended or the
-    /// quorum refuses. In each case the item is in the queue again, unless another consumer has processed it.
+    /// Returns [`Removed`](RecipeError::Removed) if another client has deleted the guard's node. Returns an error if the
+    /// session has ended or the quorum refuses. The item then returns to the queue, unless it was already deleted: by another
+    /// consumer, or by this call just before the session ended.
     pub async fn done(self) -> Result<(), RecipeError> {
         self.done_with(|multi| multi).await
     }

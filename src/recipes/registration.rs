@@ -54,8 +54,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 #[must_use = "dropping the registration deletes its node"]
 pub struct Registration {
     updates: mpsc::UnboundedSender<Update>,
-    /// Ends the driver when something is sent or this is dropped. The driver drops what it receives after it has
-    /// deleted the node.
+    /// Stops the driver when it is used or dropped. `remove` sends a second sender through it, which the driver drops once
+    /// the node is deleted.
     stop: oneshot::Sender<oneshot::Sender<Infallible>>,
 }
 
@@ -213,8 +213,8 @@ impl Keeper {
                     self.process_update(client, stat.version, found.watch).await?;
                     continue;
                 }
-                // The first node of this registration may replace that of an older process. Later ones may not: then
-                // the other process is the newer one.
+                // Another process's node is replaced only at the first registration. If one appears later, that process is
+                // newer and keeps the path.
                 if owner == SessionId::NONE || (self.was_registered && !self.sessions.contains(&owner)) {
                     return Err(RecipeError::Taken(self.path.clone()));
                 }

@@ -73,7 +73,7 @@ impl Client {
             Arc::new(RemoteConnector::new(server, root.clone(), Arc::clone(&attempts))) as Arc<dyn Connector>
         });
         let mut client_options = options.client;
-        // With more, heartbeats would wait in the network behind writes that the server does not take yet.
+        // With a larger window, heartbeats would wait in the network behind writes that the server is not reading yet.
         client_options.window_len = client_options.window_len.min(WAITING_KIB << 10);
         let clock = Arc::new(SystemClock::shared().map_err(|error| system(&error))?);
         let (client, driver) = Self::new(connectors, clock, client_options)?;

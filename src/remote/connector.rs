@@ -22,7 +22,7 @@ use crate::peer::{CloseReason, Reply, Request, SessionRequest};
 use crate::transport::tcp::link::{FrameReader, Stream};
 use crate::types::{ClientId, ErrorCode, ZnodePath, Zxid};
 
-/// How many requests may be unanswered. A server takes as many from the network before it has capacity for them.
+/// How many requests may be unanswered. A server reads this many from the network even if it cannot process them yet.
 const WAITING_REQUESTS: usize = 64;
 
 /// How many bytes of requests are sent at once, if that many wait.
@@ -37,7 +37,8 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often each server must fail for the same reason before [`Client::connect`](crate::Client::connect) gives up.
 const FAILURES: u32 = 3;
 
-/// How long that must last. A server that is full, or that restarts behind a proxy, also closes connections without an answer.
+/// How long the failures must last before the client gives up. A server that is full, or that restarts behind a proxy, also
+/// closes connections without an answer.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Connects a client to a server in another process. Each connection is a task.
@@ -163,7 +164,7 @@ impl RemoteConnector {
         let stream = tokio::select! {
             biased;
             stream = self.connect() => stream,
-            // No request comes before the session is open, so the client has given up.
+            // The client sends no request before its session is open. So this completes only if the client has given up.
             _ = inbound.next() => {
                 self.record_unreachable("it did not answer in time");
                 return;

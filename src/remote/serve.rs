@@ -201,7 +201,7 @@ impl RemoteClients {
         let ClientMessage::Open(mut request) = decode(first)? else {
             return Err(ServeError::Invalid("a request without a session".to_owned()));
         };
-        // Only the host knows what the connection proves.
+        // Ignore the identities that the client claims: only those that the connection proves count.
         request.identities = identities;
         let Ok(connection) = self.node.open(request) else {
             return Ok(write.write_all(&encode(&Delivery::Closed(CloseReason::NotServing))?).await?);
@@ -248,7 +248,7 @@ impl RemoteClients {
                         unanswered.heartbeats.lock().push(tag);
                     }
                 }
-                // Only hosts may send this, because it needs no proof.
+                // This request adds an identity without proof, so a remote client must not send it.
                 Request::AddIdentity(_) => {
                     return Err(ServeError::Invalid("an identity without credentials".to_owned()));
                 }

@@ -42,7 +42,7 @@ pub struct SessionDeadlines {
     stalled: Duration,
     // For look-ups only: nothing depends on the random order of a hash map.
     entries: HashMap<SessionId, SessionDeadline>,
-    /// Each session once, at its deadline or earlier.
+    /// One entry per session, ordered by time. The time is the session's deadline or earlier.
     queue: BTreeSet<(Time, SessionId)>,
 }
 

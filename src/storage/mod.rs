@@ -208,7 +208,7 @@ pub enum StorageError {
          data was lost or the server joins an existing ensemble"
     )]
     Unformatted(String),
-    /// The directory should be formatted, but it contains a server's data. Nothing was changed.
+    /// Formatting was requested, but the directory contains a server's data. Nothing was changed.
     #[error("{0} already contains a server's data; open it, or format an empty directory")]
     NotEmpty(String),
     /// Another server has the directory open, in this process or in another one.

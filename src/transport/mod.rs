@@ -117,8 +117,9 @@ pub use self::inbox::QueueLimit;
 /// 5. Queues are bounded. A server that is slow, unreachable or flooding does not delay the frames of the others.
 ///
 /// Frames may be lost, duplicated, delayed and reordered without harm to safety, but each such fault costs speed: a frame that is
-/// missing, or overtaken by a later one of its lane, resets the link between the two servers. Three servers that made 1,130 writes
-/// a second made 680 when 1 % of the frames were lost, and 200 when 10 % arrived up to 20 ms late. So keep the order within a lane.
+/// missing, or overtaken by a later one of its lane, resets the link between the two servers. In one measurement, three servers
+/// fell from 1,130 writes a second to 680 when 1 % of the frames were lost, and to 200 when 10 % arrived up to 20 ms late. So
+/// keep the order within a lane.
 ///
 /// Each frame is exactly one frame of [`codec`](crate::codec). It contains its own length, so a stream needs no other framing.
 /// Only one task at a time calls `recv`.
@@ -139,8 +140,8 @@ pub trait Transport: Send + Sync {
     /// The default implementation does nothing. It is right for a transport that finds each server by its id.
     fn set_peers(&self, _peers: &BTreeMap<ServerId, String>) {}
 
-    /// Returns the next server whose process has ended. All frames that it sent must be available from `recv` before that. This is
-    /// a hint, so that the other servers need not wait for a timeout.
+    /// Returns the next server whose process has ended. This is a hint, so that the other servers need not wait for a timeout.
+    /// Before a server is reported, all frames that it sent must be available from `recv`.
     ///
     /// Report a server only if it was connected before, nothing more can arrive from it, and it accepts no connections: a link
     /// that breaks briefly must not depose a leader. Dropping the future loses nothing.

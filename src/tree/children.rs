@@ -8,7 +8,8 @@ use super::quota::Usage;
 /// Lists with at most this many slots are not compacted.
 const SMALL: usize = 16;
 
-/// The smallest number of children that get a [`Listing`]. The first read makes it, so it takes no memory if nobody lists them.
+/// The smallest number of children that get a [`Listing`]. The listing is built at the first read, so children that are
+/// never listed need no memory for it.
 const LISTING_MIN_CHILDREN: usize = 1_000;
 
 /// From this number of children, or this length of their names, a listing is kept even before the first read. Making it
@@ -31,7 +32,7 @@ pub(super) struct Children {
     /// All slots before this one are empty. This makes it cheap to remove children from the front, as a queue does.
     front: usize,
     len: usize,
-    /// The key of the parent, from which those of the children are computed for the digest.
+    /// The parent's key in the digest. The children's keys are computed from it.
     pub(super) parent_key: u64,
     /// The usage of all nodes below the parent.
     pub(super) below: Usage,
@@ -136,7 +137,7 @@ impl Children {
         self.from(self.slots_up_to(after).max(self.front))
     }
 
-    /// Moves all slots to a list of their own, so that the children can be added again.
+    /// Moves all slots into a new list and returns it. The caller then pushes the children back into this list.
     fn take_slots(&mut self) -> Self {
         Self {
             slots: mem::replace(&mut self.slots, Vec::with_capacity(self.len)),

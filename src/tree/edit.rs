@@ -106,8 +106,8 @@ impl Tree {
         self.acls.release(old);
     }
 
-    /// Sets how many children the node at `path` has ever created, at least the present ones, and when that last changed.
-    /// Used for a copy of another tree: the children that were deleted there are unknown here. A container without
+    /// Sets the `pzxid` of the node at `path`, and raises its count of created children to `created`. Used when another
+    /// tree is copied, because the copy never sees the children that were deleted from the original. A container without
     /// children counts as emptied `now`.
     pub(crate) fn set_children_history(&mut self, path: &str, created: u64, pzxid: Zxid, now: WallTime) {
         let Some(id) = self.find(path) else { return };

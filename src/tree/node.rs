@@ -189,14 +189,14 @@ impl Node {
         self.extra.as_mut()?.children.as_deref_mut()
     }
 
-    /// Returns the list of children, for one that is about to be added. `key` is the key of this node.
+    /// Returns the list of children, and creates it if there is none. `key` is the key of this node.
     pub(super) fn children_or_new(&mut self, key: u64) -> &mut Children {
         self.extra_mut().children.get_or_insert_with(|| Box::new(Children::new(key)))
     }
 
     /// Returns the last element of the path.
     pub(super) fn name(&self) -> &str {
-        // Only corrupted memory makes it invalid. The next snapshot detects that.
+        // The name is valid UTF-8 unless memory is corrupted. The next snapshot detects that.
         std::str::from_utf8(self.name_bytes()).unwrap_or("?")
     }
 

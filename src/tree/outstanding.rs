@@ -80,7 +80,8 @@ impl OutstandingChanges {
         Self::default()
     }
 
-    /// Drops the records that only transactions up to `applied` have changed. The tree must have applied these.
+    /// Drops the records that no transaction after `applied` has changed. The tree must have applied all transactions up
+    /// to `applied`.
     pub fn retire(&mut self, applied: Zxid) {
         while let Some((zxid, _)) = self.written.front()
             && *zxid <= applied
@@ -176,7 +177,7 @@ impl OutstandingChanges {
         self.ephemerals.get(&session).into_iter().flatten()
     }
 
-    /// Records a create. `parent` and `node` are the state of the parent before it and of the new node.
+    /// Records a create. `parent` is the state of the parent before the create, and `node` is the state of the new node.
     pub(super) fn record_create(
         &mut self,
         tree: &Tree,

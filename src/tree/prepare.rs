@@ -222,8 +222,8 @@ impl Validator<'_> {
         let above = self.view(parent)?;
         self.require(&above, Permissions::CREATE)?;
         let path = if mode.sequential {
-            // ZooKeeper's counter has 32 bits and becomes negative: then sorting by name would put the newest node
-            // first.
+            // This counter has 64 bits. ZooKeeper's has 32 and overflows to negative numbers, so that sorting by name
+            // puts the newest node first.
             ZnodePath::parse(format!("{}{:010}", path.as_str(), above.created))
         } else {
             path.parse()

@@ -11,7 +11,7 @@ use super::quota::{self, Usage};
 use super::record;
 use super::tree::Tree;
 
-/// Builds a [`Tree`] from the nodes of a snapshot. Errors are the reasons why these do not form a valid tree.
+/// Builds a [`Tree`] from the nodes of a snapshot. An error describes why the nodes do not form a valid tree.
 ///
 /// A node is *attached* to its parent as soon as the parent is attached. For most nodes that is at once, while they are
 /// still in the processor's cache.
@@ -177,7 +177,7 @@ impl TreeRestore {
 }
 
 impl Tree {
-    /// Adds usage of the node `id` to that below its parent, but not to the nodes further up.
+    /// Adds `usage`, which belongs to the subtree of `id`, to the total of `parent`. Does not update the nodes further up.
     fn count_in_parent(&mut self, id: NodeId, parent: NodeId, usage: Usage) {
         if id != self.root
             && id != self.zookeeper

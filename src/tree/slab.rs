@@ -69,7 +69,7 @@ impl Slab {
         self.slot(id)
     }
 
-    /// Returns the parent, or `None` for the root. This is part of the visit of its child.
+    /// Returns the parent, or `None` for the root. Does not count as a separate visit.
     pub(super) fn parent_of(&self, node: &Node) -> Option<&Node> {
         self.slot(node.parent)
     }

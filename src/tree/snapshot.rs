@@ -69,7 +69,7 @@ impl Tree {
                 let is_needed = snapshot.skip(id);
                 snapshot.next += 1;
                 if let Some(node) = self.slab.peek(id).filter(|_| is_needed) {
-                    // The digest covers the names of all other nodes.
+                    // Nodes below `/zookeeper/quota` are not in the digest, so check their names against the name index.
                     snapshot.hashes_match &= !node.below_quota
                         || self.names.find(&self.slab, node.parent, node.name()) == Some(id);
                     snapshot.write(out, id, node, digest::key(&self.slab, node), &self.acls);

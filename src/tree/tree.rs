@@ -85,7 +85,7 @@ impl Tree {
         self.ephemeral_count
     }
 
-    /// Returns the sessions that have ephemerals, sorted, with the number of these.
+    /// Returns the sessions that have ephemerals, sorted, each with its number of ephemerals.
     pub fn ephemeral_owners(&self) -> impl ExactSizeIterator<Item = (SessionId, usize)> + '_ {
         self.ephemerals.iter().map(|(session, nodes)| (*session, nodes.len()))
     }

@@ -70,7 +70,7 @@ impl fmt::Debug for ClusterId {
 }
 
 /// The id of a session: the zxid of the transaction that created it, so it is never used again in the same ensemble.
-/// Sessions that were imported from ZooKeeper keep their ids, which are no zxids.
+/// Sessions that were imported from ZooKeeper keep their ids, which are not zxids.
 ///
 /// The id is not secret; the [`Password`] is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -116,7 +116,7 @@ impl Lineage {
         of_epoch.is_some_and(|end| end.leadership == entry.leadership && entry.zxid <= end.zxid)
     }
 
-    /// Returns whether an entry of the history has this zxid, or is expected to have had it before the known epochs. Does
+    /// Returns whether an entry of the history has this zxid. A zxid older than the known epochs counts as included. Does
     /// not tell apart two histories that used the same epoch.
     #[must_use]
     pub fn includes(&self, zxid: Zxid) -> bool {
@@ -126,7 +126,7 @@ impl Lineage {
             .is_none_or(|end| zxid.counter() == 0 || (end.zxid.epoch() == zxid.epoch() && zxid <= end.zxid))
     }
 
-    /// Returns the part of the last `epochs` epochs.
+    /// Returns a copy with only the last `epochs` epochs.
     #[must_use]
     pub fn recent(&self, epochs: usize) -> Self {
         let skipped = self.ends.len().saturating_sub(epochs);

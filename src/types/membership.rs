@@ -52,7 +52,7 @@ impl DiskId {
     }
 }
 
-/// The data with which a voter counts.
+/// A record of which data a voter must have for its vote to count.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct DiskRecord {
     /// The id of the data.
@@ -167,8 +167,8 @@ pub struct Membership {
     /// While this is set, every decision needs a quorum of both lists. The list is empty while the ensemble is being
     /// founded.
     pub previous: Option<VoterList>,
-    /// The data with which each voter counts. If a server has other data, it counts only after it is synced, and the
-    /// next epoch has started with a new record.
+    /// The data that each voter must have for its vote to count. A server with other data counts only once it is synced
+    /// and the next epoch has recorded its new data.
     pub disks: BTreeMap<ServerId, DiskRecord>,
     /// The id of this server's own data, or `None` if it was not stored yet.
     pub own_disk: Option<DiskId>,

@@ -57,7 +57,7 @@ impl ChildNames {
 
 /// Appends a name to a block.
 pub(crate) fn put_name(block: &mut Vec<u8>, name: &[u8]) {
-    // No name is that long, because each was received in one frame.
+    // The length always fits in 32 bits, because each name was received in one frame.
     let len = u32::try_from(name.len()).unwrap_or(u32::MAX);
     block.extend_from_slice(&len.to_be_bytes());
     block.extend_from_slice(name);

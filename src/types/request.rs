@@ -190,7 +190,7 @@ pub enum Read {
 pub struct ChildCursor(u64);
 
 impl ChildCursor {
-    /// Returns the position after the `ordinal`-th child that was created below the node.
+    /// Returns the position after the child with this ordinal. Children that were created later have larger ordinals.
     #[must_use]
     pub const fn new(ordinal: u64) -> Self {
         Self(ordinal)

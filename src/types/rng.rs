@@ -41,8 +41,7 @@ impl SeededRng {
         self.0.fill_bytes(bytes);
     }
 
-    /// Returns an independent generator, seeded by this one. Numbers drawn from it do not change those drawn from this
-    /// one.
+    /// Returns an independent generator, seeded by this one. Drawing from either generator does not affect the other.
     #[must_use]
     pub fn fork(&mut self) -> Self {
         let mut seed = [0; 32];

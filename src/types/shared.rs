@@ -28,7 +28,7 @@ struct Source {
 /// do not keep a large buffer alive.
 pub(crate) fn decode_sharing<R>(source: Bytes, min_shared_len: usize, decode: impl FnOnce(&[u8]) -> R) -> R {
     SOURCE.with(|cell| {
-        // This call is within another one: copy the bytes of the inner record.
+        // The borrow fails in a nested call. The bytes of the inner record are then copied.
         let Ok(mut current) = cell.try_borrow_mut() else { return decode(&source) };
         *current = Source { bytes: source, min_shared_len };
         drop(current);

@@ -67,7 +67,7 @@ impl fmt::Debug for Time {
 
 /// Wall-clock time in milliseconds since the Unix epoch, as in `ctime` and `mtime`.
 ///
-/// The leader puts it into each transaction. Nothing depends on it except the age of TTL nodes.
+/// The leader puts it into each transaction. It decides only when TTL nodes and empty containers are removed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct WallTime(i64);
 

@@ -109,8 +109,8 @@ pub enum Txn {
     },
     /// Closes the transaction's session and deletes its ephemeral nodes.
     ///
-    /// The nodes are not listed, as in ZooKeeper: a replica applies every transaction to the same state as the leader,
-    /// so it knows them, and a session may have more of them than fit into a frame.
+    /// The nodes are not listed, because they might not fit into a frame. A replica knows them anyway: it applies every
+    /// transaction to the same state as the leader.
     CloseSession {
         /// The number of ephemeral nodes that the session has on the leader. This is information for readers of the
         /// log; a replica deletes all that it knows.
@@ -126,8 +126,8 @@ pub enum Txn {
     /// A session with many ephemeral nodes is closed by several of these transactions and a final
     /// [`CloseSession`](Self::CloseSession), so that none of them takes long.
     DeleteEphemerals {
-        /// The nodes to delete. They are listed because they are only some of the session's, and each replica keeps
-        /// those in an order of its own.
+        /// The nodes to delete. They are listed because replicas store a session's ephemerals in different orders, and so
+        /// would not pick the same ones.
         paths: Vec<ZnodePath>,
     },
     /// Raises the feature level: the leader may now write transactions, and the servers may send messages, that only

@@ -30,7 +30,7 @@ pub(super) struct Core {
     pub(super) dirty: bool,
     /// The largest epoch that was promised. Durable once all writes are.
     pub(super) accepted: Epoch,
-    /// The epoch that the history is complete for. Durable once all writes are.
+    /// The newest epoch whose initial history this server has in full. Durable once all writes are.
     pub(super) current: Epoch,
     /// The ensemble and its voters. Durable once all writes are.
     pub(super) membership: Membership,
@@ -237,8 +237,8 @@ impl Core {
         self.current.max(self.history.tip().epoch())
     }
 
-    /// Returns whether the data of `server` has been replaced by other data since `history_epoch`, the epoch of its
-    /// history. Then it may lack entries that the server has acknowledged.
+    /// Returns whether `disk` is outdated: other data was recorded for `server` after `history_epoch`, the epoch of the
+    /// history on `disk`. If so, `disk` may lack entries that the server has acknowledged.
     pub(super) fn is_replaced(&self, server: ServerId, disk: DiskId, history_epoch: Epoch) -> bool {
         let known = self.membership.disks.get(&server);
         known.is_some_and(|known| known.disk != disk && known.since > history_epoch)

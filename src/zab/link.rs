@@ -90,8 +90,8 @@ impl LinkEnd {
         Admission::Accept
     }
 
-    /// Returns whether a message is missing if the other end has sent `sent` of them. The other end sends this number
-    /// after all messages that it counts.
+    /// Returns whether a message was lost, given that the other end has sent `sent` numbered messages. The count is sent
+    /// after those messages, so they should all have arrived.
     pub(super) const fn is_missing(&self, sent: u64) -> bool {
         sent > self.received
     }

@@ -188,13 +188,13 @@ pub enum Body {
         /// How many numbered messages of the leader have arrived on the link.
         received: u64,
     },
-    /// Either: states how many numbered messages it sent before this one. A receiver that got fewer has lost some. Sent
-    /// with each heartbeat until the other end has reported all as received. Not numbered.
+    /// Leader or learner: states how many numbered messages it sent before this one. A receiver that got fewer has lost
+    /// some. Sent with each heartbeat until the other end has reported all as received. Not numbered.
     SentCount {
         /// The number of the last numbered message.
         sent: u64,
     },
-    /// Either: has ended the link. Not numbered.
+    /// Leader or learner: has ended the link. Not numbered.
     Reset,
     /// Any server: does not lead, or no longer leads. Not numbered.
     NotLeading,
@@ -248,7 +248,7 @@ impl Timeouts {
 pub struct Join {
     /// The feature levels that it supports.
     pub levels: VersionRange,
-    /// Its ensemble and the voters that it knows. Without an ensemble if it may join any.
+    /// Its ensemble and the voters that it knows. The ensemble is `None` if it may join any.
     pub membership: Membership,
     /// The id of its data.
     pub disk: DiskId,
@@ -274,7 +274,7 @@ pub struct AckEpoch {
     pub epoch: Epoch,
     /// What the learner promised.
     pub promise: Promise,
-    /// The epoch that its log is complete for.
+    /// The newest epoch whose initial history its log has in full.
     pub current: Epoch,
     /// The last entry of each epoch of its history.
     pub lineage: Lineage,

@@ -433,7 +433,8 @@ impl Zab {
     /// Sets the feature level: the version of messages and transactions that the ensemble uses. A leader refuses
     /// learners that do not support it.
     pub fn set_feature_level(&mut self, level: u16) {
-        // A new ensemble starts at the first level, which this server may no longer support. Then no other member uses it.
+        // A new ensemble starts at the first level, which this server may no longer support. No member actually uses that
+        // level then, so use the lowest one that this server supports.
         self.core.feature_level = level.max(self.core.config.levels.lowest);
     }
 
@@ -477,8 +478,8 @@ impl Zab {
         self.core.is_settled()
     }
 
-    /// Returns what this server may claim in an election: the epoch that its history is complete for, and its last
-    /// entry. `None` while it [is not settled](Self::is_settled) or may have lost acknowledged data.
+    /// Returns what this server may claim in an election: its current epoch and its last entry. `None` while it
+    /// [is not settled](Self::is_settled) or may have lost acknowledged data.
     #[must_use]
     pub fn candidate(&self) -> Option<(Epoch, Zxid)> {
         (self.is_settled() && !self.core.may_have_lost_data)
@@ -548,7 +549,7 @@ impl Zab {
         self.core.accepted
     }
 
-    /// Returns the epoch that the log is complete for.
+    /// Returns the newest epoch whose initial history the log has in full.
     #[must_use]
     pub fn current_epoch(&self) -> Epoch {
         self.core.current

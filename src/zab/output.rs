@@ -129,7 +129,7 @@ pub enum StepDownReason {
     /// The leader has not heard from a quorum of synced voters for the sync timeout.
     #[error("the quorum was lost")]
     QuorumLost,
-    /// This voter has a more recent history and should lead.
+    /// The given voter has a more recent history and should lead.
     #[error("server {0} has a more recent history")]
     LessRecent(ServerId),
     /// There is no epoch left.
@@ -150,7 +150,7 @@ pub enum StepDownReason {
     /// The leader no longer leads.
     #[error("the leader no longer leads")]
     LeaderNotLeading,
-    /// The leader has ended its leadership, and this server leads next.
+    /// The leader has ended its leadership, and the given server leads next.
     #[error("the leader hands over to server {0}")]
     HandedOver(ServerId),
     /// This server's history contradicts that of a quorum. The conflict is recorded durably, and this server
@@ -184,7 +184,7 @@ pub enum ZabEvent {
     Conflict(Conflict),
     /// These voters decide from now on.
     NewVoters(VoterList),
-    /// This server is configured to run alone. It left this ensemble and continues as an ensemble of its own.
+    /// This server is configured to run alone. It left the given ensemble and continues as an ensemble of its own.
     BecameStandalone(Membership),
     /// This server reset its link to a learner or to its leader.
     LinkReset {

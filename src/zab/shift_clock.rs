@@ -1,12 +1,12 @@
-//! For model checking: makes states equal that differ only in when something happened.
+//! For model checking: normalises times, so that states which differ only by a shift in time become equal.
 
 use crate::types::Time;
 
 use super::{RoleState, Zab};
 
 impl Zab {
-    /// Shifts all stored times so that the current time becomes `to`. Every deadline stays as far ahead, and every past
-    /// event as long ago, as it was; only times before zero become zero. The behaviour does not change.
+    /// Shifts all stored times so that the current time becomes `to`. Deadlines and past events keep their distance from
+    /// the current time, except that times before zero become zero. The measured durations of disk writes are forgotten.
     pub(crate) fn shift_clock(&mut self, to: Time) {
         let now = self.core.shift_clock(to);
         let shift = |time: &mut Time| {

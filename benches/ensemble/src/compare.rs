@@ -56,7 +56,7 @@ impl Comparison<'_> {
         let mut figures = vec![Vec::new(); systems];
         let (mut syncs, mut round_trips, mut bandwidths) = (Vec::new(), Vec::new(), Vec::new());
         for round in 0..options.rounds {
-            // Each round starts with another system.
+            // Each round starts with a different system.
             for index in (0..systems).map(|turn| (round + turn) % systems) {
                 figures[index].push(self.turn(workload, index, round).await?);
             }
@@ -71,7 +71,7 @@ impl Comparison<'_> {
         match (workload.pattern, self.rate) {
             (Pattern::OneWrite, _) => {
                 let (sync, round_trip) = (median(syncs)?, median(round_trips)?);
-                // One between client and leader, and one between leader and followers.
+                // A write takes one round trip between client and leader, and one between leader and followers.
                 let trips = if options.voters > 1 { 2.0 } else { 1.0 };
                 let parts = format!("sync {sync:.3} ms + {trips} × round trip {round_trip:.3} ms");
                 row.limit = Some((sync + trips * round_trip, parts));
@@ -91,7 +91,7 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Runs one turn, and prints its figure and what the load generator has cost.
+    /// Runs one turn, and prints its figure and the processor usage of the load generator.
     async fn turn(&mut self, workload: &Workload, index: usize, round: usize) -> Result<f64> {
         let processor_time = || Duration::try_from(clock_gettime(ClockId::ProcessCPUTime));
         let (ensemble, started, used) = (&mut self.ensembles[index], Instant::now(), processor_time()?);

@@ -46,7 +46,7 @@ impl Requests {
     }
 }
 
-/// Returns the measured part of a turn that starts now. Before it, queues and caches fill.
+/// Returns the measured part of a turn that starts now. It begins after a warm-up in which queues and caches fill.
 fn window(duration: Duration) -> Range<Instant> {
     let start = Instant::now() + duration / 5;
     start..start + duration
@@ -170,7 +170,7 @@ pub async fn open_loop(
         });
     }
     let scheduled = schedule(senders, rate, end).await;
-    // A failed connection also makes `schedule` fail. Its own error is the cause, so it comes first.
+    // A failed connection also makes `schedule` fail. The connection's error is the cause, so it takes precedence.
     let latencies = tasks.join_all().await.into_iter().collect::<Result<Vec<_>>>()?;
     scheduled.map(|()| latencies.concat())
 }

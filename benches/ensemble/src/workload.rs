@@ -103,9 +103,10 @@ pub async fn prepare(ensemble: &mut Ensemble, options: &Options) -> Result<()> {
         load::create(ensemble, options, keys, 0..keys.count).await?;
     }
     ensemble.wait_until_ready().await?;
-    // Only the JVM compiles while it runs. It sees each kind of load twice, because a new kind makes it compile again.
+    // Only ZooKeeper needs a long warm-up, for the JIT compiler. Each kind of load runs twice, because a new kind triggers
+    // recompilation.
     let total = if ensemble.system == System::ZooKeeper { options.warm_up } else { options.warm_up / 10 };
-    // There are eight parts, and each runs a fifth longer than it measures.
+    // The loop below runs eight loads, and each takes 1.2 × `part`, so together they take about `total`.
     let part = total / 10;
     for seed in 0..2 {
         let requests = |percent_gets| Requests::new(SMALL_VALUES, SMALL_VALUES.uniform(percent_gets, seed));

@@ -2,8 +2,8 @@
 //!
 //! Five servers and twenty clients in one thread, without faults. The load ranges from clients that only keep their
 //! sessions to clients that never pause; the name of a row is the load of each client. All invariants and oracles
-//! are checked. The table shows virtual time and operations per second of processor time. Time without any event
-//! costs nothing; the column `not idle` shows the rest.
+//! are checked. The table shows virtual time and operations per second of processor time. Virtual time without any event
+//! costs nothing; the column `not idle` shows the share of virtual time that was busy.
 
 #![allow(missing_docs, clippy::expect_used, reason = "a benchmark")]
 

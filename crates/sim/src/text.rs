@@ -102,7 +102,7 @@ pub(crate) struct TimingText {
     session_max: Duration,
     #[serde(with = "duration")]
     container_grace: Duration,
-    /// The clients of the simulator need a leader.
+    /// Not part of a case: the simulator's clients do not use read-only mode.
     #[serde(skip)]
     read_only_after: Option<Duration>,
 }

@@ -107,7 +107,8 @@ fn zab_replaces_a_voter_with_a_crash_at_any_time() {
     assert_holds(&ZabBounds { proposals: 1, ..change(&[1, 2], &[1, 3]) }.check(), 500_000);
 }
 
-/// Server 3 is a quorum of the new voters, and 1 and 2 are one of the old voters. So both lists must decide together.
+/// Server 3 is a quorum of the new voters, and servers 1 and 2 are a quorum of the old ones. These quorums do not overlap, so
+/// decisions during the change need a quorum of both lists.
 #[test]
 fn zab_changes_from_three_voters_to_one_with_a_crash_at_any_time() {
     assert_holds(&change(&[1, 2, 3], &[3]).check(), 100_000);

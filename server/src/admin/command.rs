@@ -11,8 +11,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum length of the head of a response, and of an error message.
 const MAX_TEXT: u64 = 64 << 10;
 
-/// Sends a request to the admin server of the running server with this configuration, for a command of the program. `request` is a method and
-/// a path. Returns the status code and the body of the response.
+/// Sends a request from a `quorate` subcommand to the admin server that `cfg` describes. `request` is a method and a path.
+/// Returns the status code and the body of the response.
 pub(crate) fn ask(
     cfg: &ZooCfg,
     request: &str,
@@ -46,7 +46,7 @@ fn exchange(
     key: &Key,
     body: &[u8],
 ) -> io::Result<(u16, impl Read + use<>)> {
-    // The server may listen at every address.
+    // If the server listens at the wildcard address, connect over loopback.
     let host = match address.host.parse::<IpAddr>() {
         Ok(IpAddr::V4(ip)) if ip.is_unspecified() => "127.0.0.1",
         Ok(IpAddr::V6(ip)) if ip.is_unspecified() => "::1",

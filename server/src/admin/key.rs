@@ -34,12 +34,12 @@ impl Key {
         fs::read_to_string(data_dir.join(NAME)).map(Self)
     }
 
-    /// Returns the value of the header `Authorization` of a request that proves the key.
+    /// Returns the `Authorization` header value for this key: `Bearer <key>`.
     pub(crate) fn authorization(&self) -> String {
         format!("Bearer {}", self.0)
     }
 
-    /// Returns whether a request with this header `Authorization` proves the key.
+    /// Returns whether this `Authorization` header value matches the key. Compares in constant time.
     pub(crate) fn is_proved_by(&self, authorization: &str) -> bool {
         self.authorization().as_bytes().ct_eq(authorization.as_bytes()).into()
     }

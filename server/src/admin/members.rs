@@ -30,7 +30,8 @@ pub(super) async fn show(State(admin): State<Arc<Admin>>) -> Response {
     text.into_response()
 }
 
-/// Changes the members. The response is "accepted" if this takes longer. The same request then continues to wait.
+/// Changes the members. Responds with 202 Accepted if the change takes longer than `ANSWER_TIMEOUT`. The caller then repeats the
+/// request to keep waiting.
 pub(super) async fn change(
     State(admin): State<Arc<Admin>>,
     headers: HeaderMap,
@@ -43,7 +44,8 @@ pub(super) async fn change(
     }
     let Ok(status) = admin.node.status().await else { return unavailable("the server is stopping") };
     let is_member = |server: ServerId| status.members.member(server).is_some();
-    // If the new servers are members already, the request repeats a change that is complete.
+    // Refuse to replace a server that is not a member, unless all new servers are members already: then the request only repeats
+    // a completed change.
     if let Some(unknown) = change.remove.iter().find(|server| !is_member(**server))
         && change.add.members().any(|(server, _)| !is_member(server))
     {
@@ -55,7 +57,7 @@ pub(super) async fn change(
     match change.apply(&status.members) {
         Err(error) => return (StatusCode::BAD_REQUEST, error.to_string()).into_response(),
         Ok(_) if status.members.member(status.server).is_some() => {}
-        // It has removed itself.
+        // This server is not a member, but the change is already in effect, as after it has removed itself.
         Ok(members) if members == *status.members => return members.to_string().into_response(),
         Ok(_) => return unavailable("this server is not a member; run the command on one"),
     }

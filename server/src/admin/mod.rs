@@ -15,8 +15,8 @@
 //!
 //! * It listens on the loopback address unless the configuration has another one.
 //! * It shows only the data of nodes that everyone may read.
-//! * On a loopback address it answers only requests whose `Host` is one too. Otherwise any web page could read it through the
-//!   browser of a user on this machine.
+//! * On a loopback address it refuses requests whose `Host` is not a loopback host. Otherwise any web page could read it through
+//!   the browser of a user on this machine.
 //!
 //! Each port accepts 64 connections at a time, and closes those that are idle for 30 seconds.
 

@@ -16,10 +16,10 @@ pub struct ImportOptions {
     /// The configuration file of the new server. It can be that of the ZooKeeper server
     #[arg(value_name = "ZOO_CFG")]
     config: PathBuf,
-    /// The dataDir of the ZooKeeper server, if ZOO_CFG has another one
+    /// The dataDir of the ZooKeeper server, if it differs from the one in ZOO_CFG
     #[arg(long, value_name = "DIR")]
     from: Option<PathBuf>,
-    /// The dataLogDir of the ZooKeeper server, if it had one and ZOO_CFG has another one
+    /// The dataLogDir of the ZooKeeper server, if it had one. Without --from, the default is the one in ZOO_CFG
     #[arg(long, value_name = "DIR")]
     log: Option<PathBuf>,
     /// Import the data although it differs from ZooKeeper's own digest
@@ -27,7 +27,7 @@ pub struct ImportOptions {
     accept_difference: bool,
 }
 
-/// Converts the data of a stopped ZooKeeper server into the data of a stopped server that has none.
+/// Imports the data of a stopped ZooKeeper server into a quorate server, which must be stopped and have no data.
 pub async fn import(options: &ImportOptions) -> ExitCode {
     // While this process has the ports for clients, ZooKeeper cannot run and change its data.
     let _ports = match hold_client_ports(&options.config).await {
@@ -50,7 +50,7 @@ fn has_log(dir: &Path) -> bool {
     entries.flatten().any(|entry| entry.file_name().as_encoded_bytes().starts_with(b"log."))
 }
 
-/// Writes the data of ZooKeeper as that of the server that `plan` describes. Returns a text for the operator.
+/// Writes the imported data to the directories `new`, for the server that `plan` describes. Returns a text for the operator.
 pub(super) fn write(imported: Imported, plan: &Plan, new: &Directories) -> Result<String, Failure> {
     let mut text = format!(
         "Imported {} nodes and {} sessions of ZooKeeper, up to zxid {:#x}.\n",
@@ -76,7 +76,7 @@ fn read(options: &ImportOptions, own: &Directories) -> Result<Imported, Failure>
         Some(from) => (&**from, options.log.as_deref()),
         None => (&*own.data, options.log.as_deref().or(own_log)),
     };
-    // Without its log, the newest snapshot looks like the whole data.
+    // If the log is missing, the newest snapshot would look complete, and later transactions would be lost unnoticed.
     if options.log.is_none() && !has_log(log.unwrap_or(data)) {
         return Err(Failure::ImportWithoutLog { dir: log.unwrap_or(data).to_owned() });
     }

@@ -77,8 +77,8 @@ pub enum MirrorError {
     Differs,
 }
 
-/// Follows a running ZooKeeper ensemble until it is stopped, or until a signal arrives. Then writes its data as that of a stopped server
-/// that has none.
+/// Follows a running ZooKeeper ensemble until it is stopped, or until a signal arrives. Then imports its data into a quorate
+/// server, which must be stopped and have no data.
 pub fn mirror(options: &MirrorOptions) -> ExitCode {
     let (open, signal) = mpsc::channel();
     let stop = signals::stop();
@@ -112,7 +112,7 @@ struct ZooKeeper {
 }
 
 impl ZooKeeper {
-    /// Asks the servers for the list of all.
+    /// Reads the ensemble's voters from the first of `servers` that answers.
     fn find(servers: &ConnectString) -> Result<Self, MirrorError> {
         for server in &servers.servers {
             let client = server
@@ -132,8 +132,8 @@ impl ZooKeeper {
 
     /// Keeps a copy of the ensemble's data until all servers have stopped, or `signal` is disconnected. Then returns the copy.
     ///
-    /// A leader does not wait until its observers have everything. So after a leader is lost, its copy counts only if no quorum is left
-    /// that could have newer data.
+    /// A leader does not wait until its observers have everything. So after the leader is lost, the copy is discarded if a quorum
+    /// is still running, because that quorum could have newer data.
     fn follow(&self, signal: &Receiver<Infallible>) -> Result<ZooKeeperMirror, MirrorError> {
         let mut copy = None;
         let mut last_error = String::new();
@@ -185,7 +185,7 @@ impl ZooKeeper {
         })
     }
 
-    /// Counts the voters in a state. Each one listens at its election port while it runs.
+    /// Connects to each voter's election port, and counts the results that `state` accepts. A running voter listens there.
     fn count(&self, state: fn(&io::Result<TcpStream>) -> bool) -> usize {
         let voters = self.voters.iter();
         voters.filter(|voter| state(&connect(&voter.quorum.host, voter.election_port))).count()

@@ -1,8 +1,8 @@
 //! Backups of a running ensemble, by command and on a schedule, and the commands that restore or recover data.
 //!
 //! `quorate backup` asks the admin server of the running server, and proves with a key that it may read everything.
-//! `quorate restore` and `quorate recover` work on the directory of a stopped server. `quorate import` and `quorate mirror` get the data of
-//! ZooKeeper for it.
+//! `quorate restore` and `quorate recover` work on the directory of a stopped server. `quorate import` and `quorate mirror` fill
+//! that directory with ZooKeeper's data.
 
 mod command;
 mod import;

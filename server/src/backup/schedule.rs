@@ -89,7 +89,7 @@ impl BackupFiles {
         Some(written.elapsed().unwrap_or_default())
     }
 
-    /// Removes the oldest backups until `kept` are left, and what interrupted ones have left.
+    /// Removes all but the newest `kept` backups, and the partial files of interrupted backups.
     fn remove_all_but(&self, kept: usize) {
         let mut obsolete = self.all();
         obsolete.truncate(obsolete.len().saturating_sub(kept));

@@ -86,7 +86,8 @@ const UNSUPPORTED_PROTECTION: &[&str] = &[
     "ssl.quorum.ocsp",
 ];
 
-/// Keys that are accepted but have no effect, each with the reason. A name that ends with a dot stands for all keys with this prefix.
+/// Keys that are accepted but have no effect, each with the reason. Names that end with `.` or `_`, and `largeRequest`, stand for
+/// all keys with that prefix.
 const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("admin.idleTimeout", "the admin server has a fixed timeout for idle connections"),
     ("authProvider.", "the schemes are world, auth, digest, ip and, over TLS, x509; others cannot be added"),

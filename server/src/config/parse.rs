@@ -299,8 +299,8 @@ fn snapshot_kib(settings: &mut Settings) -> Option<u32> {
     u32::try_from(kib.max(0)).ok()
 }
 
-/// Returns the allowed four-letter words. With read-only mode, `isro` is always one of them: clients search with it for a server with a
-/// quorum.
+/// Returns the allowed four-letter words. With read-only mode, `isro` is always one of them: clients use it to find a server that
+/// has a quorum.
 fn words(settings: &mut Settings, read_only_mode: bool) -> WordSet {
     let words = listed_words(settings);
     if read_only_mode { words.with(Word::Isro) } else { words }

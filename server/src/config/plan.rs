@@ -114,7 +114,7 @@ impl Plan {
             warnings.push(Warning { place: None, text });
         }
         let cluster = ClusterId::new(cfg.cluster);
-        // No other server could send its data to a standalone server.
+        // A standalone server has no peers, so it cannot wait to be synchronised.
         let if_empty = if cfg.standalone { IfEmpty::Refuse } else { IfEmpty::SyncBeforeVoting };
         let mut storage = FileStorageOptions::new(cluster, server, if_empty);
         storage.snapshots_kept = usize_of(cfg.storage.snapshots_kept);

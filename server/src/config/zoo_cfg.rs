@@ -150,7 +150,8 @@ pub enum ClientAuth {
 /// The settings of the storage.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StorageSettings {
-    /// `snapCount`: the number of transactions between two snapshots, for each 400,000 nodes.
+    /// `snapCount`: the maximum number of transactions between two snapshots. In a large tree it is multiplied by the number of
+    /// nodes divided by 400,000, rounded down.
     pub snapshot_every: u32,
     /// `snapSizeLimitInKb`: the size of the transactions between two snapshots in KiB, if set; 0 for no limit.
     pub snapshot_kib: Option<u32>,

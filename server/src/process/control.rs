@@ -235,6 +235,6 @@ fn print_log_tail(log: &Path) {
 
 fn flush() {
     use std::io::Write as _;
-    // The command works without this line of output.
+    // Ignore errors: the command works even if its progress text cannot be printed.
     drop(std::io::stdout().flush());
 }

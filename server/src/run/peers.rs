@@ -33,7 +33,7 @@ pub(super) async fn open(
     let _guard = thread.enter();
     let transport = Arc::new(TcpTransport::bind(config)?);
     if let PlannedSecurity::Tls(files) = &plan.security {
-        // The port is free as soon as the node drops the transport.
+        // A weak reference, so that `reload` does not keep the port open after the node drops the transport.
         let (files, transport) = (files.clone(), Arc::downgrade(&transport));
         let reload = move || match transport.upgrade() {
             Some(transport) => Ok(transport.replace_certificates(&tls(&files)?)?),

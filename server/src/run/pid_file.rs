@@ -91,8 +91,8 @@ pub fn find_holder(data_dir: &Path) -> io::Result<Holder> {
     Ok(Holder::None)
 }
 
-/// Returns whether the file of `data_dir` contains this process id. Takes no lock: a server that starts at this moment would fail, because it
-/// could not lock the file.
+/// Returns whether the file of `data_dir` contains this process id. Takes no lock, because that would make a server that is just
+/// starting fail to lock the file.
 pub(crate) fn is_held_by(data_dir: &Path, pid: u32) -> bool {
     fs::read_to_string(path(data_dir)).is_ok_and(|text| text.trim().parse() == Ok(pid))
 }

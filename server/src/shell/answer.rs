@@ -149,7 +149,7 @@ impl Write for Answer<'_> {
         if self.style == Style::Json { self.text.write(bytes) } else { self.out.write(bytes) }
     }
 
-    /// Writes the whole text at once, if `out` does that.
+    /// Forwards to `out.write_fmt`, so that an `out` that writes formatted text in one piece still does so.
     fn write_fmt(&mut self, text: Arguments<'_>) -> io::Result<()> {
         if self.style == Style::Json { self.text.write_fmt(text) } else { self.out.write_fmt(text) }
     }

@@ -15,7 +15,7 @@ use crate::run::Failure;
 /// How long a server that was killed stays down, so that you can see how the others continue.
 pub(super) const RESTART_DELAY: Duration = Duration::from_secs(5);
 
-/// How long a server may take to stop. It needs less, unless its process is suspended.
+/// How long to wait for a server to stop before killing it. Normally only a suspended process takes this long.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How many lines of the log are shown if a server fails.

@@ -53,7 +53,7 @@ impl Row {
     }
 
     pub(super) fn to_line(&self) -> String {
-        // Numbers and text always have a form in JSON.
+        // Serialising numbers and strings does not fail.
         serde_json::to_string(self).unwrap_or_default() + "\n"
     }
 }

@@ -95,7 +95,7 @@ impl Screen {
     }
 }
 
-/// Returns how many transactions a server is behind the newest one, or `-` if that one is of another epoch.
+/// Returns how many transactions `applied` is behind `newest`, or `-` if their epochs differ.
 fn lag(applied: Zxid, newest: Zxid) -> String {
     if applied.epoch() == newest.epoch() {
         newest.counter().saturating_sub(applied.counter()).to_string()

@@ -77,11 +77,11 @@ async fn ensemble_continues_from_one_of_three_servers_and_refuses_the_others() {
     .await;
     assert_eq!(client.set("/kept", b"y").await, Some(0));
 
-    // With an empty directory, it gets the data and votes.
+    // With an empty directory, the old member receives the data and becomes a voter.
     assert_eq!(servers[1].terminate().await, Some(0));
     fs::remove_dir_all(servers[1].data.join("quorate")).unwrap();
     servers[1].run();
-    // It disconnects its clients once, when it gets its vote.
+    // Retry, because the server disconnects its clients once when it becomes a voter.
     wait_until("server 2 has the data", || async {
         let mut client = Client::connect(servers[1].client).await;
         let has_synced = client.sync().await == Some(0);

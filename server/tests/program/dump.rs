@@ -47,7 +47,7 @@ async fn dumped_tree_is_loaded_into_another_server() {
     let message = String::from_utf8(refused.stderr).unwrap();
     assert!(!refused.status.success() && message.contains("line 2: /missing/child: "), "{message}");
 
-    // The password of a node is not given.
+    // Without the password, the dump fails and leaves out the protected node.
     assert_eq!(client.restrict_access("/a").await, Some(0));
     let partial = run(&other, &["dump"]).await;
     assert!(!partial.status.success());

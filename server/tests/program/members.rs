@@ -4,7 +4,7 @@ use std::path::Path;
 use super::client::Client;
 use super::harness::{TempDir, TestServer, run, wait_until};
 
-/// Creates four servers. Only the last one has itself in its configuration. Also returns its line there.
+/// Creates four servers, of which only the fourth has `server.4` in its configuration. Also returns that line.
 fn three_and_a_new_one(dir: &TempDir) -> (Vec<TestServer>, String) {
     let servers = TestServer::ensemble(dir, &["", "", "", ""], "");
     let text = fs::read_to_string(&servers[3].file).unwrap();
@@ -29,7 +29,7 @@ async fn lost_server_is_replaced_and_a_running_one_removed_while_a_client_writes
     servers[1].kill().await;
     servers[3].run();
     let path = |text: &'static str| Path::new(text);
-    // It is refused without harm if the new server has not started in time.
+    // Retry: if the new server has not started in time, the command fails and changes nothing.
     wait_until("server 4 has replaced server 2", || async {
         let (code, text) = run(&[path("replace"), &servers[0].file, path("2"), Path::new(&new)]).await;
         assert!(code == Some(0) || text.contains("members were not changed"), "{text}");

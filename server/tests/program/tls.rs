@@ -62,7 +62,7 @@ async fn servers_authenticate_each_other_by_certificates() {
     let mut client = Client::connect(servers[0].client).await;
     assert_eq!(client.create("/x", b"1").await, Some(0));
 
-    // All servers get certificates of another authority, one after the other. Then a server that has only those can join.
+    // Each server in turn gets a certificate from a new authority. Then a restarted server can join with the new one.
     let authority = Authority::new();
     authority.write(&dir.0);
     for (server, number) in servers.iter().zip(1..) {
@@ -75,7 +75,7 @@ async fn servers_authenticate_each_other_by_certificates() {
         .await;
         assert_eq!(client.create(&format!("/{number}"), b"1").await, Some(0));
     }
-    // Not the leader: the others would wait for it until `syncLimit`, which is an hour here.
+    // This must not be the leader: the others would wait for it until `syncLimit`, which is an hour here.
     servers[1].kill().await;
     servers[1].run();
     servers[1].mode().await;

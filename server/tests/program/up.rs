@@ -126,8 +126,7 @@ fn pid(child: &Child) -> Pid {
     Pid::from_raw(i32::try_from(child.id().unwrap()).unwrap()).unwrap()
 }
 
-/// Returns the first client port and the first admin port for three servers. The ports for the traffic between these
-/// servers are free too.
+/// Returns the first client port and the first admin port for three servers. Their quorum ports are free too.
 fn consecutive_free_ports() -> (u16, u16) {
     let free = |port: u16| std::net::TcpListener::bind(("127.0.0.1", port)).is_ok();
     let found = (0..100).find_map(|_| {

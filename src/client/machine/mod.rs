@@ -344,9 +344,9 @@ impl SessionMachine {
         }
     }
 
-    /// Returns whether this read must wait for the answer to an earlier request about watches. Only local reads can
-    /// overtake one. An overtaken removal would remove the new watch too. After an overtaken restore, the server
-    /// could keep a watch that nobody waits for.
+    /// Returns whether this read must wait until an earlier request to remove or restore watches is answered. Only local
+    /// reads can overtake such a request. If the read overtook a removal, its new watch would be removed too. If it
+    /// overtook a restore, the server could keep a watch that nobody waits for.
     fn must_wait(&self, call: &PendingCall) -> bool {
         let CallBody::Request(Request::Read { read, level: ReadLevel::Local, watch: true }) = &call.body
         else {

@@ -1,5 +1,5 @@
-//! One-shot watches against a naive model: whenever watches are dropped or connections break, no change is lost, and
-//! the server keeps no watch that nobody waits for.
+//! One-shot watches against a naive model: no matter when watches are dropped or connections break, no change is lost,
+//! and the server keeps no watch that nobody waits for.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

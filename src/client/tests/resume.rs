@@ -1,5 +1,5 @@
-//! Persistent watches against a naive model: whenever connections break, each reader receives every event after its
-//! start exactly once and in order.
+//! Persistent watches against a naive model: no matter when connections break, each reader receives every event after
+//! its start exactly once and in order.
 
 use std::collections::VecDeque;
 use std::task::{Context, Poll, Waker};

@@ -365,7 +365,7 @@ impl Network {
         one == other || !self.cut.contains(&(one, other)) && !self.cut.contains(&(other, one))
     }
 
-    /// Returns whether `server` follows `leader` in its current role, not in one before a restart.
+    /// Returns whether `server` follows `leader`, and joined it during its current leadership rather than an earlier one.
     fn follows(&self, server: ServerId, leader: ServerId) -> bool {
         let (follower, leading) = (&self.servers[&server], &self.servers[&leader]);
         let knows = follower.election.as_ref().and_then(Election::leader) == Some(leader);

@@ -64,10 +64,10 @@ impl Clients {
         let refusal = if self.table.knows(client) {
             Some(CloseReason::Overloaded)
         } else if !is_serving || (resume.is_none() && last_seen > core.state.applied) {
-            // The leader checks what the client of an existing session has seen.
+            // For a resumed session, the leader checks `last_seen` instead.
             Some(CloseReason::NotServing)
         } else if resume.as_ref().is_some_and(|(_, password)| is_read_only(password)) {
-            // The session ended with its connection.
+            // A read-only session ends with its connection, so it cannot be resumed.
             Some(CloseReason::Expired)
         } else {
             None

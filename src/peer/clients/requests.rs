@@ -12,7 +12,7 @@ use super::super::{Answer, ClientRequest, CloseReason, Limits, Output, ReadLevel
 use super::Clients;
 use super::table::{Client, PendingBody, PendingRequest};
 
-/// How many bytes of names can be sent in the time of a visit to a node.
+/// Sending this many bytes of child names counts as much work as visiting one node.
 const TEXT_PER_VISIT: usize = 256;
 
 /// The cost of an answer in visited nodes, in addition to the nodes that it contains.

@@ -13,7 +13,7 @@
 //! The nodes decide nothing. They only show which change to make, and ZAB's change of the voters is safe between any two
 //! lists. There is one change at a time, because there is one node `next`.
 //!
-//! Any leader can continue, because these are all cases:
+//! Any leader can continue a change, because only these cases are possible:
 //!
 //! | `next` | the voters that decide | the leader |
 //! |---|---|---|
@@ -94,7 +94,7 @@ impl Leader {
             Some(next) if **next == members && is_allowed => {
                 self.members.requesters.push(origin);
                 if self.members.proposed > core.state.applied {
-                    // The last step is proposed already, and those who waited for it have their replies.
+                    // The last step is already proposed and the earlier requesters were answered then, so answer this one now.
                     let is_undone = next.voters() != core.zab.membership().voters;
                     let refusal = is_undone.then_some(ErrorCode::NewConfigNoQuorum);
                     self.answer_requesters(self.members.proposed, refusal);
@@ -120,7 +120,7 @@ impl Leader {
         if change.expected.is_some_and(|expected| expected != version) {
             return Err(ErrorCode::BadVersion);
         }
-        // A server that does not vote yet may still join. All others must be there already.
+        // A server that does not vote yet may still join. A current voter counts only if it is already synced.
         let may_decide = |server| !core.zab.quorum().is_voter(server) || is_synced(core, server);
         if !Quorum::from(&members.voters()).is_reached(may_decide) {
             return Err(ErrorCode::NewConfigNoQuorum);
@@ -184,7 +184,7 @@ impl Leader {
         let mut lists = own.into_iter().chain(&edited);
         let Some((server, list)) = lists.find(|(_, list)| is_agreed(core, &edited, list)) else { return };
         let members = self.with_reachable_address(*server, (*list).clone());
-        // Ensembles without addresses need no node before the first change.
+        // If the list has no addresses, `/zookeeper/config` need not be written before the members first change.
         let is_known = core.members.current.is_some() || members.address(*server).is_none();
         if !is_known || members != self.current_members(core) {
             self.members.next_adoption = core.now.time + 4 * joining_timeout(core);
@@ -223,8 +223,8 @@ impl Leader {
         }
     }
 
-    /// Returns whether a quorum has reported its lists. Then no list that is older than the next change can be adopted
-    /// after it, because the change records them.
+    /// Returns whether a quorum has reported its lists. The next change records the hashes of these lists, so a list from
+    /// before that change cannot be adopted afterwards.
     fn knows_lists(&self, core: &Core) -> bool {
         core.zab.quorum().is_reached(|server| self.members.lists.contains_key(&server))
     }

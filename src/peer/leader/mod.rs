@@ -279,8 +279,8 @@ impl Leader {
     }
 
     fn deny_request(&mut self, core: &Core, to: ServerId, client: ClientId, number: u64, code: ErrorCode) {
-        // If the session has ended, the client's server first applies its earlier requests and its end. So they are
-        // answered before this one.
+        // If the session has ended, the client's server must first apply the session's earlier requests and the transaction
+        // that closes it. So those requests are answered before this refusal.
         let after = if code == ErrorCode::SessionExpired { core.zab.tip() } else { Zxid::ZERO };
         self.reply(to, after, LeaderReply::Denied { client, number, code });
     }

@@ -41,7 +41,8 @@ impl NumberedWrites {
         }
         let waiting = self.0.get(&session).map_or(0, |writes| writes.len);
         let known = state.sessions.get(session);
-        // The first check includes the answers that this request acknowledges. The exact size costs more to compute.
+        // The first check is a cheap upper bound: it also counts the answers that this request acknowledges. The second
+        // check is exact.
         known.is_some_and(|known| {
             waiting + known.unacknowledged_len(RequestId::default()) >= limit
                 && waiting + known.unacknowledged_len(acknowledged_below) >= limit

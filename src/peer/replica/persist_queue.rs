@@ -34,8 +34,8 @@ impl PersistQueue {
         for (_, op) in self.queue.drain(..) {
             match (ops.as_mut_slice(), op) {
                 ([.., LogOp::Append(entries)], LogOp::Append(more)) => entries.extend(more),
-                // Merged into the record before the entries, so that the entries stay one operation. The record also
-                // applies to the entries after it, as far as they become durable.
+                // Merged into the `Committed` before the entries, so that later entries can join the same `Append`. A
+                // `Committed` also covers the entries after it, as far as they become durable.
                 ([.., LogOp::Committed(zxid), LogOp::Append(_)], LogOp::Committed(later)) => {
                     *zxid = later.max(*zxid);
                 }
@@ -45,7 +45,7 @@ impl PersistQueue {
         Some((id, WriteBatch { ops }))
     }
 
-    /// Returns the last operation that is durable now that batch `id` is, or `None` if that batch is not in flight.
+    /// Records that batch `id` is durable. Returns the ticket of its last operation, or `None` if that batch is not in flight.
     pub(in super::super) fn persisted(&mut self, id: PersistId) -> Option<Ticket> {
         let (_, ticket) = self.in_flight.take_if(|(in_flight, _)| *in_flight == id)?;
         Some(ticket)

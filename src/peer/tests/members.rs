@@ -275,7 +275,7 @@ fn server_that_joined_just_before_its_removal_is_notified() {
     let admin = cluster.connect_admin(sid(1));
     change(&mut cluster, admin, MemberChange::remove([sid(3)])).unwrap();
     cluster.heal();
-    // It sends only this message.
+    // Server 3's own messages are dropped, so the leader receives only the one that is injected below.
     cluster.cut_oneway(sid(3), sid(1));
     cluster.cut_oneway(sid(3), sid(2));
     assert_eq!(members(&cluster, 3), [1, 2, 3].map(sid));

@@ -126,7 +126,8 @@ fn inspection_lists_are_complete_after_several_steps() {
     assert_eq!(sorted(&inspection.watches[0].paths), paths);
 }
 
-/// The leader could be lost before it has proposed anything. The session would then continue.
+/// A client must not learn that its session has ended before the close is proposed: if the leader were lost then, the
+/// session would continue.
 #[test]
 fn client_does_not_learn_of_an_end_that_is_not_proposed_yet() {
     let (mut cluster, owner) = with_owner(3);

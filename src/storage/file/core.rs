@@ -26,8 +26,8 @@ pub(super) struct Core {
     fs: Arc<dyn FileSystem>,
     /// The same file system as `fs`, with access to the reserve.
     reserve: ReserveFileSystem,
-    /// Set when the storage is closed or dropped, to stop its purges. They may take minutes, and a later purge does
-    /// their work.
+    /// Set when the storage is closed or dropped, to cancel its purges. A purge may take minutes, and the next one removes
+    /// whatever a cancelled one has left.
     closing: AtomicBool,
     saving: Mutex<Option<SnapshotWriter>>,
     log: Mutex<Option<Log>>,

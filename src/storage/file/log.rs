@@ -66,8 +66,8 @@ impl Log {
         let mut new_control = None;
         for op in ops {
             if let LogOp::Committed(zxid) = op {
-                // The waiting entries will store this zxid, which may be later than their own. It stays correct if a
-                // power cut leaves only some of them: everything before a committed entry is committed too.
+                // The pending entries will record this commit point, even if it is later than their own zxids. That stays correct
+                // if only some of them survive a power cut: everything before a committed entry is committed too.
                 self.is_commit_saved &= zxid <= self.committed;
                 self.committed = self.committed.max(zxid);
                 continue;
@@ -172,8 +172,8 @@ impl Log {
         self.active.file.write_at(self.active.end, &self.buffer).map_err(&to_error)?;
         let end = self.active.end + self.buffer.len() as u64;
         if end > self.active.allocated {
-            // A large batch changes the length of the file anyway. Zeros before each one would double what the disk
-            // has to write.
+            // Do not preallocate after a large batch. Such batches extend the file anyway, and writing zeros first would
+            // double what the disk has to write.
             let is_large = self.buffer.len() >= LARGE_BATCH;
             let ahead = if is_large { end } else { end.next_multiple_of(self.options.preallocate) };
             let filled = ahead.min(self.options.segment_len).max(end);
@@ -250,8 +250,8 @@ impl Log {
 
     fn cut_log(&mut self, zxid: Zxid) -> Result<(), StorageError> {
         self.save_removed(zxid)?;
-        // A truncation needs several writes. This one decides: if the power fails after it, the recovery does the
-        // rest.
+        // A truncation needs several writes. It takes effect with this control record: if the power fails afterwards, the
+        // recovery completes the truncation.
         let control = Control { truncating: Some(zxid), floor: zxid, ..self.control.clone() };
         self.put_control(control)?;
         let (kept, last, removed) = {
@@ -320,7 +320,7 @@ impl Log {
     /// Renames the leader's snapshot that has become the start of the history.
     fn adopt_snapshot(&self, zxid: Zxid) -> Result<(), StorageError> {
         match self.fs.rename(&received_name(zxid), &snapshot_name(zxid)) {
-            // It already belonged to this history.
+            // There is no `.received` file: the snapshot already belonged to this history.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
             renamed => renamed.map_err(io_error(|| format!("renaming {}", received_name(zxid)))),
         }

@@ -47,7 +47,7 @@ pub(super) fn format(fs: Arc<dyn FileSystem>, options: &FileStorageOptions) -> R
     file.write(&Control { maybe_lost: None, ..control }).map_err(to_error)
 }
 
-/// Reads and checks the state, makes durable what it is going to report, and reports it.
+/// Reads and checks the stored state, makes it durable, and returns it.
 ///
 /// Nothing is changed until it is certain that the directory belongs to this server and that the policy allows the
 /// server to continue. The only exception is an interrupted reset, which is completed first. If the power fails in the
@@ -102,7 +102,7 @@ impl Recovery<'_> {
         Ok(StorageError::Conflict(format!("{what} (recorded in {})", self.fs.display(CONFLICT))))
     }
 
-    /// Fails if another version has written a file that this one cannot read. Such a file must not count as damaged.
+    /// Fails if a file has a format version that this release cannot read. Such a file must not count as damaged.
     fn check_versions(&self, files: &Files) -> Result<(), StorageError> {
         for name in &files.names {
             let blocks = match name.as_str() {
@@ -282,7 +282,7 @@ impl Recovery<'_> {
         if verified == snapshots { Ok(survey) } else { with(&verified) }
     }
 
-    /// Returns the complete snapshots of this server. In the newest `verified` of them, every byte is as it was written.
+    /// Returns the complete snapshots of this server. Only the newest `verified` of them are checked byte by byte.
     fn sound_snapshots(&self, files: &Files, verified: usize) -> Result<BTreeSet<Zxid>, StorageError> {
         let mut sound = BTreeSet::new();
         for zxid in files.snapshots.iter().rev() {

@@ -57,7 +57,7 @@ impl SegmentReader {
         if let Some(found) = self.in_piece(at, len) {
             return Ok(found);
         }
-        // Not more than the file contains: most recoveries read little.
+        // Allocate no more than the rest of the file: most recoveries read little.
         let rest = self.file.len()?.saturating_sub(at);
         let mut piece = BytesMut::zeroed(rest.min(len.max(self.piece_len) as u64) as usize);
         let count = self.file.read_at(at, &mut piece)?;

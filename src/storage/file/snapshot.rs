@@ -238,7 +238,7 @@ pub(super) fn snapshot_name(zxid: Zxid) -> String {
     format!("{PREFIX}{:016x}", zxid.as_u64())
 }
 
-/// Returns the name of the file of a snapshot that a leader sent. It is renamed when the log starts with it.
+/// Returns the file name for a snapshot that a leader sent. The file is renamed when the log is reset to that snapshot.
 pub(super) fn received_name(zxid: Zxid) -> String {
     format!("{}{RECEIVED}", snapshot_name(zxid))
 }

@@ -123,7 +123,7 @@ fn start_reader(shared: &Arc<Shared>, PeerConnection { from, lane, stream }: Pee
         let inbound = shared.gone_peers.accepted(from);
         Task(tokio::spawn(async move {
             if let Some(mut older) = older {
-                // The frames that the peer sent there come first. If the connection is broken, this server may not have noticed yet.
+                // Receive the rest of the older connection first. The wait is limited: that connection may be broken unnoticed.
                 drop(timeout(shared.limits.ping, &mut older.0).await);
             }
             let error = receive(&shared, from, lane, stream).await;

@@ -116,7 +116,7 @@ impl Dialler {
 
     /// Sends frames until the connection ends or the peer is removed. Returns the reason.
     ///
-    /// When the peer has a new address, this connection stays in use until there is one to that address. Perhaps the peer has not moved yet.
+    /// When the peer gets a new address, this connection stays in use until the new one is open: the peer may not have moved yet.
     async fn use_connection(&mut self, mut stream: Box<dyn Stream>) -> LinkError {
         let (shared, outbox) = (Arc::clone(&self.shared), Arc::clone(&self.outbox));
         loop {
@@ -213,7 +213,7 @@ impl Dialler {
             }
             all_refused = false;
         }
-        // While the old connection works, the peer has only not moved to its new address yet.
+        // While the old connection works, a refusal only means that the peer has not moved to its new address yet.
         if all_refused && !self.outbox.is_connected() {
             self.shared.gone_peers.refused(self.peer);
         }

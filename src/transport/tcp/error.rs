@@ -6,8 +6,8 @@ use thiserror::Error;
 use crate::codec::CodecError;
 use crate::types::ServerId;
 
-/// Why a [`TcpTransport`](super::TcpTransport) could not be started, or its certificates not be replaced. Nothing was started or changed, and
-/// no port is bound.
+/// Why a [`TcpTransport`](super::TcpTransport) could not be started, or why its certificates could not be replaced. A failed
+/// start leaves no port bound. A failed replacement changes nothing.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum TransportError {

@@ -4,8 +4,8 @@ use super::ConnectionRefusal;
 use super::greeting::{ANSWER_LEN, GREETING_LEN, Greeting};
 use crate::types::{ClusterId, Lane, ServerId, VersionRange};
 
-/// The protocol between servers. The version is that of everything after the answer to the [`Hello`]: how frames follow
-/// each other, but not their content.
+/// The protocol between servers. Its version covers what follows the answer to the [`Hello`]: how frames are sent on the
+/// connection, but not their content.
 pub(super) const PROTOCOL: Greeting = Greeting { magic: *b"QRT-peer", versions: VersionRange::new(1, 1) };
 
 /// The first message on a connection, from the server that connects. It stays the same in all versions.

@@ -53,16 +53,15 @@ const BACKLOG: u32 = 1024;
 /// can start in any order.
 ///
 /// A connection begins with a handshake that names the ensemble, the two servers and the lane. An unexpected server is refused
-/// before anything changes. A second connection for the same peer and lane replaces the first
-/// one, whose last frames are received before. Both sides send pings, so a
-/// connection whose other end vanished is detected and opened again: the first time at once, then after pauses that double up to a
-/// second.
+/// before anything changes. A second connection for the same peer and lane replaces the first, after the remaining frames of the
+/// first were received. Both sides send pings, so a connection whose other end vanished is detected and opened again: the first
+/// time at once, then after pauses that double up to a second.
 ///
 /// The queue for each peer is bounded. When it is full, the urgent lane drops its oldest frame, and the bulk lane drops the new
 /// one. Frames that are in transit when a connection breaks are lost.
 ///
-/// The addresses of the peers and the certificates can be replaced while the transport runs. An open connection stays in use until there is
-/// one with the new address or certificate. So a wrong one disturbs nobody, and appears in the log at once.
+/// The addresses of the peers and the certificates can be replaced while the transport runs. An open connection stays in use
+/// until its replacement is open. So a wrong address or certificate interrupts nothing, and is logged at once.
 ///
 /// The connections run on the tokio runtime in which the transport was created. The transport itself can be used from any
 /// executor. When that runtime ends, the transport is closed.

@@ -133,7 +133,7 @@ impl Outbox {
         }
     }
 
-    /// Returns the status of the connection to `peer`, for which this queue is.
+    /// Returns the status of this queue and its connection. `peer` is the server that the queue sends to.
     pub(super) fn status(&self, peer: ServerId) -> LinkStatus {
         let state = self.state.lock();
         LinkStatus {

@@ -19,7 +19,7 @@ pub(super) struct Peers(Mutex<PeersState>);
 #[derive(Default)]
 struct PeersState {
     links: BTreeMap<ServerId, PeerLinks>,
-    /// Diallers of removed peers, which still send the frames from before.
+    /// Diallers of removed peers. They still send the frames that were queued before the removal.
     leaving: Vec<Task>,
 }
 
@@ -116,7 +116,7 @@ impl Peers {
     pub(super) fn set_reader(&self, peer: ServerId, lane: Lane, start: impl FnOnce(Option<Task>) -> Task) {
         if let Some(links) = self.0.lock().links.get_mut(&peer) {
             let reader = &mut links.lane(lane).reader;
-            // If it still waits for another one, it is dropped. So a peer never has more than two connections in a lane.
+            // Drop the current reader if it still waits for its predecessor. So a peer has at most two connections per lane.
             let is_waiting =
                 |reader: &Reader| reader.older.as_ref().is_some_and(|older| !older.is_finished());
             let task = reader.take().filter(|reader| !is_waiting(reader)).map(|reader| reader.task);

@@ -50,7 +50,7 @@ impl Tls {
         Ok(old.config != *config)
     }
 
-    /// Accepts a certificate that is not valid for this server.
+    /// Like `new`, but does not check that the certificate is valid for this server.
     #[cfg(test)]
     pub(super) fn unchecked(config: &TlsConfig, cluster: ClusterId) -> Self {
         let chain = certificates("", &config.chain).unwrap();

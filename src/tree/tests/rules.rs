@@ -369,7 +369,7 @@ fn delete_tree_needs_permission_for_every_node() {
     }
     leader.write(&set_acl("/t/a", Acl::read_only())).unwrap();
     assert_eq!(leader.refused(&delete_tree("/t", 9)), ErrorCode::NoAuth);
-    // An ACL protects the children of a node, not the node itself.
+    // Deleting a node needs DELETE permission on its parent, not on the node itself.
     leader.write(&delete_tree("/t/a/x", 9)).unwrap_err();
     leader.write(&set_acl("/t", Acl::open())).unwrap();
     assert!(leader.has("/t/a/x"));

@@ -110,7 +110,7 @@ impl Leader {
         let established = self.is_established();
         let Some(epoch) = self.epoch() else { return };
         let (max_in_flight, chunk) = (core.config.max_in_flight(), core.config.chunk);
-        // Only learners that may have lost data need this, and it would otherwise run for every message.
+        // Only learners that may have lost data need `confirmed_round`, so avoid computing it for every message.
         let needed =
             |learner: &LearnerLink| learner.quorum_needed_after.is_some() && learner.new_leader.is_none();
         let confirmed_round =
@@ -252,8 +252,8 @@ impl Leader {
         }
     }
 
-    /// Sends a heartbeat at once if a confirmation waits for one. If two are already unanswered, the next one is sent
-    /// when a quorum has answered the first.
+    /// Sends a heartbeat at once if a confirmation waits for one. If two such heartbeats are already unanswered, the next
+    /// is sent when a quorum has answered the first.
     pub(super) fn send_confirmation_heartbeat(&mut self, core: &mut Core) {
         if self.requested.is_some() && self.is_established() && self.pending_confirmations.len() < 2 {
             self.send_heartbeats(core);
@@ -263,7 +263,7 @@ impl Leader {
     /// Returns the last heartbeat that was answered by a quorum of servers that have lost no data.
     ///
     /// A server that lost its disk may have promised a newer epoch, or belonged to its quorum, without knowing it. It
-    /// must not help an older leader to a second quorum. So it counts only after a quorum of intact servers has
+    /// must not help an older leader to form a competing quorum. So it counts only after a quorum of intact servers has
     /// answered this leader: any quorum of a newer epoch shares a server with that quorum, and that server had not left
     /// this leader. (Viewstamped Replication requires the same for a recovering replica.)
     pub(super) fn confirmed_round(&self, core: &Core) -> Option<u64> {

@@ -46,10 +46,12 @@ impl Leader {
         if self.refuse_newer(core, from, id, &join) {
             return Ok(());
         }
-        // A server that does not vote yet has acknowledged nothing that counted.
+        // Decide whether the learner's data may count. Without a record, a server that does not vote yet may even have
+        // lost data: none of its acknowledgements has counted.
         let is_known = match core.membership.disks.get(&from) {
             Some(known) if known.disk == join.disk => true,
-            // A leader has synchronised this data. It was not recorded only because that leader ended.
+            // Other data is on record. Accept the new data if an earlier leader synchronised it, but lost its leadership
+            // before it could record the data.
             Some(known) => {
                 !join.may_have_lost_data && !self.is_established() && known.since <= join.history_epoch
             }

@@ -24,7 +24,7 @@ pub(super) struct LearnerLink {
     pub(super) levels: VersionRange,
     /// The id of its data.
     pub(super) disk: DiskId,
-    /// Whether the ensemble counts this data.
+    /// Whether the ensemble accepts `disk` as this server's data. Until it does, the learner does not count for a quorum.
     pub(super) is_disk_known: bool,
     /// Whether it may have lost acknowledged data. If so, it counts once it is synced with the established leader, and
     /// the ensemble knows its disk.
@@ -40,7 +40,7 @@ pub(super) struct LearnerLink {
     /// The largest epoch that it had promised when it joined.
     pub(super) accepted: Epoch,
     pub(super) phase: SyncPhase,
-    /// Whether it promised this bid.
+    /// Whether it promised the epoch to this bid.
     pub(super) promised: bool,
     /// When its last message arrived.
     pub(super) heard: Time,
@@ -48,7 +48,7 @@ pub(super) struct LearnerLink {
     pub(super) progress: Time,
     /// The last entry that it acknowledged as durable.
     pub(super) acked: Zxid,
-    /// NEWLEADER is sent after this entry, the last one when the synchronisation started. The target is fixed: if it
+    /// NEWLEADER is sent after this entry, which was the newest when the synchronisation started. The target is fixed: if it
     /// moved with new proposals, a learner would never be synchronised under load.
     pub(super) target: Zxid,
     /// The last entry that was sent before NEWLEADER, once that was sent.

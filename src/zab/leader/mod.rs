@@ -54,7 +54,7 @@ pub(super) struct Leader {
     pending_confirmations: VecDeque<(u64, Confirmation)>,
     /// The learner for which the log was last read.
     last_read_for: Option<ServerId>,
-    /// Servers with a history of a newer epoch, and the last heartbeat before each first tried to join.
+    /// Servers whose history is of a newer epoch, each with the number of the last heartbeat before its first attempt to join.
     newer_servers: BTreeMap<ServerId, u64>,
     /// Whether an acknowledgement arrived, or a write of this server became durable, since commits were last counted.
     recount: bool,
@@ -334,7 +334,7 @@ impl Leader {
         self.requested = Some(confirmation);
     }
 
-    /// Returns the oldest zxid that must be kept for a learner, which needs the log after it or the snapshot at it.
+    /// Returns the oldest zxid that a learner still needs: either the snapshot at that zxid, or the log after it.
     pub(super) fn oldest_need(&self) -> Option<Zxid> {
         let needs = self.learners.values().filter_map(|learner| match &learner.phase {
             SyncPhase::Snapshot(transfer) => Some(transfer.zxid),

@@ -95,7 +95,8 @@ impl Leader {
         disks.retain(|server, _| votes(*server));
         // A server may not have stored the id of its data before it reports its history. New data is recorded only after
         // it is synced. Until then the server's old data may return, for example because its volume was not mounted. A
-        // synced server is recorded even if it is too slow to report in time. Otherwise one epoch would follow the other.
+        // synced server is recorded even if it is too slow to report in time. Otherwise `admit_disks` would start new
+        // epochs endlessly.
         let stored = self
             .learners
             .iter_mut()

@@ -82,7 +82,7 @@ impl Learner {
         if !is_next {
             self.leader_committed = core.history.committed();
         }
-        // The promise must be durable, and so must all earlier writes: the learner reports the history that they make.
+        // The promise must be durable, and so must all earlier writes: the learner reports the history that results from them.
         self.phase = LearnerPhase::Promising { promise, ticket: core.last_ticket() };
         self.handle_persisted(core);
         Ok(())

@@ -39,7 +39,7 @@ pub(super) struct Learner {
     /// Whether the leader ever announced its epoch.
     had_leader: bool,
     pub(super) needs_snapshot: bool,
-    /// The last entry that this server shares with a leader that lacks committed entries.
+    /// After a conflict: the last entry that this server shares with the leader, if known.
     common: Option<Zxid>,
     /// The leader's epoch.
     epoch: Epoch,
@@ -414,7 +414,8 @@ impl Learner {
     }
 }
 
-/// How many bytes of requests may wait on a learner, and how many of one learner on its leader.
+/// How many bytes of requests a learner may queue. The leader uses the same limit for each learner, plus the bytes that
+/// may be in flight.
 pub(super) const MAX_WAITING_BYTES: usize = 64 << 20;
 
 /// A violation of the protocol by the leader.

@@ -221,7 +221,7 @@ impl Net {
         self.drain(leader);
     }
 
-    /// Records that this entry was proposed before the test started.
+    /// Records an entry as proposed, for tests that bypass `propose`.
     pub(super) fn record_proposed(&mut self, entry: &LogEntry) {
         self.ghost.proposed.insert(entry.zxid, entry.payload.clone());
     }

@@ -50,7 +50,7 @@ fn old_disk_of_a_replaced_server_cannot_lose_newer_entries() {
     net.until("3 has no quorum with it", |net| net.server(3).ended.ends_with(&[StepDownReason::NoQuorum]));
 
     net.crash(2);
-    // A leader has synchronised it.
+    // Put the new disk back. It is intact, because a leader has synchronised it.
     net.server(2).disk = Disk { may_have_lost_data: false, ..new };
     net.start(2);
     net.form(2, &[3]);

@@ -6,7 +6,7 @@ use crate::zab::StepDownReason;
 
 use super::net::Net;
 
-/// Returns three servers without roles, whose last write took 20 to 40 s, and twice their configured init timeout.
+/// Returns three servers without roles, whose last write took 20 to 40 s. Also returns twice their configured init timeout.
 fn after_a_slow_write() -> (Net, Duration) {
     let mut net = Net::new(3, 0, 1);
     net.form(1, &[2, 3]);

@@ -238,7 +238,7 @@ fn scn_16_server_that_lost_its_disk_does_not_help_a_replaced_leader() {
     net.until("the old leader steps down", |net| !net.server(3).ended.is_empty());
     assert!(!net.zab(2).is_synced());
     assert_eq!(net.ghost.committed.len(), 2, "nothing was committed");
-    // With a server that has lost nothing, the newer leader can make server 2 count again.
+    // Once the newer leader has a quorum with server 3, which has lost nothing, server 2 can count again.
     net.heal();
     for server in [1, 2] {
         net.step_down(server);

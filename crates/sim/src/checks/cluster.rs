@@ -72,9 +72,9 @@ pub(crate) struct Cluster {
     pub(crate) established_epochs: BTreeSet<Epoch>,
     /// The last leader that was established.
     leader: Option<(Epoch, ServerId)>,
-    /// The quorums that have decided since then.
+    /// The quorums in force, according to the latest membership of that leader.
     quorum: Option<Quorum>,
-    /// Whether these are quorums of the old and of the new voters together.
+    /// Whether `quorum` is joint: it needs both the old and the new voters.
     is_joint: bool,
 }
 
@@ -161,7 +161,7 @@ impl Cluster {
         status.role == Role::Leading && status.serving && Some((status.epoch, server)) > self.leader
     }
 
-    /// Returns the quorums that have decided since the last leader was established.
+    /// Returns the quorums in force, according to the latest membership of the last established leader.
     pub(crate) const fn quorum(&self) -> Option<&Quorum> {
         self.quorum.as_ref()
     }
@@ -204,8 +204,8 @@ impl Cluster {
         self.check_holders(self.quorum.clone(), holds)
     }
 
-    /// Like [`check_quorum`](Self::check_quorum). But while the voters change, it is enough that no quorum can be reached
-    /// without a server for which `holds` is true. The old voters alone can ensure that.
+    /// Like [`check_quorum`](Self::check_quorum). But while the voters change, it is enough that every quorum includes a
+    /// server for which `holds` is true. A quorum of the old voters alone meets this condition.
     ///
     /// # Errors
     ///

@@ -83,7 +83,7 @@ points! {
 }
 
 impl CoveragePoint {
-    /// Returns whether the situation is so rare that some hundred seeds may not reach it.
+    /// Returns whether the situation is so rare that a few hundred seeds may not reach it.
     #[must_use]
     pub const fn is_rare(self) -> bool {
         matches!(self, Self::PromiseNewer | Self::EphemeralsEndInParts)

@@ -116,8 +116,8 @@ impl World {
         self.inner().ledger.0.lock().on_disks = on_disks;
     }
 
-    /// Checks at the end that each write on a disk is served, or kept for the operator: in a file of removed entries
-    /// that a warning names, or at a server that does not serve and reports why.
+    /// Checks at the end that each write on a disk is served, or kept for the operator: in a file of removed entries, or at
+    /// a server that does not serve. Skips this check if there is no leader, or if the nodes cannot be listed.
     ///
     /// # Errors
     ///

@@ -50,7 +50,7 @@ struct Search<'a, M: Model> {
     events: Vec<(usize, bool)>,
     done: Bits,
     state: M::State,
-    /// The operations that are in order so far, each with the state before it.
+    /// The operations that are linearized so far, each with the state before it.
     path: Vec<(usize, M::State)>,
     /// Sets of operations with the state after them, which were already searched.
     seen: HashSet<(Bits, M::State)>,
@@ -91,7 +91,7 @@ impl<'a, M: Model> Search<'a, M> {
         Verdict::Undecided
     }
 
-    /// Puts the next possible operation in order, from the candidates after `after`.
+    /// Linearizes the next operation that fits. When backtracking, skips the candidates up to and including `after`.
     fn next(&mut self, after: Option<usize>) -> Next {
         let undone = |(index, _): &&(usize, bool)| !self.done.has(*index);
         // An operation that never returned needs no place. When all others have one, the search is complete.
@@ -100,7 +100,7 @@ impl<'a, M: Model> Search<'a, M> {
         };
         let window = self.events.get(..bound).unwrap_or_default().iter().filter(undone);
         let window: Vec<usize> = window.map(|(index, _)| *index).collect();
-        // Try the operations first whose result is known.
+        // Try the operations with a known result first.
         let returns = |index: &&usize| self.calls.get(**index).is_some_and(|call| call.returned.is_some());
         let (known, unknown): (Vec<&usize>, Vec<&usize>) = window.iter().partition(returns);
         let mut candidates = known.into_iter().chain(unknown).copied();

@@ -13,7 +13,7 @@ const CATCH_UP_PERIODS: u32 = 5;
 /// How long an idle ensemble must stay unchanged.
 const QUIET_TIME: Duration = Duration::from_secs(10);
 
-/// The maximum number of such periods until the last sessions have expired.
+/// The maximum number of periods of `QUIET_TIME` to wait for the last sessions to expire.
 const SETTLE_PERIODS: u32 = 6;
 
 /// The maximum number of messages per second that an idle ensemble sends for each ordered pair of servers: heartbeats, their answers, and
@@ -34,7 +34,8 @@ impl World {
     /// cut or held stay so.
     ///
     /// The random faults of all links end, too. Otherwise a server with the newest history that loses one frame in ten could win every
-    /// election without ever synchronising a learner, also with the election of ZooKeeper. Clients can reach all running servers again.
+    /// election without ever synchronising a learner. ZooKeeper's election has the same weakness. Clients can reach all
+    /// running servers again.
     pub fn heal(&self, core: &[ServerId]) {
         self.note(Actor::World, "heal", &[core.len() as u64], || format!("{core:?}"));
         self.network().set_all_faults(LinkFaults::default());

@@ -504,9 +504,9 @@ fn is_possible_answer(
     }
 }
 
-/// Returns a number that is larger than the number of a sequential node that was created at `zxid`, if one is known.
-/// The parent's counter may already include later writes of the same multi. These may also have replaced the parent.
-/// Then only the state before the multi shows the bound.
+/// Returns an exclusive upper bound for the number of a sequential node that was created at `zxid`, if one is known. The
+/// parent's counter may already include later writes of the same multi. If those writes replaced the parent, the bound comes
+/// from the state before the multi.
 fn sequence_bound(parent: &str, zxid: Zxid, of: usize, reference: &ReferenceHistory) -> Option<u64> {
     let after = reference.created_below(parent, zxid)?;
     let earlier = reference.created_below(parent, just_before(zxid));

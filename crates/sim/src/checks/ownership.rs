@@ -19,10 +19,9 @@ use crate::checks::reference::Entry;
 ///
 /// So a move is lazy. An old connection that does not know of the move continues to read, from a state that only gets
 /// older. Its writes may still be committed until the first write of the new owner, as if they had been faster than the
-/// move. This includes writes that the leader had accepted before the move and commits while the new owner only reads:
-/// the two cases look the same. That is sufficient for two reasons. A client numbers its writes: it resends unanswered
-/// ones before all others, and each is executed once. And a read of the new owner is never older than what the old one
-/// has shown.
+/// move. This check cannot distinguish them from writes that the leader accepted before the move and commits while the new
+/// owner only reads. These rules are sufficient for two reasons. A client numbers its writes: it resends unanswered ones
+/// before all others, and each is executed once. And a read of the new owner is never older than what the old one has shown.
 ///
 /// A server never uses the number of a connection again, not even after a restart.
 #[derive(Default)]
@@ -36,7 +35,7 @@ pub(crate) struct Ownership {
     holders: BTreeMap<SessionId, BTreeMap<Connection, Holder>>,
     /// The connections that have a session now.
     attached: BTreeSet<Connection>,
-    /// The attached connections that another has replaced, with the first transaction of the other.
+    /// The attached connections whose session has a new owner, each with the zxid of the new owner's first transaction.
     outdated: BTreeMap<Connection, Zxid>,
 }
 

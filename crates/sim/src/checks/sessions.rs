@@ -12,9 +12,9 @@ use crate::Failure;
 use crate::checks::{Checker, Ghost};
 
 /// Checks the guarantees for clients, by comparing what the clients receive. A session never goes back in zxid, even
-/// when it moves to another server. A read in order shows nothing that the same client requested later. Events come
-/// before the state they lead to, in the order of the transactions. A session that is reported as expired has
-/// expired, and never comes back. (ZooKeeper's consistency guarantees: single system image, sequential consistency.)
+/// when it moves to another server. A non-local read never shows a write that the same client sent after it. Watch events
+/// arrive in the order of the transactions. A session that is reported as expired has expired, and never comes back.
+/// (ZooKeeper's consistency guarantees: single system image, sequential consistency.)
 #[derive(Clone)]
 pub(crate) struct SessionCheck {
     checker: Checker,
@@ -38,7 +38,7 @@ struct State {
 struct ConnectionState {
     session: SessionId,
     last_event: Zxid,
-    /// The state that its last read in order showed.
+    /// The zxid that the connection's last non-local read showed.
     last_read: Zxid,
     /// The requests without an answer, in the order in which they were sent.
     pending: VecDeque<PendingRequest>,
@@ -246,7 +246,7 @@ impl State {
                 let Some(attached) = self.attached.get_mut(&connection) else {
                     return Err(("ConnectedFirst", format!("{event:?} arrives before the session")));
                 };
-                // It is unknown when a one-shot watch missed a change.
+                // The event for a change that a one-shot watch missed has no zxid, so its order cannot be checked.
                 if event.zxid == Zxid::ZERO {
                     return Ok(());
                 }

@@ -55,7 +55,7 @@ impl WatchOracle {
     }
 
     /// Handles the successful answer to a request about watches. `lookup` returns the nodes in the state of the answer.
-    /// The last `added` identities may or may not have counted.
+    /// The last `added` identities arrived after the request, so the server may or may not have used them.
     pub(crate) fn request_answered<'a>(
         &mut self,
         client: ClientId,

@@ -111,7 +111,7 @@ impl World {
         }
     }
 
-    /// Applies a disk fault. Returns whether it has already happened; a planned fault is counted when it happens.
+    /// Applies a disk fault. Returns whether the caller must count it; other faults are counted when they happen.
     fn apply_to_disk(&self, fault: Fault) -> bool {
         let mut rng = self.fork_rng();
         match fault {

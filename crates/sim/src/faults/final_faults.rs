@@ -132,7 +132,7 @@ impl FinalFaults {
         let others = world.servers().into_iter().map(|other| other.id()).filter(|other| *other != server);
         let others: Vec<_> = others.collect();
         let cut = |from, to| world.apply(Fault::PartitionOneway(from, to));
-        // The server runs, without its earlier faults.
+        // Make sure that the server runs, even if an earlier fault paused or stopped it.
         if !matches!(outage, Outage::Down | Outage::Paused) {
             world.apply(Fault::Resume(server));
             world.apply(Fault::Restart(server));

@@ -89,7 +89,7 @@ fn restore_directories(rng: &mut SeededRng, topology: &Topology, plan: &mut Plan
         rotate(rng, &mut servers);
         let count = 1 + usize::try_from(rng.below(servers.len() as u64)).unwrap_or(0);
         for server in servers.iter().take(count) {
-            // The first fault must be a restored copy, because it marks a plan that exceeds what quorums tolerate.
+            // The first fault must be a restored copy, because `exceeds_quorums` recognises such a plan by that fault.
             match rng.below(5) {
                 0 if plan.exceeds_quorums() => unmount_temporarily(rng, plan, *server, at),
                 1 if plan.exceeds_quorums() => {

@@ -299,8 +299,8 @@ impl Drawing<'_> {
                 }
             }
             FaultKind::MemoryFlip => {
-                // Only one server is affected, or the wrong states could be a majority. A lone voter is a majority by itself, and its observers
-                // would halt.
+                // All flips hit one server; otherwise the corrupt servers could be a majority. A lone voter is a majority by
+                // itself, and its intact observers would halt, so an observer is chosen instead.
                 let Topology { voters, observers, .. } = self.topology;
                 let lone_observed = voters.len() == 1 && !observers.is_empty();
                 let server = if lone_observed { observers } else { voters }.first().copied().unwrap_or(a);
@@ -359,7 +359,8 @@ impl Drawing<'_> {
     }
 
     fn push(&mut self, at: Time, fault: Fault) {
-        // A fault whose end would be too late never ends. After the plan, the world heals the servers that it needs.
+        // Anything later than `end` is dropped, including repairs. After the plan, the world heals the servers that it
+        // needs.
         if at <= self.end {
             self.faults.push((at, fault));
         }

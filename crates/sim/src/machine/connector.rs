@@ -148,7 +148,7 @@ impl ClientLinks {
         node
     }
 
-    /// Returns the client's end of a link to a connection that `open` opens.
+    /// Opens a connection with `open`, puts a simulated link in front of it, and returns the client's end of that link.
     pub(super) fn connect(
         &self,
         server: ServerId,

@@ -176,8 +176,8 @@ impl Machine {
         true
     }
 
-    /// Replaces the directory by an empty one, as if it was not mounted. Returns `false` if it was not mounted or never used, or belongs to another
-    /// server.
+    /// Replaces the directory by an empty one, as if it was not mounted. Returns `false` if it is already unmounted, was
+    /// never used, or belongs to another server.
     pub(crate) fn unmount(&mut self) -> bool {
         if self.unmounted.is_some()
             || !self.opened_before.load(Ordering::Relaxed)

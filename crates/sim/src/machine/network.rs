@@ -289,7 +289,7 @@ pub struct NetworkCounters {
     pub dropped: u64,
     /// Frames that were duplicated.
     pub duplicated: u64,
-    /// Frames that were delivered out of order.
+    /// Frames that were allowed to arrive out of order.
     pub reordered: u64,
     /// Frames in flight now.
     pub in_flight: u64,
@@ -368,7 +368,7 @@ struct Link {
     held: Vec<Frame>,
     /// Incremented whenever all frames in flight are lost.
     generation: u64,
-    /// When the last frame arrives that keeps the order.
+    /// For each lane, the arrival time of the last frame that was not reordered.
     last_arrival: BTreeMap<Lane, Time>,
     /// When the link can transmit the next frame.
     free_at: BTreeMap<Lane, Time>,

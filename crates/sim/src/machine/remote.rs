@@ -32,7 +32,7 @@ const TIMER_PERIOD: Duration = Duration::from_millis(100);
 
 /// A server, as clients in other processes reach it: requests and deliveries travel as bytes.
 pub(crate) struct RemoteServer {
-    /// Where the requests and deliveries are checked, before they become bytes.
+    /// The client's end of the connection. Requests and deliveries are checked here, where they are not encoded.
     client_end: ClientLinks,
     server: ServerId,
     connector: RemoteConnector,
@@ -53,7 +53,7 @@ impl Connector for RemoteServer {
     }
 }
 
-/// The way from a client process to a server.
+/// The network path from a client process to a server.
 struct ByteNetwork {
     links: ClientLinks,
     server: ServerId,
@@ -145,7 +145,7 @@ async fn read_piece(from: &mut ReadHalf<DuplexStream>, rng: &mut SeededRng) -> i
 pub(crate) struct TokioTimers {
     runtime: Runtime,
     executor: Executor,
-    /// The time of the timers.
+    /// The virtual time to which the timers were last advanced.
     now: Mutex<Time>,
 }
 
@@ -155,7 +155,7 @@ impl TokioTimers {
         Ok(Self { runtime, now: Mutex::new(executor.now()), executor })
     }
 
-    /// Returns a future that can use the timers.
+    /// Wraps `future` so that the tokio timers that it creates run on virtual time.
     fn provide_to<F: Future>(self: &Arc<Self>, future: F) -> impl Future<Output = F::Output> + use<F> {
         let (timers, mut future) = (Arc::clone(self), Box::pin(future));
         poll_fn(move |context| {

@@ -125,7 +125,8 @@ struct ElectionModel<'a> {
     links: Vec<(u64, u64)>,
 }
 
-/// Indices of a state's numbers: first the servers, then these, then the links.
+/// A state is a list of numbers: one per server, then the fields below, then one per link. These constants are offsets from the
+/// end of the servers.
 const GHOST: usize = 0;
 const DEADLINES: usize = 1;
 const LOSSES: usize = 2;

@@ -61,8 +61,8 @@ impl Links {
         self.own.is_some_and(|(own, _)| own == link)
     }
 
-    /// Returns whether this follower and its leader share a link from which the leader lacks nothing but the messages in flight. `next` is the first
-    /// of these.
+    /// Returns whether the leader has sent its epoch on this follower's current link, and has received everything on that link
+    /// except the messages in flight. `own` is the follower's id, and `next` is the first message in flight.
     pub(super) fn is_complete(&self, own: u64, leader: &Self, next: Option<&ZabMessage>) -> bool {
         let Some((link, sent)) = self.own else { return false };
         let Some((leader_link, received)) = leader.received.get(&own).copied() else { return false };

@@ -6,12 +6,15 @@
 //! Only their surroundings are modelled: time is a deadline that may pass at any step, a disk is its content and its pending writes, a network is the
 //! messages in flight.
 //!
-//! Two things keep the number of states small. After each step an election or a ZAB is moved back to one fixed instant, so that states that differ
-//! only in time are the same state. (A peer is not, so the bounds of its time are small.) And every distinct state of one server is stored once and
-//! gets a number, so that a state of the world is a few numbers, and each step of a machine is computed once and then looked up.
+//! Two things keep the search small:
 //!
-//! From every state the search also continues without faults and requires recovery: one leader, one history. (For peers the bounds include this.)
-//! That finds states from which the servers cannot recover.
+//! * After each step, the clock of an `Election` or a `Zab` is reset to one fixed instant, so states that differ only in time are
+//!   equal. The clock of a `Peer` is not reset, so time may advance only a few times in that model.
+//! * Each distinct state of a single server is stored once and gets a number. A state of the world is then a short list of
+//!   numbers, and each step of a server is computed once and cached.
+//!
+//! From every state, the search also runs on without faults and checks that the servers recover: they must reach one leader and
+//! one history. (The peer model needs no such extra run: its normal search continues until the servers have recovered.)
 //!
 //! ```
 //! use quorate_sim::model::ZabBounds;

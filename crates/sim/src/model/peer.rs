@@ -8,7 +8,7 @@ use super::process::{Action, ClientNotice, PeerFlaw, Process, Processes};
 use super::search::{Model, ModelReport, Violation, get, search, set};
 use super::voter_lists::VoterLists;
 
-/// How often time may pass while all servers run, until they must have recovered.
+/// The maximum number of `TimePasses` events since the last crash or restart. The servers must recover within this limit.
 const MAX_TIME_STEPS: u32 = 60;
 
 /// Bounds for checking every behaviour of whole peers: elections, ZAB, tree and session together.
@@ -20,7 +20,7 @@ const MAX_TIME_STEPS: u32 = 60;
 ///
 /// If there are new voters, the client requests them after it has created the node. Servers without a vote observe.
 ///
-/// A crashed server may restart whenever nothing else can happen, and must restart once time has passed `downtime` times.
+/// A crashed server may restart whenever nothing else can happen. Time advances at most `downtime` times before it restarts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerBounds {
     /// The number of servers.
@@ -35,7 +35,7 @@ pub struct PeerBounds {
     pub deadlines: u32,
     /// How many processes may crash. After a crash the disk has any number of the pending writes.
     pub crashes: u32,
-    /// How often time may pass until a crashed server restarts.
+    /// How many times the clocks may advance to the next deadline before a crashed server must restart.
     pub downtime: u32,
     /// A planted flaw, which the check must find.
     pub flaw: Option<PeerFlaw>,
@@ -65,7 +65,7 @@ impl PeerBounds {
     /// - *Agreement*: all servers have the same state after they have applied the same zxid;
     /// - *OneLeaderPerEpoch*: no two servers ever lead a quorum in one epoch;
     /// - *CommittedIsDurable*: what the client knows to be done stays on the disks of a quorum, of the old or of the new voters;
-    /// - *WritesAreAnswered*: the client's write is executed at the server that has its session;
+    /// - *WritesAreAnswered*: the client gets no unexpected error, and no reply that it is not waiting for;
     /// - *WritesAreValid*: no server requests a write that does not fit the content of its disk;
     /// - *NobodyIsAccused*, *NoServerHalts*: no server reports that another misbehaves, as all are correct, and none stops permanently;
     /// - *DeadlinesAreInFuture*: after each step the next deadline has not passed yet;
@@ -132,7 +132,8 @@ struct PeerModel<'a> {
     links: Vec<(usize, usize, Lane)>,
 }
 
-/// Indices of a state's numbers: first the servers, then these, then the links.
+/// A state is a list of numbers: one per server, then the fields below, then one per queue. These constants are offsets from the
+/// end of the servers.
 const CLIENT: usize = 0;
 const GHOST: usize = 1;
 const PASSED: usize = 2;
@@ -526,7 +527,7 @@ impl Model for PeerModel<'_> {
         Ok(next)
     }
 
-    /// Recovery is within the bounds, so the search itself covers it.
+    /// Returns `None`: the normal search already runs until the servers have recovered.
     fn recovery_event(&self, _: &[u32]) -> Option<Event> {
         None
     }

@@ -40,7 +40,7 @@ pub(super) struct Process {
     current: Epoch,
     pub(super) membership: Membership,
     pub(super) log: Vec<LogEntry>,
-    /// The pending writes, entry by entry. The number of a batch is with its last part.
+    /// The pending writes, with appends split into single entries. Only the last write of a batch carries the batch's id.
     pub(super) writes: Vec<(Option<PersistId>, LogOp)>,
     pub(super) running: Option<Running>,
 }

@@ -127,11 +127,12 @@ impl ZabModel<'_> {
     /// Returns the events of one follower if the search may skip all other events of this state (a persistent set). That holds if, whatever the other
     /// servers do, the next event of this follower is one of these, and no property can observe any of them.
     ///
-    /// The faults are spent, so the others cannot take away what the follower has. Its leader has begun its epoch and shares an intact link with it.
-    /// So the leader sends on one lane only, which already has a message. It keeps leading while it has this follower: both are a quorum, and the voters
-    /// no longer change. The third server sends nothing to the follower. So the follower can only process the next message or finish the next write.
-    /// Both affect nothing that events of other servers affect, except the ends of queues, and commute with all of those. No cycle consists of such
-    /// events only: each consumes a message of a leader or a write, and followers send none to followers.
+    /// No faults remain, so the other servers cannot disable the follower's events. Its leader has begun its epoch and shares an
+    /// intact link with it, so the leader sends on one lane only, and that lane already holds a message. The leader keeps leading
+    /// while it has this follower: the two form a quorum, and the voters no longer change. No other server sends anything to the
+    /// follower. So the follower can only process the next message or finish the next write. These two events commute with all
+    /// events of other servers, because they share only queues with them, and use the opposite ends. No cycle consists of such
+    /// events only: each consumes a write or a message from a leader, and followers do not send to each other.
     pub(super) fn persistent_set(&mut self, state: &[u32]) -> Option<Vec<Event>> {
         let spent = [CUT, CRASHES, PARTITIONS, SPURIOUS_TIMEOUTS, TICKS, LOSSES, REPEATS, CHANGES];
         if spent.into_iter().any(|counter| self.counter(state, counter) > 0) {

@@ -22,7 +22,7 @@ const NOW: Time = Time::from_millis(100_000_000);
 /// Longer than any timeout of a server.
 const LONGER_THAN_ANY_TIMEOUT: Duration = Duration::from_secs(10_000);
 
-/// Marks a server of which only the disk still matters. No server starts this often.
+/// The value of `starts` that marks a server of which only the disk still matters. No server really starts this often.
 const DISK_ONLY: u64 = 100;
 
 /// A planted flaw of the servers, which the check must find.
@@ -45,7 +45,7 @@ pub(super) struct Replica {
     pub(super) current: Epoch,
     membership: Membership,
     pub(super) log: Vec<LogEntry>,
-    /// The pending writes, entry by entry. The ticket of a write is with its last part.
+    /// The pending writes, with appends split into single entries. Only the last part of a write carries its ticket.
     writes: Vec<(Option<Ticket>, LogOp)>,
     /// The number of entries that the process has applied.
     pub(super) applied: usize,
@@ -87,7 +87,7 @@ pub(super) struct ReplicaStep {
     /// The applied entries, each with the number of entries before it.
     pub(super) applied: Vec<(usize, LogEntry)>,
     pub(super) proposed: Option<(Zxid, Bytes)>,
-    /// The epoch that the server begins as leader, with its log as it is.
+    /// The epoch that the server begins as leader in this step. Its current log is the initial history of that epoch.
     pub(super) begins: Option<Epoch>,
     pub(super) established: Option<Epoch>,
     /// The epoch for which the disk now records a complete history.
@@ -228,7 +228,7 @@ impl Replicas {
                     let own = ServerId::new(replica.server);
                     let needs_nobody = || zab.quorum().is_reached(|server| server == own);
                     if input == Input::TimeOut && zab.role() == ZabRole::Leader && needs_nobody() {
-                        // Such a leader misses nobody, so it never gives up.
+                        // A leader that is a quorum by itself never times out, so the model makes it step down.
                         zab.step_down(now);
                     }
                 }

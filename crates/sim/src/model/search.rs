@@ -20,7 +20,7 @@ pub(super) trait Model {
     /// Returns the state after an event, or the property that the event violates.
     fn next(&mut self, state: &[u32], event: Self::Event) -> Result<Vec<u32>, Violation>;
 
-    /// Replaces a state by the representative of all states that do not differ within the bounds.
+    /// Replaces a state by its canonical form, so that states that behave the same within the bounds become equal.
     fn canonicalise(&mut self, _: &mut [u32]) -> Result<(), Violation> {
         Ok(())
     }

@@ -29,7 +29,7 @@ impl Seen {
     }
 }
 
-/// Uses the lowest byte, which the hash within a shard does not use.
+/// Returns the shard of a fingerprint: its lowest byte, which the hash within a shard does not use.
 const fn shard_of(fingerprint: u128) -> usize {
     (fingerprint & 0xff) as usize
 }

@@ -222,7 +222,7 @@ impl Voters {
             server: ServerId::new(server),
             quorum: if is_single { Quorum::majority([ServerId::new(1)]) } else { self.quorum() },
             peers: self.votes.iter().map(|vote| vote.sid).collect(),
-            // The intervals are too short for random jitter.
+            // The intervals are deliberately so short that the random jitter is always zero.
             finalize_wait: Duration::from_micros(1),
             notification_min: Duration::from_micros(2),
             notification_max: Duration::from_micros(2),

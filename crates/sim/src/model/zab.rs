@@ -33,7 +33,8 @@ pub(super) struct ZabModel<'a> {
     pub(super) channels: Vec<(u64, u64, Lane)>,
 }
 
-/// Indices of a state's numbers: first the servers, then these, then the queues.
+/// A state is a list of numbers: one per server, then the fields below, then one per queue. These constants are offsets from the
+/// end of the servers.
 pub(super) const GHOST: usize = 0;
 pub(super) const CUT: usize = 1;
 pub(super) const LEADS: usize = 2;
@@ -229,7 +230,7 @@ impl<'a> ZabModel<'a> {
             })
     }
 
-    /// Lets all servers follow one leader. This costs nothing of the bounds.
+    /// Runs until one leader is established and all other servers follow it. These steps do not count against the bounds.
     fn establish_leader(&mut self, state: &mut Vec<u32>) -> Result<(), Violation> {
         let before = state.clone();
         while let Some(event) = self.recovery_event(state) {
@@ -389,8 +390,8 @@ impl Model for ZabModel<'_> {
         if self.bounds.reduced { self.normalise(state) } else { Ok(()) }
     }
 
-    /// Reconnects and starts all servers, delivers all messages and completes all writes. Then ends roles without a future, elects the voter with the
-    /// most recent history, and lets the others follow it.
+    /// Reconnects and starts all servers, delivers all messages and completes all writes. Then ends roles that cannot make
+    /// progress, elects the voter with the most recent history, and lets the others follow it.
     fn recovery_event(&self, state: &[u32]) -> Option<Event> {
         if self.counter(state, CUT) != 0 {
             return Some(Event::Heal);
@@ -409,7 +410,7 @@ impl Model for ZabModel<'_> {
             return due;
         }
         let history = |replica: &Replica| (replica.current, replica.tip());
-        // Whether no voter without a role has a more recent history, among the voters that this server knows.
+        // Whether `leader` has a history at least as recent as that of every idle server that it knows as a voter.
         let is_best = |leader: &Replica| {
             let is_fresher = |other: &&Replica| {
                 let counts = other.role() == ZabRole::Idle && leader.knows_voter(other.server);
@@ -420,7 +421,7 @@ impl Model for ZabModel<'_> {
         let mut leaders = replicas.iter().filter(|replica| replica.role() == ZabRole::Leader);
         if let (Some(leader), None) = (leaders.next().and_then(|one| one.leader()), leaders.next()) {
             if replicas.iter().any(|replica| replica.role() == ZabRole::Leader && !is_best(replica)) {
-                // A voter without a role will not follow this leader, and without it there was no quorum.
+                // An idle voter has a more recent history and will not follow this leader, so the leader's role must end.
                 return first(&|replica| replica.role() == ZabRole::Leader, Input::TimeOut);
             }
             let leading = replicas.iter().find(|replica| replica.role() == ZabRole::Leader);

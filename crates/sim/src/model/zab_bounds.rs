@@ -37,9 +37,10 @@ pub struct ZabBounds {
     pub losses: u32,
     /// How many messages may arrive twice.
     pub repeats: u32,
-    /// Whether the search skips what makes no difference within the bounds: messages that no server processes, servers of which only the disk still
-    /// matters, and, once all faults are spent, orders of events with the same result. Without this, a search takes several times as long. It finds
-    /// the same violations, except of *RecoveryEnds*, which is checked only in the states that are visited.
+    /// Whether the search skips what makes no difference within the bounds: messages that no server processes, servers of which
+    /// only the disk still matters, and, once all faults are spent, orders of events with the same result. A full search takes
+    /// several times as long. Both find the same violations, except that the reduced search checks *RecoveryEnds* only in the
+    /// states that it visits.
     pub reduced: bool,
     /// A planted flaw, which the check must find.
     pub flaw: Option<ZabFlaw>,

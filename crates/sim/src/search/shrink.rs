@@ -7,7 +7,7 @@ use quorate::types::{ServerId, Time};
 
 use crate::{Case, CoreShape, Failure, Fault, LinkFaults, Workload, WorldConfig};
 
-/// How long a world continues after its last fault. It is shortened only if that saves at least half of this time.
+/// How long a shrunk world keeps running after its last fault. `shorten` ignores savings of up to half of this time.
 const REMAINING: Duration = Duration::from_secs(1);
 
 /// Searches for a smaller case that fails in the same way: with fewer servers, clients, faults and operations, a shorter duration, and default

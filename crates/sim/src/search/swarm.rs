@@ -94,7 +94,7 @@ impl Swarm {
     pub fn new(mode: Mode) -> Self {
         let fault_duration = match mode {
             Mode::Safety => Duration::from_secs(8),
-            // Just enough for some history: the permanent faults afterwards matter.
+            // Just long enough to build up some history. This mode is about the permanent faults that follow.
             Mode::Liveness => Duration::from_secs(5),
         };
         Self {
@@ -123,7 +123,7 @@ impl Swarm {
         let start = Time::from_millis(rng.below(2_000));
         let until = start + self.fault_duration;
         let plan = Plan::draw(&mut rng, &topology, &self.kinds, start, until);
-        // A quorum must not need a disk that may have lost acknowledged data.
+        // The core must not depend on a disk that may have lost acknowledged data.
         let intact =
             topology.voters.iter().copied().filter(|server| !plan.victims.contains(server)).collect();
         let longest = if rng.chance(1, 16) { 10 } else { 7 };
@@ -245,8 +245,8 @@ impl Case {
         world.sleep_until(self.until).await;
         world.heal(&final_faults.core);
         if final_faults.shape != CoreShape::Clique {
-            // The only server that reaches a quorum must have all acknowledged writes first: an election of a leader without the newest history
-            // is not guaranteed to succeed. (SCN-35)
+            // If only one server will reach a quorum, it must first receive all acknowledged writes. Without the newest history,
+            // it may never be elected. (SCN-35)
             world.demand_progress(&final_faults.core, self.recovery_limit).await?;
         }
         final_faults.apply_to(world);

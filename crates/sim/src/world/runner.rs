@@ -24,9 +24,11 @@ const SEEDS: &str = "QUORATE_SEEDS";
 ///
 /// The test gets the world, creates clients in it and injects faults. It panics to report a failure, for example with `assert!`.
 ///
-/// With a number in the environment variable `QUORATE_SEEDS`, that many seeds run instead of `seeds`, to search for rare failures. Two others help
-/// to analyse one. With a number in `QUORATE_SEED`, only that seed runs. With a folder in `QUORATE_PAGES`, a failed test runs again and writes a
-/// [`Page`] there that shows what happened.
+/// Three environment variables change what runs:
+///
+/// * `QUORATE_SEEDS=n` runs the seeds `0..n` instead of `seeds`, to search for rare failures.
+/// * `QUORATE_SEED=n` runs only seed `n`.
+/// * `QUORATE_PAGES=folder` runs a failed test again, and writes a [`Page`] that shows what happened into that folder.
 ///
 /// ```
 /// quorate_sim::check(0..3, async |world: quorate_sim::World| {

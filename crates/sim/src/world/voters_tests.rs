@@ -213,7 +213,7 @@ fn servers_are_replaced_one_by_one_while_clients_write() {
             }
             world.server(old).crash();
         }
-        // The removed servers keep their data. Together they were a quorum once, but they do nothing.
+        // The removed servers keep their data. They were a quorum of the old voters, but must not elect a leader.
         for old in [2, 3] {
             world.server(old).restart();
         }

@@ -44,7 +44,7 @@ pub struct Workload {
     pub quotas: bool,
     /// Whether some data is as large as the server accepts, or one byte larger.
     pub huge: bool,
-    /// The number of children that the first client once creates under a single node.
+    /// The number of children that the first client creates under a single node, once per run.
     pub crowd: u64,
 }
 

@@ -89,7 +89,7 @@ proptest! {
                     // Files may keep more than necessary: they only remove whole segments.
                     prop_assert!(on_disk.log_start <= found.log_start);
                     on_disk.log_start = found.log_start;
-                    // They also do not report committed entries.
+                    // Recovery from files also omits committed entries from `log`, so read the whole log for the comparison.
                     on_disk.log = again.read_log(on_disk.snapshot.unwrap_or_default()).unwrap();
                     on_disk.epoch_ends.clear();
                     prop_assert_eq!(&on_disk, &found);

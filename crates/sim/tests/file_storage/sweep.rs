@@ -90,9 +90,8 @@ fn workload() -> Vec<Step> {
     ]
 }
 
-/// Runs the workload until a step fails. Returns the states that a recovery may find afterwards: the last
-/// acknowledged one and, if a step failed, what it may have left after each of its operations and after each entry of
-/// an append.
+/// Runs the workload until a step fails. Returns the states that a recovery may find afterwards: the last acknowledged state and,
+/// if a step failed, the state after each operation of that step and after each entry that it appends.
 fn run_workload(storage: &Driver) -> (Vec<VisibleState>, Result<(), StorageError>) {
     let mut state = VisibleState::default();
     for step in workload() {

@@ -40,7 +40,7 @@ fn concurrent_reads_see_consistent_histories_during_truncations() {
                 counter += 1;
                 for (offset, last) in [(0, false), (500, true)] {
                     let bytes = Bytes::from_static(&[6; 500]);
-                    // No truncation goes back to before this zxid. Otherwise one could discard the unfinished
+                    // The snapshot is at a zxid that no truncation removes. Otherwise a truncation could discard the unfinished
                     // snapshot.
                     let chunk = SnapshotChunk { zxid: zxid(1, 1), offset, bytes, last };
                     block_on(storage_ref.save_snapshot(chunk)).unwrap();

@@ -144,7 +144,7 @@ fn registry_shares_its_instances_with_curator_and_chooses_between_them() {
         };
         assert_eq!(mail.least_loaded(load).await.unwrap().unwrap().id, "b");
 
-        // A choice considers the new load.
+        // `least_loaded` sees the updated load.
         let (registration, instance) = &mut registrations[1];
         instance.payload = 9.into();
         registration.set(instance.json()).await.unwrap();

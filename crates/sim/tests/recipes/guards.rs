@@ -72,7 +72,7 @@ impl Recipe {
     }
 }
 
-/// Starts to acquire and stops waiting, at each await in turn. Calls `after` each time.
+/// Starts to acquire again and again, and drops the future one await later each time. Calls `after` after each attempt.
 async fn interrupt(world: &World, recipe: Recipe, client: &Client, how: How, after: impl AsyncFn()) {
     for polls in 0.. {
         let limit = world.now() + Duration::from_secs(1);

@@ -167,7 +167,7 @@ fn rcp_03_node_is_created_once_however_often_the_connection_breaks() {
                 process.disconnect();
             }
             let guard = attempt.await.unwrap();
-            // Its server may be behind.
+            // The server of `other` may be behind.
             other.sync().await.unwrap();
             let holders = contenders(&other, "/locks/a").await.unwrap();
             assert_eq!(holders.iter().map(|holder| &holder.path).collect::<Vec<_>>(), [guard.path()]);
@@ -265,7 +265,7 @@ fn rcp_10_holder_that_was_paused_is_refused_by_its_token() {
         let paused = process.spawn(async move {
             let guard = Lock::new(&client, "/locks/a").unwrap().acquire().await.unwrap();
             clock.sleep_until(clock.now().time + Duration::from_secs(1)).await;
-            // It does not look at the clock again.
+            // The holder writes without checking whether it still has the lock.
             late.lock().unwrap().set(1, guard.token())
         });
         world.sleep(Duration::from_millis(500)).await;

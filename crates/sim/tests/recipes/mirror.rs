@@ -156,7 +156,7 @@ fn rcp_39_node_that_was_deleted_and_created_again_is_reported_though_it_looks_th
     });
 }
 
-/// A version also becomes smaller after 2^31 changes.
+/// The test lowers the version by recreating the node. A version also wraps around after 2^31 changes.
 #[test]
 fn rcp_45_data_with_a_smaller_version_is_still_taken() {
     check(0..1, async |world: World| {

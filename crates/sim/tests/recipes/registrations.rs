@@ -121,7 +121,7 @@ fn rcp_49_update_deletes_nothing_and_a_removed_registration_does_not_come_back()
         for data in ["2", "3"] {
             registration.set(data).await.unwrap();
         }
-        // It is removed while no server can be reached, and the session ends or continues after that.
+        // The registration is removed while no server can be reached. The session may or may not expire before the reconnect.
         process.cut_off();
         let removed = process.spawn(registration.remove());
         world.sleep(TIMEOUT.mul_f64(rng.below(20) as f64 / 10.0)).await;

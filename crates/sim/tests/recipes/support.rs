@@ -107,14 +107,14 @@ enum Share {
 }
 
 impl Referee {
-    /// Checks that no other client holds it.
+    /// Records an exclusive holder. Panics if there is any other holder.
     pub(crate) fn enter(&self, holder: u64) {
         let mut holders = self.0.lock().unwrap();
         assert!(holders.is_empty(), "{holder} holds it, but others do too: {holders:?}");
         holders.insert(holder, Share::Alone);
     }
 
-    /// Checks that fewer than `limit` others hold it, and that all of them share it.
+    /// Records a shared holder. Panics if there is an exclusive holder, or if there are already `limit` holders.
     pub(crate) fn enter_shared(&self, holder: u64, limit: usize) {
         let mut holders = self.0.lock().unwrap();
         let can_share = holders.len() < limit && !holders.values().any(|share| *share == Share::Alone);

@@ -215,7 +215,7 @@ impl ClientConnection {
         self.output.next()
     }
 
-    /// Returns the number of all bytes that are to be sent.
+    /// Returns the total number of unsent bytes.
     #[must_use]
     pub fn unsent_len(&self) -> usize {
         self.output.len()
@@ -226,8 +226,8 @@ impl ClientConnection {
         std::mem::take(&mut self.activity)
     }
 
-    /// Returns the number of strings that were decoded since the last call: paths, identities and so on. A request can contain hundreds of
-    /// thousands, which take milliseconds.
+    /// Returns the number of strings that were decoded since the last call: paths, identities and so on. A request can contain
+    /// hundreds of thousands of strings, and decoding them takes milliseconds.
     pub fn take_decoded_strings(&mut self) -> usize {
         std::mem::take(&mut self.decoded_strings)
     }

@@ -227,8 +227,8 @@ fn multi(ops: Vec<MultiOp>, options: &ConnectionOptions) -> NodeRequest {
         };
         match write {
             Ok(write) => writes.push(write),
-            // An earlier operation may fail, and the reply must then report that one. So the node has to decide. It gets a
-            // write that always fails with this error: the root cannot be deleted.
+            // An earlier operation may fail first, and the reply must then report that failure, so the node has to run the multi.
+            // The invalid operation is replaced by a delete of the root, which always fails with `BadArguments`.
             Err(ErrorCode::BadArguments) => {
                 writes.push(Write::Delete { path: RequestPath::from("/"), expected: ExpectedVersion::Any });
             }

@@ -25,7 +25,7 @@ pub(super) struct Output {
 /// The names of a znode's children, or its data, if it is too long to encode it at once.
 #[derive(Debug)]
 pub(super) enum LongBody {
-    /// The names, without those that are encoded already.
+    /// The names, and how many of their blocks are already encoded.
     Names { names: ChildNames, encoded_blocks: usize },
     /// The data, without the bytes that are encoded already.
     Data(Bytes),

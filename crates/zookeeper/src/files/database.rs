@@ -19,7 +19,7 @@ pub(super) struct Database {
     sessions: HashMap<SessionId, i32>,
     /// The paths of the ephemeral nodes.
     ephemerals: HashMap<SessionId, BTreeSet<Box<str>>>,
-    /// Each ACL once.
+    /// The distinct ACLs, so that nodes with equal ACLs share one allocation.
     acls: HashSet<Acl>,
 }
 
@@ -27,7 +27,7 @@ pub(super) struct Database {
 #[derive(Clone, Debug)]
 pub(super) struct Node {
     pub(super) data: Option<Bytes>,
-    /// `None` while it is unknown: the log contains it.
+    /// `None` if the snapshot lacks this ACL. Replaying the log then sets it.
     pub(super) acl: Option<Acl>,
     pub(super) stat: Stat,
 }
@@ -114,7 +114,7 @@ impl Database {
         }
     }
 
-    /// Applies a transaction of the log. It may be included already.
+    /// Applies a transaction of the log. A fuzzy snapshot may already include its changes.
     pub(super) fn apply(&mut self, transaction: Transaction) {
         let Transaction { zxid, session, time, change, .. } = transaction;
         self.apply_change(zxid, session, time, change);
@@ -191,7 +191,8 @@ impl Database {
 
     fn delete(&mut self, zxid: Zxid, path: &str) {
         let Some(parent) = self.parent_mut(path) else { return };
-        // Also if the node is missing: the snapshot may have the parent before the deletion, and the node after it.
+        // Update the parent even if the node is missing: a fuzzy snapshot may have saved the parent before the deletion, and
+        // reached the node only after it.
         parent.pzxid = parent.pzxid.max(zxid);
         if let Some(node) = self.nodes.remove(path) {
             self.disown(node.stat.owner, path);

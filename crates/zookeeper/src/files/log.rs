@@ -14,7 +14,7 @@ const HEADER_LEN: usize = 16;
 const PREFIX_LEN: usize = 12;
 /// The byte after a transaction.
 const END: u8 = b'B';
-/// How far behind a torn transaction intact ones are searched, in bytes: more than the usual `jute.maxbuffer`.
+/// How many bytes after a torn transaction are searched for intact ones. More than the usual `jute.maxbuffer`.
 const SEARCHED_LEN: usize = 4 << 20;
 /// How many places are checked in that search. This bounds the time for data that was made up to look like transactions.
 const SEARCHED_PLACES: usize = 1_000;

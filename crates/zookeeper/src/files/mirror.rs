@@ -60,8 +60,8 @@ impl ZooKeeperMirror {
         if answer.kind != Packet::LEADER_INFO || *answer.data != PROTOCOL.to_be_bytes() {
             return Err(invalid("its version of ZooKeeper is unknown"));
         }
-        // Because the epoch is unknown, the leader does not count this as an answer to its election. Because the zxid is unknown, it
-        // sends a snapshot.
+        // Send -1 (unknown) for both the epoch and the zxid. With that epoch, the leader does not count this acknowledgement
+        // towards its quorum. With that zxid, it sends a snapshot.
         let unknown = Bytes::copy_from_slice(&(-1_i32).to_be_bytes());
         send(&mut output, Packet::ACK_EPOCH, Zxid::from_u64(u64::MAX), unknown)?;
         let start = Packet::read(&mut input)?;
@@ -123,7 +123,7 @@ impl ZooKeeperMirror {
         let Packet { kind, zxid, data } = Packet::read(&mut self.input)?;
         match kind {
             Packet::INFORM => self.apply(decode(data)?)?,
-            // What was committed while the leader sent the snapshot can arrive in two packets.
+            // A transaction committed while the leader sent the snapshot can arrive as PROPOSAL and COMMIT instead of INFORM.
             Packet::PROPOSAL => self.proposed = Some(decode(data)?),
             Packet::COMMIT => {
                 if let Some(transaction) = self.proposed.take_if(|proposed| proposed.zxid == zxid) {

@@ -37,7 +37,7 @@ impl Packet {
     /// Reads the next packet. A packet has no total length, so after an error the rest of the stream is useless.
     pub(super) fn read(source: &mut Source<impl Read>) -> io::Result<Self> {
         let kind: i32 = source.fixed()?;
-        // Another service may send fewer bytes than a packet has. So do not wait for the others.
+        // Check the kind before reading on: a service that is not ZooKeeper may never send enough bytes for a whole packet.
         if !(Self::REQUEST..=Self::INFORM_AND_ACTIVATE).contains(&kind) {
             return Err(invalid(format!("{kind:#x} does not begin a packet of ZooKeeper")));
         }

@@ -19,8 +19,9 @@ const DIGEST_LEN: usize = 33;
 
 /// Reads a snapshot file: a header, sessions, ACLs, nodes, and a checksum. Newer versions of ZooKeeper add the digest of the tree.
 ///
-/// ZooKeeper writes a snapshot while the tree changes, so it is *fuzzy*: each node is in the state of another moment. Only together
-/// with the log after its zxid is it a consistent state. The digest is that of the moment when the snapshot was complete.
+/// ZooKeeper writes a snapshot while the tree changes, so it is *fuzzy*: its nodes are saved at different moments. The state is
+/// consistent only after replaying the log from the snapshot's zxid. The digest is that of the moment when the snapshot was
+/// complete.
 pub(super) fn read(source: &mut Source<impl Read>) -> io::Result<(Database, Option<TreeDigest>)> {
     if source.fixed::<i32>()? != MAGIC {
         return Err(invalid("it does not start like a snapshot of ZooKeeper"));
@@ -61,7 +62,7 @@ pub(super) fn read_database(source: &mut Source<impl Read>) -> io::Result<Databa
             return Ok(database);
         }
         let data = source.buffer()?;
-        // An ACL that is new since the ACLs were written is unknown here. The log contains it.
+        // The id is unknown if the ACL was first used after the snapshot's table of ACLs was written. The log then has the ACL.
         let acl = acls.get(&source.fixed()?).cloned();
         let stat: Stat = source.fixed()?;
         if !database.has_parent(&path) {

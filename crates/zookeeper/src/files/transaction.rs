@@ -27,7 +27,7 @@ pub(super) enum Change {
         acl: Acl,
         /// The session, or the number that stands for a container or a time to live.
         owner: SessionId,
-        /// How many children the parent has created since it exists, this one included.
+        /// How many children were ever created under the parent, including this node.
         created: i32,
     },
     Delete {
@@ -88,7 +88,7 @@ impl Change {
             },
             OpCode::MULTI => Self::decode_multi(session, input)?,
             OpCode::CREATE_SESSION => Self::CreateSession { timeout_millis: input.int()? },
-            // Without a list, a digest follows, or nothing.
+            // The list of ephemeral nodes is optional. Without it, the transaction ends here, or only its digest follows.
             OpCode::CLOSE_SESSION if input.remaining() == 0 || TreeDigest::is_next(input) => {
                 Self::CloseSession { ephemerals: Vec::new() }
             }

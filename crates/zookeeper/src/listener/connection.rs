@@ -66,7 +66,7 @@ pub(super) struct ConnectionTask<S> {
     /// Ends the connection if the output is full and the client reads nothing. Without this timer, the connection would stay open even
     /// after its session has ended: the node reports that in a delivery, and no deliveries are taken while the output is full.
     stalled: Option<Pin<Box<Sleep>>>,
-    /// Whether the last long request had many strings. Unknown before the first one, which then counts as costly.
+    /// Whether the last long request had many strings. Initially `true`, so that the first long request counts as costly.
     has_costly_requests: bool,
     /// Ends the pause after a long request of any client.
     pause: Option<Pin<Box<Sleep>>>,

@@ -37,7 +37,7 @@ pub(super) async fn serve_client<S: AsyncRead + AsyncWrite + Unpin + Send>(
         return ConnectionTask::new(server, stopping, registration, stream, identities).await;
     }
     let opened = |connected: &_| registration.set_session(connected);
-    // In a box, so that tasks for ZooKeeper's clients do not need the memory.
+    // Boxed, so that this future does not enlarge the tasks that serve ZooKeeper's clients.
     let served = server.remote.serve(stream, identities, opened).boxed();
     match select(served, pin!(stopped(&stopping, &registration))).await {
         Either::Left((Err(error), _)) => tracing::debug!(%error, "the connection of a client ended"),

@@ -49,7 +49,7 @@ impl Decoder {
         self.bytes.len()
     }
 
-    /// Returns the number of strings read so far. Nearly all the time for a long record goes into them.
+    /// Returns the number of strings read so far. Strings account for nearly all the time spent decoding a long record.
     #[must_use]
     pub fn strings(&self) -> usize {
         self.strings

@@ -292,7 +292,7 @@ fn put_slice(output: &mut BytesMut, bytes: Option<&[u8]>) {
     }
 }
 
-/// No length reaches the limit of `i32`: requests and data are bounded far below it.
+/// Appends a length as an `i32`. It always fits, because the limits on requests and data are far lower.
 pub(crate) fn put_length(output: &mut BytesMut, length: usize) {
     output.put_i32(i32::try_from(length).unwrap_or(i32::MAX));
 }

@@ -117,7 +117,7 @@ impl Word {
         matches!(self, Self::Cons | Self::Stat)
     }
 
-    /// Returns what the response shows. Anyone may send words, as often as they like, so nothing else is queried.
+    /// Returns which data the response needs. Only that data is queried, because anyone may send words as often as they like.
     #[cfg(any(test, feature = "tokio"))]
     pub(crate) const fn needs(self) -> Needs {
         match self {

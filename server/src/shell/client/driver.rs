@@ -98,7 +98,7 @@ impl Driver {
         }
     }
 
-    /// Runs until the session has ended and the client was dropped.
+    /// Runs until the session has ended or was abandoned. Then fails all remaining calls.
     pub(super) async fn run(mut self) {
         let state = loop {
             let connection = match self.connect().await {

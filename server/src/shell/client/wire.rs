@@ -245,7 +245,7 @@ impl Wire {
     }
 
     fn update_last_zxid(&mut self, zxid: Zxid) {
-        // Events that the server finds when watches are registered again have the zxid -1, which is not a valid one.
+        // Ignore the zxid -1. The server sends it with events for changes that the client missed while it was disconnected.
         if zxid.as_u64() <= i64::MAX.unsigned_abs() {
             self.last_zxid = self.last_zxid.max(zxid);
         }

@@ -155,7 +155,7 @@ fn reconnect_sends_session_credentials_and_watches_again() {
     assert_eq!(watches.since, Zxid::from_u64(0x2a));
     assert_eq!(watches.data, ["/a".into()]);
 
-    // An event that the server finds after the reconnect has no valid zxid, so it does not change the last zxid.
+    // The event for a change that was missed while disconnected has the zxid -1, so it does not change the last zxid.
     server.reply(xid::AUTH, 0, 0).unwrap();
     assert_eq!(server.event(3, "/a"), [Event::Watch { kind: WatchKind::NodeDataChanged, path: "/a".into() }]);
     server.reply(xid::SET_WATCHES, 0x30, 0).unwrap();

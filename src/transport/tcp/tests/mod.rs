@@ -32,7 +32,8 @@ impl Ports {
         Self(servers.into_iter().map(port).collect())
     }
 
-    /// Has no timeouts, so that a busy machine fails no test. A test of a timeout sets only that one.
+    /// Returns a configuration whose timeouts never expire, so that tests do not fail on a busy machine. A test that needs a
+    /// timeout shortens only that timeout.
     fn config(&self, server: ServerId, security: Security) -> TcpConfig {
         let peers = self.0.iter().map(|(&peer, (_, address))| (peer, address.to_string())).collect();
         let limits =

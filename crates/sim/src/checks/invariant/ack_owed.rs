@@ -6,8 +6,8 @@ use quorate::zab::Body;
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// How many steps a learner may take before it acknowledges what its disk has. There may be steps between the answer of
-/// the disk and the time when the learner receives it.
+/// How many steps a learner may take before it acknowledges a durable entry. The disk's confirmation may take a few steps to
+/// reach the learner.
 const STEPS: u32 = 8;
 
 /// A learner that serves clients acknowledges everything that is durable on its disk within a few steps, because the

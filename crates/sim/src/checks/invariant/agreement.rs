@@ -23,7 +23,7 @@ impl Invariant for Agreement {
             let (LogOp::TruncateAfter(to) | LogOp::ResetTo(to)) = op else { continue };
             let dropped = cluster.ghost.last_up_to(view.requested.tip());
             let Some((committed, payload)) = dropped.filter(|(zxid, _)| zxid > to) else { continue };
-            // Another entry at the same zxid may be dropped.
+            // Dropping is allowed if the server's entry at this zxid is not the committed one.
             if view.requested.entries.get(committed) == Some(payload) {
                 return Err(format!("{op:?} drops {committed}, which is committed"));
             }

@@ -2,9 +2,9 @@ use quorate::types::{ServerId, Zxid};
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// What any server knows to be committed is durable on a quorum, when it is first known and forever after. New voters
-/// may lack it until they decide alone. Servers with damaged disks count too, because they may have had the transaction.
-/// (ZAB paper, phase 3, step 2.)
+/// What any server knows to be committed is durable on a quorum, when it is first known and forever after. New voters may
+/// lack it until the change of voters is complete. Servers with damaged disks count too, because they may have had the
+/// transaction. (ZAB paper, phase 3, step 2.)
 #[derive(Default)]
 pub(super) struct CommittedDurability {
     checked: Zxid,

@@ -40,8 +40,8 @@ impl Invariant for HistoryBeforeEpoch {
     }
 }
 
-/// Returns the last entry of an epoch before `epoch` in `history` after the first `steps` steps of `batch`, or `None`
-/// if a snapshot hides it.
+/// Returns the last zxid from an earlier epoch than `epoch` that `history` holds once the first `steps` operations of
+/// `batch` are applied. Returns `None` if a snapshot hides that zxid.
 fn last_before(history: &History, batch: &WriteBatch, steps: usize, epoch: Epoch) -> Option<Zxid> {
     let first = Zxid::new(epoch, 0);
     // Backwards: the entry that was appended last counts, unless it was truncated later.

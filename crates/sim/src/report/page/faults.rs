@@ -8,7 +8,7 @@ pub(super) struct Faults {
     pub(super) list: Vec<FaultPeriod>,
 }
 
-/// A fault, from its start to its end. Both are the same if it does not last.
+/// A fault with its start and end times. The times are equal for an instantaneous fault, such as a crash.
 pub(super) struct FaultPeriod {
     pub(super) began: Time,
     pub(super) ended: Option<Time>,
@@ -18,7 +18,7 @@ pub(super) struct FaultPeriod {
 }
 
 impl Faults {
-    /// Adds a fault that was injected, or ends others.
+    /// Records an injected fault, and ends the earlier faults that it repairs or replaces.
     pub(super) fn add(&mut self, at: Time, fault: Fault) {
         let mut is_end = only_ends_others(&fault);
         for period in &mut self.list {

@@ -220,7 +220,7 @@ fn recording_does_not_change_the_run() {
     }
 }
 
-/// Returns the literals of a source file, without its tests, and the code between them.
+/// Splits the lines of a source file at double quotes, skipping its tests. Returns the string literals and the code after each.
 fn literals_in(source: &str) -> impl Iterator<Item = &str> {
     let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap();
     // `debug_struct` and attributes name types, not invariants.
@@ -243,7 +243,8 @@ fn names_in(source: &str) -> BTreeSet<String> {
     literals_in(source).filter(|word| is_name(word)).map(str::to_owned).collect()
 }
 
-/// Returns the names of all invariants of the simulator. Every name in its code is one, except those of the page, of messages and of the models.
+/// Returns the names of all invariants of the simulator. Every string literal in its code that looks like a name counts, except
+/// in the page, the message descriptions and the models.
 fn invariants() -> BTreeSet<String> {
     let sim = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut folders = vec![sim.clone()];

@@ -23,8 +23,8 @@ fn transactions(copy: &Copy) -> Vec<Transaction> {
     all
 }
 
-/// Adds a node and what is below it, as ZooKeeper writes them: each node a little later than the one before, and the names of the
-/// children together with their parent.
+/// Copies the subtree at `path` into `snapshot`, the way ZooKeeper writes a fuzzy snapshot. Before each node, `now` advances by
+/// up to two transactions. The node and its list of children are then both read from `states[now]`.
 fn write(snapshot: &mut Database, states: &[Database], now: &mut usize, rng: &mut SeededRng, path: &str) {
     *now = (*now + rng.below(3) as usize).min(states.len() - 1);
     let state = &states[*now];

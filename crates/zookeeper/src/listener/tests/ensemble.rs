@@ -41,7 +41,7 @@ impl Servers {
             let seed = [server.number() as u8; 32];
             let mut config = PeerConfig::new(cluster, server, Ensemble::majority(servers.clone()), seed);
             config.limits.requests_per_client = 16;
-            // The leader does not give up on slow followers either.
+            // Very high limits, so that the leader does not drop slow followers on a busy machine.
             (config.timing.init_limit, config.timing.sync_limit) = (10_000, 10_000);
             let long = Duration::from_millis(LONG.into());
             config.timing.session_max = long;
