@@ -18,7 +18,7 @@ pub enum BackupError {
     NotServing,
     /// The server removed the data while it was being read.
     #[error(
-        "the server removed data that the backup still needed, because its disk is full, it has received a new copy, or \
+        "the server removed data that the backup still needed, because its disk is full, it has received a snapshot, or \
          the backup took more than an hour; start the backup again"
     )]
     Removed,

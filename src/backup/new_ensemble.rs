@@ -114,7 +114,7 @@ impl NewEnsemble {
     ///
     /// Returns an error if the data cannot be written, or if the operating system provides no entropy.
     pub fn finish(self, epoch: Epoch) -> Result<(), BackupError> {
-        let to_error = BackupError::io(|| "drawing the id of the ensemble".to_owned());
+        let to_error = BackupError::io(|| "generating a random ensemble id".to_owned());
         let mut rng = SeededRng::new(entropy().map_err(to_error)?);
         let ensemble = Some(EnsembleId::new(rng.next_u64().max(1)));
         let membership =

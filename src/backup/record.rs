@@ -121,7 +121,7 @@ impl<R: Read> RecordReader<R> {
         match record {
             Record::Part(part) if is_valid => Ok(Some(part)),
             Record::End if is_valid => Ok(None),
-            _ => Err(damaged(start, "this part does not belong here")),
+            _ => Err(damaged(start, "the record is out of sequence")),
         }
     }
 

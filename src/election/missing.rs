@@ -34,7 +34,7 @@ impl fmt::Display for MissingVoters {
             let servers = Servers(without_data);
             write!(
                 f,
-                "; without data, or with possible losses, and waiting for a leader to supply it: {servers}"
+                "; waiting for a leader because their data is missing or may be incomplete: {servers}"
             )?;
         }
         Ok(())
@@ -62,8 +62,8 @@ mod tests {
         let some = MissingVoters { silent: servers(&[3]), without_data: servers(&[1, 2]), voter_count: 3 };
         assert_eq!(
             some.to_string(),
-            "there is no leader; no answer from: server 3; without data, or with possible losses, and waiting for a leader to \
-             supply it: server 1, server 2"
+            "there is no leader; no answer from: server 3; waiting for a leader because their data is missing or may be \
+             incomplete: server 1, server 2"
         );
         let none = MissingVoters { silent: Vec::new(), without_data: servers(&[1, 2, 3]), voter_count: 3 };
         assert!(none.to_string().contains("format the directory of each server"), "{none}");

@@ -40,7 +40,9 @@ pub enum OpenError {
     Stopped,
     /// The server has stopped, and this connector can never lead to another node. A [`Client`](crate::client::Client) removes the
     /// connector, and ends when it has no other.
-    #[error("the server has stopped, and this connector leads to no other; create a new one")]
+    #[error(
+        "the server has stopped, and this connector cannot reach a restarted one; create a new connector"
+    )]
     PermanentlyStopped,
     /// The server has reached its limit of connections.
     #[error("the server has reached its limit of connections; attach to another, or raise the limit")]
@@ -425,7 +427,7 @@ impl Outbound {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum Undeliverable {
     /// The queue is full, because the client does not read its deliveries.
-    #[error("the client does not take its deliveries")]
+    #[error("the client reads its replies and events too slowly")]
     Full,
     /// The client is gone.
     #[error("the client is gone")]

@@ -26,7 +26,7 @@ pub enum RecipeError {
     #[error("no client could be opened for the registration ({0}); register again")]
     NoClient(String),
     /// The registration has ended, and its node is gone.
-    #[error("the registration has ended, and its driver has returned the reason; register again")]
+    #[error("the registration has ended; see its driver's result for the reason, then register again")]
     Ended,
     /// The queue has as many items as its bound allows. Nothing was added.
     #[error("the queue {0} is full; try again after items were processed")]

@@ -260,7 +260,7 @@ impl RemoteConnector {
                 Delivery::Closed(reason) => {
                     if !is_open {
                         self.record_unreachable(
-                            "it serves no clients at the moment, or none with this session",
+                            "it is not serving clients at the moment, or it refused this session",
                         );
                     }
                     return reason;

@@ -20,7 +20,7 @@ pub(super) async fn show(State(admin): State<Arc<Admin>>) -> Response {
     let Ok(status) = admin.node.status().await else { return unavailable("the server is stopping") };
     let mut text = format!("{}\n", status.members);
     if let Some(next) = &status.next_members {
-        text += &format!("# These are to become the members:\n{next}\n");
+        text += &format!("# Members after the pending change:\n{next}\n");
     }
     text += &match (status.members.member(status.server), status.leader) {
         (None, _) => format!("# Server {} is not a member.\n", status.server),

@@ -59,8 +59,9 @@ pub(super) fn write(imported: Imported, plan: &Plan, new: &Directories) -> Resul
         imported.last_zxid.as_u64()
     );
     for damaged in &imported.damaged_snapshots {
-        text +=
-            &format!("An older snapshot and the log were used, and nothing is missing, although {damaged}\n");
+        text += &format!(
+            "A damaged snapshot was skipped. An older one and the log were used, so nothing is missing. The error was: {damaged}\n"
+        );
     }
     let mut ensemble = NewEnsemble::begin(file_system(new)?, &plan.storage)?;
     for chunk in imported.snapshot {

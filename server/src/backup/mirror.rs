@@ -144,7 +144,7 @@ impl ZooKeeper {
                 let followed = joined.and_then(|joined| {
                     last_error.clear();
                     eprintln!(
-                        "Following the leader at {leader}, from zxid {:#x}. To switch, stop the other ZooKeeper servers, and this one last.",
+                        "Following the leader at {leader}, from zxid {:#x}. To switch, stop the other ZooKeeper servers first and the leader last.",
                         joined.last_zxid().as_u64()
                     );
                     copy.insert(joined).follow(|| signal.try_recv() == Err(TryRecvError::Disconnected))

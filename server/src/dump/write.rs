@@ -53,7 +53,7 @@ async fn write(options: &DumpOptions) -> Result<String, Box<dyn Error>> {
     drop(client.close().await);
     if hidden > 0 {
         return Err(format!(
-            "{written} nodes were written; {hidden} others and what is below them may not be read by everyone: use --auth"
+            "{written} nodes were written; {hidden} nodes and their subtrees were skipped because their ACLs deny access: use --auth"
         )
         .into());
     }

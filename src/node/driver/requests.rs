@@ -126,7 +126,7 @@ impl Driver {
     fn check_delivered(&mut self, now: Now, client: ClientId, delivered: Result<(), Undeliverable>) {
         let Err(error) = delivered else { return self.free_memory(now) };
         if let (Some(outbound), Undeliverable::Full) = (self.clients.remove(&client), error) {
-            tracing::info!(server = %self.server, ?client, "a client does not take its deliveries");
+            tracing::info!(server = %self.server, ?client, "a client was disconnected: it reads its replies and events too slowly");
             outbound.close(CloseReason::Overloaded);
         }
         self.feed(now, Input::Disconnect(client));

@@ -78,7 +78,9 @@ pub enum LinkError {
     #[error("could not connect: {0}; is the peer running, and is its address correct?")]
     Connect(String),
     /// The name resolves to an address that [`Security::LoopbackOnly`](super::Security::LoopbackOnly) forbids.
-    #[error("{0} is not a loopback address, and no peer security for a network is configured")]
+    #[error(
+        "{0} is not a loopback address, but only loopback is allowed; configure mutual TLS or a trusted network"
+    )]
     NotLoopback(SocketAddr),
     /// A step took too long. The field names the step.
     #[error("timeout: {0} took too long")]

@@ -39,7 +39,7 @@ impl Leader {
         }
         if let Some(refusal) = refuse(core, from, &join) {
             self.learners.remove(&from);
-            core.misbehaved(from, format!("refused to join: {refusal:?}"));
+            core.misbehaved(from, format!("its request to join was refused: {refusal:?}"));
             core.send(from, ZabMessage { link: id, sequence: 0, body: Body::Refused(refusal) });
             return Ok(());
         }

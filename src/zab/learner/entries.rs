@@ -41,7 +41,7 @@ impl Learner {
             }
             SyncMode::Snapshot(_) if self.synced => {
                 // Its clients would never get replies for the entries that the snapshot skips.
-                self.reset(core, "a server with clients needs a snapshot");
+                self.reset(core, "this server needs a snapshot, but cannot install one while it serves");
                 return Ok(());
             }
             SyncMode::Snapshot(zxid) => {
@@ -143,7 +143,7 @@ impl Learner {
     ) -> Result<(), ProtocolError> {
         if self.phase != LearnerPhase::Entered {
             return Err(ProtocolError(
-                "it reports that the epoch is established before it was acknowledged".to_owned(),
+                "it sends UPTODATE before this server has acknowledged NEWLEADER".to_owned(),
             ));
         }
         self.commit(core, committed)?;

@@ -50,7 +50,7 @@ impl Learner {
     ) -> Result<(), StepDownReason> {
         if core.is_replaced(self.leader, disk, history_epoch) {
             let what =
-                "it leads with old data, which was replaced since: are two servers running with this id?";
+                "it leads with data that has since been replaced: are two servers running with this id?";
             core.misbehaved(self.leader, what);
             return Err(StepDownReason::LeaderNotLeading);
         }

@@ -144,7 +144,7 @@ impl World {
             .collect();
         let Some(first) = missing.first() else { return Ok(()) };
         let what = format!(
-            "{} acknowledged writes are not served, and no message names their location; the first is w-{first:08}",
+            "{} acknowledged writes are on a disk, but neither served nor kept for the operator; the first is w-{first:08}",
             missing.len()
         );
         Err(Failure::Violated { at: self.now(), invariant: "ServedOrKept", what })

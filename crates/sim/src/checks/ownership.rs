@@ -131,7 +131,7 @@ impl Ownership {
         match self.outdated.range(connections_of(server)).find(|(_, replaced_at)| **replaced_at <= zxid) {
             Some(((_, client), replaced_at)) => {
                 let what = format!(
-                    "{client:?} still has a session at {zxid} that wrote through another connection at {replaced_at}"
+                    "{client:?} is still open at {zxid}, although its session wrote through another connection at {replaced_at}"
                 );
                 Err((NAME, what))
             }

@@ -29,7 +29,10 @@ impl Ghost {
             None => index != self.committed.len() || self.proposed.get(&entry.zxid) != Some(&entry.payload),
         };
         if wrong {
-            let what = format!("S{server} applies {entry:?} as number {index} of {:?}", self.committed);
+            let what = format!(
+                "S{server} applies {entry:?} at index {index}, but the committed history is {:?}",
+                self.committed
+            );
             return Err(Violation::new("Agreement", what));
         }
         if index == self.committed.len() {

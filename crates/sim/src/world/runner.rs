@@ -149,7 +149,7 @@ fn parse_number(name: &str, text: &str) -> u64 {
 
 #[expect(clippy::print_stderr, reason = "a failed check prints its last events")]
 fn print_failure(world: &World, failure: &str) {
-    eprintln!("seed {} at {}: {failure}; what happened last:", world.seed(), world.now());
+    eprintln!("seed {} at {}: {failure}; last events:", world.seed(), world.now());
     for event in world.trace().events() {
         eprintln!("{event}");
     }

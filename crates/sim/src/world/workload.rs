@@ -270,7 +270,10 @@ impl Worker {
         let done = result.is_ok();
         ignore_refusal(result)?;
         if done && client.last_seen() < before {
-            let what = format!("a linearizable read shows {}, {before} had been seen", client.last_seen());
+            let what = format!(
+                "a linearizable read shows {}, but a client had already seen {before}",
+                client.last_seen()
+            );
             self.violated("Linearizable", what);
         }
         Ok(())

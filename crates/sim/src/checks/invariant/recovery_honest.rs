@@ -27,7 +27,7 @@ impl Invariant for RecoveryHonest {
         match &recovered.disk_state {
             DiskState::MaybeLost(_) if view.damaged => Ok(()),
             disk_state => Err(format!(
-                "recovered as {disk_state:?} with epochs {}/{}, snapshot {:?}, tip {}; confirmed were {}/{}, tip {}, \
+                "recovered as {disk_state:?} with epochs {}/{}, snapshot {:?}, tip {}; the storage had confirmed {}/{}, tip {}, \
                  {} more steps were requested{}",
                 recovered.accepted_epoch,
                 recovered.current_epoch,

@@ -39,7 +39,7 @@ impl Invariant for VoteHonesty {
             return Ok(());
         }
         Err(format!(
-            "reports a history of epoch {epoch} up to {tip}, but durable are epoch {} and a history up to {}",
+            "reports a history of epoch {epoch} up to {tip}, but its disk has only epoch {} and a history up to {}",
             durable.current,
             durable.tip()
         ))
