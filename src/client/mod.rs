@@ -204,7 +204,7 @@ impl Client {
     /// tokens](crate::recipes::Guard::token) protect against what it does until then.
     pub async fn session_lost(&self) {
         let (shared, clock) = (&self.handle.shared, &self.handle.clock);
-        let mut states = shared.states();
+        let mut states = shared.states_and_validity();
         while !shared.state().is_final() {
             match shared.valid_until() {
                 Some(until) if until <= clock.now().time => return,

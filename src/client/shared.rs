@@ -29,7 +29,7 @@ struct Inner {
     session: Option<SessionId>,
     last_seen: Zxid,
     valid_until: Option<Time>,
-    listeners: Vec<Mailbox<SessionState>>,
+    listeners: Vec<StateListener>,
     /// The tasks that wait for a connection.
     connecting: BTreeMap<u64, Waker>,
     next_connecting: u64,
@@ -41,6 +41,14 @@ pub(super) struct DriverWork {
     pub(super) entered: VecDeque<QueuedCall>,
     /// Whether the last handle was dropped and no call waits for space in the window.
     pub(super) abandoned: bool,
+}
+
+/// A reader of the session's states.
+#[derive(Clone, Debug)]
+struct StateListener {
+    mailbox: Mailbox<SessionState>,
+    /// Whether it is also woken when `valid_until` becomes earlier.
+    follows_validity: bool,
 }
 
 impl Shared {
@@ -129,19 +137,29 @@ impl Shared {
         drop(inner);
         if valid_until < before {
             // Wakes the tasks that wait for the end of the session.
-            listeners.iter().for_each(|listener| listener.push(state, |latest| latest));
+            let waiting = listeners.iter().filter(|listener| listener.follows_validity);
+            waiting.for_each(|listener| listener.mailbox.push(state, |latest| latest));
         }
     }
 
     pub(super) fn states(&self) -> SessionStates {
+        self.listen(false)
+    }
+
+    /// Like `states`, but repeats the current state whenever `valid_until` becomes earlier.
+    pub(super) fn states_and_validity(&self) -> SessionStates {
+        self.listen(true)
+    }
+
+    fn listen(&self, follows_validity: bool) -> SessionStates {
         let mailbox = Mailbox::new(STATES_CAPACITY);
         let mut inner = self.0.lock();
         if inner.state.is_final() {
             mailbox.push(inner.state, |latest| latest);
             mailbox.close();
         } else {
-            inner.listeners.retain(|listener| !listener.is_orphaned());
-            inner.listeners.push(mailbox.clone());
+            inner.listeners.retain(|listener| !listener.mailbox.is_orphaned());
+            inner.listeners.push(StateListener { mailbox: mailbox.clone(), follows_validity });
         }
         SessionStates { mailbox }
     }
@@ -174,14 +192,14 @@ impl Shared {
             return;
         }
         inner.state = state;
-        inner.listeners.retain(|listener| !listener.is_orphaned());
+        inner.listeners.retain(|listener| !listener.mailbox.is_orphaned());
         let listeners = inner.listeners.clone();
         let connecting = std::mem::take(&mut inner.connecting);
         drop(inner);
         for listener in listeners {
-            listener.push(state, |latest| latest);
+            listener.mailbox.push(state, |latest| latest);
             if state.is_final() {
-                listener.close();
+                listener.mailbox.close();
             }
         }
         connecting.into_values().for_each(Waker::wake);

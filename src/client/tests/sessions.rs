@@ -311,6 +311,20 @@ fn close_is_sent_after_earlier_calls_and_rejects_later_ones() {
 }
 
 #[test]
+fn close_reports_no_state_before_closed() {
+    let mut world = World::new();
+    let mut link = world.attach();
+    let mut states = world.client.states();
+    world.advance(Duration::from_millis(1));
+    let client = world.client.clone();
+    let _close = world.issue(async move { client.close().await });
+    let tag = link.requests()[0].0;
+    link.answer(tag, Answer::Done);
+    world.run();
+    assert_eq!(states.next().now_or_never(), Some(Some(SessionState::Closed)));
+}
+
+#[test]
 fn close_succeeds_if_its_answer_was_lost_and_the_session_is_gone() {
     let mut world = World::new();
     let mut link = world.attach();
