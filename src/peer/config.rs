@@ -89,8 +89,8 @@ pub struct Limits {
     /// How many requests may wait at a leader before it refuses more with `Throttled`.
     pub outstanding: usize,
     /// How many bytes of requests may wait at a leader before it refuses more with `Throttled`. The same limit applies to
-    /// the writes that a server holds back behind syncs and linearizable reads, for all its clients together. A client
-    /// whose write exceeds that limit is disconnected as `Overloaded`.
+    /// the writes that a server holds back behind syncs and linearizable reads, for all its clients together. If they
+    /// exceed it, the client with the largest share is disconnected as `Overloaded`.
     pub outstanding_len: usize,
     /// How many sessions the whole ensemble may have. At this limit a leader opens no more, and closes the connection
     /// as [`NotServing`](super::CloseReason::NotServing). The configuration of the leader applies.

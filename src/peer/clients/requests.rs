@@ -124,8 +124,10 @@ impl Clients {
             return Some(leader_request);
         }
         self.table.hold_back(id, leader_request, size);
-        if self.table.held_back_len() > core.config.limits.outstanding_len {
-            self.close(core, id, CloseReason::Overloaded);
+        while self.table.held_back_len() > core.config.limits.outstanding_len
+            && let Some(largest) = self.table.most_held_back()
+        {
+            self.close(core, largest, CloseReason::Overloaded);
         }
         None
     }

@@ -169,6 +169,11 @@ impl ClientTable {
         self.held_back_len
     }
 
+    /// Returns the client with the most bytes of writes that are held back.
+    pub(super) fn most_held_back(&self) -> Option<ClientId> {
+        self.attached.iter().map(|(id, client)| (client.held_back_len(), *id)).max().map(|(_, id)| id)
+    }
+
     /// Returns whether the client's requests to the leader have to be held back.
     pub(super) fn holds_back(&self, id: ClientId) -> bool {
         self.attached.get(&id).is_some_and(|client| !client.order.is_empty())

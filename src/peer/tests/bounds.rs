@@ -149,6 +149,22 @@ fn writes_held_back_behind_a_read_are_limited() {
 }
 
 #[test]
+fn client_with_the_most_held_back_writes_is_closed_instead_of_the_last_one() {
+    let mut cluster = Cluster::new(3).tuned(|config| config.limits.outstanding_len = 10_000).run();
+    let follower = [1, 2, 3].map(sid).into_iter().find(|server| Some(*server) != cluster.leader()).unwrap();
+    let (greedy, modest) = (cluster.connect(follower), cluster.connect(follower));
+    cluster.isolate(follower);
+    for (client, len) in [(greedy, 9_000), (modest, 2_000)] {
+        cluster.send(client, Request::Sync);
+        let data = Some(vec![0; len].into());
+        cluster
+            .send(client, write(Write::SetData { path: "/n".into(), data, expected: ExpectedVersion::Any }));
+    }
+    assert_eq!(cluster.clients[&greedy].closed, Some(CloseReason::Overloaded));
+    assert_eq!(cluster.clients[&modest].closed, None);
+}
+
+#[test]
 fn scn_59_requests_without_an_attached_session_have_no_effect() {
     let mut cluster = Cluster::running(1);
     let keeper = cluster.connect(sid(1));
