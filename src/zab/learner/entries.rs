@@ -96,6 +96,14 @@ impl Learner {
             }
             previous = entry.zxid;
         }
+        let is_one_history = entries.first().is_none_or(|first| lineage.is_followed_by(first.id()))
+            && entries
+                .iter()
+                .zip(entries.iter().skip(1))
+                .all(|(before, next)| next.id().follows(before.id()));
+        if !is_one_history {
+            return Err(ProtocolError(format!("its entries up to {last} mix two leaderships in one epoch")));
+        }
         if !entries.is_empty() {
             for entry in &entries {
                 core.history.append(entry.clone());

@@ -142,6 +142,24 @@ fn scn_09_leader_survives_any_message_of_one_learner() {
 }
 
 #[test]
+fn learner_logs_no_entry_of_another_leadership_in_the_same_epoch() {
+    let other = |epoch, counter| LogEntry { leadership: LeadershipId::new(2), ..entry(epoch, counter) };
+    for (committed, entries) in [(3, vec![other(1, 4)]), (0, vec![entry(1, 1), other(1, 2)])] {
+        let mut net = Net::new(3, 0, 12);
+        net.keep_trace = true;
+        net.form(1, &[2, 3]);
+        net.propose(1, committed);
+        net.run(Duration::from_millis(50));
+        let log = net.server(3).disk.history();
+        let (id, sent) = link(&net, 1, 3);
+        let body = Body::Propose { entries, committed: Zxid::ZERO };
+        net.inject(sid(1), sid(3), ZabMessage { link: id, sequence: sent + 1, body });
+        net.run(Duration::from_millis(50));
+        assert_eq!(net.server(3).disk.history(), log);
+    }
+}
+
+#[test]
 fn scn_12_learner_logs_only_entries_that_follow_its_tip() {
     for numbered in [true, false] {
         for body in all_bodies() {
