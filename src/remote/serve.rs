@@ -391,6 +391,7 @@ impl From<LinkError> for ServeError {
     fn from(error: LinkError) -> Self {
         match error {
             LinkError::Silent => Self::Silent,
+            LinkError::Closed(cause) => Self::Lost(io::Error::new(io::ErrorKind::UnexpectedEof, cause)),
             error => Self::Invalid(error.to_string()),
         }
     }
