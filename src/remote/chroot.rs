@@ -72,8 +72,11 @@ impl Chroot {
             | Read::ChildrenPage { path, .. }
             | Read::Acl { path }
             | Read::CountDescendants { path } => self.enter_path(path),
-            // A prefix is plain text and need not end with a whole name.
-            Read::Ephemerals { prefix } => *prefix = format!("{}{}", self.0, prefix.as_str()).into(),
+            // A prefix is plain text and need not end with a whole name. The slash keeps `/app` from matching `/apple`.
+            Read::Ephemerals { prefix } => match prefix.as_str() {
+                "" | "/" => *prefix = format!("{}/", self.0).into(),
+                _ => self.enter_path(prefix),
+            },
             Read::Multi(reads) => reads.iter_mut().for_each(|read| self.enter_read(read)),
         }
     }
@@ -115,6 +118,21 @@ impl Chroot {
             own.map(|own| if own.is_empty() { "/" } else { own }).and_then(|own| ZnodePath::parse(own).ok())
         {
             *path = own;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prefix_of_ephemerals_matches_nothing_beside_the_root() {
+        let chroot = Chroot::new(ZnodePath::parse("/app").unwrap());
+        for (own, sent) in [("", "/app/"), ("/", "/app/"), ("/n-", "/app/n-"), ("le", "le")] {
+            let mut read = Read::Ephemerals { prefix: own.into() };
+            chroot.enter_read(&mut read);
+            assert_eq!(read, Read::Ephemerals { prefix: sent.into() });
         }
     }
 }
