@@ -36,7 +36,16 @@ pub(super) async fn bind_ports(clients: &Clients) -> Result<Ports, Failure> {
 
 /// Binds the ports for clients of the configuration `file`, so that no other server can use them.
 pub(crate) async fn hold_client_ports(file: &Path) -> Result<Ports, Failure> {
-    bind_ports(&load(file)?.plan.clients).await
+    let ports = bind_ports(&load(file)?.plan.clients).await?;
+    for port in ports.plain.iter().chain(&ports.secure) {
+        reserve(port).map_err(|source| Failure::System { what: "listener", source })?;
+    }
+    Ok(ports)
+}
+
+/// Keeps others from listening at a port that is only bound. Linux allows that if both sockets have `SO_REUSEADDR`.
+fn reserve(port: &TcpSocket) -> io::Result<()> {
+    port.set_reuseaddr(false)
 }
 
 /// Opens the ports for clients, and adds their certificates to `certificates`. A port is open until its [`Service`] is dropped. The limits of connections apply to both ports together.
@@ -144,4 +153,17 @@ fn read_tls_config(secure: &SecureListen) -> Result<ClientTlsConfig, Failure> {
     let client_authorities = client_ca.map(|file| read(file)).transpose()?.map(Bytes::from);
     let require_client_certificate = secure.client_auth == ClientAuth::Need;
     Ok(ClientTlsConfig { chain: keys.clone(), key: keys, client_authorities, require_client_certificate })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_server_cannot_listen_at_a_reserved_port() {
+        let port = bind_at((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+        reserve(&port).unwrap();
+        let error = std::net::TcpListener::bind(port.local_addr().unwrap()).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
+    }
 }
