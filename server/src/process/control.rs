@@ -8,7 +8,7 @@ use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
 
 use super::words::send_four_letter_word;
-use crate::config::ZooCfg;
+use crate::config::{Clients, ZooCfg};
 use crate::run::{Failure, Holder, Loaded, find_holder, is_held_by, load};
 
 const LOG_FILE: &str = "quorate.log";
@@ -49,7 +49,7 @@ pub async fn start(file: &Path) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    match timeout(START_TIMEOUT, wait_until_listening(&mut child, &loaded.cfg)).await {
+    match timeout(START_TIMEOUT, wait_until_listening(&mut child, &loaded)).await {
         Ok(true) => {
             println!("STARTED");
             ExitCode::SUCCESS
@@ -206,20 +206,23 @@ fn spawn(file: &Path, log: &Path) -> std::io::Result<Child> {
 
 /// Waits until the process has locked its data directory and accepts connections at its client port. Returns `false` if the process ends
 /// before that.
-async fn wait_until_listening(child: &mut Child, cfg: &ZooCfg) -> bool {
+async fn wait_until_listening(child: &mut Child, loaded: &Loaded) -> bool {
+    let Loaded { cfg, plan, .. } = loaded;
     loop {
         if let Ok(Some(_)) | Err(_) = child.try_wait() {
             return false;
         }
-        if child.id().is_some_and(|pid| is_held_by(&cfg.data_dir, pid)) && accepts_clients(cfg).await {
+        if child.id().is_some_and(|pid| is_held_by(&cfg.data_dir, pid))
+            && accepts_clients(&plan.clients).await
+        {
             return true;
         }
         sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn accepts_clients(cfg: &ZooCfg) -> bool {
-    let Some(listen) = &cfg.clients.plain else { return true };
+async fn accepts_clients(clients: &Clients) -> bool {
+    let Some(listen) = &clients.plain else { return true };
     let host = listen.host.as_deref().filter(|host| !is_wildcard(host)).unwrap_or("localhost");
     tokio::net::TcpStream::connect((host, listen.port)).await.is_ok()
 }
