@@ -23,7 +23,16 @@ impl Host {
 
 impl HostFacts for Host {
     fn configuration(&self) -> Vec<(String, String)> {
-        self.settings.clone()
+        let (snapshots, log) = self.directory_sizes();
+        let current = |(name, at_start): &(String, String)| {
+            let value = match name.as_str() {
+                "dataDirSize" => snapshots.to_string(),
+                "dataLogSize" => log.to_string(),
+                _ => at_start.clone(),
+            };
+            (name.clone(), value)
+        };
+        self.settings.iter().map(current).collect()
     }
 
     fn environment(&self) -> Vec<(String, String)> {
