@@ -23,8 +23,9 @@ impl fmt::Display for Pauses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut sorted = self.0.clone();
         sorted.sort_unstable();
-        let at =
-            |part: f64| sorted.get(((sorted.len() - 1) as f64 * part) as usize).copied().unwrap_or_default();
+        let at = |part: f64| {
+            sorted.get((sorted.len().saturating_sub(1) as f64 * part) as usize).copied().unwrap_or_default()
+        };
         write!(f, "half within {:?}, 99 % within {:?}, all within {:?}", at(0.5), at(0.99), at(1.0))
     }
 }

@@ -62,11 +62,13 @@ pub fn check_with<F: Future<Output = ()>>(
 ) {
     let number = |name| std::env::var_os(name).map(|text| parse_number(name, &text.to_string_lossy()));
     let chosen = match (number(SEED), number(SEEDS)) {
-        (Some(only), _) => Some(only..only.saturating_add(1)),
-        (None, count) => count.map(|count| 0..count),
+        (Some(only), _) => Some((only, 1)),
+        (None, count) => count.map(|count| (0, count)),
     };
     let seeds = seeds.into_iter().take_while(|_| chosen.is_none());
-    for seed in chosen.clone().into_iter().flatten().chain(seeds) {
+    let chosen_seeds =
+        chosen.into_iter().flat_map(|(first, count)| (0..count).map(move |index| first + index));
+    for seed in chosen_seeds.chain(seeds) {
         let config = WorldConfig { keep: KeptEvents::Last(SHOWN), ..config.clone() };
         let world = World::with(seed, config.clone());
         let ran = catch_unwind(AssertUnwindSafe(|| world.run(test(world.clone()))));
