@@ -72,7 +72,8 @@ impl BackupFile {
     /// # Errors
     ///
     /// Returns an error if the backup is incomplete or damaged, or the file cannot be written. An older file of this
-    /// name is unchanged.
+    /// name is unchanged, unless only the last step failed, the sync of the directory. Then the name refers to the new
+    /// backup, but may refer to the older one again after a power cut.
     pub fn finish(self) -> Result<BackupFacts, BackupError> {
         self.file.sync_data().map_err(self.to_error())?;
         let facts = check(self.path.with_file_name(&self.part))?;

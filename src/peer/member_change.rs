@@ -17,7 +17,7 @@ pub struct MemberChange {
     /// Whether to remove all servers that are not in `add`.
     pub remove_others: bool,
     /// The version that the current configuration must have, or `None` for any. The version is the zxid in the last line
-    /// of `/zookeeper/config`.
+    /// of `/zookeeper/config`. It is not checked if the members are already as requested, so a repeated request succeeds.
     pub expected: Option<Zxid>,
 }
 

@@ -152,8 +152,8 @@ pub enum Failure {
 fn certificate_advice(error: &TransportError) -> &'static str {
     match error {
         TransportError::Tls { .. } | TransportError::OwnCertificate { .. } => {
-            "; correct the files: ssl.quorum.keyStore.location names one with the private key and the certificate, \
-             ssl.quorum.trustStore.location one with the certificate of the authority"
+            "; correct the files: ssl.quorum.keyStore.location must contain the private key and the certificate, \
+             and ssl.quorum.trustStore.location the certificate of the authority"
         }
         _ => "",
     }

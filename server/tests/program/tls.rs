@@ -75,7 +75,6 @@ async fn servers_authenticate_each_other_by_certificates() {
         .await;
         assert_eq!(client.create(&format!("/{number}"), b"1").await, Some(0));
     }
-    // This must not be the leader: the others would wait for it until `syncLimit`, which is an hour here.
     servers[1].kill().await;
     servers[1].run();
     servers[1].mode().await;
