@@ -184,9 +184,13 @@ impl Leader {
         let mut lists = own.into_iter().chain(&edited);
         let Some((server, list)) = lists.find(|(_, list)| is_agreed(core, &edited, list)) else { return };
         let members = self.with_reachable_address(*server, (*list).clone());
-        // If the list has no addresses, `/zookeeper/config` need not be written before the members first change.
-        let is_known = core.members.current.is_some() || members.address(*server).is_none();
-        if !is_known || members != self.current_members(core) {
+        let is_new = match &core.members.current {
+            Some(current) => members != *current.members,
+            // If the list has no addresses, `/zookeeper/config` is not written before the voters first change. That would
+            // mark the lists that are already edited as old.
+            None => members.address(*server).is_some() || members.voters() != core.zab.membership().voters,
+        };
+        if is_new {
             self.members.next_adoption = core.now.time + 4 * joining_timeout(core);
             // It can only fail because there is no zxid now.
             let _tried_again_later = self.begin(core, &members);
