@@ -1,20 +1,15 @@
 //! Model checking of the production election, of the production ZAB and of whole peers, within bounds that take seconds.
-//! `examples/model_check.rs` has larger bounds, and docs/model-checking.md their results.
+//! `long_searches.rs` and `examples/model_check.rs` have larger bounds, and docs/model-checking.md has their results.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
+#[path = "model/holds.rs"]
+mod holds;
+
+use holds::assert_holds;
 use quorate_sim::model::{
     ElectionBounds, ElectionFlaw, ModelReport, PeerBounds, PeerFlaw, ZabBounds, ZabFlaw,
 };
 use quorate_sim::{CoveragePoint, Sweep, SweepReport, World, learner_scenario, quorum_scenario};
-
-#[track_caller]
-fn assert_holds(report: &ModelReport, at_least: u64) {
-    if let Some(violation) = &report.violation {
-        panic!("{violation}");
-    }
-    assert!(report.complete);
-    assert!(report.states >= at_least, "only {} states, expected at least {at_least}", report.states);
-}
 
 #[track_caller]
 fn assert_violates(report: &ModelReport, property: &str) {
@@ -97,23 +92,6 @@ fn zab_is_correct_with_a_crash_and_a_partition_at_any_time() {
     assert_holds(&faults.check(), 5_000);
 }
 
-fn change(voters: &[u64], new_voters: &[u64]) -> ZabBounds {
-    let (voters, new_voters) = (voters.to_vec(), new_voters.to_vec());
-    ZabBounds { voters, new_voters, leads: 1, follows: 1, crashes: 1, ..ZabBounds::new(3) }
-}
-
-#[test]
-fn zab_replaces_a_voter_with_a_crash_at_any_time() {
-    assert_holds(&ZabBounds { proposals: 1, ..change(&[1, 2], &[1, 3]) }.check(), 500_000);
-}
-
-/// Server 3 is a quorum of the new voters, and servers 1 and 2 are a quorum of the old ones. These quorums do not overlap, so
-/// decisions during the change need a quorum of both lists.
-#[test]
-fn zab_changes_from_three_voters_to_one_with_a_crash_at_any_time() {
-    assert_holds(&change(&[1, 2, 3], &[3]).check(), 100_000);
-}
-
 #[test]
 fn reduced_search_visits_fewer_states() {
     let reduced = two_elections();
@@ -155,12 +133,6 @@ fn three_peers_are_correct_with_an_early_timeout_at_any_time() {
 #[test]
 fn three_peers_are_correct_with_a_crash_at_any_time() {
     assert_holds(&PeerBounds { crashes: 1, ..PeerBounds::new(3) }.check(), 2_500);
-}
-
-#[test]
-fn peers_add_a_voter_with_a_crash_at_any_time() {
-    let (voters, new_voters) = (vec![1, 2], vec![1, 2, 3]);
-    assert_holds(&PeerBounds { voters, new_voters, crashes: 1, ..PeerBounds::new(3) }.check(), 20_000);
 }
 
 #[test]
