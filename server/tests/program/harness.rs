@@ -54,15 +54,20 @@ impl Drop for TempDir {
     }
 }
 
-/// Returns ports that were free a moment ago.
+/// Returns free ports that no other test of this process gets.
+///
+/// They are below 32,768. The system takes the ports of outgoing connections from above that number, and so could take one of
+/// those before its server has started.
 pub(crate) fn free_ports<const N: usize>() -> [u16; N] {
-    free_port_sets(1)[0]
+    static NEXT: AtomicU32 = AtomicU32::new(0);
+    // Other test processes begin at other ports.
+    let first = 10_000 + std::process::id() % 360 * 50;
+    let next = || u16::try_from(first + NEXT.fetch_add(1, Ordering::Relaxed)).unwrap();
+    std::array::from_fn(|_| std::iter::repeat_with(next).find(|port| is_free(*port)).unwrap())
 }
 
-fn free_port_sets<const N: usize>(sets: usize) -> Vec<[u16; N]> {
-    let listeners: Vec<_> = (0..N * sets).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-    let port = |at: usize| listeners[at].local_addr().unwrap().port();
-    (0..sets).map(|set| std::array::from_fn(|at| port(set * N + at))).collect()
+pub(crate) fn is_free(port: u16) -> bool {
+    TcpListener::bind(("127.0.0.1", port)).is_ok()
 }
 
 /// A server: its configuration, and its process while it runs.
@@ -88,7 +93,7 @@ impl TestServer {
 
     /// Creates an ensemble with one server for each role. A role is the end of the server's line, such as `:observer`, or empty.
     pub(crate) fn ensemble(dir: &TempDir, roles: &[&str], extra_config: &str) -> Vec<Self> {
-        let ports: Vec<[u16; 4]> = free_port_sets(roles.len());
+        let ports: Vec<[u16; 4]> = roles.iter().map(|_| free_ports()).collect();
         let lines: String = (ports.iter().zip(roles).zip(1..))
             .map(|(([quorum, election, ..], role), n)| {
                 format!("server.{n}=127.0.0.1:{quorum}:{election}{role}\n")

@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 use tokio::process::{Child, ChildStdout, Command};
 
 use super::client::Client;
-use super::harness::{PROGRAM, TempDir, free_ports, get, wait_until};
+use super::harness::{PROGRAM, TempDir, free_ports, get, is_free, wait_until};
 
 /// `quorate up` with three servers.
 struct Up {
@@ -128,11 +128,10 @@ fn pid(child: &Child) -> Pid {
 
 /// Returns the first client port and the first admin port for three servers. Their quorum ports are free too.
 fn consecutive_free_ports() -> (u16, u16) {
-    let free = |port: u16| std::net::TcpListener::bind(("127.0.0.1", port)).is_ok();
     let found = (0..100).find_map(|_| {
-        let [port, admin] = free_ports();
-        let are_free = |n: u16| port < 58_000 && free(port + n) && free(port + 700 + n) && free(admin + n);
-        (0..3).all(are_free).then_some((port, admin))
+        let [port, _, last_port, admin, _, last_admin] = free_ports();
+        let are_consecutive = last_port == port + 2 && last_admin == admin + 2;
+        (are_consecutive && (0..3).all(|n| is_free(port + 700 + n))).then_some((port, admin))
     });
     found.expect("there are free ports")
 }
