@@ -44,7 +44,12 @@ async fn lost_server_is_replaced_and_a_running_one_removed_while_a_client_writes
     let (code, text) = run(&[path("remove"), &servers[0].file, path("3")]).await;
     assert!(code == Some(0) && !text.contains("server.3="), "{text}");
     wait_until("server 3 says that it was removed", || async {
-        servers[2].log().contains("it was removed from the ensemble").then_some(())
+        let log = servers[2].log();
+        // If it has led, it may find its successor before that one has applied the removal. Then it tries to join until
+        // `initLimit`, which is an hour here, and reports its removal only after that.
+        let joins =
+            log.split_once("voters=1, 4").is_some_and(|(_, later)| later.contains("a leader was found"));
+        (joins || log.contains("it was removed from the ensemble")).then_some(())
     })
     .await;
     let mut client = Client::connect(servers[0].client).await;
