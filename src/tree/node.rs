@@ -189,7 +189,7 @@ impl Node {
         self.extra.as_mut()?.children.as_deref_mut()
     }
 
-    /// Returns the list of children, and creates it if there is none. `key` is the key of this node.
+    /// Returns the list of children, and creates it if it is missing. `key` is the key of this node.
     pub(super) fn children_or_new(&mut self, key: u64) -> &mut Children {
         self.extra_mut().children.get_or_insert_with(|| Box::new(Children::new(key)))
     }

@@ -56,8 +56,8 @@ impl Drop for TempDir {
 
 /// Returns free ports that no other test of this process gets.
 ///
-/// They are below 32,768. The system takes the ports of outgoing connections from above that number, and so could take one of
-/// those before its server has started.
+/// They are below 32,768. The system uses higher ports for outgoing connections, so it could take such a port before its server
+/// has started.
 pub(crate) fn free_ports<const N: usize>() -> [u16; N] {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     // Other test processes begin at other ports.
