@@ -109,7 +109,8 @@ pub enum StartError {
 
 impl Server {
     /// Prepares the directory for a server of a new ensemble, and starts the server. Call this only for the first start of each server, for
-    /// example behind a flag of your program. Then call [`start`](Self::start), also if the server has lost its disk.
+    /// example behind a flag of your program. For every later start, call [`start`](Self::start) instead, even if the
+    /// server has lost its disk.
     ///
     /// # Errors
     ///
@@ -159,7 +160,7 @@ impl Server {
     ///
     /// Returns an error if the client's options are invalid. The default options, which this uses, are valid.
     pub fn client(&self) -> Result<Client, ClientError> {
-        // The seed only spreads the attempts of many clients over time.
+        // A fixed seed is enough. It only spreads retries over time, and this client retries within its own process.
         self.client_with(ClientOptions::new([0; 32]))
     }
 

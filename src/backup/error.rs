@@ -6,8 +6,8 @@ use crate::node::NodeStopped;
 use crate::peer::UnsupportedLevel;
 use crate::storage::StorageError;
 
-/// Why a backup could not be made or restored. Neither a backup file nor the data of a server was changed,
-/// unless only the last step of saving a backup failed: the sync of its directory.
+/// Why a backup could not be made or restored. No backup file and no data of a server was changed, with one exception.
+/// The last step of saving a backup syncs its directory. If only that step failed, the new file is already in place.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
 pub enum BackupError {

@@ -7,7 +7,8 @@ use super::{BackupError, BackupFacts};
 
 use crate::storage::fs::{File, FileSystem as _, OsFileSystem};
 
-/// How many bytes are written between two syncs. A single sync of a large file would delay those of a server's log.
+/// How many bytes are written between two syncs. Syncing a large file all at once would delay the syncs of a server's
+/// log.
 const SYNC_DISTANCE: u64 = 16 << 20;
 
 /// A backup file that is being written, for example from the bytes of a [`Backup`](super::Backup).
@@ -72,8 +73,8 @@ impl BackupFile {
     /// # Errors
     ///
     /// Returns an error if the backup is incomplete or damaged, or the file cannot be written. An older file of this
-    /// name is unchanged, unless only the last step failed, the sync of the directory. Then the name refers to the new
-    /// backup, but may refer to the older one again after a power cut.
+    /// name is unchanged, with one exception. The last step syncs the directory. If only that step failed, the name
+    /// refers to the new backup, but may refer to the older one again after a power cut.
     pub fn finish(self) -> Result<BackupFacts, BackupError> {
         self.file.sync_data().map_err(self.to_error())?;
         let facts = check(self.path.with_file_name(&self.part))?;

@@ -73,7 +73,8 @@ impl NewEnsemble {
         let voters = VoterList::equal([options.server]);
         let storage = FileStorage::open_inline(into, options)?;
         let found = complete(storage.recover())?;
-        // Refuse a formatted directory too: its server may vote, so after an interruption it could found an empty ensemble.
+        // Refuse a formatted directory too, even if it has no data. Its server is allowed to vote. If the restore were
+        // interrupted, that server could start a new, empty ensemble.
         let is_new = found.disk_state != DiskState::Intact
             && (found.tip(), found.accepted_epoch) == (Zxid::ZERO, Epoch::ZERO);
         if !is_new {

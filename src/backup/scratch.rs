@@ -9,7 +9,7 @@ use crate::storage::fs::{DirLock, File, FileSystem};
 /// A copy-on-write view of a directory: all changes stay in memory and are lost when the view is dropped. Only the lock
 /// file is real.
 ///
-/// It is for data of which there is no other copy. Opening a storage repairs its files, and so could remove something.
+/// It protects data that has no other copy. Opening a storage repairs its files, and a repair could remove data.
 pub(super) struct ScratchFileSystem {
     real: Arc<dyn FileSystem>,
     files: Mutex<BTreeMap<String, Entry>>,

@@ -19,7 +19,8 @@ use crate::storage::StorageError;
 /// A backup that is being made: the bytes of its file, as a stream.
 ///
 /// It is complete only if the stream ends without an error. [`BackupFile`] and [`check`](super::check) detect an
-/// incomplete one. Until this is dropped, the server keeps running, and keeps the data of the backup for up to an hour.
+/// incomplete one. Until it is dropped, this value holds a handle to the server, which keeps the server running. The
+/// server keeps the data that the backup needs for up to an hour.
 #[must_use = "nothing is saved unless the stream is read"]
 pub struct Backup {
     facts: BackupFacts,
@@ -66,7 +67,8 @@ impl Backup {
     ///
     /// # Errors
     ///
-    /// Returns an error if the server or the file fails. An older file of this name is unchanged.
+    /// Returns an error if the server or the file fails. An older file of this name is unchanged, unless only the
+    /// final sync of the directory failed.
     pub async fn save(self, file: impl Into<PathBuf>) -> Result<BackupFacts, BackupError> {
         let file = file.into();
         let (done, saved) = oneshot::channel();

@@ -24,7 +24,7 @@ impl Survivor {
     /// Reads and checks the data in `dir`. `options` name the server.
     ///
     /// If files are damaged, the intact part before the damage counts. A [conflict](StorageError::Conflict) between two
-    /// histories is ignored, because recovering a server chooses its history.
+    /// histories is ignored: by recovering this server, the caller chooses this server's history.
     ///
     /// # Errors
     ///

@@ -182,7 +182,8 @@ impl ClientDriver {
         Ok(true)
     }
 
-    /// Leaves a server that lacks what the client has seen. Ends the session if the other servers do too.
+    /// Disconnects from a server that lacks transactions that the client has seen. Ends the session if all servers in a
+    /// row have refused the client for this reason.
     fn handle_other_history(&mut self, now: Time) -> Result<(), SessionEnd> {
         tracing::warn!(
             session = ?self.session.id(), server = self.server,
@@ -238,8 +239,8 @@ impl ClientDriver {
     /// from a server. `None` if it never does. Only the leader expires sessions, and it may have received a message of
     /// the client after that delivery. The extra third allows for this.
     ///
-    /// Without [`expire_locally`](ClientOptions::expire_locally), the client does this only while it closes the
-    /// session, and only if no other call waits for an answer.
+    /// Without [`expire_locally`](ClientOptions::expire_locally), this deadline applies only while the client closes
+    /// the session, and only if no other call waits for an answer.
     fn local_expiry(&self) -> Option<Time> {
         let is_connected = matches!(self.connection, ConnectionState::Connected { .. });
         let may_expire = self.options.expire_locally || self.session.is_only_closing();

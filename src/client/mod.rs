@@ -187,8 +187,9 @@ impl Client {
         self.handle.shared.states()
     }
 
-    /// Returns the time, on the client's clock, until which the quorum certainly keeps the session: the session timeout
-    /// after the last confirmed heartbeat was sent. `None` before there is a session.
+    /// Returns the time, on the client's clock, until which the quorum certainly keeps the session. This is the send
+    /// time of the last confirmed heartbeat or connect request, plus the session timeout. Returns `None` before there
+    /// is a session.
     ///
     /// The session exists until this time, even if no server can be reached. After it, the quorum may have ended the
     /// session and given its locks to others.

@@ -61,7 +61,8 @@ pub(super) enum WatchStart {
     After(Zxid),
 }
 
-/// The quorum's reply to a call, and the one-shot watch that it registered or the node that it created for an owner.
+/// The quorum's reply to a call. Includes the one-shot watch if the call registered one, and the `OwnedNode` if the
+/// call created one.
 #[derive(Debug)]
 pub(super) struct CallOutcome {
     pub(super) zxid: Zxid,

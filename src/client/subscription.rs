@@ -11,8 +11,8 @@ pub(super) struct Subscription {
     mailbox: Mailbox<WatchItem>,
     /// The stream has received all events up to this zxid.
     since: Zxid,
-    /// The events of the newest transaction after `since` that the stream has received. The transaction may have
-    /// more.
+    /// The events that the stream has received from its newest transaction, if that is later than `since`. More events
+    /// of that transaction may still be missing.
     newest: Vec<WatchEvent>,
     /// Whether the watch is registered at the server that the client is connected to.
     is_live: bool,
@@ -66,8 +66,8 @@ impl Subscription {
     /// Handles the server's answer that the watch is registered again. `missed` are all events after
     /// [`since`](Self::since), up to `now`.
     pub(super) fn resumed(&mut self, missed: Vec<WatchEvent>, now: Zxid) {
-        // The stream has these events already. `missed` usually begins with them, in the same order. The list is reversed
-        // so that each match is usually removed from its end, which is cheap.
+        // The stream already has the events in `newest`, so they are skipped. `missed` usually begins with them, in the
+        // same order. `known` is reversed so that a match is usually its last element, which is cheap to remove.
         let mut known: Vec<_> = std::mem::take(&mut self.newest).into_iter().rev().collect();
         for event in missed {
             let is_of_newest = known.first().is_some_and(|known| known.zxid == event.zxid);

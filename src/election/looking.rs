@@ -126,8 +126,8 @@ impl Looking {
     /// Returns whether this server has links in both directions to a quorum of looking servers, itself included, that
     /// could vote for it.
     ///
-    /// No server votes for a candidate with an older history than its own. A candidate that needs such a vote must not
-    /// block those that do not need it. (SCN-28)
+    /// Servers with a newer history do not count, because they never vote for this server. If they counted, a candidate
+    /// that cannot win could block one that can. (SCN-28)
     pub(super) fn can_reach_quorum(&self, config: &ElectionConfig) -> bool {
         let has_vote = config.quorum.weight(config.server) > 0;
         let Some(own) = self.candidate.filter(|_| has_vote) else { return false };
@@ -143,10 +143,10 @@ impl Looking {
         })
     }
 
-    /// Returns the candidate to vote for at `now`: the one with the largest vote among this server and those that it
-    /// hears, that hear it, and whose history is not older.
+    /// Returns the candidate to vote for at `now`: the one with the largest vote. The choice is between this server and
+    /// the peers that have links to it in both directions and a history at least as new as its own.
     ///
-    /// If some of them seem to reach a quorum, the others come last once their grace period is over.
+    /// A candidate that reaches no quorum after its grace period is passed over, if another one seems to reach one.
     pub(super) fn best_candidate(&self, config: &ElectionConfig, round: u64, now: Time) -> Option<Vote> {
         let own = self.candidate?;
         let others = self.candidates(round).filter(|(_, _, vote)| vote.freshness() >= own.freshness());
@@ -204,9 +204,9 @@ impl Looking {
 
     /// Returns the leader to join at `now`, if there is one that reports that it leads and hears this server.
     ///
-    /// A leader of an earlier epoch than this server's was replaced, or will soon have a later epoch. So this server
-    /// does not join it at first. If a quorum still follows it after the grace period, there are two histories. Then
-    /// this server joins, so that the leader detects the conflict.
+    /// If a leader's epoch is older than this server's, that leader has been replaced or is about to start a new epoch.
+    /// So this server does not join it at first. If a quorum still follows it after the grace period, their history
+    /// conflicts with this server's. Then this server joins, so that the leader detects the conflict.
     pub(super) fn joinable_leader(
         &self,
         config: &ElectionConfig,

@@ -106,8 +106,9 @@ impl Election {
     /// All earlier notifications are forgotten, so that a leader that has died is not elected again by old votes.
     ///
     /// `candidate` describes this server's durable history; its `sid` is always set to this server. Pass `None` if the
-    /// server may have lost data. It then looks for a leader, but votes for nobody and is never counted. The same
-    /// applies to an observer and to a voter of weight 0, until a server with a later epoch asks for its vote.
+    /// server may have lost data. It then looks for a leader, but votes for nobody and is never counted. An observer or
+    /// a voter of weight 0 does not vote either. But if it has a `candidate`, it starts to vote when a candidate with a
+    /// later epoch asks for its vote: it may have become a voter in that epoch.
     pub fn start(&mut self, now: Time, candidate: Option<Vote>) {
         let has_vote = self.config.quorum.weight(self.config.server) > 0;
         let history = candidate.map(|candidate| Vote { sid: self.config.server, ..candidate });
@@ -328,7 +329,8 @@ impl Election {
         self.try_lead(now);
     }
 
-    /// Joins a leader that is confirmed, or that has reported for the whole finalise wait that it leads.
+    /// Joins a server that reports that it leads. Joins at once if a quorum or this server's own vote confirms that
+    /// leader, and otherwise after the finalise wait.
     fn try_join(&mut self, now: Time) -> bool {
         let Some(looking) = &mut self.looking else { return false };
         let Some(found) = looking.joinable_leader(&self.config, self.round, self.vote, now) else {
@@ -387,7 +389,8 @@ impl Election {
     /// Asks all voters for an answer, forgets those that have not answered for long, and doubles the interval.
     fn ask_voters(&mut self, now: Time) {
         let Some(looking) = &mut self.looking else { return };
-        // Also ask the servers that receive votes: they may be new voters, and their last notifications must expire too.
+        // Also ask every server that this server or a peer votes for. It may be a new voter that is unknown here. And
+        // its last notification can expire only if it leaves requests unanswered.
         let voted_for = looking.voted_for().chain(self.vote.map(|vote| vote.sid));
         let voters: BTreeSet<_> = self.config.quorum.voters().chain(voted_for).collect();
         for voter in voters {
@@ -448,9 +451,10 @@ impl Election {
 impl Election {
     /// Moves all times of the machine from `now` to `to`, a fixed instant that is at least a grace period after zero.
     ///
-    /// Each deadline stays as far ahead as it was. A start time that is longer ago than the grace period becomes
-    /// exactly that long ago, which makes no difference. The generator restarts, but it only draws the jitter of
-    /// intervals. So if the intervals are too short for jitter, the machine behaves exactly as before.
+    /// Each deadline stays as far ahead as it was. The age of each start time is capped at the grace period. This
+    /// changes nothing, because ages are only compared with that period. The random number generator is reset, but it
+    /// is only used for the jitter of intervals. So if the intervals are too short for jitter, the machine behaves
+    /// exactly as before.
     pub(crate) fn shift_clock(&mut self, now: Time, to: Time) {
         let grace = self.config.grace();
         self.rng = SeededRng::seed_from_u64(0);

@@ -23,15 +23,15 @@
 //!    reports that it leads, so no server waits for a leader that died or changed its vote before it led. A server
 //!    joins at once if it voted for this leader or a quorum confirms it, otherwise after another finalise wait.
 //! 3. *A candidate that reaches no quorum gives way to one that does.* Every notification reports whether its sender
-//!    has links in both directions to a quorum of looking servers. After a grace period, a candidate without them loses
-//!    against one with them, whatever their votes are. So a server can win if it is the only one that reaches a majority,
-//!    where ZooKeeper would elect the unreachable server with the larger id again and again. But no server ever votes for
-//!    a candidate with an older history than its own.
+//!    has links in both directions to a quorum of looking servers. After a grace period, a candidate without such links
+//!    loses against a candidate that has them, even if it ranks higher. So a server can win if it is the only one that
+//!    reaches a majority. In that case ZooKeeper would elect the unreachable server with the larger id again and again.
+//!    But no server ever votes for a candidate with an older history than its own.
 //! 4. *No server waits for a process that is known to have ended.* If the host can detect this, a candidate that has
 //!    the votes of all other voters leads without the finalise wait.
 //!
-//! One limit remains. If only one server reaches a quorum, and too many of the others cannot vote for it because their
-//! history is fresher, no server is elected until a link heals or that server has been synchronised.
+//! One limit remains. Suppose that only one server reaches a quorum. Servers with a fresher history cannot vote for it.
+//! If there are too many of them, no server is elected until a link heals or that server has been synchronised.
 //!
 //! # Guarantees
 //!

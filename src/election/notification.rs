@@ -32,8 +32,9 @@ pub struct Notification {
     pub vote: Option<Vote>,
     /// The sender as a candidate, while it is looking. `None` if it must not be elected and its vote must not count.
     pub candidate: Option<Vote>,
-    /// Whether the sender hears the receiver: it has received a notification from it recently, and since it began to
-    /// look. Always true for a settled server, which sends notifications only to servers that it hears.
+    /// Whether the sender hears the receiver: a notification from the receiver has arrived recently, during the
+    /// sender's current election. Always true for a settled server, which sends notifications only to servers that it
+    /// hears.
     pub hears_you: bool,
     /// Whether the sender has links in both directions to a quorum of looking voters that could vote for it, including
     /// itself. Always false for a settled server.

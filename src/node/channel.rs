@@ -117,7 +117,8 @@ impl<T> ChannelState<T> {
     }
 }
 
-/// Registers the task. Like [`wake`], it releases the lock before it drops a waker, which may own an end of the channel.
+/// Registers the task's waker. Like [`wake`], this releases the lock before it drops a waker. That waker may own an end
+/// of the channel, and dropping an end takes the lock.
 fn wait<T, R>(mut state: MutexGuard<'_, ChannelState<T>>, context: &Context<'_>) -> Poll<R> {
     if !state.waiting.as_ref().is_some_and(|known| known.will_wake(context.waker())) {
         let _previous = state.waiting.replace(context.waker().clone());

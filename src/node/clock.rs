@@ -186,7 +186,8 @@ impl Future for Sleeper {
     }
 }
 
-/// Releases the lock, and only then drops the waker. It may own a task that owns another sleep.
+/// Releases the lock, and only then drops the waker. The waker may own a task that owns another sleep, and dropping
+/// that sleep takes the lock.
 fn release(table: MutexGuard<'_, Table>, waker: Option<Waker>) {
     drop(table);
     drop(waker);

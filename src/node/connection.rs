@@ -54,8 +54,9 @@ pub enum OpenError {
 /// Requests are answered in order. The first delivery is [`Delivery::Connected`], then replies and watch events follow, and
 /// [`Delivery::Closed`] is the last.
 ///
-/// While a client leaves too many bytes waiting, its requests wait too. If its queue becomes full nevertheless, or the bytes that wait
-/// for all clients reach their limit, the connection is closed as [`Overloaded`](CloseReason::Overloaded).
+/// While too many bytes of deliveries wait for a client, the server does not read its requests. If the queue of
+/// deliveries still becomes full, the connection is closed as [`Overloaded`](CloseReason::Overloaded). That can also
+/// happen when the deliveries of all clients together exceed their limit.
 ///
 /// Dropping the connection, or its [`Requests`] half, disconnects the client. The session continues until it expires.
 #[derive(Debug)]
@@ -241,7 +242,8 @@ impl Deliveries {
     }
 }
 
-/// The client takes no more deliveries. The waiting ones stop counting, and the server does not wait for the client.
+/// The client takes no more deliveries. The waiting ones no longer count towards the memory limits, and no longer keep
+/// the server from reading the client's requests.
 impl Drop for Deliveries {
     fn drop(&mut self) {
         self.unsent.cut_off();

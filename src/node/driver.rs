@@ -40,8 +40,9 @@ use crate::types::{ClientId, Lane, Now, PersistId, ServerId, Time};
 const MAX_INPUTS: usize = 1_024;
 
 /// How long a turn may process requests. A read takes time in proportion to the size of its result, and meanwhile no message is
-/// processed. With this limit, heartbeats wait for one slice and one request, and not for all waiting requests. (The peer itself
-/// divides the work that waited for a write.) After this time, other tasks of the executor run too.
+/// processed. With this limit, a heartbeat waits at most for this time plus one request, and not for all waiting
+/// requests. (Reads that are queued behind a write are not covered: the peer itself answers them in batches.) After
+/// this time, the driver also yields to other tasks of the executor.
 const TIME_SLICE: Duration = Duration::from_millis(2);
 
 /// How often the storage is asked to free space while the disk is full.
@@ -91,7 +92,7 @@ pub(super) struct Driver {
     clients: BTreeMap<ClientId, Outbound>,
     wakes: DelayedWakes,
     held: HeldRequests,
-    /// When the driver last reported to the peer the clients whose requests it holds back.
+    /// When the driver last passed `Input::KeepAlive` to the peer for the clients whose requests it holds back.
     held_reported_at: Time,
     /// The running calls of the storage.
     io: FuturesUnordered<BoxFuture<'static, EndedCall>>,
@@ -524,7 +525,8 @@ impl Future for Driver {
                 monitor.worked(work);
                 monitor.turn(now, &self.peer.status(now));
             }
-            // The monitor sees the last turn of a peer that halts, too: its replies were sent.
+            // If the peer has halted, return the error only now. The monitor must see this last turn too, because its
+            // replies were sent.
             had_outputs?;
             if any {
                 self.answer_status_waiters(now);

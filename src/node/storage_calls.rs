@@ -3,8 +3,9 @@ use std::time::Duration;
 
 use crate::types::Time;
 
-/// How many checks fit into the time limit. A call counts as hung once more than this many checks have found it running. So
-/// after a jump of the clock, or a pause of the whole machine, a running call still gets time to end.
+/// How many checks fit into the time limit. A call counts as hung when the number of checks that found it running
+/// exceeds this. A jump of the clock, or a pause of the whole machine, adds only one check. So a running call still
+/// gets time to end.
 const CHECKS: u32 = 4;
 
 /// The running calls of the storage, and the limit on how long each may take.

@@ -70,7 +70,7 @@ impl Unsent {
         self.len.fetch_add(len, Ordering::AcqRel);
     }
 
-    /// Subtracts `len`, or what is left after the client was cut off.
+    /// Subtracts `len` bytes, but stops at zero: a cut-off may already have subtracted them.
     pub(super) fn remove(&self, len: usize) {
         let mut before = self.len();
         while let Err(now) = self.len.compare_exchange_weak(

@@ -83,8 +83,9 @@ pub struct Limits {
     pub request_work: u64,
     /// How many unanswered requests one client may have, not counting heartbeats. At most 1,024.
     pub requests_per_client: usize,
-    /// How many bytes of answers to numbered writes a session may have before its client acknowledges them. Above this,
-    /// new writes are refused with `Throttled`. The last accepted write may exceed it.
+    /// How many bytes of unacknowledged answers the servers keep for one session. They keep the answer to each numbered
+    /// write until the client acknowledges it. Above this, new writes are refused with `Throttled`. The last accepted
+    /// write may exceed it.
     pub answers_len: usize,
     /// How many requests may wait at a leader before it refuses more with `Throttled`.
     pub outstanding: usize,
@@ -117,8 +118,9 @@ pub struct Limits {
     /// between half of this and all of it, so that the servers do not write their snapshots at the same time.
     /// In a large tree the limit is multiplied by the number of nodes divided by 400,000, rounded down.
     pub snapshot_every: u64,
-    /// The largest number of bytes of transactions between two snapshots, drawn in the same way. If the state itself is
-    /// larger, its size is used instead. This bounds the log that a server reads when it starts.
+    /// The largest number of bytes of transactions between two snapshots. A server draws a random limit as for
+    /// `snapshot_every`. If the state is larger than this value, the size of the state is used instead. This bounds the
+    /// log that a server reads when it starts.
     pub snapshot_len: u64,
     /// The size of a snapshot chunk in bytes. At most 4 MiB.
     pub snapshot_chunk: usize,

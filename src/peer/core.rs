@@ -25,7 +25,7 @@ pub(super) struct Core {
     /// memory with messages and keep it allocated.
     pub(super) message_encoder: Encoder,
     pub(super) outputs: VecDeque<Output>,
-    /// The work done so far, without the visits that the current tree counts itself.
+    /// The work done so far, except for visits of nodes in the current tree. The tree has its own counter for those.
     pub(super) work_done: u64,
 }
 

@@ -84,8 +84,8 @@ impl Peer {
         if self.replica.changes.iter().any(|change| concerns_members(&change.path)) {
             // After a restart, this server must know the addresses of all voters.
             self.core.zab.persist_committed();
-            // Not while this server catches up with a leader: an older list of members might not contain that leader. The
-            // members are refreshed when the server starts to serve.
+            // Do not refresh the members while this server catches up with a leader: an older list might not contain
+            // that leader. The members are refreshed when the server starts to serve.
             if self.is_serving() || self.role == Role::Looking {
                 self.refresh_members();
             }

@@ -14,7 +14,7 @@ pub enum Detail {
     Counts,
     /// Also lists, which are built in several steps. Their memory use is proportional to their length.
     Lists,
-    /// Like `Lists`, but only with paths that every client could find.
+    /// Like `Lists`, but omits each path that is below a node that not everyone may read.
     PublicLists,
 }
 

@@ -15,8 +15,8 @@ impl Peer {
         }
     }
 
-    /// Sends a request to the leader, or handles it if this server leads. Returns whether there is a leader, or none is needed because
-    /// this server is read-only.
+    /// Sends a request to the leader, or handles it if this server leads. A read-only server answers the request
+    /// itself. Returns `false` if the request was neither sent nor handled.
     pub(super) fn send_to_leader(&mut self, request: LeaderRequest) -> bool {
         if self.is_read_only(self.core.now.time) {
             self.answer_without_leader(request);
@@ -192,7 +192,7 @@ impl Peer {
         }
     }
 
-    /// Sends the client's requests to the leader that no longer have to wait for a linearizable read or a sync.
+    /// Forwards the client's requests that waited behind a linearizable read or a sync and may now go to the leader.
     pub(super) fn release_requests(&mut self, client: ClientId) {
         while let Some(request) = self.clients.next_released(client) {
             self.forward(client, request);

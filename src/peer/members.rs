@@ -36,7 +36,7 @@ pub(super) struct Members {
     received: Option<(Zxid, Arc<Ensemble>)>,
     /// The servers that this one exchanges messages with, and their addresses.
     pub(super) known: Arc<Ensemble>,
-    /// The addresses that the host has.
+    /// The addresses that were last passed to the host. At the start, those in the configuration.
     addresses: BTreeMap<ServerId, String>,
     /// Whether some of these belong to servers that are no longer members.
     has_removed: bool,
@@ -160,8 +160,8 @@ impl Peer {
         members.read(&self.core);
         let leader = self.core.zab.leader().filter(|leader| members.known.member(*leader).is_none());
         if !self.is_serving() || leader.is_some() {
-            // The nodes may be outdated. A server that they lack may be the leader. Or the leader was removed, and has not
-            // handed over yet.
+            // Keep the servers that were known before, because the leader may be one of them. Either the znodes are
+            // outdated and do not list the leader, or the leader was removed and has not handed over yet.
             let mut known = (*before).clone();
             known.extend([&*members.known]);
             members.known = Arc::new(known);

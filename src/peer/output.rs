@@ -357,7 +357,7 @@ pub enum PeerEvent {
         voters: VoterList,
     },
     /// The server is configured to run alone, and left its ensemble. It may not have had all of the ensemble's data.
-    /// The data of both is kept separately from now on.
+    /// From now on, this server and the ensemble have separate data.
     BecameStandalone {
         /// The ensemble that it left, with its voters as far as this server knew them.
         previous: Membership,
@@ -399,7 +399,7 @@ pub struct Status {
     pub missing: Option<MissingVoters>,
     /// The current leader, if there is one.
     pub leader: Option<ServerId>,
-    /// The last epoch whose initial history this server has completely.
+    /// The last epoch in which this server has synchronised: it has the whole history that the epoch began with.
     pub epoch: Epoch,
     /// The last entry of its durable log.
     pub logged: Zxid,

@@ -8,9 +8,9 @@ use crate::types::{Acl, ErrorCode, Identity, Refusal, Write};
 /// frame.
 pub(super) const MAX_SIZE: usize = codec::MAX_BODY_LEN / 2;
 
-/// An upper limit, in bytes, for the fields of an operation besides its path, data and ACL, and for those of an ACL
-/// entry besides its text. It holds for the encoded size, and also for the size that a decoder counts, in which numbers
-/// have their full length.
+/// An upper limit for the overhead of one operation or one ACL entry, in bytes. The overhead is everything except the
+/// operation's path, data and ACL, or except the entry's text. The limit holds for the encoded size. It also holds for
+/// a decoder, which counts each number at its full length.
 const OVERHEAD: usize = 96;
 
 /// The lowest cost of an expensive write. All others are limited by their number and size.

@@ -93,7 +93,7 @@ impl Quorum {
         self.system.weight(server)
     }
 
-    /// Returns whether the servers for which `has` is true are a quorum. Without voters that have weight, nothing is.
+    /// Returns whether the servers for which `has` is true are a quorum. Always returns `false` if no voter has weight.
     #[must_use]
     pub fn is_reached(&self, has: impl Fn(ServerId) -> bool) -> bool {
         self.system.is_reached(&has)

@@ -9,7 +9,7 @@ use crate::types::ServerId;
 pub(super) enum QuorumSystem {
     /// More than half of these voters.
     Majority(Vec<ServerId>),
-    /// More than half of the groups that have weight, and of the weight in each of them.
+    /// More than half of the groups that have weight. A group counts if more than half of its weight agrees.
     Groups(Vec<Group>),
     /// A quorum of each.
     Both(Box<(QuorumSystem, QuorumSystem)>),
@@ -90,7 +90,8 @@ impl QuorumSystem {
                 let values = groups_with_weight(groups).map(|group| group.largest_reached(of));
                 with_descending(count, None, values, |values| reached_by_majority(values))
             }
-            // Both have reached a value if it is at most the largest one of each. `None` is less than every value.
+            // A value counts only if both quorums have reached it, so take the smaller result. `None` is less than
+            // every value.
             Self::Both(both) => both.0.largest_reached(of).min(both.1.largest_reached(of)),
         }
     }
@@ -129,7 +130,7 @@ fn groups_with_weight(groups: &[Group]) -> impl Iterator<Item = &Group> {
     groups.iter().filter(|group| group.weight > 0)
 }
 
-/// Returns the largest value that more than half of the values are equal to or above. The slice is in descending order.
+/// Returns the largest `v` such that more than half of the values are at least `v`. The slice is in descending order.
 fn reached_by_majority<T: Copy>(descending: &[Option<T>]) -> Option<T> {
     descending.get(descending.len() / 2).copied().flatten()
 }

@@ -64,7 +64,8 @@ impl DoubleBarrier {
                 return Ok(BarrierMember { place, barrier: self.clone(), group });
             }
             match (waiting.get(count.saturating_sub(1)), inside.last()) {
-                // The member that completes the group lets it enter.
+                // Too few members wait. The member that completes the group will write the barrier's node, which fires
+                // this watch.
                 (None, _) => drop(node.watch.await?),
                 (Some(_), Some((_, name))) => {
                     drop(node.watch);
@@ -120,8 +121,8 @@ impl BarrierMember {
             let names = BTreeSet::from_iter(names(&client, &path).await?);
             group.retain(|member| names.contains(member));
             let (first, last) = (group.first(), group.last());
-            // The first member stays until the others have left. So the others all wait for its node, and it waits for
-            // one node at a time.
+            // The first member stays until the others have left. The others all wait for the first member's node. The
+            // first member waits for their nodes, one at a time.
             let stays = first == Some(&own) && last != first;
             if let Some(place) = place.take_if(|_| !stays) {
                 place.leave().await?;

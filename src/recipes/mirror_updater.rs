@@ -158,7 +158,8 @@ impl Scope {
         path.elements().skip(self.root.elements().count()).count() <= self.levels
     }
 
-    /// Registers a watch and then reads all nodes. So each change is in what was read, or has an event, or both.
+    /// Registers a watch and then reads all nodes. So no change is missed: the read sees it, or the watch reports it,
+    /// or both.
     async fn watch_and_read(&self) -> Result<(LatestEvents, FoundNodes), ClientError> {
         let watch = self.client.watch(&self.root);
         let watch = if self.levels == 0 { watch } else { watch.recursive() }.await?;

@@ -12,7 +12,8 @@ use crate::types::{CreateMode, ErrorCode, SessionId, WatchEventKind, ZnodePath, 
 
 use super::RecipeError;
 
-/// Limits the attempts to create a node. After the first, parents are missing only if another client deletes them.
+/// Limits the attempts to create a node. The first attempt creates missing parents. They are missing at a later attempt
+/// only if they were deleted again.
 const MAX_ATTEMPTS: usize = 10;
 
 /// How many bytes of a contender's data are read as its name.
@@ -56,8 +57,8 @@ impl Contender {
 /// Returns the contenders for the lock or leadership at `path`, in their order: the first one holds it.
 ///
 /// For a [`RwLock`](super::RwLock), the names of the nodes contain `__READ__` or `__WRIT__`: all readers before the first
-/// writer hold it. For a [`Semaphore`](super::Semaphore), pass the path of its node `leases`: the first contenders, as
-/// many as there are permits, have one.
+/// writer hold it. For a [`Semaphore`](super::Semaphore), pass the path of its node `leases`: with `n` permits, the
+/// first `n` contenders each hold a permit.
 ///
 /// # Errors
 ///
@@ -274,8 +275,8 @@ pub(super) async fn within<T, E>(
 
 /// Returns the names of the children; none if the node does not exist.
 pub(super) async fn names(client: &Client, path: &ZnodePath) -> Result<Vec<Box<str>>, ClientError> {
-    // A list of a million names does not fit into one reply. A node that came before a contender's own is on one of the
-    // pages, because it existed before the first page was read.
+    // The names are read in pages, because a million names do not fit into one reply. Paging cannot miss a node in
+    // front of the caller's own node: such a node already existed before the first page was read.
     let names = client.child_pages(path, NAMES_PER_PAGE).try_collect().await;
     Ok(if_exists(names)?.unwrap_or_default())
 }

@@ -223,7 +223,8 @@ impl Keeper {
             }
             multi = multi.create(&self.path, &self.data, CreateMode::EPHEMERAL);
             if old_version == Some(0) {
-                // Gives the new node another version than the old one had, so that an update of the old one fails.
+                // The old node had version 0, and so does a new one. Raise the new node's version, so that a late
+                // update meant for the old node fails its version check.
                 multi = multi.set(&self.path, &self.data, ExpectedVersion::Any);
             }
             match (multi.await, self.path.parent()) {

@@ -58,8 +58,8 @@ impl RwLock {
 
     /// Waits until this client can read. Dropping the future before that leaves nothing behind.
     ///
-    /// Readers do not exclude each other. So if you pass [tokens](Guard::token) to what the lock protects, compare them
-    /// only with those of writers.
+    /// Readers do not exclude each other. So a protected resource that checks [tokens](Guard::token) should compare a
+    /// reader's token only with the tokens of writers.
     ///
     /// # Errors
     ///

@@ -80,8 +80,8 @@ impl Semaphore {
     ///
     /// Returns the same errors as [`acquire`](Self::acquire).
     pub async fn try_acquire(&self) -> Result<Option<Guard>, RecipeError> {
-        // Does not wait for `turn`: another client may hold it only because it is about to take one of several free
-        // permits.
+        // Skips the `turn` lock. A permit can be free even while another client holds that lock: that client may be
+        // about to take one of several free permits.
         let place = self.join().await?;
         if place.count_in_front(PERMIT).await? < self.permits {
             return Ok(Some(Guard::new(place)));

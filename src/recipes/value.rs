@@ -8,8 +8,8 @@ use super::place::{create_with_containers, if_exists};
 
 /// A value that several clients change without losing each other's updates.
 ///
-/// Do not delete the node while clients change the value. The versions of a new node start again, so a change of the
-/// deleted value could be written to the new node.
+/// Do not delete the node while clients change the value. A new node starts again at version 0. So an update based on
+/// the deleted value could pass the version check and overwrite the new node.
 ///
 /// ```
 /// # use quorate::client::Client;

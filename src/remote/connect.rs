@@ -48,7 +48,8 @@ impl Client {
     /// # Errors
     ///
     /// Returns an error if the text is invalid, or if no server accepts the client and trying again cannot help, for example because of an
-    /// invalid certificate. As long as one of the servers is only unreachable, this keeps trying, and logs a warning.
+    /// invalid certificate. An unreachable server is not such an error. While at least one server is unreachable, this
+    /// keeps trying and logs a warning.
     pub async fn connect(servers: &str) -> Result<Self, ConnectError> {
         Self::connect_with(servers, ConnectOptions::new()?).await
     }

@@ -5,7 +5,8 @@ use crate::node::Delivery;
 use crate::peer::{Answer, Reply, Request, SessionRequest, WatchRequest};
 use crate::types::{ErrorCode, Read, ReadResult, Write};
 
-/// The largest number of operations or paths in one request. In memory, each takes up to 100 times as much as in a message.
+/// The largest number of operations or paths in one request. Once decoded, an item takes up to 100 times as much memory
+/// as its encoded form.
 const MAX_ITEMS: usize = 20_000;
 
 /// What a client sends after its greeting. The server sends [`Delivery`](crate::node::Delivery)s.

@@ -49,7 +49,8 @@ const BATCH_LEN: usize = 64 << 10;
 /// A request that takes this long to decode is slow.
 const SLOW: Duration = Duration::from_millis(1);
 
-/// The longest pause after a long request, in case the process was suspended while it was decoded.
+/// The longest pause after a long request. The pause grows with the measured decoding time, which is far too long if
+/// the process was suspended meanwhile.
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
 /// How long a client with a session may be silent. The node ends the session much earlier.
@@ -263,8 +264,8 @@ impl RemoteClients {
         }
     }
 
-    /// Decodes a long request. If decoding the client's last one took long (`is_slow`), this one waits for its turn, so that other clients are
-    /// not delayed.
+    /// Decodes a long request. `is_slow` is whether the client's previous long request was slow to decode. If so, this
+    /// call first waits for the `long_requests` lock, so that other clients are not delayed.
     async fn decode_long(&self, frame: Bytes, is_slow: &mut bool) -> Result<ClientMessage, ServeError> {
         let _turn = if *is_slow { Some(self.long_requests.lock().await) } else { None };
         let began = Instant::now();

@@ -28,8 +28,9 @@ const NAMES: &[(&str, &str)] = &[
     ("0.9.2342.19200300.100.1.1", "UID"),
 ];
 
-/// Returns the subject of a DER-encoded certificate as text. The format is that of Java's `X500Principal.getName()`, with the last part
-/// first, because ZooKeeper compares subjects in that format. Returns `None` if the certificate cannot be parsed.
+/// Returns the subject of a DER-encoded certificate as text. Uses the format of Java's `X500Principal.getName()`,
+/// because ZooKeeper compares subjects in that format. It lists the parts of the name in reverse order. Returns `None`
+/// if the certificate cannot be parsed.
 pub(super) fn subject(certificate: &[u8]) -> Option<String> {
     let certificate = Vec::<AnyRef<'_>>::from_der(certificate).ok()?;
     let fields: Vec<AnyRef<'_>> = certificate.first()?.decode_as().ok()?;
@@ -70,8 +71,9 @@ fn attribute(attribute: AnyRef<'_>) -> Option<String> {
     Some(text)
 }
 
-/// Decodes a value as UTF-8, as Java does for each of these types, even those with another encoding. Java replaces invalid bytes, which
-/// can give two subjects the same text. So here a value with invalid bytes does not count as text.
+/// Decodes a value as UTF-8. Java does that for every type in `TEXTS`, even for types that use another encoding. Java
+/// replaces invalid bytes, which can give two subjects the same text. So here a value with invalid bytes does not count
+/// as text.
 fn text_of(value: &[u8]) -> Option<&str> {
     let value = AnyRef::from_der(value).ok().filter(|value| TEXTS.contains(&value.tag()))?;
     std::str::from_utf8(value.value()).ok()

@@ -21,15 +21,16 @@ pub fn negotiate_timeout(requested_millis: u32, min: Duration, max: Duration) ->
 /// rounds deadlines up to multiples of a tick to save work. Here that work is cheap: a touch writes one field, and a
 /// session moves to its new place in the queue only when its old deadline comes.
 ///
-/// *The stall guard.* A leader that was suspended, or that its host did not call, received nothing in the meantime. Its
-/// clients must not lose their sessions for that. So every method with a `now` argument compares it with the time of
-/// the previous call. If the gap is longer than the stall guard, all deadlines move by the whole gap. The guard must be
-/// longer than the longest pause between two calls of an idle leader, so call [`advance_clock`](Self::advance_clock)
-/// with every heartbeat.
+/// *The stall guard.* A leader receives nothing while it is suspended, or while the code that drives it does not call
+/// it. Its clients must not lose their sessions for that. So every method with a `now` argument compares it with the
+/// time of the previous call. If the gap is longer than the stall guard, all deadlines move by the whole gap. The guard
+/// must be longer than the longest pause between two calls of an idle leader, so call
+/// [`advance_clock`](Self::advance_clock) with every heartbeat.
 ///
 /// *Patience.* A leader that is always late, on a machine with too little processor time, still receives messages from
-/// its clients, and must expire dead sessions. So the excused stalls are added up, and time without stalls reduces the sum again.
-/// A stall moves the deadlines only if the sum before it is at most the patience.
+/// its clients, and must expire dead sessions. A stall that moves the deadlines is called *excused*. The lengths of
+/// excused stalls are added up, and time without stalls reduces the sum again. While the sum exceeds the patience,
+/// further stalls are not excused.
 pub struct SessionDeadlines {
     stall_guard: Duration,
     patience: Duration,

@@ -29,7 +29,8 @@ impl SessionOwners {
     }
 
     /// Makes this connection the owner of the session, and remembers the last owner as the previous one. Returns the
-    /// connection that was remembered before, unless [`take_previous`](Self::take_previous) has already returned it.
+    /// owner before the last one, which is now forgotten. Returns `None` if there is none, or if
+    /// [`take_previous`](Self::take_previous) has already returned it.
     pub fn set(&mut self, session: SessionId, owner: (ServerId, ClientId)) -> Option<(ServerId, ClientId)> {
         let last = self.owners.insert(session, Owner { current: owner, previous: None })?;
         if let Some(owner) = self.owners.get_mut(&session) {

@@ -74,7 +74,8 @@ impl Sessions {
         answer: Result<WriteResult, Refusal>,
     ) {
         if request.id == RequestId::default() {
-            // The first write has number 1. A snapshot does not show whether a session has used number 0.
+            // Ignore number 0: the first write has number 1. Recording 0 would change the digest without storing an
+            // answer, so a snapshot could not restore that state.
             return;
         }
         self.before_change(id);

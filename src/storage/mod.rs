@@ -25,7 +25,8 @@ use crate::types::{LogEntry, Recovered, SnapshotChunk, VersionRange, WriteBatch,
 
 /// The durable state of one [node](crate::node): log, epochs, membership and snapshots.
 ///
-/// Every implementation MUST follow these rules. The conformance suite checks each of them.
+/// Every implementation MUST follow these rules. The conformance suite checks most of them. It does not check
+/// I/O errors, calls that run at the same time, or what a storage reports after it has lost data.
 ///
 /// 1. `recover` is called once, before anything else. It validates the data and reports exactly what was durable.
 /// 2. `write` applies the steps of a batch in order. `Ok` means that all steps are durable: they survive a power cut.

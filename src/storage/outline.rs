@@ -93,8 +93,8 @@ impl Outline {
 
     /// Returns the last log entry that is known to be committed. The entries after it may be removed.
     ///
-    /// A power cut may have lost entries that were known to be committed. Then this is the last remaining entry
-    /// before them.
+    /// A power cut may have lost the entry at the recorded commit point. Then the result is the last entry before that
+    /// point that is still in the log.
     pub(crate) fn last_committed_entry(&self) -> Zxid {
         let run = self.runs.iter().rev().find(|run| run.first <= self.committed);
         run.map_or(Zxid::ZERO, |run| run.last.min(self.committed))

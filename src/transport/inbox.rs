@@ -156,7 +156,8 @@ impl InboxState {
             Lane::Urgent => self.urgent.push_back((from, frame)),
             Lane::Bulk => self.bulk.push_back((from, frame)),
         }
-        // All receivers: if only one were woken and then dropped, no other would return the frame.
+        // Wake all receivers. If only one were woken and its future then dropped, the others would keep waiting
+        // although a frame is there.
         std::mem::take(&mut self.receivers)
     }
 

@@ -12,8 +12,8 @@ pub(super) use super::ids::AclId;
 /// How many unused ACLs are removed for each one that is acquired.
 const FORGOTTEN_AT_ONCE: usize = 2;
 
-/// Stores each distinct ACL once and counts the nodes that use it. The costs of finding and removing an ACL do not grow
-/// with the number of long, nearly equal ACLs.
+/// Stores each distinct ACL once and counts the nodes that use it. ACLs are found by their hash. So finding and
+/// removing one stays cheap even if there are many long, nearly equal ACLs.
 ///
 /// While a snapshot is running, no id is reused for another ACL ([`pin_ids`](Self::pin_ids)). The snapshot still writes
 /// nodes that have changed or were deleted since it began, with the ACL ids that they had.

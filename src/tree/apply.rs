@@ -160,8 +160,8 @@ impl Application<'_> {
         Ok(WriteResult::DataSet(stat))
     }
 
-    /// Deletes all ephemerals of the session, not only as many as the leader counted: an ephemeral that outlives its
-    /// session would stay for ever.
+    /// Deletes every ephemeral that the session has in this tree, even if the leader counted fewer when it made the
+    /// transaction. An ephemeral that outlived its session would stay for ever.
     fn close(&mut self) -> WriteResult {
         for path in self.tree.ephemerals_of(self.session) {
             if let Some(id) = self.tree.find(path.as_str()) {

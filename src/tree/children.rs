@@ -12,8 +12,8 @@ const SMALL: usize = 16;
 /// never listed need no memory for it.
 const LISTING_MIN_CHILDREN: usize = 1_000;
 
-/// From this number of children, or this length of their names, a listing is kept even before the first read. Making it
-/// later would take too long.
+/// A node with at least this many children, or at least `ALWAYS_LISTED_LEN` bytes of names, gets a listing even before
+/// the first read. Building it during a read would take too long.
 const ALWAYS_LISTED_CHILDREN: usize = 4_000;
 const ALWAYS_LISTED_LEN: usize = 1 << 20;
 

@@ -123,7 +123,8 @@ impl Tree {
         });
     }
 
-    /// Adds a node that is already among the children of its parent to the digest and to the indexes of ephemerals and due nodes.
+    /// Adds a node to the digest, to the index of ephemerals, and to the index of nodes that will be due for removal.
+    /// The node must already be among the children of its parent.
     pub(super) fn index_node(&mut self, id: NodeId) {
         let node = self.slab.get(id);
         self.bytes += (node.name_bytes().len() + node.data_len()) as u64;

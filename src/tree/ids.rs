@@ -1,5 +1,5 @@
-//! The ids of nodes and ACLs. They have a file of their own because `node` needs them, and so do the modules that
-//! it imports.
+//! The ids of nodes and ACLs. They have a file of their own to avoid an import cycle: both `node` and the modules that
+//! `node` imports need them.
 
 /// The index of a node in the [`Slab`](super::slab::Slab). It is valid only in its own tree.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

@@ -38,8 +38,8 @@ impl Default for TreeLimits {
             multi_ops: 1 << 16,
             request_work: 30_000,
             multi_reads: 1 << 14,
-            // The largest `data_len` that can be configured for a server, so that a `Multi` with a single read is never
-            // refused because of its data.
+            // This equals the largest `data_len` that a server can be configured with. So a `Multi` with a single read
+            // is never refused because of its data.
             multi_read_bytes: 4 << 20,
             acl_entries: 1 << 10,
             container_grace: Duration::from_secs(60),

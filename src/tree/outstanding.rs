@@ -13,9 +13,9 @@ use super::tree::Tree;
 ///
 /// Each record holds the complete future state of a node, after all of these transactions. So it does no harm if a
 /// record stays for a while after its transaction was applied. It can be dropped as soon as the last transaction that
-/// changed it was applied ([`retire`](Self::retire)). Usage is different, since it is recorded as the difference from
-/// the tree: so call `retire` after each applied transaction, before the next write is prepared. A new leader starts
-/// with an empty value.
+/// changed it was applied ([`retire`](Self::retire)). Quota usage is an exception. It is recorded as a difference from
+/// the tree, so an applied transaction counts twice until it is retired. So call `retire` after each applied
+/// transaction, before the next write is prepared. A new leader starts with an empty value.
 #[derive(Debug, Default)]
 pub struct OutstandingChanges {
     // A hash map, because each write needs about a dozen look-ups. Results that depend on its order are sorted.

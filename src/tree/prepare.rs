@@ -28,7 +28,7 @@ const DELETED_NODE_COST: u64 = 5;
 /// How many bytes of a path are read in one step.
 const TEXT_PER_STEP: usize = 256;
 
-/// How many bytes of data all servers together receive, log and hash in one step.
+/// How many bytes of data cost one step. This covers the work of all servers to receive, log and hash them.
 const DATA_PER_STEP: usize = 64;
 
 /// How many pairs of an ACL entry and an identity are compared in one step.

@@ -113,9 +113,9 @@ pub(super) fn limits_target(path: &str) -> Option<&str> {
     target(path.strip_suffix(LIMITS)?.strip_suffix('/')?)
 }
 
-/// Returns the last element and a key for `path` and each path above it, from the root down: these are the paths whose
-/// quotas a node at `path` counts toward. Returns nothing for `/zookeeper` and the nodes below it, which count toward
-/// no quota.
+/// Returns one item for each path from the root down to `path`: the last element of that path, and its key. A node at
+/// `path` counts toward the quotas of all these paths. Returns nothing for `/zookeeper` and the nodes below it, which
+/// count toward no quota.
 ///
 /// A key is a hash of a whole path, computed from the key above it. So all keys together take one pass over the text.
 /// If `seed` is secret, nobody can construct two paths with the same key.

@@ -19,9 +19,9 @@ impl Tree {
     }
 
     /// Returns further nodes that the leader can remove: those that became due after `trusted` and up to `now`.
-    /// `stable_for` is the time since the wall clock was last set forward. A node whose time to live, or grace time, is
-    /// longer than that may be due only because the clock was set forward, so it is not returned. Checks at most
-    /// `limit` nodes, starting with those that became due last.
+    /// `stable_for` is the time since the wall clock last jumped forward. A node is skipped if its time to live (for a
+    /// container, its grace time) is longer than `stable_for`, because the jump alone may have made it due. Checks at
+    /// most `limit` nodes, starting with those that became due last.
     #[must_use]
     pub fn nodes_to_reap_since(
         &self,

@@ -133,7 +133,8 @@ impl TreeRestore {
         }
         self.tree.index_node(id.in_tree);
         let node = self.tree.slab.get(id.in_tree);
-        // Reserved nodes have children that do not count as created.
+        // A node that never created a child has no children. Reserved nodes, whose ordinals are below `FIRST_ORDINAL`,
+        // are the exception: they may have children that do not count as created.
         if node.created() == 0 && node.ordinal() >= FIRST_ORDINAL {
             return Ok(false);
         }

@@ -51,8 +51,8 @@ pub enum LogOp {
     /// The quorum has a history that contradicts this server's. Store this description of the conflict, and refuse to
     /// [recover](crate::storage::Storage::recover) until a person has decided which history to keep.
     Conflict(String),
-    /// Allow the storage to remove the entries up to this one, and the snapshots older than the newest one at or before
-    /// it.
+    /// Allow the storage to remove the entries up to this zxid. It must keep the newest snapshot at or before this
+    /// zxid, but may remove older snapshots.
     PurgeUpTo(Zxid),
 }
 
@@ -116,8 +116,8 @@ pub struct Recovered {
     /// The zxid before the first entry that [`read_log`](crate::storage::Storage::read_log) can return. At most the
     /// zxid of `snapshot`.
     pub log_start: Zxid,
-    /// The last entry of each epoch in the part of the log that `log` leaves out. The last one is the entry before the
-    /// first one of `log`.
+    /// Describes the older entries that the field `log` leaves out: the last such entry of each epoch. The field `log`
+    /// begins right after the last entry of this list.
     ///
     /// A storage may leave out committed entries, so that a server never needs its whole log in memory. If this is
     /// empty, `log` begins right after the snapshot.

@@ -78,8 +78,8 @@ pub struct Voter {
 pub struct VoterList(Vec<Voter>);
 
 impl VoterList {
-    /// The maximum number of voters: two lists, and what is known of their disks, must fit into the record that stores
-    /// them.
+    /// The maximum number of voters. A stored `Membership` must fit into one record, and it may contain the current
+    /// voters, the previous voters, and a `DiskRecord` for each of them.
     pub const MAX_LEN: usize = 32;
 
     /// Creates a list in which each of `servers` has one vote.

@@ -1,8 +1,9 @@
 //! Layer 2: watches. Stores what the clients of this server watch, and decides which events they receive.
 //!
-//! The rules are ZooKeeper's. A change is looked up in up to three *passes*, and a client receives at most one event
-//! from each. A *data pass* finds one-shot watches on the data, persistent watches and recursive watches. A *child
-//! pass* finds one-shot watches on the children, and persistent watches.
+//! The rules are ZooKeeper's. A *pass* is one search for the watches at a path. A *data pass* finds one-shot watches on
+//! the data, persistent watches and recursive watches. A *child pass* finds one-shot watches on the children, and
+//! persistent watches. Every change has a data pass for its node. A deletion also has a child pass for the node. A
+//! creation or deletion also has a child pass for the parent. A client receives at most one event from each pass.
 //!
 //! Watches are not replicated. A client that connects to another server registers its watches again, with
 //! [`Watches::restore`] or from the stored [`RecentChanges`].

@@ -70,8 +70,8 @@ pub(super) struct Core {
     delivery_budget: usize,
 }
 
-/// How many bytes of entries are delivered per step. This takes a few milliseconds. Heartbeats are sent and received
-/// between steps.
+/// How many bytes of entries are delivered per step. A step consists of all calls with the same time `now`. Delivering
+/// this much takes a few milliseconds. Heartbeats are sent and received between steps.
 pub(super) const DELIVERY_BUDGET: usize = 256 << 10;
 
 /// If work is left at the end of a step, the next step is due this much later: as soon as time has moved on.
@@ -222,8 +222,8 @@ impl Core {
         self.persist(LogOp::AcceptedEpoch(epoch))
     }
 
-    /// Records durably that the history is complete for `epoch`. From then on the data is intact, even if the link to
-    /// the leader has ended meanwhile: a restart would find the same.
+    /// Records durably that the history is complete for `epoch`. Once this write is durable, the data counts as intact,
+    /// as it would after a restart. This holds even if the link to the leader has ended meanwhile.
     pub(super) fn enter_epoch(&mut self, epoch: Epoch) {
         self.current = epoch;
         let ticket = self.persist(LogOp::CurrentEpoch(epoch));
@@ -237,8 +237,9 @@ impl Core {
         self.current.max(self.history.tip().epoch())
     }
 
-    /// Returns whether `disk` is outdated: other data was recorded for `server` after `history_epoch`, the epoch of the
-    /// history on `disk`. If so, `disk` may lack entries that the server has acknowledged.
+    /// Returns whether the data with the id `disk` is outdated. `history_epoch` is the epoch of the history in that
+    /// data. The data is outdated if a later epoch has recorded another disk id for `server`. It may then lack entries
+    /// that the server has acknowledged.
     pub(super) fn is_replaced(&self, server: ServerId, disk: DiskId, history_epoch: Epoch) -> bool {
         let known = self.membership.disks.get(&server);
         known.is_some_and(|known| known.disk != disk && known.since > history_epoch)

@@ -66,7 +66,8 @@ pub enum Body {
     LeaderInfo {
         /// The epoch.
         epoch: Epoch,
-        /// The leader's attempt to establish the epoch. A learner that already promised it may repeat its promise.
+        /// The id of the leader's attempt to establish the epoch. A learner that already promised the epoch to this
+        /// same attempt may repeat its promise.
         leadership: LeadershipId,
         /// The id of the leader's data.
         disk: DiskId,
@@ -220,8 +221,8 @@ pub(super) fn request_size(payload: &Bytes) -> usize {
     payload.len() + 32
 }
 
-/// How long a server waits for others. Leader and learner report these timeouts to each other, and the longer ones
-/// apply. So a slow disk, or a timeout that is being changed server by server, does not break their link.
+/// How long a server waits for others. Leader and learner report these timeouts to each other. A learner uses the
+/// longer ones; a leader uses the longer `init`, and its own `sync`. So a slow disk does not break their link.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Timeouts {
     /// How long a peer may be silent.
@@ -254,8 +255,9 @@ pub struct Join {
     pub disk: DiskId,
     /// Whether it wants to observe only.
     pub observer: bool,
-    /// Whether it may have lost acknowledged data. If so, its promise and its acknowledgements do not count until it is
-    /// synced with an established leader that a quorum of other servers has confirmed after it joined.
+    /// Whether it may have lost acknowledged data. If so, its promise and its acknowledgements do not count at first. A
+    /// quorum of other servers must confirm the leader after this learner has joined. Then the learner must be synced,
+    /// and the leader must be established.
     pub may_have_lost_data: bool,
     /// Whether it needs a snapshot, whatever its history is.
     pub needs_snapshot: bool,

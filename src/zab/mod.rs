@@ -108,9 +108,10 @@ impl Zab {
         }
     }
 
-    /// Changes the voters: starts the next epoch, if quorums of the current and of the new voters take part. If not, the
-    /// epoch starts with the current voters. [`membership`](Self::membership) shows the result. Only for an established
-    /// leader, and without effect while an earlier change is not complete.
+    /// Starts the next epoch to change the voters. The epoch has the new voters if a quorum of the current voters and a
+    /// quorum of the new voters take part. If too few new voters do, it keeps the current voters.
+    /// [`membership`](Self::membership) shows the result. Has no effect unless this server is an established leader and
+    /// any earlier change is complete.
     pub fn change_voters(&mut self, now: Time, voters: VoterList) {
         self.core.advance(now);
         if let RoleState::Leader(leader) = &mut self.role {
@@ -167,9 +168,9 @@ impl Zab {
         self.end_role_on_error(result);
     }
 
-    /// Handles a report that `peer` is a candidate in an election, with a history of `epoch`. If it led this server in that
-    /// epoch, it has restarted or stepped down since, and this server steps down at once. A report of an earlier epoch
-    /// may be a delayed one, and is ignored.
+    /// Handles a report that `peer` is a candidate in an election, with a history of `epoch`. If this server is synced
+    /// with `peer` as its leader, then `peer` has restarted or stepped down, so this server steps down at once. The
+    /// report is ignored if `epoch` is older than this server's current epoch, because it may be a delayed one.
     pub fn handle_candidate(&mut self, now: Time, peer: ServerId, epoch: Epoch) {
         if self.is_synced() && self.leader() == Some(peer) && epoch >= self.core.current {
             self.core.advance(now);
@@ -433,8 +434,8 @@ impl Zab {
     /// Sets the feature level: the version of messages and transactions that the ensemble uses. A leader refuses
     /// learners that do not support it.
     pub fn set_feature_level(&mut self, level: u16) {
-        // A new ensemble starts at the first level, which this server may no longer support. No member actually uses that
-        // level then, so use the lowest one that this server supports.
+        // The state of a new ensemble starts at the first level. If this server no longer supports that level, the
+        // ensemble does not really use it. So use the lowest level that this server supports instead.
         self.core.feature_level = level.max(self.core.config.levels.lowest);
     }
 

@@ -107,8 +107,8 @@ pub enum ZabOutput {
     /// Learner: the link to the leader was reset. Forwarded requests without a reply may or may not take effect. The
     /// server serves again after the next `Synced`.
     LinkLost,
-    /// Leader: at some time after this call of [`confirm`](super::Zab::confirm), no newer leader had a quorum. This
-    /// confirms all smaller numbers too.
+    /// Leader: answers the call of [`confirm`](super::Zab::confirm) that returned this number, and all earlier calls.
+    /// At some time after that call, no newer leader had a quorum.
     Confirmed(Confirmation),
     /// The role ended by itself. The server has none now.
     SteppedDown {

@@ -64,8 +64,8 @@ pub(super) struct BoundedStream {
     stream: TcpStream,
     idle_timeout: Duration,
     deadline: Pin<Box<Sleep>>,
-    /// Whether the next byte begins a request. Only this byte extends the deadline, so that a client cannot keep the connection by
-    /// sending a request byte by byte.
+    /// Whether the next byte begins a request. Only the first byte of a request extends the deadline. Otherwise a
+    /// client could keep the connection open by sending a request byte by byte.
     is_between_requests: bool,
     /// Released when the connection is dropped.
     _permit: OwnedSemaphorePermit,
@@ -85,7 +85,8 @@ impl BoundedStream {
         self.deadline.as_mut().poll(context).is_ready()
     }
 
-    /// Handles the result of a write. Accepted bytes extend the deadline; a pending write fails after it.
+    /// Handles the result of a write. A write that makes progress extends the deadline. A write that is still pending
+    /// at the deadline fails.
     fn after_write(
         &mut self,
         context: &mut Context<'_>,

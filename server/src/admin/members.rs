@@ -38,8 +38,7 @@ pub(super) async fn change(
     Json(change): Json<MemberChange>,
 ) -> Response {
     if !admin.is_own_user(&headers) {
-        let text =
-            "only the commands `quorate join`, `remove` and `replace` can do this, as the server's user\n";
+        let text = "to change the members, run `quorate join`, `remove` or `replace` as the server's user\n";
         return (StatusCode::UNAUTHORIZED, text).into_response();
     }
     let Ok(status) = admin.node.status().await else { return unavailable("the server is stopping") };
@@ -59,7 +58,7 @@ pub(super) async fn change(
         Ok(_) if status.members.member(status.server).is_some() => {}
         // This server is not a member, but the change is already in effect, as after it has removed itself.
         Ok(members) if members == *status.members => return members.to_string().into_response(),
-        Ok(_) => return unavailable("this server is not a member; run the command on one"),
+        Ok(_) => return unavailable("this server is not a member; run the command on a member"),
     }
     match as_superuser(&admin, change).await {
         Ok(members) => members.to_string().into_response(),

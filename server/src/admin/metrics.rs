@@ -80,11 +80,7 @@ fn gauges(facts: &Facts) -> Vec<Metric> {
             "1 while this server serves clients, otherwise 0",
             f64::from(u8::from(status.serving)),
         ),
-        gauge(
-            "epoch",
-            "Epoch up to which the server's history is complete",
-            f64::from(status.epoch.number()),
-        ),
+        gauge("epoch", "Last epoch in which this server was fully synced", f64::from(status.epoch.number())),
         gauge(
             "feature_level",
             "Version of messages and transactions that all servers support",

@@ -10,8 +10,8 @@
 //! | `/members` | the members of the ensemble; `quorate join` and others change them here |
 //! | `/backup` | a backup of the ensemble, only for `quorate backup` |
 //!
-//! The commands of the program prove with the `Key` that they come from the server's own user. All other requests only read. There is no
-//! log-in, so:
+//! Subcommands such as `quorate backup` send the `Key`, which proves that they run as the server's own user. All other
+//! requests only read. The admin server has no log-in, so:
 //!
 //! * It listens on the loopback address unless the configuration has another one.
 //! * It shows only the data of nodes that everyone may read.
@@ -178,8 +178,8 @@ fn key(data_dir: &Path) -> Option<Key> {
     key.ok()
 }
 
-/// Refuses requests for other hosts. A page of another site can resolve its own name to a loopback address and make the browser send
-/// requests there; the `Host` of these requests is that name.
+/// Refuses requests for other hosts. This prevents DNS rebinding: another web site can point its own name at a loopback
+/// address, and make the browser send requests there. Such requests have the site's name in their `Host` header.
 async fn require_loopback_host(State(()): State<()>, request: Request, next: Next) -> Response {
     let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
     if host.is_none_or(is_loopback_host) {

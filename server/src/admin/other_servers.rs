@@ -43,8 +43,8 @@ impl OtherServers {
         Self { me, port, cache: Mutex::default() }
     }
 
-    /// Finds the client address of each other server. If a server's line has no client port, the port of this server is assumed, but only
-    /// if no other server runs on the same host.
+    /// Finds the client address of each other server. If a server's line has no client port, it is assumed to use the
+    /// same port as this server. It is left out instead if it shares its host with another member.
     fn addresses(&self, members: &Ensemble) -> BTreeMap<ServerId, HostPort> {
         let lines: Vec<_> =
             members.members().filter_map(|(server, _)| Some((server, members.address(server)?))).collect();

@@ -44,7 +44,8 @@ pub async fn import(options: &ImportOptions) -> ExitCode {
     report(replace_data(&options.config, create))
 }
 
-/// Returns whether the directory of a ZooKeeper server has a log. A directory that cannot be read is reported later.
+/// Returns whether the directory of a ZooKeeper server has a log. Returns `true` if the directory cannot be read, so
+/// that the import reports the read error instead.
 fn has_log(dir: &Path) -> bool {
     let Ok(entries) = fs::read_dir(dir.join("version-2")).or_else(|_| fs::read_dir(dir)) else { return true };
     entries.flatten().any(|entry| entry.file_name().as_encoded_bytes().starts_with(b"log."))

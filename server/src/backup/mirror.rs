@@ -192,7 +192,8 @@ impl ZooKeeper {
     }
 }
 
-/// Returns the servers that can lead, from the configuration that `server` has. Its own line may have 0.0.0.0 as the host.
+/// Returns the servers that can lead, from the `config` that was read from `server`. A server may list itself with the
+/// host 0.0.0.0, which is replaced by the host of `server`.
 fn voters(server: &str, config: &str) -> Vec<ServerLine> {
     let lines =
         config.lines().filter_map(|line| line.strip_prefix("server.")?.split_once('=')?.1.parse().ok());
@@ -210,7 +211,8 @@ fn is_running(connection: &io::Result<TcpStream>) -> bool {
     connection.is_ok()
 }
 
-/// Returns whether the server certainly does not run. Otherwise it may be out of reach.
+/// Returns whether the connection was refused, which shows that the server is stopped. After any other error, the
+/// server may be running but unreachable.
 fn is_stopped(connection: &io::Result<TcpStream>) -> bool {
     connection.as_ref().is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
 }

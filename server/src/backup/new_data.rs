@@ -87,10 +87,12 @@ fn found(survivor: &Survivor) -> String {
     text
 }
 
-/// Lets `create` make new data for a stopped server, in directories beside the current ones, and then exchanges them. The old data is
+/// Replaces the data of a stopped server. `create` writes the new data to directories beside the current ones. Then the
+/// new directories are renamed to take the place of the current ones. The old data is
 /// kept. Returns a text for the operator.
 ///
-/// If the power fails during the exchange, one of the directories may be missing. The server then waits for the data of others.
+/// If the power fails between the renames, one of the directories may be missing. The server then waits to receive the
+/// data from the other servers.
 pub(super) fn replace_data(
     config: &Path,
     create: impl FnOnce(&Plan, &Directories) -> Result<String, Failure>,

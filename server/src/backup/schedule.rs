@@ -85,7 +85,7 @@ impl BackupFiles {
     /// Returns the age of the newest backup, or `None` if no backup exists.
     fn age_of_newest(&self) -> Option<Duration> {
         let written = fs::metadata(self.all().last()?).and_then(|file| file.modified()).ok()?;
-        // It is in the future if the clock was set back.
+        // `written` is in the future if the clock was set back. The age is then zero.
         Some(written.elapsed().unwrap_or_default())
     }
 

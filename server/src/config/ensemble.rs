@@ -22,7 +22,8 @@ pub(super) fn parse_ensemble(
         }
         let mut dynamic = Settings::new("", dynamic);
         families = ["server", "group", "weight"].map(|family| dynamic.family(family));
-        // ZooKeeper writes this line. Here the version is in the replicated state.
+        // Accept and ignore the `version` line that ZooKeeper writes. In quorate, the version is in the replicated
+        // state.
         dynamic.entry("version");
         settings.include(dynamic);
     }

@@ -218,7 +218,7 @@ fn node(cfg: &ZooCfg, cluster: ClusterId, server: ServerId, seed: [u8; 32]) -> N
     let mut node = NodeConfig::new(peer);
     node.connections = match cfg.clients.total {
         0 => MAX_CONNECTIONS,
-        // The admin page is a client too, and so are commands that change the members.
+        // Two more than `maxCnxns`: the admin page and the commands that change the members connect as clients too.
         total => usize_of(total).saturating_add(2),
     };
     node

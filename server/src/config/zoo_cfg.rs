@@ -34,7 +34,8 @@ pub struct ZooCfg {
     pub read_only_mode: bool,
     /// `server.A`, `group.G` and `weight.A`.
     pub servers: BTreeMap<u64, EnsembleServer>,
-    /// Whether this is a single server that runs standalone: there are no `server.` lines, or there is one and `standaloneEnabled`.
+    /// Whether this is a single server that runs standalone: there are no `server.` lines, or there is only one and
+    /// `standaloneEnabled` is true.
     pub standalone: bool,
     /// `peerType`, if set: whether this server is an observer.
     pub peer_type: Option<bool>,
@@ -150,8 +151,8 @@ pub enum ClientAuth {
 /// The settings of the storage.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StorageSettings {
-    /// `snapCount`: the maximum number of transactions between two snapshots. In a large tree it is multiplied by the number of
-    /// nodes divided by 400,000, rounded down.
+    /// `snapCount`: the maximum number of transactions between two snapshots. A large tree multiplies this limit by
+    /// `nodes / 400_000` (integer division).
     pub snapshot_every: u32,
     /// `snapSizeLimitInKb`: the size of the transactions between two snapshots in KiB, if set; 0 for no limit.
     pub snapshot_kib: Option<u32>,

@@ -81,7 +81,8 @@ struct CounterState {
     unavailable: Option<Time>,
     is_leader: bool,
     committed: Zxid,
-    /// Requests without a reply, in the order of their arrival. The limits of the node's own queues bound this too.
+    /// Requests without a reply, in the order of their arrival. Their number is bounded, because the node limits its
+    /// own queues.
     pending: HashMap<ClientId, VecDeque<PendingRequest>>,
 }
 
@@ -171,7 +172,8 @@ impl Monitor for Counters {
         let mut state = self.0.lock();
         let committed = status.committed;
         if committed > state.committed {
-            // The counter of each epoch starts at 0. The first position after a start is not counted: it may cover old transactions.
+            // The zxid counter restarts at 0 in each epoch. The first committed zxid after the server starts adds
+            // nothing to `commits`, because it may include transactions from before the start.
             let counted =
                 if committed.epoch() == state.committed.epoch() { state.committed.counter() } else { 0 };
             if state.committed != Zxid::ZERO {

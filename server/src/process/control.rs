@@ -104,7 +104,7 @@ pub async fn status(file: &Path) -> ExitCode {
             ExitCode::SUCCESS
         }
         None => {
-            // The answer has the reason: it does not serve, or does not allow `srvr`.
+            // The answer gives the reason: the server is not serving clients, or does not allow `srvr`.
             println!("The server is running, but reported no mode. See also its log.");
             eprintln!("{}", answer.trim_end());
             ExitCode::FAILURE

@@ -4,13 +4,14 @@ use super::Failure;
 
 /// The certificates of one port. They can be read again.
 pub(super) struct Certificates {
-    /// The other side of the port's connections, for the log.
+    /// Who connects to the port, as the log names them: "clients" or "the other servers".
     pub(super) peers: &'static str,
     /// Reads the files and uses them for new connections. After an error nothing has changed.
     pub(super) reload: Box<dyn Fn() -> Result<(), Failure> + Send>,
 }
 
-/// Reads the certificates of all ports again at each SIGHUP. Without certificates, SIGHUP has no effect; by default it would end the process.
+/// Reads the certificates of all ports again at each SIGHUP. The signal is handled even if there are no certificates,
+/// because an unhandled SIGHUP would end the process.
 pub(super) fn reload_at_sighup(ports: Vec<Certificates>) {
     let mut hangup = match signal(SignalKind::hangup()) {
         Ok(hangup) => hangup,

@@ -24,8 +24,9 @@ pub(crate) struct Ports {
     secure: Option<TcpSocket>,
 }
 
-/// Binds the ports for clients. This happens before the data directory is changed. If the ports are in use, the directory must stay as
-/// it is: perhaps this server still runs, with the `dataDir` that was configured before.
+/// Binds the ports for clients. This happens before the data directory is changed. If the ports are in use, an earlier
+/// process of this server may still be running with a previous `dataDir`. The directory that is configured now must
+/// then stay unchanged.
 pub(super) async fn bind_ports(clients: &Clients) -> Result<Ports, Failure> {
     Ok(Ports {
         plain: bind_port("the client port", clients.plain.as_ref()).await?,
@@ -43,7 +44,8 @@ pub(crate) async fn hold_client_ports(file: &Path) -> Result<Ports, Failure> {
     Ok(ports)
 }
 
-/// Keeps others from listening at a port that is only bound. Linux allows that if both sockets have `SO_REUSEADDR`.
+/// Keeps other sockets from using a port that is bound but not listening. Linux lets a second socket bind such a port
+/// if both have `SO_REUSEADDR`, so this clears the option.
 fn reserve(port: &TcpSocket) -> io::Result<()> {
     port.set_reuseaddr(false)
 }

@@ -19,8 +19,8 @@ pub(super) fn raise() {
     }
 }
 
-/// Returns how many client connections to accept at most, so that the process never runs out of file descriptors. `configured` is the
-/// limit of the configuration, and 0 stands for no limit, both there and in the result.
+/// Returns how many client connections to accept at most, so that the process never runs out of file descriptors.
+/// `configured` is the value of `maxCnxns`. In both `configured` and the result, 0 means no limit.
 pub(super) fn connections(configured: usize) -> usize {
     let descriptors =
         getrlimit(Resource::Nofile).current.map(|limit| usize::try_from(limit).unwrap_or(usize::MAX));

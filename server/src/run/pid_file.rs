@@ -68,8 +68,9 @@ pub enum Holder {
     Invisible,
 }
 
-/// Finds the process that uses `data_dir`. The locks show whether there is one. The id in the file counts only if the process with that id
-/// has the file open: a container that shares the directory has its own process ids.
+/// Finds the process that uses `data_dir`. The directory is in use if the pid file or the storage's lock file is
+/// locked. The id in the pid file is trusted only if the process with that id has the file open. The id may come from a
+/// container that shares the directory but has its own process ids.
 ///
 /// # Errors
 ///

@@ -149,7 +149,8 @@ impl Write for Answer<'_> {
         if self.style == Style::Json { self.text.write(bytes) } else { self.out.write(bytes) }
     }
 
-    /// Forwards to `out.write_fmt`, so that an `out` that writes formatted text in one piece still does so.
+    /// Forwards to `out.write_fmt`. The default method would write the text in several pieces, even if `out` can write
+    /// it in one.
     fn write_fmt(&mut self, text: Arguments<'_>) -> io::Result<()> {
         if self.style == Style::Json { self.text.write_fmt(text) } else { self.out.write_fmt(text) }
     }

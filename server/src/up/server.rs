@@ -17,8 +17,8 @@ use crate::run::{Failure, LogFormat, Server, load, logging, signals};
 /// How often the server reports its status.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Runs one server of `quorate up`. Writes its status to standard output, and stops when standard input ends. That happens
-/// even if `up` is killed.
+/// Runs one server of `quorate up`. Writes its status to standard output, and stops when standard input ends. Standard
+/// input is a pipe from `up`, so it also ends if `up` is killed.
 pub async fn main(file: &Path) -> ExitCode {
     logging::start_at(LogFormat::Human, "info");
     match serve(file).await {

@@ -11,7 +11,8 @@ use super::{CallBody, DriverAction, PendingCall, SessionMachine, take_missed, wa
 use crate::peer::{Answer, Reply, Request, WatchRequest};
 use crate::types::{Credentials, NumberedRequest, Refusal, RequestPath, WatchTarget, Write, WriteResult};
 
-/// How many unacknowledged answers every server may keep in memory for a session that writes nothing.
+/// Servers keep the answer to a write until a later write of the session acknowledges it. If more than this many
+/// answers are unacknowledged and no write is pending, the client sends an empty write to acknowledge them.
 const MAX_KEPT_ANSWERS: u64 = 16;
 
 /// The largest size of the paths in one [`WatchRequest::Restore`], in bytes. ZOOKEEPER-706: a client that put all its
@@ -66,8 +67,9 @@ impl SessionMachine {
         self.calls.iter().any(|call| call.number.is_some())
     }
 
-    /// Counts the answer to a write that acknowledged `acknowledges` earlier answers. If the write was refused, the
-    /// servers may not have processed the acknowledgement.
+    /// Counts the answer to a write. The write carried an acknowledgement of the first `acknowledges` answers. These
+    /// count as acknowledged only if the write succeeded, because the servers may not have processed a refused write's
+    /// acknowledgement.
     pub(super) fn count_answer(&mut self, acknowledges: u64, result: &Result<Answer, Refusal>) {
         if result.is_ok() {
             self.acknowledged = self.acknowledged.max(acknowledges);

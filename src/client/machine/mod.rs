@@ -75,8 +75,9 @@ struct PendingCall {
     moved_retries: u8,
     /// How many answers the client had when this call was sent. A write acknowledges them.
     acknowledges: u64,
-    /// Whether a dropped watch was left registered at the server, because this read may share the registration. If the
-    /// read then registers no watch, the registration must be removed.
+    /// Whether the removal of a dropped watch was skipped because of this read. The read asks for the same watch, and
+    /// the server keeps only one registration for both. If the read registers no watch, the client must still remove
+    /// that registration.
     unwatch: bool,
     answer: OutcomeSender,
 }
@@ -191,7 +192,8 @@ impl SessionMachine {
             return;
         }
         if matches!(operation, Operation::Subscribe(..)) && answer.is_canceled() {
-            // The stream was dropped before this. Its removal may have been handled already.
+            // The caller has already dropped the stream. `handle_dropped` may have run for it, so a subscription that
+            // is added now might never be removed.
             self.answered.add(size);
             return;
         }

@@ -321,8 +321,8 @@ pub(super) fn client_follows_a_server_that_restarts_in_the_same_process() {
 
 #[test]
 pub(super) fn writes_pending_during_a_crash_are_executed_once_and_in_order() {
-    // The crash comes later in each round, in turn at the leader and at the other server that has a client. Some
-    // crashes hit the moment at which writes are committed but not answered.
+    // The crash alternates between the leader and the other server that has a client. It comes one step later in every
+    // second round. Some crashes hit the moment at which writes are committed but not answered.
     for rounds in 0..40 {
         let mut world = World::new(3);
         let leader = world.leader();

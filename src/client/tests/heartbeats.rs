@@ -24,8 +24,8 @@ fn an_idle_client_sends_a_heartbeat_every_third_of_the_timeout() {
     }
 }
 
-/// Reads all the time until the client is disconnected. Answers all reads, but only the first `answered` heartbeats,
-/// and those only shortly before the session times out. Returns how long the client was connected.
+/// Reads all the time until the client is disconnected. The server answers every read at once. It answers only the
+/// first `answered` heartbeats, shortly before the session times out. Returns how long the client was connected.
 fn connected_while_reading(answered: usize) -> Duration {
     let mut world = World::new();
     let mut link = world.attach();

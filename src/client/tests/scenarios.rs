@@ -97,7 +97,7 @@ pub(super) fn client_with_a_large_window_respects_the_servers_limit() {
         while states.next().await != Some(SessionState::Connected) {}
         let stats = try_join_all((0..3_000).map(|_| writer.set("/n", "x").into_future())).await.unwrap();
         assert!((1..).zip(stats).all(|(version, stat)| stat.version == version));
-        // Also more persistent watches than a server accepts requests at a time.
+        // The same for persistent watches: the client requests more of them than the server accepts at a time.
         let watches = (0..1_500).map(|number| writer.watch(format!("/w{number}")).into_future());
         let watches = try_join_all(watches).await.unwrap();
         assert!(

@@ -241,7 +241,8 @@ fn interrupted_restore_does_not_advance_the_zxid_of_watches() {
     let _watch = world.issue(read.take().unwrap().unwrap().watch);
     link.close(CloseReason::NotServing);
 
-    // The server answers the request with the identity at zxid 90, but not the request that restores the watches.
+    // The server answers the `Authenticate` request at zxid 90. It does not answer the request that restores the
+    // watches.
     let mut link = reconnect(&mut world);
     let tag = link.requests()[0].0;
     link.zxid = 90;

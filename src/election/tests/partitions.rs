@@ -211,7 +211,7 @@ fn scn_38_server_with_one_way_links_causes_at_most_one_election() {
         assert_eq!(leading, [leader], "{one} blind: {is_blind}");
         let follow = (1..=5).filter(|server| net.election(*server).vote() == net.election(leader).vote());
         assert!(follow.filter(|server| *server != one).count() == 4, "all others follow the leader");
-        // If it was the leader, each of the others starts one election too. Otherwise only this server does.
+        // Server `one` starts one election. If it was the leader, each of the others starts one too.
         let new_elections = net.started() - started;
         assert_eq!(new_elections, if one == 5 { 5 } else { 1 }, "{one} blind: {is_blind}");
 

@@ -51,7 +51,8 @@ impl Backups {
         if self.0.iter().any(is_late) { Duration::ZERO } else { LONGEST_PAUSE }
     }
 
-    /// Restricts the purges of a batch to what no backup reads. The peer may assume that more was removed.
+    /// Lowers the zxid of each purge in `batch`, so that the storage keeps the data that running backups read. The peer
+    /// is not notified, so the storage may keep more than the peer assumes.
     pub(super) fn restrict_purges(&mut self, now: Time, batch: &mut WriteBatch) {
         self.0.retain(|backup| backup.reader.strong_count() > 0 && now.since(backup.started) < MAX_AGE);
         let Some(oldest) = self.0.iter().map(|backup| backup.from).min() else { return };

@@ -1,8 +1,9 @@
-//! Wakes the clients of a change with many watchers in batches.
+//! Wakes clients in batches when one change fires the watches of many clients.
 //!
 //! Executors run tasks in the order in which they were woken. If 10,000 connections were woken at once, the next reply to
-//! any other client would wait until all of them have sent their events. Only the waking waits: the events are queued at
-//! once, so they keep their order with replies. Any further delivery wakes its client.
+//! any other client would wait until all of them have sent their events. Only the wake-up is delayed. The events are
+//! queued at once, so they keep their order with replies. If a client that was not woken yet gets another delivery, it
+//! is woken at once.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

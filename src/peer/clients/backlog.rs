@@ -18,8 +18,8 @@ const CLEANUP_BATCH: usize = 100;
 
 #[derive(Debug)]
 pub(super) struct Backlog {
-    /// The budget for answers at one point in time, in visited nodes. Work is counted rather than timed, so that the
-    /// same inputs give the same outputs.
+    /// How much work answers may cost, in visited nodes. The budget is renewed whenever the time advances. Work is
+    /// counted rather than timed, so that the same inputs give the same outputs.
     budget: u64,
     /// The time that `budget_left` is for.
     budget_time: Time,

@@ -1,9 +1,9 @@
 //! Client heartbeats, which are answered once the leader has acknowledged them.
 //!
 //! An answered heartbeat guarantees that the session does not expire until its timeout has passed since the heartbeat
-//! was sent, whatever happens to servers and links. The leader had a quorum after it recorded the heartbeat, and every
-//! later leader starts with full timeouts. So two connected clients never both have good reason to believe that they
-//! hold the same lock.
+//! was sent, whatever happens to servers and links. The reason: the leader still had a quorum after it recorded the
+//! heartbeat. So any later leader starts after that, and gives each session its full timeout again. So two connected
+//! clients never both have good reason to believe that they hold the same lock.
 
 use std::collections::BTreeSet;
 
@@ -64,8 +64,8 @@ impl Clients {
         self.heartbeats.has_new.then_some(self.heartbeats.next_send)
     }
 
-    /// Returns the request that reports all unanswered heartbeats to the leader, if there are any. Earlier requests may
-    /// have been lost.
+    /// Returns the request that reports all unanswered heartbeats to the leader, if there are any. It includes those
+    /// that were reported before, because earlier requests may have been lost.
     pub(in super::super) fn report_heartbeats(&mut self, core: &Core) -> Option<LeaderRequest> {
         let heartbeats = &mut self.heartbeats;
         heartbeats.has_new = false;

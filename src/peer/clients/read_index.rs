@@ -36,7 +36,7 @@ impl ReadIndexes {
 }
 
 impl Clients {
-    /// Returns the request for a read index for all reads and syncs that arrived since the last one.
+    /// Returns one request for a read index. It covers all reads and syncs that arrived since the previous request.
     pub(in super::super) fn request_read_index(&mut self) -> Option<LeaderRequest> {
         self.read_indexes.open_token.take().map(|token| LeaderRequest::ReadIndex { token })
     }

@@ -177,8 +177,9 @@ impl Clients {
         work
     }
 
-    /// Records that the state is recent enough for a read or a sync, or that the members were changed, and answers the
-    /// request. Afterwards [`next_released`](Self::next_released) returns the requests that were held back behind a read.
+    /// Marks a request as ready, and answers it in its turn. A read or a sync is ready when the state is recent enough.
+    /// A change of the members is ready when it is complete. Afterwards [`next_released`](Self::next_released) returns
+    /// the requests that were held back behind a read.
     pub(in super::super) fn confirm(&mut self, core: &mut Core, id: ClientId, number: u64) {
         if let Some(pending) = self.table.get_mut(id).and_then(|client| client.pending(number))
             && let PendingBody::Read { confirmed, .. }

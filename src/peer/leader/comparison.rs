@@ -47,8 +47,8 @@ impl Leader {
         let reported = last.reported;
         self.comparison =
             Comparison { zxid, began: now, asked: servers.clone(), reported, ..Comparison::default() };
-        // The leader's own server answers at once. If it alone is a quorum, the result then goes to the others, and
-        // they must have been asked before. So the leader asks its own server last.
+        // The leader asks itself last, because it can answer at once. If it is a quorum on its own, its answer sends
+        // the result to the other servers. They must receive the request before the result.
         let (own, others): (Vec<_>, Vec<_>) =
             servers.into_iter().partition(|server| *server == core.config.server);
         for server in others.into_iter().chain(own) {

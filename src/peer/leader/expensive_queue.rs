@@ -89,7 +89,8 @@ impl ExpensiveQueue {
         }
     }
 
-    /// Removes the writes up to `applied`. They are applied, or wait only for their own client.
+    /// Removes the writes up to `applied`. Each of them is applied, or is committed and held back only for a client of
+    /// this server.
     pub(super) fn applied(&mut self, applied: Zxid) {
         while let Some((_, cost)) = pop_front_if(&mut self.proposed, |(zxid, _)| *zxid <= applied) {
             self.cost -= cost;

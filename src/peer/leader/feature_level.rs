@@ -4,8 +4,8 @@ use super::super::core::Core;
 use super::Leader;
 
 impl Leader {
-    /// Raises the feature level if all members support a higher one. Members that do not support the lowest level of this
-    /// server cannot join anyway.
+    /// Raises the feature level if all members support a higher one. The level is raised at least to this server's
+    /// lowest level. That needs no check, because members that do not support that level cannot join.
     pub(in super::super) fn raise_feature_level(&mut self, core: &mut Core) {
         let known = self.proposed_level.max(core.state.feature_level);
         if core.config.highest_introduced <= known {

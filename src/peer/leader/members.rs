@@ -10,8 +10,8 @@
 //!
 //! # Why this is safe
 //!
-//! The nodes decide nothing. They only show which change to make, and ZAB's change of the voters is safe between any two
-//! lists. There is one change at a time, because there is one node `next`.
+//! The two znodes do not determine the quorum. They only record which change to make. ZAB changes the voters, and does
+//! so safely from any list to any other. There is one change at a time, because there is one node `next`.
 //!
 //! Any leader can continue a change, because only these cases are possible:
 //!
@@ -21,9 +21,10 @@
 //! | exists | those in `/zookeeper/config` | does step 2, or deletes `next` |
 //! | exists | those in `next` | does step 3 |
 //!
-//! The reason is that the voters change only to those in a committed `next`, and that a leader deletes `next` only in
-//! step 3, or while the old voters decide. In the second case the new voters can no longer take over: a server that still
-//! knows both lists needs the votes of a quorum of the old voters, and one of these has the deletion.
+//! Two rules exclude all other cases. First, the voters change only to those in a committed `next`. Second, a leader
+//! deletes `next` only in step 3, or while the old voters decide. If it is deleted while the old voters decide, the new
+//! voters can no longer take over. A server that still knows both lists needs the votes of a quorum of the old voters.
+//! At least one voter in that quorum has logged the deletion.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -53,7 +54,7 @@ pub(super) struct MemberChanges {
     waiting_since: Option<Time>,
     /// Whether ZAB was asked to change the voters.
     is_attempted: bool,
-    /// When an edited list may be adopted again, after that was not possible.
+    /// Earliest time of the next attempt to adopt an edited list. Delays the retry if an attempt fails.
     next_adoption: Time,
 }
 
@@ -171,8 +172,9 @@ impl Leader {
     }
 
     /// Adopts a list that was edited in the configurations of the servers, if quorums of the current and of the new
-    /// voters have it. Any two quorums of one list share a server, so there is at most one such list, and the next one
-    /// never undoes it.
+    /// voters have it. Each server has one list, and any two quorums of the same voters share a server. So at most one
+    /// list qualifies at a time. After its adoption, a quorum of the new voters has it, so no competing list can undo
+    /// it.
     pub(in super::super) fn adopt_list(&mut self, core: &mut Core) {
         let is_idle = core.members.next.is_none() && self.members.proposed <= core.state.applied;
         let is_due = is_idle && core.now.time >= self.members.next_adoption;
@@ -186,8 +188,8 @@ impl Leader {
         let members = self.with_reachable_address(*server, (*list).clone());
         let is_new = match &core.members.current {
             Some(current) => members != *current.members,
-            // If the list has no addresses, `/zookeeper/config` is not written before the voters first change. That would
-            // mark the lists that are already edited as old.
+            // A list without addresses is first written to `/zookeeper/config` when the voters change. An earlier write
+            // would record the hashes of lists that are already edited, and those lists would then count as old.
             None => members.address(*server).is_some() || members.voters() != core.zab.membership().voters,
         };
         if is_new {
@@ -218,7 +220,8 @@ impl Leader {
         members
     }
 
-    /// Returns the list of `server` with the address that other servers have for it: its own may be `0.0.0.0`.
+    /// Returns `list`, with the address of `server` taken from another server's list if one has it. In its own list, a
+    /// server may have the address `0.0.0.0`.
     fn with_reachable_address(&self, server: ServerId, list: Ensemble) -> Ensemble {
         let others = self.members.lists.iter().filter(|(other, _)| **other != server);
         match others.filter_map(|(_, (list, _))| list.address(server)).next() {
@@ -323,7 +326,8 @@ fn delete_next() -> Write {
     Write::Delete { path: NEXT.into(), expected: ExpectedVersion::Any }
 }
 
-/// Returns whether quorums of the current voters and of those in `list` have a list with the same members.
+/// Returns whether two quorums agree with `list`: one of the current voters, and one of the voters in `list`. A server
+/// agrees if its entry in `lists` has the same members as `list`.
 fn is_agreed(core: &Core, lists: &BTreeMap<ServerId, &Ensemble>, list: &Ensemble) -> bool {
     let has = |server| lists.get(&server).is_some_and(|other| other.has_same_members(list));
     core.zab.quorum().is_reached(has) && Quorum::from(&list.voters()).is_reached(has)

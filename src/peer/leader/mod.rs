@@ -50,8 +50,8 @@ pub(super) struct Leader {
     entry_encoder: Encoder,
     sessions: SessionTracker,
     numbered: NumberedWrites,
-    /// Replies that are only true if this server still leads, and their recipients. They wait until a quorum confirms
-    /// it.
+    /// Replies that wait until a quorum confirms that this server still leads, and their recipients. The replies could
+    /// be wrong if it no longer leads.
     confirmations: VecDeque<(Confirmation, Vec<(ServerId, ConfirmedReply)>)>,
     comparison: Comparison,
     members: MemberChanges,
@@ -227,8 +227,8 @@ impl Leader {
     ///
     /// Writes may use an eighth of the limit for outstanding proposals. With more, no write would be executed sooner,
     /// and a client with a single write would wait behind all others. The other seven eighths are for new sessions, and
-    /// for requests in flight. Once half of the eighth is in use, the two groups take turns, so that neither starves
-    /// the other.
+    /// for requests in flight. Once half of the writes' share is in use, this server's clients and the other servers
+    /// take turns, so that neither starves the other.
     ///
     /// While a follower catches up, the share is much smaller. That leaves the disks time for the follower.
     pub(super) fn has_capacity(&self, core: &Core, own: bool) -> bool {

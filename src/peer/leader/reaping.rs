@@ -27,8 +27,9 @@ impl TrustedClock {
     /// advances at most twice as fast as the monotonic clock. So a jump does not expire all TTL nodes at once, and each
     /// lives at least half of its time.
     ///
-    /// A node that was created after the jump has its time from the new wall clock. So it can expire by that clock,
-    /// once its whole time to live has passed since the jump.
+    /// A node that was created after the jump has a timestamp from the new wall clock, which is ahead of the trusted
+    /// time. So a node may also expire by the new wall clock, but only if the jump was longer ago than the node's time
+    /// to live.
     fn advance(&mut self, now: Now) -> (WallTime, Duration) {
         let passed = i64::try_from(now.time.since(self.clocks.time).as_millis()).unwrap_or(i64::MAX);
         let most = |before: WallTime| {

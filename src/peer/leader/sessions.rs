@@ -55,8 +55,9 @@ impl Leader {
         let timeout_millis = self.sessions.authenticate(&core.state, session, &password);
         let Some(timeout_millis) = timeout_millis.filter(|_| is_known) else {
             // This refusal may be wrong if another leader has replaced this server, and this server does not know it
-            // yet. The other leader may have created the session. Or this server has proposed to close the session, and
-            // that will never be committed. So a quorum has to confirm first that this server leads.
+            // yet. In that case, the other leader may have created the session. Or this server may have proposed to
+            // close the session, and that proposal will never be committed. So a quorum has to confirm first that this
+            // server leads.
             let tip = core.zab.tip();
             let is_of_ensemble = core.zab.membership().ensemble.is_none_or(|own| password.is_from(own));
             let is_own = is_known && (is_of_ensemble || password == read_only::PASSWORD);
@@ -66,10 +67,11 @@ impl Leader {
         let displaced = self.sessions.owners.set(session, (server, client));
         self.sessions.deadlines.touch(core.now.time, session);
         self.close_moved(displaced);
-        // The client's server must have applied the creation of the session and what the client has seen before it serves
-        // the client. And a quorum has to confirm first that this server leads. Otherwise another leader could expire the
-        // session while the client believes it to be alive.
-        // The id of a session that was imported from ZooKeeper is no zxid, and can be larger than all of them.
+        // Before it serves the client, the client's server must apply the creation of the session and everything up to
+        // `last_seen`. And a quorum has to confirm first that this server leads. Otherwise another leader could expire
+        // the session while the client believes it to be alive.
+        // A session's id is normally the zxid of its creation. An id imported from ZooKeeper is not, and can be larger
+        // than every zxid, so it is capped at the tip.
         let known = Zxid::from_u64(session.as_u64()).min(core.zab.tip()).max(last_seen);
         let resumed = LeaderReply::Resumed { client, session, password, timeout_millis };
         self.reply_if_leading(core, server, known, resumed);

@@ -34,8 +34,9 @@ impl PersistQueue {
         for (_, op) in self.queue.drain(..) {
             match (ops.as_mut_slice(), op) {
                 ([.., LogOp::Append(entries)], LogOp::Append(more)) => entries.extend(more),
-                // Merged into the `Committed` before the entries, so that later entries can join the same `Append`. A
-                // `Committed` also covers the entries after it, as far as they become durable.
+                // Merge the new `Committed` into the one before the `Append`. The `Append` then stays last, so later
+                // entries can join it. This is valid because a `Committed` also applies to entries that follow it in
+                // the batch, once they are durable.
                 ([.., LogOp::Committed(zxid), LogOp::Append(_)], LogOp::Committed(later)) => {
                     *zxid = later.max(*zxid);
                 }

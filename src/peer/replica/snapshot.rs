@@ -8,8 +8,8 @@
 //!
 //! Empty records after the header have no meaning. They fill chunks that would otherwise be empty.
 //!
-//! The header starts with the feature level of the state. The format of everything after it may depend on the level, so
-//! every member can read the snapshots of every other.
+//! The header starts with the feature level of the state. The format of everything after it may depend on the level.
+//! All members support that level, so every member can read the snapshots of every other.
 
 use std::mem;
 

@@ -13,8 +13,9 @@ use super::{Replica, ReplicatedState, RestoreError, StateRestore};
 /// The value of `share` that stands for the full limit.
 const FULL_SHARE: u64 = 1024;
 
-/// In a large tree, [`Limits::snapshot_every`] is multiplied by the number of nodes divided by this, rounded down. With the
-/// default limit, replaying the log then takes at most about as long as restoring the snapshot.
+/// A large tree is saved less often: [`Limits::snapshot_every`] is multiplied by `nodes / NODES_PER_INTERVAL`, rounded
+/// down and at least 1. With the default limit, replaying the log then takes at most about as long as restoring the
+/// snapshot.
 const NODES_PER_INTERVAL: u64 = 400_000;
 
 /// Snapshots in progress. At most one chunk is in flight to the storage at a time.

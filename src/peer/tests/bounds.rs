@@ -30,7 +30,7 @@ fn write_too_large_for_a_frame_is_refused() {
             },
         ]);
         let tag = cluster.send(client, write(large));
-        // This is validated against all outstanding proposals, which must not include the parent.
+        // The refused multi must not leave the parent among the outstanding changes, so creating a child fails.
         let child = cluster.ask(client, write(create(&format!("{parent}/child"), CreateMode::PERSISTENT)));
         assert_eq!(code(child), Some(ErrorCode::NoNode));
         assert_eq!(code(cluster.clients[&client].replies[&tag].1.clone()), Some(ErrorCode::BadArguments));

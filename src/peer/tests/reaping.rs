@@ -15,7 +15,7 @@ fn clock_jump_at_most_halves_the_lifetime_of_ttl_nodes() {
         let client = cluster.connect(sid(1));
         cluster.exists(client, path)
     };
-    // At the second jump, the leader is still far from trusting its clock again.
+    // At the second jump, the leader's trusted time has not caught up with the first jump yet.
     for (old, new) in [("/old", "/new"), ("/old-again", "/new-again")] {
         let client = cluster.connect(sid(1));
         cluster.create(client, old, minute);

@@ -6,7 +6,7 @@ use super::cluster::{Cluster, sid};
 use crate::peer::{Ensemble, Halt, PeerConfig, PeerEvent, UnsupportedLevel};
 use crate::types::{CreateMode, VersionRange};
 
-/// A release supports the feature levels up to one number, and introduces those up to another.
+/// Configures a release: the highest feature level that it supports, and the highest that it introduces as leader.
 type Release = fn(&mut PeerConfig);
 
 fn release(config: &mut PeerConfig, supported: u16, introduced: u16) {

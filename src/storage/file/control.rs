@@ -20,8 +20,8 @@ const BLOCK_LEN: usize = 512;
 pub(super) const BLOCK_STRIDE: u64 = 4096;
 /// The number of blocks.
 pub(super) const BLOCKS: u64 = 2 * COPIES;
-/// The distance from the start of a block to a copy of the membership. Two voter lists of the maximum length fit
-/// between it and the next block.
+/// The offset of a copy of the membership, from the start of a block. The space from there to the next block is enough
+/// for two voter lists of the maximum length.
 const MEMBERSHIP_OFFSET: u64 = 1024;
 const COPIES: u64 = 2;
 const MAX_REASON: usize = 300;
@@ -29,10 +29,12 @@ const MAX_REASON: usize = 300;
 /// The small part of the state that is neither in the log nor in snapshots. It is replaced as a whole.
 ///
 /// The file has two slots, written in turn, so that an interrupted write leaves the previous record intact. Each slot
-/// contains two copies. So one damaged sector loses nothing, and is not mistaken for an outdated record.
+/// contains two copies. So one damaged sector loses nothing: the other copy is read, and the recovery does not fall
+/// back to the older slot.
 ///
 /// A record fits in one sector, which a disk writes completely or not at all. The membership is longer, changes
-/// rarely, and has two slots of its own. It is durable in one of them before a record refers to it.
+/// rarely, and has two slots of its own. A new membership is first made durable in one of its slots. Only then is a
+/// record written that refers to it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Control {
     pub(super) cluster: ClusterId,

@@ -124,7 +124,7 @@ impl Core {
         self.poison_on_error(self.reserve.restore().map_err(to_error))
     }
 
-    /// Removes everything that is older than the snapshots to keep. Only those at or before `zxid` count.
+    /// Keeps the newest `snapshots_kept` snapshots at or before `zxid`, and removes everything that is older.
     pub(super) fn purge(&self, zxid: Zxid) -> Result<(), StorageError> {
         self.purge_to(zxid, self.options.snapshots_kept)
     }
@@ -216,9 +216,9 @@ impl Core {
             Err(error @ StorageError::TooManyFiles { .. }) => return Err(error),
             Err(error) => error.to_string(),
         };
-        // If a purge or a truncation was faster, the snapshot is no longer in the outline. A running server does not
-        // depend on the snapshot: its state is in memory, and the next snapshot replaces this one. The file stays
-        // until a purge.
+        // Drop the unreadable snapshot from the outline. If a purge or a truncation has just removed it, there is
+        // nothing to warn about. A running server does not need the snapshot: the server's state is in memory, and the
+        // next snapshot replaces this one. The file stays until a purge.
         if index.lock().outline.drop_snapshot(at) {
             tracing::warn!(file = %self.snapshot_path(at), offset, %damage, "a snapshot can no longer be read and is ignored");
         }
@@ -331,8 +331,8 @@ impl Core {
         }
     }
 
-    /// Like `poison_on_error`, for operations that only read. If they run out of file descriptors, the state on disk
-    /// is still known.
+    /// Like `poison_on_error`, for operations that only read. Running out of file descriptors does not poison the
+    /// storage here, because the state on disk is still known.
     fn poison_on_read_error<T>(&self, outcome: Result<T, StorageError>) -> Result<T, StorageError> {
         if let Err(StorageError::TooManyFiles { .. }) = outcome {
             outcome

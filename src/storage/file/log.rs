@@ -120,14 +120,15 @@ impl Log {
         self.fs.sync_dir().map_err(&to_error)
     }
 
-    /// Excludes the segments that contain no entry after `oldest_kept`, the zxid of a snapshot. Returns the names of
-    /// their files, which the caller must remove.
+    /// Drops the segments that contain no entry after `oldest_kept` from the log. `oldest_kept` is the zxid of a
+    /// snapshot. Returns the names of their files, which the caller must remove.
     pub(super) fn purge(&mut self, oldest_kept: Zxid) -> Result<Vec<String>, StorageError> {
         let first = self.index.lock().segment_of_next(oldest_kept);
         if first.number == self.control.first_segment {
             return Ok(Vec::new());
         }
-        // The control record excludes them first: after a power cut, some of the removed files may be there again.
+        // Record the new first segment before any file is removed. After a power cut, some removed files may reappear,
+        // and the recovery must ignore them.
         let control = Control { first_segment: first.number, ..self.control.clone() };
         self.write_control(control)?;
         let mut index = self.index.lock();

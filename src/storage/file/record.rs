@@ -18,9 +18,9 @@ use crate::types::{EntryId, LeadershipId, LogEntry, Zxid};
 /// | 44..48 | CRC32C of the segment's identity, the record's offset and the 44 bytes above |
 ///
 /// The header is followed by the payload, zeros up to a multiple of 8, the CRC32C of the payload (continued from the
-/// one in the header), and the end mark. A record that was written to another place, or for an earlier segment, is
-/// therefore invalid, and a lost record breaks the chain. The marks and the flags are never zero. So if the first or
-/// the last sector contains only zeros, it was never written.
+/// one in the header), and the end mark. The checksums cover the segment's identity and the record's offset. So a
+/// record is invalid at any other offset or in any other segment. A lost record breaks the chain. The marks and the
+/// flags are never zero. So if a record has only zeros in its first or last sector, that sector was never written.
 pub(super) const HEAD_LEN: usize = 48;
 /// How many bytes of the header its checksum covers.
 const COVERED_LEN: usize = HEAD_LEN - 4;

@@ -37,7 +37,8 @@ pub(super) fn format(fs: Arc<dyn FileSystem>, options: &FileStorageOptions) -> R
     if !files.names.iter().any(|name| name == CONTROL) {
         return recovery.start_anew(&files, None).map(drop);
     }
-    // The directory may have been opened before it was formatted, by a server that still waits for a leader.
+    // There is a control file, but no data. A server may have opened the empty directory with `SyncBeforeVoting` and
+    // never reached a leader. Only in that case can the directory still be formatted.
     let Some((mut file, control)) = recovery.load_control(&files)? else { return Err(not_empty()) };
     let blank = recovery.blank_control(control.first_segment, control.maybe_lost.clone());
     if control.maybe_lost.is_none() || control != blank {
@@ -371,7 +372,8 @@ impl Recovery<'_> {
         let mut next_number = files.segments.last().map_or(1, |last| last + 1);
         let tip = survey.tip();
         if control.maybe_lost.is_some() {
-            // An epoch is accepted before its first entry, so at least this one was accepted, whatever else was lost.
+            // A server accepts an epoch before it logs entries of that epoch. So the epoch of the last entry was
+            // accepted, whatever else was lost.
             control.accepted = control.accepted.max(tip.epoch());
             control.floor = control.floor.min(tip);
             control.committed = control.committed.min(survey.outline.last_committed_entry());
@@ -439,8 +441,9 @@ impl Recovery<'_> {
 
     /// Removes the invalid end of the last segment and makes the rest of it durable.
     ///
-    /// A sync alone is not enough: after a failed sync, the operating system treats the pages as written. So
-    /// everything that no later write has proved durable is written again. That is the data of the last write.
+    /// A sync alone is not enough: after a failed sync, the operating system treats the pages as written. So the data
+    /// of the last write is written again. Earlier data is known to be durable, because each record stores how much of
+    /// the segment was durable before it was written.
     fn persist_tail(&self, survey: &Survey) -> Result<ActiveSegment, StorageError> {
         let Some(segment) = survey.segments.last() else {
             return Err(StorageError::Refused("the log has no segment".to_owned()));

@@ -43,7 +43,8 @@ impl Log {
             self.remove(old)?;
         }
         if older.iter().skip(too_many).any(|old| **old == name) {
-            // The power failed before these entries were removed from the log.
+            // The file is left from an earlier attempt: the power failed before these entries were removed from the
+            // log.
             self.remove(&name)?;
         }
         let file = self.fs.create_new(&name).map_err(&to_error)?;

@@ -93,8 +93,8 @@ impl SegmentReader {
     /// [`slot`](Self::slot) found there, if any.
     ///
     /// Before a record is written, its place contains zeros or is after the end of the file, and a disk writes whole
-    /// sectors. So a record with a sector of zeros was torn by a power cut, before the sync that its acknowledgement
-    /// had to wait for. The same is true for a record that ends in zeros, in case a disk writes single bytes.
+    /// sectors. So a record with a sector of zeros was torn by a power cut. Its sync never finished, so it was never
+    /// acknowledged. A record that ends in zeros also counts as torn, in case a disk writes only part of a sector.
     ///
     /// There is one exception. Each record contains how much of the segment was durable when it was written. If a later
     /// record shows that the damaged bytes were durable, the damage is not a torn write.
@@ -154,8 +154,8 @@ impl SegmentReader {
         }
     }
 
-    /// Returns whether the last of the `len` bytes at `at` are zeros or missing. Neither a header nor a record ends
-    /// in zeros.
+    /// Returns whether the range of `len` bytes at `at` ends in `END_LEN` zeros, or extends past the end of the file.
+    /// Neither a header nor a record ends in zeros.
     fn has_missing_end(&mut self, at: u64, len: u64) -> io::Result<bool> {
         let end = self.bytes(at + len - END_LEN, END_LEN as usize)?;
         Ok((end.len() as u64) < END_LEN || end.iter().all(|byte| *byte == 0))

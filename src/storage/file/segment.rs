@@ -6,8 +6,9 @@ use crate::types::{ClusterId, ServerId, Zxid};
 
 /// The length of a segment's header, in bytes. The first record follows it.
 ///
-/// The header contains the [start](super::version) of every file (12 bytes), ensemble, server, number (8 each), kind, checksum of the last
-/// record before the segment (4 each), zxid of that record (8), CRC32C of all fields before it (4), and zeros. All
+/// The header begins with the 12 bytes that every file [starts](super::version) with. Then come the ensemble, the
+/// server and the segment's number (8 bytes each), and the segment's kind (4). Then come the checksum (4) and the zxid
+/// (8) of the last record before the segment. A CRC32C of all these fields (4) follows, and the rest is zeros. All
 /// integers are big-endian.
 pub(super) const SEGMENT_HEADER_LEN: u64 = 512;
 

@@ -33,7 +33,8 @@ pub(super) struct Survey {
     committed: Zxid,
     /// The checksum of the last record.
     pub(super) chain: u32,
-    /// The offset in the last segment up to which later writes prove that the data is durable.
+    /// The offset in the last segment from which on the data may not be durable. The header of the last record shows
+    /// that everything before this offset was synced.
     pub(super) unproved: u64,
     /// Whether there is data after the end that must be removed.
     pub(super) cut: bool,

@@ -20,7 +20,8 @@ use crate::types::{Lane, ServerId};
 /// How long to wait when accepting fails, for example because no file descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// How many bytes are read from a refused peer after the answer, so that the answer arrives.
+/// How many bytes are read and discarded after a peer was refused. Closing a connection with unread bytes resets it,
+/// and the peer could lose the answer.
 const DRAIN_LEN: u64 = 4096;
 
 /// Accepts the connections that peers open, and receives frames on them.

@@ -156,8 +156,8 @@ pub struct TcpLimits {
     pub urgent: QueueLimit,
     /// The capacity of a bulk queue. There are two for each peer: outgoing and incoming.
     pub bulk: QueueLimit,
-    /// Timeout for opening a TCP connection. The name lookup before it has the same timeout again, or 10 seconds while no address
-    /// of the peer is known.
+    /// Timeout for opening a TCP connection. The name lookup before that has its own timeout of the same length. While
+    /// no address of the peer is known, the lookup may take 10 seconds instead.
     pub connect: Duration,
     /// Timeout for TLS and the handshake together.
     pub handshake: Duration,
@@ -165,7 +165,8 @@ pub struct TcpLimits {
     pub ping: Duration,
     /// How long a connection may receive nothing before it counts as dead. Use several times `ping`.
     pub idle_timeout: Duration,
-    /// The pause before the second retry; the first one follows at once. It doubles with each failure, up to `retry_max`.
+    /// The pause before the second retry. The first retry has no pause. The pause doubles with each further failure, up
+    /// to `retry_max`.
     pub retry_min: Duration,
     /// The longest pause between two attempts to connect.
     pub retry_max: Duration,

@@ -129,8 +129,9 @@ impl Dialler {
             let Some(newer) = newer else {
                 return LinkError::Closed("the peer was removed from the list of servers".to_owned());
             };
-            // A lost frame would reset the link between the two servers, and disconnect their clients. So first the peer receives
-            // everything from this connection, unless it hangs.
+            // A lost frame would reset the link between the two servers, and disconnect their clients. So before
+            // switching, wait until the peer has received everything from the old connection, but at most for
+            // `limits.ping`.
             is_replaced.notify_one();
             drop(timeout(shared.limits.ping, sending).await);
             outbox.set_connected();
@@ -241,8 +242,8 @@ impl Dialler {
     }
 }
 
-/// Sends frames until the connection ends. Returns the reason. Once the connection is replaced, sends no more, and waits until the peer has
-/// received everything and closes it.
+/// Sends frames until the connection ends. Returns the reason. When `is_replaced` is notified, stops sending. Then
+/// waits until the peer has received everything and has closed the connection.
 async fn send_frames(
     outbox: &Outbox,
     limits: &TcpLimits,

@@ -53,7 +53,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             if let Some(frame) = self.take_frame()? {
                 return Ok(frame);
             }
-            // Frames keep their buffer alive. With a new one for each read, every small frame would hold a whole buffer.
+            // Reuse the rest of the buffer if possible. A frame keeps its buffer alive, so with a new buffer for each
+            // read, every small frame would hold a whole buffer.
             if !self.buffer.try_reclaim(READ_LEN) && self.buffer.capacity() - self.buffer.len() < MIN_READ_LEN
             {
                 self.buffer.reserve(READ_LEN);

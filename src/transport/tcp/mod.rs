@@ -167,7 +167,8 @@ impl TcpTransport {
     }
 
     /// Replaces the certificates and the key of this server, and the authorities. If they have changed, opens the outgoing connections again.
-    /// Until a new connection is open, the old one stays in use; [`set_peers`](Transport::set_peers) does the same.
+    /// Until a new connection is open, the old one stays in use, as when [`set_peers`](Transport::set_peers) changes an
+    /// address.
     ///
     /// # Errors
     ///

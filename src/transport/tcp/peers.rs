@@ -60,7 +60,7 @@ impl Peers {
     /// closed.
     pub(super) fn set(&self, shared: &Arc<Shared>, runtime: &Handle, list: &BTreeMap<ServerId, String>) {
         let mut state = self.0.lock();
-        // The inbox is closed before `close` is called, so this cannot open connections after that.
+        // The transport closes the inbox before it calls `close`. So this check prevents new connections after `close`.
         if shared.inbox.is_closed() {
             return;
         }

@@ -36,7 +36,8 @@ fn stat_after_create_and_set_is_the_same_as_in_zookeeper() {
 fn a_fresh_tree_has_the_reserved_nodes_only() {
     let leader = TestLeader::new();
     assert_eq!(leader.tree.len(), 4);
-    // ZooKeeper counts only creates by clients. So these nodes have a negative cversion, which its clients know.
+    // As in ZooKeeper, cversion is twice the number of created children minus the number of current children. Reserved
+    // nodes do not count as created, so their parents have a negative cversion. ZooKeeper's clients know this.
     assert_eq!((leader.stat("/").cversion, leader.stat("/").num_children), (-1, 1));
     assert_eq!((leader.stat("/zookeeper").cversion, leader.stat("/zookeeper").num_children), (-2, 2));
     assert_eq!(leader.tree.lookup("/zookeeper/config").unwrap().1, Acl::read_only());

@@ -50,7 +50,7 @@ fn running_snapshot_keeps_acls_that_no_node_has_any_more() {
     leader.tree.begin_snapshot();
     let root = Caller { session: session(9), identities: vec![Identity::new("super", "")] };
     leader.write_as(&root, &set_acl("/a/x", Acl::open())).unwrap();
-    // Without the pin, this ACL would take the id of the removed one.
+    // No node has the read-only ACL any more. If the running snapshot did not keep it, this new ACL would take its id.
     leader.write_as(&digest_caller(7, "ann:h"), &set_acl("/a/y", Acl::creator_only())).unwrap();
     let copy = restore(&finish_snapshot(&mut leader.tree, BytesMut::new(), 1_000));
     assert_eq!(copy.lookup("/a/x").unwrap().1, Acl::read_only());

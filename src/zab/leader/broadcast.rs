@@ -262,10 +262,11 @@ impl Leader {
 
     /// Returns the last heartbeat that was answered by a quorum of servers that have lost no data.
     ///
-    /// A server that lost its disk may have promised a newer epoch, or belonged to its quorum, without knowing it. It
-    /// must not help an older leader to form a competing quorum. So it counts only after a quorum of intact servers has
-    /// answered this leader: any quorum of a newer epoch shares a server with that quorum, and that server had not left
-    /// this leader. (Viewstamped Replication requires the same for a recovering replica.)
+    /// A server that lost its disk may have forgotten that it promised a newer epoch, or belonged to that epoch's
+    /// quorum. It must not help an older leader to form a competing quorum. So it counts only after a quorum of intact
+    /// servers has answered this leader. Their answers show that no newer epoch had a quorum: any two quorums share a
+    /// server, and all of these servers still followed this leader. (Viewstamped Replication requires the same for a
+    /// recovering replica.)
     pub(super) fn confirmed_round(&self, core: &Core) -> Option<u64> {
         self.quorum.largest_reached(|server| {
             if server == core.config.server {

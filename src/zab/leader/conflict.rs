@@ -30,8 +30,9 @@ impl Leader {
         core.event(ZabEvent::Conflict(conflict));
     }
 
-    /// Resolves conflicts with learners. An established leader refuses them once a quorum has answered a later
-    /// heartbeat. A bidder that a quorum contradicts stops permanently. Until one of these happens, both sides wait.
+    /// Resolves conflicts with learners. An established leader refuses such a learner once a quorum has answered a
+    /// heartbeat that was sent after the learner reported the conflict. A leader that is not established stops
+    /// permanently if a quorum reports conflicts. Until one of these happens, both sides wait.
     pub(super) fn resolve_conflicts(&mut self, core: &mut Core) -> Result<(), StepDownReason> {
         let conflicting = |leader: &Self, server: ServerId| match leader.learners.get(&server)?.phase {
             SyncPhase::Conflicting { since, conflict } => Some((since, conflict)),

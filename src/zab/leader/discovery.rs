@@ -46,12 +46,13 @@ impl Leader {
         if self.refuse_newer(core, from, id, &join) {
             return Ok(());
         }
-        // Decide whether the learner's data may count. Without a record, a server that does not vote yet may even have
-        // lost data: none of its acknowledgements has counted.
+        // Decide whether to accept the learner's disk id. If no id is recorded for the server, accept it unless the
+        // server is a voter that may have lost data. For a server that does not vote yet, lost data does not matter:
+        // none of its acknowledgements has counted.
         let is_known = match core.membership.disks.get(&from) {
             Some(known) if known.disk == join.disk => true,
-            // Other data is on record. Accept the new data if an earlier leader synchronised it, but lost its leadership
-            // before it could record the data.
+            // Another disk id is recorded. An earlier leader may have synchronised the new data, and then lost its
+            // leadership before it could record the new id. Accept the new id in that case.
             Some(known) => {
                 !join.may_have_lost_data && !self.is_established() && known.since <= join.history_epoch
             }

@@ -29,8 +29,8 @@ pub(super) struct LearnerLink {
     /// Whether it may have lost acknowledged data. If so, it counts once it is synced with the established leader, and
     /// the ensemble knows its disk.
     pub(super) may_have_lost_data: bool,
-    /// Set if the learner may have lost its promise: NEWLEADER waits until a quorum of other servers has answered a
-    /// heartbeat later than this one.
+    /// The number of the last heartbeat before the learner joined. Set only if the learner may have lost its promise.
+    /// NEWLEADER then waits until a quorum of other servers has answered a later heartbeat.
     pub(super) quorum_needed_after: Option<u64>,
     pub(super) needs_snapshot: bool,
     /// The last entry of each epoch of the history that it reported.

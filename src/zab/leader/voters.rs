@@ -85,18 +85,20 @@ impl Leader {
         self.quorum.clone_from(&core.quorum);
     }
 
-    /// Records the data of the connected voters. Data that was not recorded before does not count for this epoch: it
-    /// counts once the epoch is established. So every quorum that could have counted the server's old data has a server
-    /// that knows the new record.
+    /// Records the disk ids of the connected voters. A voter with replaced data does not help to establish this epoch;
+    /// it counts only afterwards. By then a quorum of other servers has stored the new id. So every quorum that could
+    /// count the voter's old data includes a server that knows the new id.
     fn record_disks(&mut self, core: &Core, epoch: Epoch, membership: &mut Membership) {
         let Membership { voters, previous, disks, .. } = membership;
         let votes =
             |server| voters.contains(server) || previous.as_ref().is_some_and(|list| list.contains(server));
         disks.retain(|server, _| votes(*server));
-        // A server may not have stored the id of its data before it reports its history. New data is recorded only after
-        // it is synced. Until then the server's old data may return, for example because its volume was not mounted. A
-        // synced server is recorded even if it is too slow to report in time. Otherwise `admit_disks` would start new
-        // epochs endlessly.
+        // Record the disk id of a learner in two cases:
+        // 1. The id is already accepted, and the learner has reported its history. Before that report, the learner may
+        //    not have stored the id yet.
+        // 2. The learner has been synced on this link. Replaced data is recorded only then, because until then the old
+        //    data may return, for example if its volume was just not mounted. Such a learner is recorded even if its
+        //    report is late. Otherwise `admit_disks` would start new epochs endlessly.
         let stored = self
             .learners
             .iter_mut()
@@ -158,7 +160,7 @@ impl Leader {
 
     /// Ends the leadership of a server that no longer has a vote, if it has found no successor.
     pub(super) fn check_vote(&self, core: &Core) -> Result<(), StepDownReason> {
-        // By now the other servers know that this one has no vote.
+        // Wait for one sync timeout first, so that the other servers know that this one has no vote.
         let is_over = self.is_established()
             && self.quorum.weight(core.config.server) == 0
             && self.progress + core.config.sync_timeout <= core.now;

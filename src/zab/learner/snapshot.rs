@@ -44,8 +44,9 @@ impl Learner {
     /// Handles a saved chunk. After the last one, the snapshot is installed.
     pub(in super::super) fn handle_chunk_saved(&mut self, core: &mut Core, saved: &PendingChunk) {
         let Some(link) = self.link.as_mut().filter(|link| link.id() == saved.link) else {
-            // The chunk came on an earlier link. The history report on the current link may have been waiting until this
-            // chunk was saved. If the snapshot has replaced the history, the report also waits for the reset of the log.
+            // The chunk came on an earlier link. `AckEpoch` on the current link is not sent while a chunk is being
+            // saved, so it may be due now. If this chunk completed the snapshot, `AckEpoch` must also wait until the
+            // reset of the log is durable.
             if let LearnerPhase::Promising { ticket, .. } = &mut self.phase {
                 *ticket = core.last_ticket();
             }

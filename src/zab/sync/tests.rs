@@ -4,8 +4,8 @@ use proptest::prelude::*;
 use super::*;
 use crate::types::{DiskState, EntryId, Epoch, LeadershipId, LogEntry, Recovered};
 
-/// Histories as ZAB makes them. Each epoch starts with a prefix of the previous one, which includes everything that the
-/// previous one started with.
+/// Histories as ZAB makes them. Each epoch starts with all entries that the previous epoch started with, followed by a
+/// prefix of the previous epoch's proposals.
 #[derive(Clone, Debug)]
 struct Past {
     /// For each epoch: its number, how many entries it starts with, and how many its leader proposed.

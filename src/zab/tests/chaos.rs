@@ -52,7 +52,7 @@ fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
                 net.request_snapshot(number);
             }
             16 if net.is_up(number) => {
-                // The hint may be wrong.
+                // Report a random server as gone, even if it still runs.
                 let (now, other) = (net.now, sid(1 + net.rng.below(all)));
                 net.zab(number).handle_peer_gone(now, other);
                 net.drain(number);

@@ -349,7 +349,7 @@ fn links_survive_duplicates_and_are_replaced_after_reordering() {
         let last = net.propose(1, 1)[0];
         net.until("all entries are delivered everywhere", |net| {
             for number in [2, 3] {
-                // It may have lost the message that reset its link, and left its silent leader.
+                // The leader's `Reset` may have been lost. The learner then received nothing more and stepped down.
                 if net.zab(number).leader().is_none() {
                     net.follow(number, 1);
                 }

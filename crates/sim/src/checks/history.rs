@@ -59,7 +59,8 @@ impl History {
         zxid <= self.start || self.entries.contains_key(&zxid)
     }
 
-    /// Returns the zxid up to which only a snapshot holds the history, or `None` if there is no such snapshot.
+    /// Returns the zxid up to which the log may lack the entries, so that a snapshot must hold them. Returns
+    /// `Zxid::ZERO` if the log is complete, and `None` if a snapshot is needed but none covers that zxid.
     pub(crate) fn held_by_snapshot(&self) -> Option<Zxid> {
         let gone = self.start.max(self.purged);
         let is_held = gone == Zxid::ZERO || self.snapshots.range(gone..).next().is_some();

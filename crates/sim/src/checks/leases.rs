@@ -122,7 +122,8 @@ impl Leases {
         }
     }
 
-    /// Ends a turn of the server. It has accepted the reports that it has not rejected by now.
+    /// Ends a turn of the server. From now on, the session reports in `unconfirmed` count as accepted, because the
+    /// server did not reject their senders in this turn.
     pub(crate) fn turn(&self, server: ServerId, now: Time) {
         let mut state = self.state.lock();
         let leadership = state.servers.entry(server).or_default();

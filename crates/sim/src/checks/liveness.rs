@@ -7,7 +7,8 @@ use quorate::types::{Epoch, ErrorCode, ServerId, Zxid};
 use crate::world::STORAGE_TIMEOUT;
 use crate::{Actor, CoveragePoint, Failure, Fault, JoinHandle, LinkFaults, Process, World};
 
-/// How many periods the servers have to catch up, if the one that is furthest behind advances in each.
+/// The maximum number of periods in which the servers may catch up. They get another period only if the server that is
+/// furthest behind has advanced in the last one.
 const CATCH_UP_PERIODS: u32 = 5;
 
 /// How long an idle ensemble must stay unchanged.
@@ -114,8 +115,9 @@ impl World {
         })
     }
 
-    /// Returns whether everything that is committed has been applied by all of these servers that can reach the leader. The leader may be
-    /// outside of the core, with links that are just good enough for a quorum.
+    /// Returns whether `servers` serve and have applied everything that is committed. Skips servers that are not
+    /// connected to the leader in both directions: the leader may be outside of the core, and reach only enough servers
+    /// for a quorum.
     fn is_synced(&self, servers: &[ServerId]) -> bool {
         let Some(leader) = self.current_leader().map(|leader| leader.id()) else { return false };
         let reachable = |server: ServerId| {

@@ -19,9 +19,11 @@ use crate::checks::reference::Entry;
 ///
 /// So a move is lazy. An old connection that does not know of the move continues to read, from a state that only gets
 /// older. Its writes may still be committed until the first write of the new owner, as if they had been faster than the
-/// move. This check cannot distinguish them from writes that the leader accepted before the move and commits while the new
-/// owner only reads. These rules are sufficient for two reasons. A client numbers its writes: it resends unanswered ones
-/// before all others, and each is executed once. And a read of the new owner is never older than what the old one has shown.
+/// move. Until the new owner writes, this check cannot tell whether the leader accepted them before or after the move.
+///
+/// These rules are sufficient for two reasons. First, a client numbers its writes: it resends unanswered ones before
+/// all others, and each is executed once. Second, a read on the new connection never returns an older state than the
+/// client has seen on the old one.
 ///
 /// A server never uses the number of a connection again, not even after a restart.
 #[derive(Default)]
@@ -269,7 +271,7 @@ mod tests {
         requests(&mut ownership, third);
         assert!(is_given(&mut ownership, third) && is_given(&mut ownership, NEW));
         assert!(writes(&mut ownership, 3, NEW) && writes(&mut ownership, 4, third));
-        assert!(!writes(&mut ownership, 5, OLD), "but it is neither of them");
+        assert!(!writes(&mut ownership, 5, OLD), "both new connections replace the old one");
     }
 
     #[test]

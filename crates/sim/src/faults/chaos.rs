@@ -68,7 +68,8 @@ impl World {
         Ensemble::majority(voters).with_observers(observers)
     }
 
-    /// Applies a network fault. Returns whether it had an effect (never between a server and itself), or `None` for other faults.
+    /// Applies a network fault, and returns whether it had an effect. A fault between a server and itself has none.
+    /// Returns `None` if `fault` is not a network fault.
     fn apply_to_network(&self, fault: Fault) -> Option<bool> {
         let network = self.network();
         match fault {
@@ -111,7 +112,8 @@ impl World {
         }
     }
 
-    /// Applies a disk fault. Returns whether the caller must count it; other faults are counted when they happen.
+    /// Applies a disk fault. Returns whether the caller must count it. Some faults, such as a power loss or an I/O
+    /// error, return `false` because they are counted elsewhere, when they actually happen.
     fn apply_to_disk(&self, fault: Fault) -> bool {
         let mut rng = self.fork_rng();
         match fault {
@@ -213,8 +215,8 @@ impl World {
 
     /// Stops two servers and swaps their disks. Returns whether the disks were swapped.
     fn swap_disks(&self, a: ServerId, b: ServerId) -> bool {
-        // A new or replaced disk does not belong to any server yet. Another server would accept it in place
-        // of its own disk, and lose its data.
+        // A new or replaced disk does not belong to any server yet. After a swap, the other server would accept that
+        // disk as its own, and so lose the data that it had before.
         let own = |server| self.with_machine(server, |machine| machine.has_own_data()) == Some(true);
         if !own(a) || !own(b) {
             return false;

@@ -24,8 +24,9 @@ pub(crate) fn draw(rng: &mut SeededRng, topology: &Topology, case: &mut Case) {
         restore_directories(rng, topology, &mut case.plan, until);
         // As with the server program, an operator decides what to do about damage.
         case.config.files.recovery = RecoveryPolicy::Strict;
-        // With old copies on a majority, a second history can reuse the zxids of the first. Servers notice that only by
-        // comparing their states, and each epoch must be long enough for that.
+        // If a majority restarts from old copies, it can start a second history that reuses the zxids of the first.
+        // Servers notice that only by comparing their states. An epoch must last long enough for this comparison, so
+        // its counter gets the largest limit.
         case.config.limits.last_counter = u32::MAX;
         case.final_faults.core = servers(topology);
     }

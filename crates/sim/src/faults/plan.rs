@@ -106,8 +106,8 @@ impl Topology {
 /// The faults of a world and their times. They are drawn from a seed in advance and do not depend on what the world does, so a failing plan
 /// can be shortened.
 ///
-/// Each seed selects its own subset of fault kinds and its own rates. If every kind happened all the time, a world would rarely get far
-/// enough for anything else.
+/// Each seed selects its own subset of fault kinds and its own rates. If all kinds of faults happened all the time, the
+/// servers would rarely make enough progress to test anything else.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Plan {
@@ -299,8 +299,9 @@ impl Drawing<'_> {
                 }
             }
             FaultKind::MemoryFlip => {
-                // All flips hit one server; otherwise the corrupt servers could be a majority. A lone voter is a majority by
-                // itself, and its intact observers would halt, so an observer is chosen instead.
+                // All flips hit one server; otherwise the corrupt servers could be a majority. A lone voter is a
+                // majority by itself: if it were corrupt, its intact observers would halt. So if a lone voter has
+                // observers, the flips hit one of them.
                 let Topology { voters, observers, .. } = self.topology;
                 let lone_observed = voters.len() == 1 && !observers.is_empty();
                 let server = if lone_observed { observers } else { voters }.first().copied().unwrap_or(a);

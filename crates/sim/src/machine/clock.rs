@@ -55,7 +55,8 @@ impl SimClock {
         LocalSleep { clock: self.clone(), deadline, sleep: None, changes: 0, number: None }
     }
 
-    /// Moves the monotonic clock forward, as after a suspension of the machine. It cannot move backward: a host must pass in monotonic time.
+    /// Moves the monotonic clock forward, as after a suspension of the machine. It cannot move backward, because a
+    /// server requires that the time it is given never decreases.
     pub fn jump(&self, duration: Duration) {
         self.change(|state| state.local += duration);
     }

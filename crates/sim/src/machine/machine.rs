@@ -24,8 +24,8 @@ pub(crate) struct Machine {
     copy: Option<Vec<(String, Vec<u8>)>>,
     /// The directory while it is not mounted, and whether its data is damaged.
     unmounted: Option<(SimDisk, bool)>,
-    /// The feature levels that the installed release supports, and the highest that it introduces, if they differ from
-    /// those of this release.
+    /// Set if the machine simulates another release of the server: the feature levels which that release supports, and
+    /// the highest level that it introduces.
     pub(crate) release: Option<(VersionRange, u16)>,
     /// The configured ensemble, if it differs from the world's.
     pub(crate) ensemble: Option<Ensemble>,

@@ -51,8 +51,8 @@ impl Ghost {
             let what = format!("S{other} and S{server} are both established in epoch {epoch}");
             return Err(Violation::new("OneLeaderPerEpoch", what));
         }
-        // This leader may lack entries of later epochs: the messages that established it can be older than those epochs. Such a leader
-        // cannot commit anything.
+        // Only entries of earlier epochs are required. Delayed messages can establish a leader after a later epoch has
+        // already committed entries. Such a leader may lack those entries, but it cannot commit anything.
         let earlier = self.committed.partition_point(|entry| entry.zxid.epoch() < epoch);
         let complete =
             replica.applied >= earlier && replica.log.get(..earlier) == self.committed.get(..earlier);

@@ -2,8 +2,9 @@ use std::collections::BTreeMap;
 
 use quorate::zab::{Body, LinkId, Zab, ZabMessage, ZabRole};
 
-/// What is known about a machine's links from the messages that it sent and received. The machine itself does not use this. The search uses it to
-/// prove that the order of some events makes no difference, and skips nothing if it is not certain.
+/// The links of one server, derived from the messages that its `Zab` sent and received. The `Zab` itself does not use
+/// this data. The search uses it to prove that the order of some events makes no difference. Without such a proof, the
+/// search skips nothing.
 #[derive(Clone, Hash, Default)]
 pub(super) struct Links {
     /// The newest link of a follower, and the last sequence number that it sent there.

@@ -15,8 +15,8 @@ const MAX_TIME_STEPS: u32 = 60;
 ///
 /// The servers are the production [`Peer`](quorate::peer::Peer). All start and elect a leader. A client opens a session at a follower and creates a
 /// node. Links, disks and the client take turns: each lane of each link delivers its oldest message, each disk finishes its oldest batch, and the
-/// client does its next action. Time passes when nothing else can happen. The bounds limit the deviations from that order, each of which may happen
-/// at any step. (Delay-bounded scheduling: Emmi, Qadeer, Rakamarić, 2011.)
+/// client does its next action. Time passes when nothing else can happen. A deviation from that order may happen at any
+/// step. The bounds limit the number of deviations. (Delay-bounded scheduling: Emmi, Qadeer, Rakamarić, 2011.)
 ///
 /// If there are new voters, the client requests them after it has created the node. Servers without a vote observe.
 ///

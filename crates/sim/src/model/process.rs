@@ -256,8 +256,8 @@ impl Processes {
         self.run(process, Some(input), step)
     }
 
-    /// Recreates the peer of a running process from its inputs, and passes it one more (`Some(None)`: a deadline). Without `input`, starts a new
-    /// process.
+    /// Recreates the peer of a running process by replaying its past inputs, and then passes it `input`. `Some(None)`
+    /// means that a deadline has passed. If `input` is `None`, starts a new process instead.
     fn run(
         &mut self,
         process: &mut Process,

@@ -11,7 +11,8 @@ use super::zab::{
 };
 
 impl ZabModel<'_> {
-    /// Makes states equal that differ only in details without further effect.
+    /// Clears the details of `state` that can have no further effect. States that differ only in such details become
+    /// equal.
     pub(super) fn normalise(&mut self, state: &mut [u32]) -> Result<(), Violation> {
         while self.roles_are_final(state)
             && let Some(server) = (0..self.servers()).find(|server| self.is_inert(state, *server))
@@ -46,16 +47,17 @@ impl ZabModel<'_> {
         Ok(())
     }
 
-    /// Returns whether no server without a role can get one within the bounds.
+    /// Returns whether the remaining bounds allow no server to become a leader or a follower.
     pub(super) fn roles_are_final(&self, state: &[u32]) -> bool {
         let leads = |server| self.replica(state, server).role() == ZabRole::Leader;
         self.counter(state, LEADS) == 0
             && (self.counter(state, FOLLOWS) == 0 || !(0..self.servers()).any(leads))
     }
 
-    /// Returns whether only the disk of a server still matters, when no server can get a role any more. Such a server has no pending writes. If it
-    /// follows, its leader no longer leads and no message from it is in flight. If it leads, no server follows it, no message to it is in flight, and
-    /// it neither proposes anything nor changes the voters. All that it could still do is end its role, crash and start. None of that would affect a
+    /// Returns whether only the disk of a server still matters. Assumes that no server can get a role any more. Such a
+    /// server has no pending writes. If it follows, its leader no longer leads, and no message from that leader to it
+    /// is in flight. If it leads, no server follows it, no message to it is in flight, and it neither proposes anything
+    /// nor changes the voters. All that it could still do is end its role, crash and start. None of that would affect a
     /// disk, a history or a server that still matters.
     fn is_inert(&self, state: &[u32], server: usize) -> bool {
         let replica = self.replica(state, server);
@@ -84,8 +86,9 @@ impl ZabModel<'_> {
         }
     }
 
-    /// Removes messages that have no effect and get no answer, whatever happens before they arrive: those of a link that the receiver does not follow
-    /// and never will again. A server that may still be elected would answer some of them.
+    /// Removes messages that have no effect and get no answer, whatever happens before they arrive. These messages
+    /// belong to a link that the receiver does not use and never will again. If the receiver may still be elected, it
+    /// would answer some of them, so those are kept.
     fn remove_ignored_messages(&mut self, state: &mut [u32]) {
         for channel in 0..self.channels.len() {
             if self.is_empty(state, channel) {
@@ -124,8 +127,9 @@ impl ZabModel<'_> {
         step.next == before && step.sends.is_empty() && step.violation.is_none()
     }
 
-    /// Returns the events of one follower if the search may skip all other events of this state (a persistent set). That holds if, whatever the other
-    /// servers do, the next event of this follower is one of these, and no property can observe any of them.
+    /// Returns the events of one follower if the search may skip all other events of this state (a persistent set).
+    /// This needs two conditions. First, the follower's next event is one of the returned events, whatever the other
+    /// servers do. Second, no property can observe any of the returned events.
     ///
     /// No faults remain, so the other servers cannot disable the follower's events. Its leader has begun its epoch and shares an
     /// intact link with it, so the leader sends on one lane only, and that lane already holds a message. The leader keeps leading

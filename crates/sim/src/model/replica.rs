@@ -16,7 +16,7 @@ use super::links::Links;
 use super::search::Violation;
 use super::voter_lists::VoterLists;
 
-/// The time at which every server always is: its machine is moved back to it after each step.
+/// The fixed time of all servers. After each step, the clock of the server's `Zab` is reset to this time.
 const NOW: Time = Time::from_millis(100_000_000);
 
 /// Longer than any timeout of a server.

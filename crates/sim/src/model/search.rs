@@ -28,8 +28,8 @@ pub(super) trait Model {
     /// Returns the next event of a world without further faults, or `None` once it has recovered. Bounds do not apply here.
     fn recovery_event(&self, state: &[u32]) -> Option<Self::Event>;
 
-    /// Returns a fingerprint of everything that [`recovery_event`](Self::recovery_event) depends on: all but the counters of the bounds and the
-    /// history variables.
+    /// Returns a fingerprint of everything that [`recovery_event`](Self::recovery_event) depends on. That is the whole
+    /// state, except the history variables and the counters of the bounds.
     fn recovery_key(&self, state: &[u32]) -> u128;
 
     /// The name of the property that every state recovers.

@@ -8,9 +8,10 @@ use super::zab::ZabModel;
 /// server without a role may be elected at any step, and any other may start to follow it. That covers whatever an election could do. Messages of
 /// one lane of a link arrive in order. Lanes, links, disks and servers run at any speed. After a crash the disk has any number of the pending writes.
 ///
-/// It makes no difference which server is elected first and which one follows first. So these are always servers 1 and 2, and states that differ only
-/// in the numbers of the servers are visited once. If the voters change, this does not hold. Then the search starts when the last voter is established
-/// as the leader and all others have followed it, so `leads` and `follows` limit what comes after.
+/// It makes no difference which server is elected first and which one follows first. So these are always servers 1 and
+/// 2, and states that differ only in the numbers of the servers are visited once. If the voters change, the servers are
+/// not interchangeable. The search then starts from a state in which the voter with the highest id is the established
+/// leader and all others follow it. `leads` and `follows` count only the steps after that state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ZabBounds {
     /// The number of servers.
@@ -37,10 +38,11 @@ pub struct ZabBounds {
     pub losses: u32,
     /// How many messages may arrive twice.
     pub repeats: u32,
-    /// Whether the search skips what makes no difference within the bounds: messages that no server processes, servers of which
-    /// only the disk still matters, and, once all faults are spent, orders of events with the same result. A full search takes
-    /// several times as long. Both find the same violations, except that the reduced search checks *RecoveryEnds* only in the
-    /// states that it visits.
+    /// Whether the search skips what makes no difference within the bounds. It drops messages that no server processes.
+    /// If only the disk of a server still matters, it ignores the rest of that server. Once the bounds allow no more
+    /// faults, it skips orders of events that give the same result as another order. A full search takes several times
+    /// as long. Both find the same violations, except that the reduced search checks *RecoveryEnds* only in the states
+    /// that it visits.
     pub reduced: bool,
     /// A planted flaw, which the check must find.
     pub flaw: Option<ZabFlaw>,

@@ -40,7 +40,8 @@ pub struct Case {
     pub seed: u64,
     /// What the run is checked for.
     pub mode: Mode,
-    /// The configuration of the world. `keep` is chosen when the case runs, and the faults of the links are those of the plan.
+    /// The configuration of the world. Two fields are set elsewhere: `keep` when the case runs, and `links` by the
+    /// plan.
     pub config: WorldConfig,
     /// The number of clients.
     pub clients: u64,
@@ -54,8 +55,8 @@ pub struct Case {
     /// When the clients stop.
     #[serde(with = "time")]
     pub work_until: Time,
-    /// The core, which is the quorum that is healed at [`until`](Self::until). In liveness mode also the permanent
-    /// faults of all other servers.
+    /// Names the core: the quorum whose faults end at [`until`](Self::until). In liveness mode, it also lists the
+    /// permanent faults of all other servers.
     pub final_faults: FinalFaults,
     /// How long the quorum may take to recover.
     #[serde(with = "duration")]

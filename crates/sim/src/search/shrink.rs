@@ -7,7 +7,8 @@ use quorate::types::{ServerId, Time};
 
 use crate::{Case, CoreShape, Failure, Fault, LinkFaults, Workload, WorldConfig};
 
-/// How long a shrunk world keeps running after its last fault. `shorten` ignores savings of up to half of this time.
+/// How long a shrunk world keeps running after its last fault. `shorten` ends a run earlier only if that saves more
+/// than half of this time.
 const REMAINING: Duration = Duration::from_secs(1);
 
 /// Searches for a smaller case that fails in the same way: with fewer servers, clients, faults and operations, a shorter duration, and default
@@ -137,7 +138,8 @@ impl<R: FnMut(&Case) -> Option<Failure>, S: FnMut() -> bool> Search<R, S> {
         self.attempt(candidate)
     }
 
-    /// Removes everything that is planned after the failure, and so cannot have caused it. A world that no longer fails then ends sooner.
+    /// Removes everything that is planned after the failure, because it cannot have caused it. This saves time on later
+    /// candidates that do not fail: they run to their end, which now comes sooner.
     fn cut_after_failure(&mut self) {
         if let Some(at) = failure_time(&self.smallest.failure) {
             self.change(|case| {
@@ -323,7 +325,8 @@ fn is_same(one: &Failure, other: &Failure) -> bool {
     }
 }
 
-/// Returns the time of the failure, unless the whole run may have caused it.
+/// Returns the time of the failure, if it has one. Returns `None` for a timeout, because any part of the run may have
+/// caused it.
 fn failure_time(failure: &Failure) -> Option<Time> {
     failure.at().filter(|_| !matches!(failure, Failure::TooSlow { .. }))
 }

@@ -137,7 +137,8 @@ impl Swarm {
             data_len: 1 << rng.below(if config.limits.snapshot_chunk >= 4096 { 14 } else { 12 }),
             registers: if rng.chance(1, 3) { 25 } else { 0 },
             quotas: rng.chance(1, 6),
-            // The snapshot of a huge tree would never be complete in chunks of a few bytes.
+            // `huge` and `crowd` need large snapshot chunks. In chunks of a few bytes, the snapshot of a huge tree
+            // would never finish.
             huge: config.limits.snapshot_chunk >= 4096 && rng.chance(1, 25),
             crowd: if config.limits.snapshot_chunk >= 4096 && rng.chance(1, 2_000) { 100_000 } else { 0 },
             ..Workload::default()
@@ -245,8 +246,8 @@ impl Case {
         world.sleep_until(self.until).await;
         world.heal(&final_faults.core);
         if final_faults.shape != CoreShape::Clique {
-            // If only one server will reach a quorum, it must first receive all acknowledged writes. Without the newest history,
-            // it may never be elected. (SCN-35)
+            // The final faults may leave only one server that can reach a quorum. Let the core catch up first, so that
+            // this server has all acknowledged writes. Without the newest history, it may never be elected. (SCN-35)
             world.demand_progress(&final_faults.core, self.recovery_limit).await?;
         }
         final_faults.apply_to(world);

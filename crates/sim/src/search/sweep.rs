@@ -60,9 +60,9 @@ pub struct Sweep {
 /// A fault and the operation at which it happens.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SweepPoint {
-    /// A fault at the disk operation of this server with this number, from 0.
+    /// A fault at one disk operation: the server, the number of the operation (from 0), and the fault.
     Disk(ServerId, u64, disk::DiskFault),
-    /// A fault at the frame between servers with this number, from 1.
+    /// A fault at one frame between servers: the number of the frame (from 1), and the fault.
     Frame(u64, FrameFault),
 }
 
@@ -76,8 +76,8 @@ pub struct SweepReport {
     pub frames: u64,
     /// The number of points that were run: every operation and frame with every fault, or every `stride`-th of them.
     pub points: u64,
-    /// The number of runs in which the fault happened. It equals `points` if the test is deterministic; otherwise the sweep has not covered all of
-    /// them.
+    /// The number of runs that passed and in which the fault happened. If no run failed and this is less than `points`, the test is not
+    /// deterministic, and the sweep has not covered all points.
     pub reached: u64,
     /// The points that failed.
     pub failures: Vec<(SweepPoint, Failure)>,

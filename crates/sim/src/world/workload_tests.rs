@@ -33,8 +33,8 @@ fn expect_violation(outcome: Result<(), Failure>, expected: &str) {
     }
 }
 
-/// Returns the outcome when another client changes the node that only the worker may write: as if the quorum had executed a write twice, or,
-/// after a delete, had lost one.
+/// Returns the outcome when another client changes the node that only the worker may write. To the worker, a set looks
+/// as if the quorum had executed a write twice. A delete looks as if the quorum had lost a write.
 fn outcome_after(meddle: impl AsyncFn(&Client)) -> Result<(), Failure> {
     outcome_of(SeededRng::seed_from_u64(11), async |world, mut worker| {
         let (client, other) = (worker.process.client(), world.client());

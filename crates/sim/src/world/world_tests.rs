@@ -73,7 +73,7 @@ fn each_link_fault_has_only_its_own_effect() {
 
 #[test]
 fn hash_depends_on_client_requests_and_replies() {
-    // A single server: the hash must not depend on the contents of messages between servers.
+    // Use a single server, so that messages between servers cannot be the reason why the hashes differ.
     let hash = |path: &str| {
         let world = World::with(7, WorldConfig { voters: 1, ..WorldConfig::default() });
         world

@@ -70,8 +70,8 @@ pub enum ConnectionEvent {
 /// 3. sends the [`output`](Self::output), and calls [`handle_sent`](Self::handle_sent) after that;
 /// 4. closes the connection when [`is_closing`](Self::is_closing) is true and the output is empty.
 ///
-/// The answers to bad input are those of ZooKeeper, except where its behaviour is a weakness. `connection/tests/bad_input.rs` has the
-/// table.
+/// Bad input gets the same answer as from ZooKeeper, except where ZooKeeper's behaviour is a weakness.
+/// `connection/tests/bad_input.rs` lists each kind of bad input with its answer.
 pub struct ClientConnection {
     options: Arc<ConnectionOptions>,
     identities: Vec<Identity>,

@@ -185,8 +185,8 @@ fn create_write(request: CreateRequest, op: OpCode, options: &ConnectionOptions)
     Ok(Write::Create { path, data, acl, mode })
 }
 
-/// Returns the write for createTTL. Refuses znodes without a time to live. ZooKeeper accepts them, and then every server that reads them
-/// from its log stops.
+/// Returns the write for createTTL. Refuses a request for a znode without a time to live. ZooKeeper accepts such a
+/// request, and then every ZooKeeper server that reads the transaction from its log stops.
 fn ttl_write(request: CreateTtlRequest, options: &ConnectionOptions) -> Result<Write, ErrorCode> {
     let CreateTtlRequest { path, data, acl, flags, ttl } = request;
     Ok(Write::Create { path, data, acl, mode: mode(flags, Some(ttl), options)? })

@@ -9,8 +9,8 @@ use crate::record::record_fields;
 
 /// The state of a ZooKeeper server: its znodes and sessions.
 ///
-/// Transactions can be applied to a fuzzy snapshot, in which some nodes already include later transactions. Afterwards the state
-/// is the one that the transactions lead to, because each of them contains the absolute values of what it changes.
+/// Transactions can be applied to a fuzzy snapshot, in which some nodes already include later transactions. The final
+/// state is still correct, because each transaction contains the new values themselves, not differences.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Database {
     /// By path. The path of the root is empty.
@@ -61,7 +61,7 @@ record_fields!(Stat {
 });
 
 impl Stat {
-    /// Returns when the node is deleted without a request.
+    /// Returns the lifetime of the node, decoded from `owner`: persistent, ephemeral, container, or a time to live.
     pub(super) fn lifetime(&self) -> Lifetime {
         /// The number of bits that hold a time to live.
         const TTL_BITS: u32 = 40;
@@ -150,7 +150,8 @@ impl Database {
                     owner,
                     pzxid: zxid,
                 };
-                // If the snapshot has the node already, the log also contains all later changes of it.
+                // The snapshot may have the node already. Replacing it is safe, because the log also contains all later
+                // changes to the node.
                 let acl = Some(self.share(acl));
                 self.insert(path, Node { data, acl, stat });
             }

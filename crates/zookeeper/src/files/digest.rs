@@ -44,7 +44,7 @@ impl TreeDigest {
         Self { zxid, value }
     }
 
-    /// Returns whether a digest is all that is left of a transaction.
+    /// Returns whether the remaining bytes of `input` are exactly one digest.
     pub(super) fn is_next(input: &Decoder) -> bool {
         input.remaining() == LEN && input.clone().int() == Ok(VERSION)
     }

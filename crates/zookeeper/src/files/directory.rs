@@ -42,8 +42,9 @@ pub(super) fn load(data_dir: &Path, log_dir: &Path) -> Result<Loaded, ReadError>
             return Err(ReadError::missing(&logs, last_zxid, end.zxid));
         }
         let digest_matches = digest.map(|digest| digest == TreeDigest::compute(last_zxid, &database));
-        // A server that is far behind receives a snapshot instead of transactions. So if a snapshot is unreadable, the log before it
-        // can lack whole epochs. Only the digest shows that.
+        // A server that is far behind receives a snapshot instead of transactions. Its log then has a gap before that
+        // snapshot, which can span whole epochs. Only the digest reveals such a gap. So if a newer snapshot was
+        // unreadable, accept this older one only if the digest matches.
         if !damaged_snapshots.is_empty() && digest_matches != Some(true) {
             break;
         }

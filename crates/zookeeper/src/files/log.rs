@@ -57,7 +57,7 @@ impl<R: Read> LogReader<R> {
         let len = usize::try_from(len).unwrap_or_default();
         let bytes = self.source.up_to(len)?;
         if len == 0 || bytes.len() < len || self.source.up_to(1)?.first() != Some(&END) {
-            // What was read of the torn transaction can contain intact ones, if its length is wrong.
+            // Search `bytes` too: if the length field is wrong, they can include intact transactions that follow.
             let rest = [bytes, self.source.up_to(SEARCHED_LEN)?].concat();
             return if contains_transaction(&rest) {
                 Err(invalid("a transaction is damaged, and others follow it"))

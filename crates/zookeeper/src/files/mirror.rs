@@ -90,8 +90,8 @@ impl ZooKeeperMirror {
     ///
     /// # Errors
     ///
-    /// Returns an error of the kind `InvalidData` if the leader sends damaged data or another list of servers, and another one if the
-    /// connection ends. The copy includes everything that was received.
+    /// Returns an error of the kind `InvalidData` if the leader sends damaged data or a changed list of servers.
+    /// Returns an error of a different kind if the connection ends. The copy includes everything that was received.
     pub fn follow(&mut self, mut stop: impl FnMut() -> bool) -> io::Result<()> {
         while !stop() {
             self.receive()?;
@@ -131,7 +131,7 @@ impl ZooKeeperMirror {
                 }
             }
             Packet::NEW_LEADER => send(&mut self.output, Packet::ACK, zxid, Bytes::new())?,
-            // An observer would list the sessions of its clients.
+            // A real observer lists the sessions of its clients in this reply. A mirror has no clients.
             Packet::PING => send(&mut self.output, Packet::PING, zxid, Bytes::new())?,
             Packet::UP_TO_DATE | Packet::SYNC => {}
             // The next leader may be a server that the caller does not know.

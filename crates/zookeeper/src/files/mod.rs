@@ -101,7 +101,8 @@ impl Imported {
     ) -> Result<Self, ReadError> {
         database.delete_orphans(last_zxid);
         let (nodes, sessions) = (database.nodes().len(), database.sessions().len());
-        // For quorate, the whole history is one transaction, the first one of the next epoch.
+        // quorate treats the whole import as one transaction. It gets the first zxid of the epoch after ZooKeeper's
+        // last one.
         let epoch = last_zxid.epoch().next().unwrap_or(last_zxid.epoch());
         let [last, end] = [last_zxid, Zxid::new(epoch, 1)]
             .map(|zxid| EntryId { zxid, leadership: LeadershipId::new(random()) });

@@ -55,7 +55,7 @@ pub(super) enum Change {
 
 /// The `ephemeralOwner` of a container.
 const CONTAINER: u64 = 1 << 63;
-/// The highest byte of the `ephemeralOwner` of a node with a time to live, which is in the low bits.
+/// The highest byte of `ephemeralOwner` for a node with a time to live. The low bits hold the time to live itself.
 const TTL: u64 = 0xff << 56;
 
 impl Transaction {

@@ -43,7 +43,8 @@ impl Acceptor {
                 accepted = self.listener.accept() => match accepted {
                     Ok((stream, address)) => self.start_connection(stream, address),
                     Err(error) => {
-                        // Most likely the process has no file descriptor left, and the storage needs some too.
+                        // Most likely the process has no file descriptor left. The storage needs descriptors too, so
+                        // free some by closing connections that have no session.
                         let closed = self.server.options.registry.close_sessionless(CLOSED_AT_ONCE);
                         tracing::warn!(%error, closed, "cannot accept client connections at the moment");
                         sleep(ACCEPT_PAUSE).await;

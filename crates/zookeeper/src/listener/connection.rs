@@ -28,8 +28,8 @@ const READ_LEN: usize = 16 << 10;
 /// client.
 const FULL_OUTPUT: usize = 1 << 20;
 
-/// The length in bytes from which a request counts as long. If it may be costly, it waits before it is received and decoded; see
-/// `LongRequests`.
+/// The length in bytes from which a request counts as long. If `has_costly_requests` is set, the rest of a long request
+/// is not read until the current pause has ended; see `LongRequests`.
 const LONG_REQUEST: usize = 64 << 10;
 
 /// The number of strings from which decoding a request is costly. The data of a node is not a string.
@@ -121,7 +121,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<S> {
     }
 
     fn read(&mut self, context: &mut Context<'_>) -> io::Result<bool> {
-        // The next reply wakes the task, which then checks this again.
+        // At the limit for all connections, stop reading from a client that has outstanding requests. No waker is
+        // needed: the next reply wakes the task, which then checks the limit again.
         let must_wait = self.connection.outstanding() > 0
             && self.server.options.registry.outstanding_len() >= self.server.options.outstanding_len;
         if !self.connection.wants_bytes() || self.delayed.is_some() || must_wait {

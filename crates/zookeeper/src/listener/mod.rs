@@ -91,8 +91,8 @@ impl Service {
         self.stop.send_replace(true);
     }
 
-    /// Collects the data for the response to a four-letter word, without formatting it. The report has lists and an inspection only if
-    /// the response shows them.
+    /// Collects the data for the response to a four-letter word, without formatting it. The report includes the list of
+    /// connections and the result of `Node::inspect` only if the response to `word` shows them.
     pub async fn report(&self, word: Word) -> ServerReport {
         self.server.report(word).await
     }

@@ -89,7 +89,7 @@ op_codes! {
     CREATE_SESSION = -10, "createSession";
     /// Ends the session.
     CLOSE_SESSION = -11, "closeSession";
-    /// Marks an error within a multi, and its end.
+    /// Marks a failed operation within a multi. Also marks the end of a multi.
     ERROR = -1, "error";
 }
 

@@ -5,7 +5,8 @@ use crate::Activity;
 use quorate::peer::{Inspection, Status};
 use quorate::types::SessionId;
 
-/// The version in the responses: that of the ZooKeeper release whose protocol this is, because some clients check it, then quorate's own.
+/// The version in the responses. It begins with the ZooKeeper release whose protocol quorate implements, because some
+/// clients check that number. Quorate's own version follows.
 pub const VERSION: &str = concat!("3.9.5-quorate-", env!("CARGO_PKG_VERSION"));
 
 /// What the responses to four-letter words show.

@@ -72,7 +72,7 @@ impl Status {
         self.shared.1.notify_all();
     }
 
-    /// Sends an event to the listener, with the path of the user, without the chroot.
+    /// Sends an event to the listener. Removes the chroot from the event's path first.
     pub(super) fn notify(&self, event: &Event) {
         match event {
             Event::Watch { kind, path } => {

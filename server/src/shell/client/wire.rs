@@ -156,8 +156,9 @@ impl Wire {
         self.send_call(xid, RequestBody::CloseSession, None, None);
     }
 
-    /// Handles a frame after the connect response, and returns the events for the listener. Call [`deliver_answers`](Self::deliver_answers)
-    /// after they were sent, so that a caller gets its answer after all events before it.
+    /// Handles a frame after the connect response, and returns the events for the listener. Pass the events to the
+    /// listener first, and then call [`deliver_answers`](Self::deliver_answers). This way, a caller gets its answer
+    /// only after all earlier events.
     pub(super) fn handle_frame(&mut self, frame: Bytes) -> Result<Vec<Event>, ProtocolError> {
         let mut input = Decoder::new(frame.clone());
         let header = ReplyHeader::decode(&mut input).map_err(|_| ProtocolError)?;

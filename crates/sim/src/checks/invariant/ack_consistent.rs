@@ -7,9 +7,9 @@ use quorate::zab::{Body, LinkId, SyncMode};
 use super::super::history::History;
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// A learner acknowledges only what it was sent on the same link, and holds it durably as it was sent: each entry with
-/// the same bytes, in order, and no others in between. (TLA+ specification of ZooKeeper: consistency of ACK and of
-/// proposal; ZAB paper, phases 2 and 3; SCN-04, SCN-06, SCN-11.)
+/// A learner acknowledges only entries that the leader sent to it on the same link. These entries must be durable on
+/// the learner: with the same bytes, in the same order, and with no other entries in between. (TLA+ specification of
+/// ZooKeeper: consistency of ACK and of proposal; ZAB paper, phases 2 and 3; SCN-04, SCN-06, SCN-11.)
 #[derive(Default)]
 pub(super) struct AckConsistent {
     /// The newest link of each pair of leader and learner.

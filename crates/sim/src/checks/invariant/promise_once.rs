@@ -7,8 +7,9 @@ use quorate::zab::{Body, Promise};
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
 /// A voter promises an epoch to only one leader, also across restarts. The promises of a server whose disk was damaged
-/// do not count, because it may have forgotten earlier ones. New data has never seen the promises of the data that it
-/// replaced, so each is checked by itself. `Leadership` checks that no two leaders succeed with them. (ZAB paper, phase 1, step f1; SCN-18, SCN-50.)
+/// do not count, because it may have forgotten earlier ones. A server whose data was replaced has a new `DiskId` and
+/// does not know its earlier promises. So promises are checked separately for each `DiskId`. `Leadership` checks that
+/// the epoch still has only one leader in these cases. (ZAB paper, phase 1, step f1; SCN-18, SCN-50.)
 #[derive(Default)]
 pub(super) struct PromiseOnce {
     /// The id of each server's data, from its last Join.

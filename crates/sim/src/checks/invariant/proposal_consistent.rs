@@ -7,7 +7,7 @@ use quorate::zab::{Body, LinkId, SyncMode};
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
 /// A leader sends each learner its own history and nothing else. On each link, it sends every entry after the starting point of
-/// the synchronisation, in order and without gaps. NEWLEADER follows the epoch's initial history.
+/// the synchronisation, in order and without gaps. It sends NEWLEADER right after the epoch's initial history.
 /// (TLA+ specification of ZooKeeper: consistency of proposal; SCN-12, SCN-13, SCN-19.)
 #[derive(Default)]
 pub(super) struct ProposalConsistent {

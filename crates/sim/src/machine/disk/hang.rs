@@ -12,7 +12,8 @@ impl SimDisk {
     /// Makes the disk hang, or respond again.
     pub(crate) fn set_hung(&self, hung: bool) {
         let mut state = self.state.lock();
-        // A server may give up just when the disk responds again. That must still count as a disk fault.
+        // A server may stop because of the hang just when the disk responds again. So `faulted` stays set after the
+        // hang, and the stop still counts as caused by a disk fault.
         state.faulted |= state.hung || hung;
         state.hung = hung;
         let waiting = if hung { Vec::new() } else { take(&mut state.waiting) };

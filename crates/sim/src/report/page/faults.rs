@@ -102,7 +102,7 @@ fn only_ends_others(fault: &Fault) -> bool {
     }
 }
 
-/// Returns whether `now` ends `then`.
+/// Returns whether the new fault `now` repairs or replaces the earlier fault `then`.
 fn ends(now: &Fault, then: &Fault) -> bool {
     let pair = |a: &ServerId, b: &ServerId, c: &ServerId, d: &ServerId| (a, b) == (c, d) || (a, b) == (d, c);
     match (now, then) {

@@ -280,7 +280,7 @@ impl Page {
 
 impl fmt::Display for Page {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // No string can end the `<script>` element that contains the data.
+        // Escape `<`, so that no string in the data can close the `<script>` element around it.
         let data = self.data().to_string().replace('<', "\\u003c");
         let parts = [
             ("/*STYLE*/", STYLE),

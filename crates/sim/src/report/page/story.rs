@@ -331,7 +331,8 @@ impl Story {
     fn read_world(&mut self, event: &TraceEvent) {
         match event.kind {
             "fault" => {
-                // Some faults are only described; see `SimServer::power_loss`.
+                // For some faults, the detail is free text that does not parse as a `Fault`. They are skipped. See
+                // `SimServer::power_loss` for an example.
                 let fault = toml::de::ValueDeserializer::parse(&event.detail).and_then(Fault::deserialize);
                 if let Ok(fault) = fault {
                     self.faults.add(event.at, fault);
