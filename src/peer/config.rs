@@ -110,7 +110,7 @@ pub struct Limits {
     /// How many bytes of paths all clients of one server may watch together. Above this, only clients that watch less
     /// than 64 KiB of paths can register watches. Others are refused with `Throttled`.
     pub watched_len: usize,
-    /// How many recent changes are kept for clients that resume a watch.
+    /// How many recent changes are kept for clients that resume a watch. Fewer are kept if their paths or ACLs are long.
     pub remembered_changes: usize,
     /// How many log entries are kept in memory for learners that reconnect.
     pub log_window: usize,

@@ -97,6 +97,7 @@ pub struct Acl(Arc<Entries>);
 struct Entries {
     all: Arc<[AclEntry]>,
     index: Option<AclIndex>,
+    text_len: usize,
 }
 
 impl Acl {
@@ -106,7 +107,8 @@ impl Acl {
         let all = entries.into();
         let index =
             (all.len() >= MIN_INDEXED_LEN).then(|| AclIndex::new(all.iter().map(|entry| &entry.identity)));
-        Self(Arc::new(Entries { all, index }))
+        let text_len = all.iter().map(|entry| entry.identity.scheme.len() + entry.identity.id.len()).sum();
+        Self(Arc::new(Entries { all, index, text_len }))
     }
 
     /// Returns the ACL that lets everyone do everything, `world:anyone:cdrwa`.
@@ -133,6 +135,11 @@ impl Acl {
     #[must_use]
     pub fn entries(&self) -> &[AclEntry] {
         &self.0.all
+    }
+
+    /// Returns the length of all schemes and ids together, in bytes.
+    pub(crate) fn text_len(&self) -> usize {
+        self.0.text_len
     }
 
     /// Returns whether both are clones of one ACL. Two ACLs that were created separately are not the same, even if they

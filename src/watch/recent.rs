@@ -18,6 +18,17 @@ pub struct Compacted {
 /// The maximum length of all stored paths together, in bytes, regardless of the number of changes.
 const MAX_PATHS_LEN: usize = 4 << 20;
 
+/// The maximum memory for the ACLs of all stored changes, in bytes. A change keeps its ACL in memory after the node
+/// is deleted, and one ACL may have megabytes.
+const MAX_ACLS_LEN: usize = 8 << 20;
+
+/// How many bytes of each ACL do not count towards that limit. So ACLs of up to about ten entries never shorten
+/// the stored history.
+const UNCOUNTED_ACL_LEN: usize = 1 << 10;
+
+/// The memory of an ACL entry without its text, in bytes.
+const ACL_ENTRY_LEN: usize = 100;
+
 /// The most recent changes. From them, a persistent watch that was interrupted gets the events that it missed.
 ///
 /// Either all changes of a transaction are stored, or none.
@@ -29,6 +40,8 @@ pub struct RecentChanges {
     paths: VecDeque<u8>,
     /// The length of all forgotten paths together, in bytes.
     forgotten: u64,
+    /// The sum of [`StoredChange::acls_len`].
+    acls_len: usize,
     capacity: usize,
     /// All changes after this zxid are stored, and none up to it.
     compacted_through: Zxid,
@@ -45,13 +58,28 @@ struct StoredChange {
     len: usize,
 }
 
+impl StoredChange {
+    /// Returns how many bytes the ACLs of the node and its parent count towards [`MAX_ACLS_LEN`].
+    fn acls_len(&self) -> usize {
+        let counted = |acl: &Acl| {
+            (acl.text_len() + acl.entries().len() * ACL_ENTRY_LEN).saturating_sub(UNCOUNTED_ACL_LEN)
+        };
+        match &self.kind {
+            ChangeKind::DataChanged => counted(&self.acl),
+            ChangeKind::Created { parent_acl } | ChangeKind::Deleted { parent_acl } => {
+                counted(&self.acl) + counted(parent_acl)
+            }
+        }
+    }
+}
+
 impl RecentChanges {
     /// Creates an empty store for at most `capacity` changes. The first transaction of the history can be added next;
     /// if the state comes from a snapshot, call [`reset`](Self::reset) first.
     #[must_use]
     pub fn new(capacity: usize) -> Self {
         let (changes, paths) = (VecDeque::new(), VecDeque::new());
-        Self { changes, paths, forgotten: 0, capacity, compacted_through: Zxid::ZERO }
+        Self { changes, paths, forgotten: 0, acls_len: 0, capacity, compacted_through: Zxid::ZERO }
     }
 
     /// Stores the changes of one transaction and removes them from `changes`. Transactions must come in order.
@@ -72,9 +100,11 @@ impl RecentChanges {
             let start = self.forgotten + self.paths.len() as u64;
             let text = path.as_str().as_bytes();
             self.paths.extend(text);
-            self.changes.push_back(StoredChange { zxid, kind, acl, start, len: text.len() });
+            let change = StoredChange { zxid, kind, acl, start, len: text.len() };
+            self.acls_len += change.acls_len();
+            self.changes.push_back(change);
         }
-        while self.paths.len() > MAX_PATHS_LEN {
+        while self.paths.len() > MAX_PATHS_LEN || self.acls_len > MAX_ACLS_LEN {
             self.forget_oldest();
         }
     }
@@ -84,6 +114,7 @@ impl RecentChanges {
         self.changes.clear();
         self.forgotten += self.paths.len() as u64;
         self.paths.clear();
+        self.acls_len = 0;
         self.compacted_through = through;
     }
 
@@ -158,6 +189,7 @@ impl RecentChanges {
             pop_front_if(&mut self.changes, |change| change.zxid == self.compacted_through)
         {
             len += change.len;
+            self.acls_len -= change.acls_len();
         }
         self.paths.drain(..len);
         self.forgotten += len as u64;

@@ -1,5 +1,6 @@
 use proptest::prelude::*;
 
+use crate::types::{AclEntry, Identity, Permissions};
 use crate::watch::Watches;
 use crate::watch::tests::{ANN, created, data_set, deleted, fire, lines, path, permits, zxid};
 
@@ -57,6 +58,22 @@ fn transaction_larger_than_the_capacity_is_forgotten() {
     recent.record(&mut vec![created(2, "/b"), created(2, "/c"), created(2, "/d")]);
     assert_eq!(replay(&recent, "/", WatchMode::Persistent, 1), Err(Compacted { through: zxid(2) }));
     assert!(replay(&recent, "/", WatchMode::Persistent, 2).unwrap().is_empty());
+}
+
+#[test]
+fn long_acls_shorten_the_history_and_usual_ones_do_not() {
+    let stored_with = |entries: usize, id_len: usize| {
+        let identity = Identity::new("x509", &"x".repeat(id_len));
+        let acl = Acl::new(vec![AclEntry { permissions: Permissions::ALL, identity }; entries]);
+        let mut recent = RecentChanges::new(100_000);
+        for number in 1..=20_000 {
+            recent.record(&mut vec![Change { acl: acl.clone(), ..deleted(number, "/a") }]);
+        }
+        recent.count_after(Zxid::ZERO)
+    };
+    assert_eq!(stored_with(5, 50), 20_000);
+    assert_eq!(stored_with(1, 1 << 20), 8);
+    assert_eq!(stored_with(1_024, 6), 75);
 }
 
 #[test]
