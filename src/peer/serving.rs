@@ -1,13 +1,10 @@
 //! A server serves clients while it is connected to a leader, or leads itself.
 
-use crate::types::{ClientId, Epoch, Read, VoterList};
+use crate::types::{ClientId, Epoch, VoterList};
 
 use super::leader_messages::LeaderRequest;
-use super::size::expensive_cost;
+use super::size::{expensive_cost, is_expensive_read, is_expensive_watch};
 use super::{CloseReason, Peer, PeerEvent, Request, SessionRequest};
-
-/// The lowest number of reads that makes a multi of reads expensive.
-const MIN_EXPENSIVE_READS: usize = 40;
 
 /// The largest number of sessions in one report to the leader.
 const MAX_TOUCHED: usize = 100_000;
@@ -114,8 +111,8 @@ impl Peer {
     pub fn is_expensive(request: &Request) -> bool {
         match request {
             Request::Write { write, .. } => expensive_cost(write).is_some(),
-            Request::Read { read: Read::Multi(reads), .. } => reads.len() >= MIN_EXPENSIVE_READS,
-            Request::Read { read, .. } => matches!(read, Read::Ephemerals { .. }),
+            Request::Read { read, .. } => is_expensive_read(read),
+            Request::Watch(watch) => is_expensive_watch(watch),
             _ => false,
         }
     }

@@ -1,8 +1,10 @@
-//! The size limit of a request, and which writes are expensive.
+//! The size limit of a request, and which requests are expensive.
 
 use crate::codec;
 use crate::tree::cost_of;
-use crate::types::{Acl, ErrorCode, Identity, Refusal, Write};
+use crate::types::{Acl, ErrorCode, Identity, Read, Refusal, Write};
+
+use super::WatchRequest;
 
 /// The largest size of a write in bytes. The resulting transaction, and every message that carries one, fits in a
 /// frame.
@@ -16,9 +18,48 @@ const OVERHEAD: usize = 96;
 /// The lowest cost of an expensive write. All others are limited by their number and size.
 pub(super) const MIN_EXPENSIVE: u64 = 200;
 
+/// The lowest number of reads that makes a multi of reads expensive.
+const MIN_EXPENSIVE_READS: usize = 40;
+
+/// The lowest length of the paths that makes a read or a watch expensive, in bytes.
+const MIN_EXPENSIVE_PATHS_LEN: usize = 32 << 10;
+
 /// Returns the cost of a write if it is expensive.
 pub(super) fn expensive_cost(write: &Write) -> Option<u64> {
     Some(cost_of(write)).filter(|cost| *cost >= MIN_EXPENSIVE)
+}
+
+/// Returns whether a read may visit many nodes, or has long paths.
+pub(super) fn is_expensive_read(read: &Read) -> bool {
+    let visits_many = match read {
+        Read::Multi(reads) => reads.len() >= MIN_EXPENSIVE_READS,
+        read => matches!(read, Read::Ephemerals { .. }),
+    };
+    visits_many || paths_len(read) >= MIN_EXPENSIVE_PATHS_LEN
+}
+
+/// Returns whether a request for one watch has a long path. Restoring watches is split into batches instead.
+pub(super) fn is_expensive_watch(watch: &WatchRequest) -> bool {
+    match watch {
+        WatchRequest::Add { path, .. }
+        | WatchRequest::Remove { path, .. }
+        | WatchRequest::Check { path, .. }
+        | WatchRequest::Resume { path, .. } => path.as_str().len() >= MIN_EXPENSIVE_PATHS_LEN,
+        WatchRequest::Restore { .. } => false,
+    }
+}
+
+fn paths_len(read: &Read) -> usize {
+    match read {
+        Read::Get { path }
+        | Read::Exists { path }
+        | Read::Children { path }
+        | Read::ChildrenPage { path, .. }
+        | Read::Acl { path }
+        | Read::Ephemerals { prefix: path }
+        | Read::CountDescendants { path } => path.as_str().len(),
+        Read::Multi(reads) => reads.iter().map(paths_len).sum(),
+    }
 }
 
 /// Checks the size of a write before anything else is done with it. Servers could not log or send a write that is too

@@ -25,7 +25,7 @@ const LONG_ACL: usize = 16;
 /// The cost of each node that is deleted with a subtree, without its path.
 const DELETED_NODE_COST: u64 = 5;
 
-/// How many bytes of a path are read in one step.
+/// How many bytes of a path or an ACL are read in one step.
 const TEXT_PER_STEP: usize = 256;
 
 /// How many bytes of data cost one step. This covers the work of all servers to receive, log and hash them.
@@ -379,7 +379,7 @@ pub(crate) fn cost_of(write: &Write) -> u64 {
     let of_data = |data: &Option<Bytes>| data.as_ref().map_or(0, |data| data.len() / DATA_PER_STEP) as u64;
     let of_acl = |acl: &Acl| {
         let entries = acl.entries().len();
-        (entries + 2 * entries.saturating_sub(LONG_ACL)) as u64
+        (entries + 2 * entries.saturating_sub(LONG_ACL) + acl.text_len() / TEXT_PER_STEP) as u64
     };
     let cost = |write: &Write| match write {
         Write::Create { path, data, acl, .. } => {

@@ -1,8 +1,10 @@
-//! Expensive writes from clients of several servers.
+//! Which requests are expensive, and expensive writes from clients of several servers.
 
 use super::cluster::{Cluster, set, sid, write};
-use crate::peer::{Answer, Request};
-use crate::types::{ClientId, CreateMode, Write, Zxid};
+use crate::peer::{Answer, Peer, ReadLevel, Request, WatchRequest};
+use crate::types::{
+    Acl, AclEntry, ClientId, CreateMode, ExpectedVersion, Identity, Permissions, Read, WatchMode, Write, Zxid,
+};
 
 /// Creates an ensemble whose leader has capacity for one multi of 80 operations at a time.
 fn cluster() -> Cluster {
@@ -17,6 +19,24 @@ fn place(cluster: &Cluster, client: ClientId, tag: u64) -> Zxid {
     let (zxid, result) = &cluster.clients[&client].replies[&tag];
     assert!(matches!(result, Ok(Answer::Written(_) | Answer::Done)), "{result:?}");
     *zxid
+}
+
+#[test]
+fn long_path_or_identity_makes_a_request_expensive() {
+    for (len, is_expensive) in [(1_000, false), (900_000, true)] {
+        let text = format!("/{}", "x".repeat(len));
+        let path = || text.as_str().into();
+        let read = |read| Request::Read { read, level: ReadLevel::Session, watch: true };
+        let acl =
+            Acl::new([AclEntry { permissions: Permissions::ALL, identity: Identity::new("x509", &text) }]);
+        let requests = [
+            read(Read::Exists { path: path() }),
+            read(Read::Multi(vec![Read::Get { path: path() }])),
+            Request::Watch(WatchRequest::Add { path: path(), mode: WatchMode::Persistent }),
+            write(Write::SetAcl { path: "/a".into(), acl, expected: ExpectedVersion::Any }),
+        ];
+        assert_eq!(requests.each_ref().map(Peer::is_expensive), [is_expensive; 4], "{len} bytes");
+    }
 }
 
 #[test]
