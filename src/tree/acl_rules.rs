@@ -1,7 +1,8 @@
 //! Validation of ACLs that clients send, and redaction of those they read.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
+
+use hashbrown::HashSet;
 
 use crate::types::{Acl, AclEntry, ErrorCode, Identity, Permissions};
 
@@ -23,11 +24,12 @@ pub(super) fn finish(acl: &Acl, caller: &[Identity], limit: usize) -> Result<Acl
     if entries.is_empty() || entries.len() > limit {
         return Err(ErrorCode::InvalidAcl);
     }
-    let mut seen = BTreeSet::new();
+    // Only for look-ups, so its random order has no effect.
+    let mut seen = HashSet::with_capacity(entries.len());
     let mut finished = Vec::with_capacity(entries.len());
-    let mut add = |entry: AclEntry| {
-        if seen.insert(entry.clone()) {
-            finished.push(entry);
+    let mut add = |permissions, identity| {
+        if seen.insert((permissions, identity)) {
+            finished.push((permissions, identity));
         }
     };
     for entry in entries {
@@ -37,10 +39,10 @@ pub(super) fn finish(acl: &Acl, caller: &[Identity], limit: usize) -> Result<Acl
                 return Err(ErrorCode::InvalidAcl);
             }
             for identity in authenticated {
-                add(AclEntry { permissions: entry.permissions, identity: identity.clone() });
+                add(entry.permissions, identity);
             }
         } else if is_valid(&entry.identity) {
-            add(entry.clone());
+            add(entry.permissions, &entry.identity);
         } else {
             return Err(ErrorCode::InvalidAcl);
         }
@@ -48,7 +50,12 @@ pub(super) fn finish(acl: &Acl, caller: &[Identity], limit: usize) -> Result<Acl
     if finished.len() > limit {
         return Err(ErrorCode::InvalidAcl);
     }
-    Ok(if finished == entries { acl.clone() } else { Acl::new(finished) })
+    if entries.iter().map(|entry| (entry.permissions, &entry.identity)).eq(finished.iter().copied()) {
+        return Ok(acl.clone());
+    }
+    let to_entry =
+        |(permissions, identity): (_, &Identity)| AclEntry { permissions, identity: identity.clone() };
+    Ok(Acl::new(finished.into_iter().map(to_entry).collect::<Vec<_>>()))
 }
 
 /// Returns the ACL as the caller may see it. Without ADMIN permission, the password hash of a `digest` identity is
