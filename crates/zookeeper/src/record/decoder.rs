@@ -118,7 +118,10 @@ impl Decoder {
         let Some(length) = self.length()? else { return Ok(None) };
         self.need(length)?;
         // `buffer` would update a reference count for each string, and a request may hold 200,000 strings.
-        let text = T::from(&String::from_utf8_lossy(self.bytes.get(..length).unwrap_or_default()));
+        let bytes = self.bytes.get(..length).unwrap_or_default();
+        // For valid text, `from_utf8` is many times faster than `from_utf8_lossy`.
+        let text =
+            std::str::from_utf8(bytes).map_or_else(|_| T::from(&String::from_utf8_lossy(bytes)), T::from);
         self.bytes.advance(length);
         self.strings += 1;
         Ok(Some(text))
