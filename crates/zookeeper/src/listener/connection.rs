@@ -11,7 +11,7 @@ use bytes::Buf as _;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::time::Sleep;
+use tokio::time::{Instant, Sleep};
 
 use crate::{ClientConnection, ConnectionEvent};
 use quorate::node::{Deliveries, Requests};
@@ -19,6 +19,7 @@ use quorate::peer::{Request, SessionRequest};
 use quorate::types::Identity;
 
 use super::Server;
+use super::long_requests::MANY_STRINGS;
 use super::registry::Registration;
 
 /// How many bytes are read at once. They are read onto the stack, so that an idle connection holds no buffer.
@@ -31,9 +32,6 @@ const FULL_OUTPUT: usize = 1 << 20;
 /// The length in bytes from which a request counts as long. If `has_costly_requests` is set, the rest of a long request
 /// is not read until the current pause has ended; see `LongRequests`.
 const LONG_REQUEST: usize = 64 << 10;
-
-/// The number of strings from which decoding a request is costly. The data of a node is not a string.
-const MANY_STRINGS: usize = 5_000;
 
 /// How many rounds one poll may take before other tasks get their turn.
 const ROUNDS_PER_POLL: usize = 32;
@@ -86,9 +84,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<S> {
         registration: Registration,
         stream: S,
         identities: Vec<Identity>,
+        session_deadline: Instant,
     ) -> Self {
         let connection = ClientConnection::new(Arc::clone(&server.options.connection), identities);
-        let deadline = Some(Box::pin(tokio::time::sleep(server.options.handshake)));
+        let deadline = Some(Box::pin(tokio::time::sleep_until(session_deadline)));
         Self {
             server,
             stopping,
@@ -146,8 +145,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<S> {
                 if is_long && strings > 0 {
                     self.has_costly_requests = strings >= MANY_STRINGS;
                 }
-                let registry = &self.server.options.registry;
-                registry.long_requests.end(registry.now(), strings);
+                if strings >= MANY_STRINGS {
+                    let registry = &self.server.options.registry;
+                    registry.long_requests.record(now, registry.now());
+                }
                 Ok(true)
             }
         }

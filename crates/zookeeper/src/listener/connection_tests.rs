@@ -38,7 +38,9 @@ impl TestConnection {
         let node = idle_node();
         let server = Arc::new(Server { remote: RemoteClients::new(&node), node, options });
         let (stream, socket) = tokio::io::duplex(64);
-        let mut task = ConnectionTask::new(server, Arc::default(), registration, stream, Vec::new());
+        let deadline = Instant::now() + server.options.handshake;
+        let mut task =
+            ConnectionTask::new(server, Arc::default(), registration, stream, Vec::new(), deadline);
         task.connection.handle_bytes(Time::ZERO, &frame_of(&connect_request()));
         assert!(matches!(task.connection.poll_event(), Some(ConnectionEvent::SessionRequest(_))));
         let (connection, node) = Connection::pair(ClientId::new(1), 1, 100);

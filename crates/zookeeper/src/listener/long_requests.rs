@@ -11,11 +11,15 @@ pub(super) struct LongRequests {
     next_at: AtomicU64,
 }
 
-/// The pause for each decoded string: about three times as long as decoding it takes. So decoding takes at most a quarter of the time.
-const PAUSE_PER_STRING: Duration = Duration::from_nanos(200);
+/// The number of strings from which decoding a request is costly. The data of a node is not a string.
+pub(super) const MANY_STRINGS: usize = 2_000;
 
-/// Shorter pauses are skipped. Normal requests have few strings, even if they are long.
-const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
+/// After a costly request, long requests wait for this many times the duration of its decoding. So decoding takes at most a quarter of the
+/// time.
+const PAUSE_FACTOR: u32 = 3;
+
+/// The upper limit for that pause. Without it, a suspension of the process during the decoding would cause a very long one.
+const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 
 impl LongRequests {
     /// Returns how long to wait before the next long request is decoded, or `None` if there is no need to wait.
@@ -24,12 +28,10 @@ impl LongRequests {
         (next_at > now).then(|| next_at.since(now))
     }
 
-    /// Records that requests with this number of strings were decoded at `now`.
-    pub(super) fn end(&self, now: Time, strings: usize) {
-        let pause = PAUSE_PER_STRING.saturating_mul(u32::try_from(strings).unwrap_or(u32::MAX));
-        if pause >= SHORTEST_PAUSE {
-            self.next_at.fetch_max((now + pause).as_micros(), Ordering::Relaxed);
-        }
+    /// Records the times at which the decoding of a costly request began and ended.
+    pub(super) fn record(&self, began: Time, ended: Time) {
+        let pause = (ended.since(began) * PAUSE_FACTOR).min(LONGEST_PAUSE);
+        self.next_at.fetch_max((ended + pause).as_micros(), Ordering::Relaxed);
     }
 }
 
@@ -38,12 +40,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_with_many_strings_are_decoded_one_after_the_other() {
+    fn pause_is_proportional_to_the_decoding_time_and_limited() {
         let (requests, at) = (LongRequests::default(), Time::from_millis);
-        requests.end(at(10), 100);
         assert_eq!(requests.pause(at(10)), None);
-        requests.end(at(10), 200_000);
-        assert_eq!(requests.pause(at(20)), Some(Duration::from_millis(30)));
+        requests.record(at(10), at(20));
+        assert_eq!(requests.pause(at(30)), Some(Duration::from_millis(20)));
         assert_eq!(requests.pause(at(50)), None);
+        requests.record(at(50), at(60_000));
+        assert_eq!(requests.pause(at(60_000)), Some(LONGEST_PAUSE));
     }
 }

@@ -23,7 +23,8 @@ pub struct ServeOptions {
     /// How many bytes of requests may be outstanding on all connections together. At the limit, the server reads only from clients that
     /// have no outstanding request.
     pub outstanding_len: usize,
-    /// How long a client may take to get a session. The TLS handshake comes before that, and has a limit of the same length.
+    /// How long a ZooKeeper client may take to get a session. The TLS handshake comes before that, and has a limit of the same length.
+    /// For quorate's own clients, this limits only the first bytes; the rest of their greeting has a fixed limit.
     pub handshake: Duration,
     /// How long a closing connection may take to send its remaining output.
     pub close_timeout: Duration,

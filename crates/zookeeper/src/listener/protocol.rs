@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use futures::FutureExt as _;
 use futures::future::{Either, select};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout_at};
 
 use quorate::remote::GREETING_START;
 use quorate::types::Identity;
@@ -28,13 +28,15 @@ pub(super) async fn serve_client<S: AsyncRead + AsyncWrite + Unpin + Send>(
     identities: Vec<Identity>,
 ) {
     let mut first = [0; GREETING_START.len()];
-    let read = pin!(timeout(server.options.handshake, stream.read_exact(&mut first)));
+    // Unlike a sum, `sleep` cannot overflow.
+    let deadline = sleep(server.options.handshake).deadline();
+    let read = pin!(timeout_at(deadline, stream.read_exact(&mut first)));
     let Either::Left((Ok(Ok(_)), _)) = select(read, pin!(stopped(&stopping, &registration))).await else {
         return;
     };
     let stream = Replayed { first, replayed: 0, stream };
     if first != GREETING_START {
-        return ConnectionTask::new(server, stopping, registration, stream, identities).await;
+        return ConnectionTask::new(server, stopping, registration, stream, identities, deadline).await;
     }
     let opened = |connected: &_| registration.set_session(connected);
     // Boxed, so that this future does not enlarge the tasks that serve ZooKeeper's clients.
