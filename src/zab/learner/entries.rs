@@ -1,6 +1,6 @@
 //! How the history of a learner follows the leader's (ZAB paper, phases 2 and 3).
 
-use crate::types::{Epoch, LogEntry, LogOp, Zxid};
+use crate::types::{EntryId, Epoch, LogEntry, LogOp, Zxid};
 
 use super::super::core::Core;
 use super::super::message::{Body, SyncMode};
@@ -82,27 +82,27 @@ impl Learner {
         let Some(last) = entries.last().map(|entry| entry.zxid) else {
             return Err(ProtocolError("it sends no entries".to_owned()));
         };
-        let mut previous = core.history.tip();
+        let tip = core.history.tip();
         // Entries that are already in the history are skipped.
-        let known = entries.iter().take_while(|entry| entry.zxid <= previous).count();
+        let known = entries.iter().take_while(|entry| entry.zxid <= tip).count();
         let lineage = core.history.lineage();
         if !entries.iter().take(known).all(|entry| lineage.contains(entry.id())) {
             return Err(ProtocolError(format!("its entries up to {last} contradict the history")));
         }
         entries.drain(..known);
-        for entry in &entries {
-            if !entry.zxid.follows(previous) || entry.zxid.epoch() > self.epoch {
-                return Err(ProtocolError(format!("its entry {} does not follow {previous}", entry.zxid)));
+        let mut previous: Option<EntryId> = None;
+        for id in entries.iter().map(LogEntry::id) {
+            let follows = match previous {
+                Some(previous) => id.follows(previous),
+                None => id.zxid.follows(tip) && lineage.is_followed_by(id),
+            };
+            if !follows || id.zxid.epoch() > self.epoch {
+                let (zxid, previous) = (id.zxid, previous.map_or(tip, |previous| previous.zxid));
+                return Err(ProtocolError(format!(
+                    "its entry {zxid} does not follow {previous}, or is from another leadership"
+                )));
             }
-            previous = entry.zxid;
-        }
-        let is_one_history = entries.first().is_none_or(|first| lineage.is_followed_by(first.id()))
-            && entries
-                .iter()
-                .zip(entries.iter().skip(1))
-                .all(|(before, next)| next.id().follows(before.id()));
-        if !is_one_history {
-            return Err(ProtocolError(format!("its entries up to {last} mix two leaderships in one epoch")));
+            previous = Some(id);
         }
         if !entries.is_empty() {
             for entry in &entries {
