@@ -18,9 +18,11 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Peer {
     pub(super) fn handle_message(&mut self, from: ServerId, message: Message) {
-        if let Message::Election { members, notification, .. } = &message
+        if let Message::Election { ensemble, members, notification } = &message
             && notification.wants_answer
             && *members < self.core.members.version
+            // A server of another ensemble would replace its own members with these.
+            && self.core.zab.ensemble().zip(*ensemble).is_none_or(|(own, other)| own == other)
         {
             self.send_members(from);
         }

@@ -394,6 +394,15 @@ impl Cluster {
         }
     }
 
+    /// Passes a message to a server, and returns the messages that it sends because of it. They are not delivered.
+    pub(super) fn answers_to(&mut self, server: ServerId, from: ServerId, message: Message) -> Vec<Message> {
+        let now = self.clock();
+        let peer = self.peers.get_mut(&server).unwrap();
+        peer.handle_input(now, Input::Message { from, message });
+        let sent = |output| if let Output::Send { message, .. } = output { Some(message) } else { None };
+        std::iter::from_fn(|| peer.poll_output()).filter_map(sent).collect()
+    }
+
     fn schedule_after(&mut self, after: Duration, event: ScheduledEvent) {
         self.next_id += 1;
         self.schedule.insert((self.now + after, self.next_id), event);

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use super::cluster::{Cluster, create, sid, write};
+use crate::election::{Notification, ServerState};
 use crate::peer::{Answer, Ensemble, Input, MemberChange, Message, PeerEvent, Request, Role};
-use crate::types::{ClientId, CreateMode, ErrorCode, ReadResult, ServerId, VoterList, Zxid};
+use crate::types::{ClientId, CreateMode, EnsembleId, ErrorCode, ReadResult, ServerId, VoterList, Zxid};
 use crate::zab::{Body, LinkId, ZabMessage};
 
 /// Starts a new server, without data. It knows the first servers, and is not a member yet.
@@ -85,6 +86,32 @@ fn servers_that_each_lead_an_ensemble_of_their_own_report_each_other() {
                 .iter()
                 .any(|(at, event)| *at == server && matches!(event, PeerEvent::OtherEnsemble { .. }))
         });
+    }
+}
+
+#[test]
+fn members_are_not_sent_to_a_server_of_another_ensemble() {
+    let mut cluster = Cluster::running(3);
+    let admin = cluster.connect_admin(sid(1));
+    change(&mut cluster, admin, MemberChange::remove([sid(2)])).unwrap();
+    let own = cluster.peer(sid(1)).core.zab.ensemble();
+    for (ensemble, is_sent) in [(own, true), (None, true), (Some(EnsembleId::new(9)), false)] {
+        let notification = Notification {
+            state: ServerState::Looking,
+            round: 1,
+            vote: None,
+            candidate: None,
+            hears_you: false,
+            reaches_quorum: false,
+            wants_answer: true,
+        };
+        let message = Message::Election { ensemble, members: Zxid::ZERO, notification };
+        let answers = cluster.answers_to(sid(1), sid(3), message);
+        assert_eq!(
+            answers.iter().any(|answer| matches!(answer, Message::Members { .. })),
+            is_sent,
+            "{ensemble:?}"
+        );
     }
 }
 
