@@ -1,6 +1,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use quorate::Node;
 use quorate::storage::fs::{FileSystem, OsFileSystem};
 use quorate::storage::{FileStorage, FileStorageOptions, StorageError};
 
@@ -18,10 +19,16 @@ pub(super) fn open(plan: &Plan) -> Result<FileStorage, Failure> {
     remove_initialize(&plan.directories.data, is_new)?;
     let storage = FileStorage::open_on(fs, plan.storage.clone())?;
     if plan.may_start_new {
-        // Without `may_start_new`, the server already has this file, or it still waits for its first data.
         write_had_data(&plan.directories.data);
     }
     Ok(storage)
+}
+
+/// Records that the server has had data, as soon as it serves. A server that starts empty has received the data of the others by then.
+pub(super) async fn record_first_data(node: Node, data_dir: PathBuf) {
+    if node.until(|status| status.serving).await.is_ok() {
+        write_had_data(&data_dir);
+    }
 }
 
 /// Opens the directories of a server, and creates them if they are missing.

@@ -68,6 +68,7 @@ impl Server {
         let admin =
             Admin::new(node.clone(), services.first().cloned(), clock, counters, cfg.clone(), plan.clone());
         tasks.spawn(Arc::clone(&admin).record_history());
+        tasks.spawn(files::record_first_data(node.clone(), plan.directories.data.clone()));
         if let Some(settings) = cfg.backups.clone() {
             tasks.spawn(run_schedule(node.clone(), settings));
         }

@@ -51,6 +51,19 @@ async fn ensemble_survives_sigkill_of_its_leader_without_data_loss() {
 }
 
 #[tokio::test]
+async fn server_that_joins_without_data_records_that_it_has_had_data() {
+    let dir = TempDir::new();
+    let mut servers = TestServer::three(&dir, "");
+    servers[2].add("db.autocreate=false\n");
+    let file = servers[2].data.join("quorate.had-data");
+    servers[2].run();
+    servers[2].until_get("/health/live", 200, "live\n").await;
+    assert!(!file.exists(), "it has no data yet");
+    servers[..2].iter_mut().for_each(TestServer::run);
+    wait_until("the file exists", || async { file.exists().then_some(()) }).await;
+}
+
+#[tokio::test]
 async fn server_without_its_data_does_not_vote_until_it_has_recovered() {
     let dir = TempDir::new();
     let mut servers = TestServer::three(&dir, "");
