@@ -113,7 +113,7 @@ enum Command {
     Recover(RecoverOptions),
     /// Write a tree as lines of JSON, for people and scripts
     ///
-    /// One line for each node: path, data, ACL. Leaves out /zookeeper, unless it is the given path. The nodes are read one after the
+    /// One line for each node: path, data, ACL. Leaves out the ensemble's own /zookeeper, unless it is the given path. The nodes are read one after the
     /// other; use `backup` for everything at one moment.
     Dump(DumpOptions),
     /// Create nodes from lines of JSON

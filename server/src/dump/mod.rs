@@ -35,6 +35,11 @@ pub struct ServerOptions {
 }
 
 impl ServerOptions {
+    /// Returns whether the list of servers ends with a path other than `/`.
+    fn has_chroot(&self) -> bool {
+        self.server.split_once('/').is_some_and(|(_, path)| !path.is_empty())
+    }
+
     async fn connect(&self) -> Result<Client, Box<dyn Error>> {
         let credentials = self.auth.as_ref().map(|file| {
             std::fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))

@@ -40,7 +40,7 @@ async fn write(options: &DumpOptions) -> Result<String, Box<dyn Error>> {
                 out.write_all(b"\n")?;
                 written += 1;
                 if has_children {
-                    levels.push(children(&client, &line.path).await?);
+                    levels.push(children(&client, &line.path, options.server.has_chroot()).await?);
                 }
             }
             // It was deleted in the meantime.
@@ -63,7 +63,11 @@ async fn write(options: &DumpOptions) -> Result<String, Box<dyn Error>> {
 type Node = Result<Option<(Line, bool)>, ClientError>;
 
 /// Returns the children of a node, in the order of their names.
-async fn children(client: &Client, parent: &str) -> Result<BoxStream<'static, Node>, ClientError> {
+async fn children(
+    client: &Client,
+    parent: &str,
+    has_chroot: bool,
+) -> Result<BoxStream<'static, Node>, ClientError> {
     let mut names = match client.children(parent).await {
         Ok(children) => children.names,
         Err(error) if error.is(ErrorCode::NoNode) => Vec::new(),
@@ -71,8 +75,10 @@ async fn children(client: &Client, parent: &str) -> Result<BoxStream<'static, No
     };
     names.sort_unstable();
     let parent = if parent == "/" { String::new() } else { parent.to_owned() };
-    // The servers keep `/zookeeper` themselves.
-    names.retain(|name| !(parent.is_empty() && **name == *"zookeeper"));
+    if parent.is_empty() && !has_chroot {
+        // The servers keep `/zookeeper` themselves.
+        names.retain(|name| **name != *"zookeeper");
+    }
     let client = client.clone();
     let nodes = stream::iter(names).map(move |name| read(client.clone(), format!("{parent}/{name}")));
     Ok(nodes.buffered(PARALLEL).boxed())

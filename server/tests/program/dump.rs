@@ -13,6 +13,20 @@ async fn run(server: &TestServer, args: &[&str]) -> Output {
 }
 
 #[tokio::test]
+async fn node_named_zookeeper_below_a_chroot_is_dumped() {
+    let dir = TempDir::new();
+    let mut server = TestServer::standalone(&dir, "");
+    server.run();
+    let mut client = Client::connect(server.client).await;
+    for path in ["/app", "/app/zookeeper"] {
+        assert_eq!(client.create(path, b"").await, Some(0));
+    }
+    let address = format!("127.0.0.1:{}/app", server.client);
+    let tree = Command::new(PROGRAM).args(["dump", "--server", &address]).output().await.unwrap();
+    assert!(String::from_utf8_lossy(&tree.stdout).contains("\"/zookeeper\""), "{tree:?}");
+}
+
+#[tokio::test]
 async fn dumped_tree_is_loaded_into_another_server() {
     let (dir, other_dir) = (TempDir::new(), TempDir::new());
     let mut server = TestServer::standalone(&dir, "");

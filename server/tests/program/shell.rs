@@ -147,6 +147,10 @@ async fn chroot_applies_to_every_path() {
     assert_eq!(run(&address_with_chroot, &["ls", "/"]).await.out, "[a]\n");
     assert_eq!(run(&address_with_chroot, &["get", "/b"]).await.err, "Node does not exist: /b\n");
     assert_eq!(run(&address, &["get", "/app/a"]).await.out, "data\n");
+    // Below a chroot, this name is not reserved.
+    assert_eq!(run(&address_with_chroot, &["create", "/zookeeper"]).await.code, Some(0));
+    assert_eq!(run(&address_with_chroot, &["deleteall", "/zookeeper"]).await.code, Some(0));
+    assert_eq!(run(&address, &["ls", "/app"]).await.out, "[a]\n");
 }
 
 #[tokio::test]

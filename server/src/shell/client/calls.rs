@@ -81,6 +81,10 @@ pub(crate) struct Listed {
 
 /// The calls to the server. Each blocks until it is answered. Paths are those of the user, without the chroot.
 impl Client {
+    pub(crate) fn has_chroot(&self) -> bool {
+        !self.connect.chroot.is_root()
+    }
+
     /// Returns the node's stat, or `None` if the node does not exist.
     pub(crate) fn exists(&self, path: &str, watch: bool) -> Result<Option<Stat>, CallError> {
         let request = ReadRequest { path: self.to_server_path(path)?, watch };

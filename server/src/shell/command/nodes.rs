@@ -76,7 +76,8 @@ pub(super) fn delete_all(call: &mut CommandCall<'_>) -> CommandResult {
     }
     paths.reverse();
     // The root and the ensemble's own nodes cannot be deleted.
-    paths.retain(|path| path != "/" && path != "/zookeeper" && !path.starts_with("/zookeeper/"));
+    let is_reserved = |path: &str| path == "/zookeeper" || path.starts_with("/zookeeper/");
+    paths.retain(|path| path != "/" && (call.client.has_chroot() || !is_reserved(path)));
     match call.client.delete_all(&paths, batch_size)? {
         0 => Ok(()),
         _ => Err(CommandError::Malformed("Failed to delete some node(s) in the subtree!".to_owned())),
