@@ -30,7 +30,8 @@ impl Credentials {
 
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Credentials({:?})", self.0.split(':').next().unwrap_or_default())
+        // Text without a colon may be a bare password.
+        write!(f, "Credentials({:?})", self.0.split_once(':').map_or("", |(user, _)| user))
     }
 }
 
@@ -46,4 +47,15 @@ pub fn digest_identity(credentials: &str) -> Identity {
     let user = credentials.split_once(':').map_or(credentials, |(user, _)| user);
     let hash = STANDARD.encode(Sha1::digest(credentials.as_bytes()));
     Identity::new("digest", &format!("{user}:{hash}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn debug_output_shows_only_the_user() {
+        assert_eq!(format!("{:?}", Credentials::new("ann:secret")), r#"Credentials("ann")"#);
+        assert_eq!(format!("{:?}", Credentials::new("secret")), r#"Credentials("")"#);
+    }
 }
