@@ -113,7 +113,7 @@ impl Admin {
         &self.history
     }
 
-    /// Returns whether a request comes from a command that the server's user has started.
+    /// Returns whether the request has the `Key`, which proves that its sender runs as the same user as the server.
     fn is_own_user(&self, headers: &HeaderMap) -> bool {
         let authorization = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
         self.key.as_ref().is_some_and(|key| key.is_proved_by(authorization.unwrap_or_default()))

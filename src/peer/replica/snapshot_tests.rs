@@ -16,7 +16,7 @@ fn config() -> PeerConfig {
     PeerConfig::new(ClusterId::new(7), ServerId::new(1), Ensemble::majority([ServerId::new(1)]), [1; 32])
 }
 
-/// A state with a session, an ephemeral, a node that only its creator can use, and two answers.
+/// Returns a state with a session, a persistent node, a read-only ephemeral node, and the answers to both creates.
 fn sample() -> ReplicatedState {
     let mut state = ReplicatedState::new(&config());
     let session = SessionId::from_u64(Zxid::new(Epoch::new(1), 1).as_u64());
@@ -133,7 +133,8 @@ proptest! {
         let version_at = digest_version_at(&bytes);
         for (at, byte) in damage {
             let at = at.index(bytes.len());
-            // If this byte is damaged too, only the checksums of the storage and of the links find the damage.
+            // Keep the digest's version intact: a digest of another version is not compared, so only the
+            // checksums of the storage and of the links would find the other damage.
             if at != version_at {
                 bytes[at] = byte;
             }

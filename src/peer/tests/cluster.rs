@@ -206,7 +206,7 @@ impl Cluster {
         self.lost_disks.insert(server);
     }
 
-    /// Adds a node that no client created to the memory of a server.
+    /// Inserts a node directly into a server's tree in memory, without a logged transaction.
     pub(super) fn corrupt_state(&mut self, server: ServerId) {
         let peer = self.peers.get_mut(&server).unwrap();
         let txn = Txn::Create {

@@ -38,7 +38,7 @@ fn install_everywhere(cluster: &mut Cluster, release: Release) {
 fn ensemble_upgrades_and_goes_back_one_release_without_interruption() {
     let mut cluster = Cluster::new(3).tuned(FIRST).run();
     install_everywhere(&mut cluster, SECOND);
-    assert_eq!(levels(&cluster), [1, 1, 1], "the first release would not support more");
+    assert_eq!(levels(&cluster), [1, 1, 1], "level 2 would prevent a return to the first release");
     install_everywhere(&mut cluster, FIRST);
     install_everywhere(&mut cluster, SECOND);
     install_everywhere(&mut cluster, THIRD);

@@ -272,7 +272,7 @@ impl Drawing<'_> {
         let client = self.rng.below(self.topology.clients.max(1));
         match kind {
             FaultKind::DiskFull => {
-                // The free space is often too small for what is written before the repair.
+                // Leave less than 64 KiB free, so that the server often fills the disk before it is repaired.
                 let most = 1 << self.rng.below(17);
                 let free_space = self.rng.below(most);
                 self.push(at, Fault::DiskFull(a, free_space));
@@ -360,8 +360,8 @@ impl Drawing<'_> {
     }
 
     fn push(&mut self, at: Time, fault: Fault) {
-        // Anything later than `end` is dropped, including repairs. After the plan, the world heals the servers that it
-        // needs.
+        // Anything later than `end` is dropped, including repairs. After the plan, `World::heal` repairs the
+        // servers that must make progress.
         if at <= self.end {
             self.faults.push((at, fault));
         }

@@ -79,7 +79,7 @@ impl<'a> ZabModel<'a> {
         get(state, self.servers() + counter)
     }
 
-    /// Subtracts one from a counter, unless it is zero: recovery ignores the bounds.
+    /// Subtracts one from a counter, but not below zero. Recovery can take a step whose counter is already zero.
     fn spend(&self, state: &mut [u32], counter: usize) {
         let left = self.counter(state, counter).saturating_sub(1);
         set(state, self.servers() + counter, left);
@@ -432,7 +432,7 @@ impl Model for ZabModel<'_> {
             let role_change = first(&|replica| replica.role() == ZabRole::Idle, Input::Follow(leader))
                 .or_else(|| first(&|replica| replica.leader() != Some(leader), Input::TimeOut))
                 .or_else(|| first(&|replica| has_no_link(replica) && replica.will_retry(), Input::Tick))
-                // This server follows an earlier process of the leader.
+                // End the role of a learner that the leader has no link to, for example after the leader restarted.
                 .or_else(|| first(&has_no_link, Input::TimeOut));
             if role_change.is_some() {
                 return role_change;

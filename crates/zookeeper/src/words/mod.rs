@@ -75,7 +75,8 @@ words! {
     Wchs = "wchs",
 }
 
-/// What a response shows, besides the facts of the host. Each level includes those before it, and is more expensive.
+/// The data that must be queried to answer a word, besides the [`HostFacts`]. Each level includes those before it,
+/// and is more expensive.
 #[cfg(any(test, feature = "tokio"))]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Needs {
@@ -102,7 +103,7 @@ impl Word {
         format!("{} is not executed because it is not in the whitelist.\n", self.as_str())
     }
 
-    /// Returns how much of the peer the response shows.
+    /// Returns how detailed an inspection of the server the response needs: only counts, or also lists.
     #[must_use]
     pub const fn detail(self) -> Detail {
         match self {

@@ -4,8 +4,8 @@ use quorate::zab::Body;
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// What a server reports of its own history, as a candidate or in its promise to a leader, is durable. So no entry that
-/// a power cut may remove counts in an election. (ZOOKEEPER-3911, ZOOKEEPER-4646; SCN-01, SCN-27.)
+/// A server reports only the durable part of its history, both as a candidate and in its promise to a leader. So an
+/// election never counts an entry that a power cut could remove. (ZOOKEEPER-3911, ZOOKEEPER-4646; SCN-01, SCN-27.)
 pub(super) struct VoteHonesty;
 
 impl Invariant for VoteHonesty {
@@ -33,8 +33,8 @@ impl Invariant for VoteHonesty {
         };
         let Some((epoch, tip)) = reported else { return Ok(()) };
         let durable = &view.durable;
-        // The server may report less than its storage has confirmed, because it may not have received the confirmation
-        // yet, but never more.
+        // The server must never report more than is durable. It may report less, because the storage's confirmation
+        // may not have reached it yet.
         if epoch <= durable.current && tip <= durable.tip() && durable.covers(tip) {
             return Ok(());
         }

@@ -88,7 +88,7 @@ fn missing_epoch_is_found_by_the_digest() {
     log.put_u8(b'B');
     fs::write(copy.0.join("log.100000001"), log).unwrap();
     assert_eq!(copy.load().unwrap().digest_matches, Some(false));
-    // If a snapshot is damaged too, the missing transactions may be in it.
+    // If the newest snapshot is damaged too, loading fails: that snapshot may contain the missing transactions.
     fs::write(copy.files("snapshot").pop().unwrap(), "").unwrap();
     assert!(matches!(copy.load(), Err(ReadError::Damaged { .. })));
 }
