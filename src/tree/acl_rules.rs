@@ -109,7 +109,10 @@ fn is_network(id: &str) -> bool {
     let Ok(base) = base.parse::<IpAddr>() else { return false };
     let most = if base.is_ipv4() { 32 } else { 128 };
     bits.is_none_or(|bits| {
-        bits.bytes().all(|b| b.is_ascii_digit()) && bits.parse::<u32>().is_ok_and(|bits| bits <= most)
+        // Any number of leading zeros would parse, and every check of the ACL would read them.
+        bits.len() <= 3
+            && bits.bytes().all(|b| b.is_ascii_digit())
+            && bits.parse::<u32>().is_ok_and(|bits| bits <= most)
     })
 }
 
@@ -153,6 +156,7 @@ mod tests {
             ("ip", "10.0.0.0/33"),
             ("ip", "10.0.0.0/+8"),
             ("ip", "10.0.0.0/"),
+            ("ip", "10.0.0.0/0008"),
             ("x509", ""),
             ("nonsense", "x"),
             ("", ""),
