@@ -1,6 +1,6 @@
 use crate::types::{
-    AclEntry, Caller, ChildCursor, ChildNames, ErrorCode, Permissions, Read, ReadResult, RequestPath, Stat,
-    ZnodePath,
+    AclEntry, Caller, ChildCursor, ChildNames, ErrorCode, Permissions, Read, ReadResult, RequestPath,
+    SessionId, Stat, ZnodePath,
 };
 
 use super::acl_rules;
@@ -20,7 +20,7 @@ impl Tree {
     ///   [`Read::Multi`], for a `Multi` inside another, and if the results of a `Multi` are together larger than
     ///   [`multi_read_bytes`](super::TreeLimits::multi_read_bytes). In the last case, ask for less at once.
     /// * `TooExpensive` for a `Multi` that visits more nodes than [`request_work`](super::TreeLimits::request_work),
-    ///   and for the ephemerals of a session that has too many.
+    ///   and for the ephemerals of a session if they are too many or their paths too long.
     pub fn read(&self, caller: &Caller, read: &Read) -> Result<ReadResult, ErrorCode> {
         self.read_counting(caller, read, &mut 0)
     }
@@ -155,14 +155,7 @@ impl Tree {
                 Ok(ReadResult::Acl { acl, stat: node.stat() })
             }
             Read::Ephemerals { prefix } => {
-                let most =
-                    usize::try_from(self.limits.request_work).unwrap_or(usize::MAX) / SORTED_PATH_VISITS;
-                if !self.has_at_most_ephemerals(caller.session, most) {
-                    return Err(ErrorCode::TooExpensive);
-                }
-                let mut paths: Vec<ZnodePath> = self.ephemerals_of(caller.session);
-                paths.iter().for_each(|path| budget.visit(SORTED_PATH_VISITS, path.as_str().len()));
-                paths.retain(|path| path.as_str().starts_with(prefix.as_str()));
+                let paths = self.list_ephemerals(caller.session, prefix.as_str(), budget)?;
                 paths.iter().try_for_each(|path| budget.spend_item(path.as_str().len()))?;
                 Ok(ReadResult::Ephemerals(paths))
             }
@@ -179,6 +172,32 @@ impl Tree {
         }
     }
 
+    /// Returns the sorted paths of a session's ephemerals that start with `prefix`. Their number may cost one
+    /// `request_work`, and their lengths another: the tree stores a long name once, but each path repeats it.
+    fn list_ephemerals(
+        &self,
+        session: SessionId,
+        prefix: &str,
+        budget: &mut ReadBudget,
+    ) -> Result<Vec<ZnodePath>, ErrorCode> {
+        let mut work_left = usize::try_from(self.limits.request_work).unwrap_or(usize::MAX);
+        if !self.has_at_most_ephemerals(session, work_left / SORTED_PATH_VISITS) {
+            return Err(ErrorCode::TooExpensive);
+        }
+        let mut paths = Vec::new();
+        for id in self.ephemerals.get(&session).into_iter().flatten() {
+            let path = self.path_of(*id);
+            let work = lookup_visits(path.as_str()) + path.as_str().len() / TEXT_PER_VISIT;
+            budget.visit(SORTED_PATH_VISITS + work, 0);
+            work_left = work_left.checked_sub(work).ok_or(ErrorCode::TooExpensive)?;
+            if path.as_str().starts_with(prefix) {
+                paths.push(path);
+            }
+        }
+        paths.sort_unstable();
+        Ok(paths)
+    }
+
     fn readable(
         &self,
         caller: &Caller,
@@ -191,8 +210,7 @@ impl Tree {
         }
         let node = self.slab.get(self.find(path.as_str()).ok_or(ErrorCode::NoNode)?);
         let acl = self.acls.get(node.acl);
-        let elements = path.as_str().bytes().filter(|byte| *byte == b'/').count();
-        budget.visit(elements / LOOKUPS_PER_VISIT, 0);
+        budget.visit(lookup_visits(path.as_str()), 0);
         budget.visited = budget.visited.saturating_add(permission_cost(acl, &caller.identities));
         if acl.permits(wanted, &caller.identities) { Ok(node) } else { Err(ErrorCode::NoAuth) }
     }
@@ -258,6 +276,11 @@ impl Tree {
         }
         Ok(names)
     }
+}
+
+/// Returns the cost of following a path element by element, in visited nodes.
+fn lookup_visits(path: &str) -> usize {
+    path.bytes().filter(|byte| *byte == b'/').count() / LOOKUPS_PER_VISIT
 }
 
 /// The size of an item in a list, in bytes, in addition to its text.

@@ -641,6 +641,21 @@ fn path_of_half_a_million_elements_is_refused() {
 }
 
 #[test]
+fn ephemerals_with_very_long_paths_are_not_listed() {
+    let mut leader = TestLeader::new();
+    let parent = format!("/{}", "p".repeat(900_000));
+    leader.create(&parent);
+    let mut list_after_creating = |numbers: std::ops::Range<u32>| {
+        for number in numbers {
+            leader.write(&create(&format!("{parent}/{number}"), CreateMode::EPHEMERAL)).unwrap();
+        }
+        leader.read(&Read::Ephemerals { prefix: "/other".into() })
+    };
+    assert_eq!(list_after_creating(0..8), Ok(ReadResult::Ephemerals(Vec::new())));
+    assert_eq!(list_after_creating(8..9), Err(ErrorCode::TooExpensive));
+}
+
+#[test]
 fn deep_tree_is_read_saved_and_dropped_without_recursion() {
     let mut leader = TestLeader::new();
     let mut at = leader.tree.root;
