@@ -1,84 +1,15 @@
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
-use std::ops::{BitOr, BitOrAssign};
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::Identity;
-use super::acl_index::{AclIndex, MIN_INDEXED_LEN};
+use super::acl_index::{AclIndex, IdentityKey};
+use super::{Identity, Permissions};
 
-/// The operations that an ACL entry allows. The bits are those of ZooKeeper's protocol.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
-pub struct Permissions(u32);
-
-impl Permissions {
-    /// Nothing.
-    pub const NONE: Self = Self(0);
-    /// Read the data and the list of children, and receive watch events.
-    pub const READ: Self = Self(1);
-    /// Change the data.
-    pub const WRITE: Self = Self(2);
-    /// Create children.
-    pub const CREATE: Self = Self(4);
-    /// Delete children.
-    pub const DELETE: Self = Self(8);
-    /// Change the ACL.
-    pub const ADMIN: Self = Self(16);
-    /// All five.
-    pub const ALL: Self = Self(31);
-
-    /// Creates permissions from these bits. Unknown bits are kept, as in ZooKeeper.
-    #[must_use]
-    pub const fn from_bits(bits: u32) -> Self {
-        Self(bits)
-    }
-
-    /// Returns the bits.
-    #[must_use]
-    pub const fn bits(self) -> u32 {
-        self.0
-    }
-
-    /// Returns whether these permissions include at least one of `wanted`.
-    #[must_use]
-    pub const fn intersects(self, wanted: Self) -> bool {
-        self.0 & wanted.0 != 0
-    }
-}
-
-impl BitOr for Permissions {
-    type Output = Self;
-
-    fn bitor(self, other: Self) -> Self {
-        Self(self.0 | other.0)
-    }
-}
-
-impl BitOrAssign for Permissions {
-    fn bitor_assign(&mut self, other: Self) {
-        self.0 |= other.0;
-    }
-}
-
-/// Prints the letters that ZooKeeper's shell uses: `cdrwa`.
-impl fmt::Debug for Permissions {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (bit, letter) in [
-            (Self::CREATE, 'c'),
-            (Self::DELETE, 'd'),
-            (Self::READ, 'r'),
-            (Self::WRITE, 'w'),
-            (Self::ADMIN, 'a'),
-        ] {
-            if self.intersects(bit) {
-                write!(f, "{letter}")?;
-            }
-        }
-        Ok(())
-    }
-}
+/// An ACL has no index if it has a single entry with at most this many bytes of text.
+const MAX_UNINDEXED_LEN: usize = 256;
 
 /// An entry of an ACL: an identity and what it may do.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -93,7 +24,7 @@ pub struct AclEntry {
 #[derive(Clone)]
 pub struct Acl(Arc<Entries>);
 
-/// The entries and, if there are many, an index by identity.
+/// The entries and, unless there is only a short one, an index by identity.
 struct Entries {
     all: Arc<[AclEntry]>,
     index: Option<AclIndex>,
@@ -105,9 +36,10 @@ impl Acl {
     #[must_use]
     pub fn new(entries: impl Into<Arc<[AclEntry]>>) -> Self {
         let all = entries.into();
-        let index =
-            (all.len() >= MIN_INDEXED_LEN).then(|| AclIndex::new(all.iter().map(|entry| &entry.identity)));
         let text_len = all.iter().map(|entry| entry.identity.scheme.len() + entry.identity.id.len()).sum();
+        let needs_index = all.len() > 1 || text_len > MAX_UNINDEXED_LEN;
+        let index =
+            needs_index.then(|| AclIndex::new(all.iter().map(|entry| (&entry.identity, entry.permissions))));
         Self(Arc::new(Entries { all, index, text_len }))
     }
 
@@ -142,22 +74,29 @@ impl Acl {
         self.0.text_len
     }
 
-    /// Returns whether both are clones of one ACL. Two ACLs that were created separately are not the same, even if they
-    /// are equal.
-    pub(crate) fn ptr_eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
-    }
-
     /// Returns whether a caller with these identities may do any of `wanted`. The superuser always may.
     #[must_use]
     pub fn permits(&self, wanted: Permissions, caller: &[Identity]) -> bool {
+        self.permits_with_keys(wanted, caller, caller.iter().map(IdentityKey::of))
+    }
+
+    /// Like [`permits`](Self::permits), with the key of each identity in `caller`, in the same order.
+    pub(crate) fn permits_with_keys(
+        &self,
+        wanted: Permissions,
+        caller: &[Identity],
+        keys: impl Iterator<Item = IdentityKey>,
+    ) -> bool {
         let allows = |entry: &AclEntry| {
             entry.permissions.intersects(wanted)
                 && (entry.identity.is_anyone()
                     || caller.iter().any(|identity| entry.identity.covers(identity)))
         };
         let is_allowed = match &self.0.index {
-            Some(index) => index.candidates(caller).filter_map(|at| self.0.all.get(at)).any(allows),
+            Some(index) => {
+                index.permits_anyone(wanted)
+                    || caller.iter().zip(keys).any(|(identity, key)| index.permits(wanted, identity, key))
+            }
             None => self.0.all.iter().any(allows),
         };
         is_allowed || caller.iter().any(Identity::is_super)
@@ -234,8 +173,31 @@ mod tests {
         assert!(acl.permits(Permissions::ADMIN, &[Identity::new("super", "")]));
     }
 
+    proptest::proptest! {
+        #[test]
+        fn index_combines_the_permissions_of_nested_networks_and_repeated_identities(
+            entries in proptest::collection::vec((0..32_u32, 0..3, 0..16_u8, 27..34_u32), 2..12),
+            (kind, number) in (0..3, 0..16_u8),
+        ) {
+            let identity = |kind, number, suffix: &str| match kind {
+                0 => Identity::new("ip", &format!("10.0.0.{number}{suffix}")),
+                1 => Identity::new("ip", &format!("a00:{number:x}::{suffix}")),
+                _ => Identity::new("digest", &format!("{}:h", number % 2)),
+            };
+            let entries = entries.into_iter().map(|(permissions, kind, number, bits)| AclEntry {
+                permissions: Permissions::from_bits(permissions),
+                identity: identity(kind, number, &format!("/{bits}")),
+            });
+            let (acl, caller) = (Acl::new(entries.collect::<Vec<_>>()), identity(kind, number, ""));
+            for wanted in (0..5).map(|bit| Permissions::from_bits(1 << bit)) {
+                let allows = |entry: &AclEntry| entry.permissions.intersects(wanted) && entry.identity.covers(&caller);
+                assert_eq!(acl.permits(wanted, std::slice::from_ref(&caller)), acl.entries().iter().any(allows));
+            }
+        }
+    }
+
     #[test]
-    fn long_acl_permits_the_same_as_a_short_one() {
+    fn index_permits_the_same_as_the_entries_one_by_one() {
         let all = [
             ("digest", "ann:h"),
             ("digest", "bob:h"),
@@ -267,7 +229,7 @@ mod tests {
                 for wanted in [Permissions::READ, Permissions::WRITE] {
                     assert_eq!(
                         many.permits(wanted, &caller),
-                        Acl::new(few.clone()).permits(wanted, &caller),
+                        few.iter().any(|entry| Acl::new([entry.clone()]).permits(wanted, &caller)),
                         "{few:?} {caller:?}"
                     );
                 }

@@ -1,72 +1,155 @@
+use std::hash::BuildHasher as _;
+use std::iter::successors;
 use std::net::IpAddr;
 
+use hashbrown::{DefaultHashBuilder, HashTable};
 use twox_hash::XxHash3_64;
 
-use super::Identity;
+use super::{Identity, Permissions};
 
-/// The smallest number of entries for which an ACL has an index.
-pub(super) const MIN_INDEXED_LEN: usize = 32;
+/// What an [`AclIndex`] needs of a caller's identity. Computing it reads the whole text, so keep it for frequent checks.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum IdentityKey {
+    Hash(u64),
+    Address(IpAddr),
+}
 
-/// Finds the entries of a long ACL that can match an identity.
+impl IdentityKey {
+    pub(crate) fn of(identity: &Identity) -> Self {
+        let address = if &*identity.scheme == "ip" { identity.id.parse().ok() } else { None };
+        address.map_or_else(|| Self::Hash(hash(identity)), Self::Address)
+    }
+}
+
+/// Finds the permissions that an ACL gives to an identity, without reading all its entries.
 ///
 /// Without it, a check would cost the length of the ACL times the number of identities, and every change of a node is
 /// checked for every client that watches the node.
+#[derive(Default)]
 pub(super) struct AclIndex {
-    /// Entries that match a single identity: its hash, and the position of the entry in the ACL. Sorted.
-    exact: Vec<(u64, usize)>,
-    /// Networks: the masked address, the length of the prefix in bits, and the position of the entry in the ACL.
-    networks: Vec<(u128, u32, usize)>,
-    /// The positions of all other entries.
-    others: Vec<usize>,
+    /// The permissions of `world:anyone`.
+    anyone: Permissions,
+    /// The identities that match only themselves. Only for look-ups, so its random order has no effect.
+    exact: HashTable<IndexedIdentity>,
+    /// Seeded differently on each server, so that nobody can construct identities that collide in `exact`.
+    hasher: DefaultHashBuilder,
+    /// Sorted. So each network comes after all networks that contain it.
+    networks: Vec<IndexedNetwork>,
+}
+
+struct IndexedIdentity {
+    hash: u64,
+    identity: Identity,
+    permissions: Permissions,
+}
+
+struct IndexedNetwork {
+    network: Network,
+    /// Includes the permissions of all networks that contain this one.
+    permissions: Permissions,
+    /// The position of the smallest other network that contains this one.
+    outer: Option<usize>,
 }
 
 impl AclIndex {
-    /// Creates the index of the ACL whose entries have these identities.
-    pub(super) fn new<'a>(identities: impl Iterator<Item = &'a Identity>) -> Self {
-        let mut index = Self { exact: Vec::new(), networks: Vec::new(), others: Vec::new() };
-        for (at, identity) in identities.enumerate() {
+    /// Creates the index of the ACL with these entries.
+    pub(super) fn new<'a>(entries: impl Iterator<Item = (&'a Identity, Permissions)>) -> Self {
+        let (mut index, mut networks) = (Self::default(), Vec::new());
+        for (identity, permissions) in entries {
             match &*identity.scheme {
-                "world" => index.others.push(at),
-                "ip" => {
-                    let (base, bits) = identity.id.split_once('/').unwrap_or((&identity.id, "128"));
-                    if let (Some(base), Ok(bits)) = (address(base), bits.parse::<u32>()) {
-                        index.networks.push((masked(base, bits), bits, at));
-                    }
-                }
-                _ => index.exact.push((hash(identity), at)),
+                "world" if identity.is_anyone() => index.anyone |= permissions,
+                "world" => {}
+                "ip" => networks.extend(Network::parse(&identity.id).map(|network| (network, permissions))),
+                _ => index.add_exact(identity, permissions),
             }
         }
-        index.exact.sort_unstable();
+        networks.sort_unstable();
+        for same in networks.chunk_by(|one, other| one.0 == other.0) {
+            let Some(&(network, _)) = same.first() else { continue };
+            let outer = index.smallest_containing(network);
+            let inherited = outer.map_or(Permissions::NONE, |(_, outer)| outer.permissions);
+            let permissions = same.iter().fold(inherited, |all, (_, more)| all | *more);
+            index.networks.push(IndexedNetwork { network, permissions, outer: outer.map(|(at, _)| at) });
+        }
         index
     }
 
-    /// Returns the positions of all entries that can match one of these identities. Some of them may not match.
-    pub(super) fn candidates(&self, caller: &[Identity]) -> impl Iterator<Item = usize> {
-        let found = caller.iter().flat_map(|identity| {
-            let address = if &*identity.scheme == "ip" { address(&identity.id) } else { None };
-            let networks = address.into_iter().flat_map(|address| {
-                let covers = move |(base, bits, _): &&(u128, u32, usize)| masked(address, *bits) == *base;
-                self.networks.iter().filter(covers).map(|(_, _, at)| *at)
-            });
-            let hash = hash(identity);
-            let from = self.exact.partition_point(|(known, _)| *known < hash);
-            let exact = self.exact.iter().skip(from).take_while(move |(known, _)| *known == hash);
-            exact.map(|(_, at)| *at).chain(networks)
-        });
-        self.others.iter().copied().chain(found)
+    fn add_exact(&mut self, identity: &Identity, permissions: Permissions) {
+        let (hash, hasher) = (hash(identity), &self.hasher);
+        let is_same = |known: &IndexedIdentity| known.hash == hash && known.identity == *identity;
+        self.exact
+            .entry(hasher.hash_one(hash), is_same, |known| hasher.hash_one(known.hash))
+            .and_modify(|known| known.permissions |= permissions)
+            .or_insert_with(|| IndexedIdentity { hash, identity: identity.clone(), permissions });
+    }
+
+    /// Returns whether everyone may do any of `wanted`.
+    pub(super) fn permits_anyone(&self, wanted: Permissions) -> bool {
+        self.anyone.intersects(wanted)
+    }
+
+    /// Returns whether an entry other than `world:anyone` allows `identity` any of `wanted`. `key` is the identity's.
+    pub(super) fn permits(&self, wanted: Permissions, identity: &Identity, key: IdentityKey) -> bool {
+        match key {
+            IdentityKey::Hash(hash) => {
+                let is_same = |known: &IndexedIdentity| known.hash == hash && known.identity == *identity;
+                let found = self.exact.find(self.hasher.hash_one(hash), is_same);
+                found.is_some_and(|found| found.permissions.intersects(wanted))
+            }
+            IdentityKey::Address(address) => self
+                .smallest_containing(Network::of(address))
+                .is_some_and(|(_, found)| found.permissions.intersects(wanted)),
+        }
+    }
+
+    /// Returns the smallest indexed network that contains `inner`, with its position.
+    ///
+    /// Two networks are either disjoint, or one contains the other. So it is the last network that is not sorted after
+    /// `inner`, or one of those that contain this last one.
+    fn smallest_containing(&self, inner: Network) -> Option<(usize, &IndexedNetwork)> {
+        let get = |at: usize| Some((at, self.networks.get(at)?));
+        let last = self.networks.partition_point(|known| known.network <= inner).checked_sub(1)?;
+        successors(get(last), |(_, known)| get(known.outer?)).find(|(_, known)| known.network.contains(inner))
     }
 }
 
-/// Parses an IP address into the high bits of a number.
-fn address(text: &str) -> Option<u128> {
-    Some(match text.parse().ok()? {
-        IpAddr::V4(address) => u128::from(u32::from(address)) << 96,
-        IpAddr::V6(address) => address.into(),
-    })
+/// The addresses of one family that begin with the same bits.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Network {
+    is_ipv4: bool,
+    /// The common bits, as the high bits of a number.
+    prefix: u128,
+    bits: u32,
 }
 
-fn masked(address: u128, bits: u32) -> u128 {
-    address & u128::MAX.checked_shl(128_u32.saturating_sub(bits)).unwrap_or(0)
+impl Network {
+    /// Returns the network that has only this address.
+    fn of(address: IpAddr) -> Self {
+        match address {
+            IpAddr::V4(address) => {
+                Self { is_ipv4: true, prefix: u128::from(u32::from(address)) << 96, bits: 32 }
+            }
+            IpAddr::V6(address) => Self { is_ipv4: false, prefix: address.into(), bits: 128 },
+        }
+    }
+
+    /// Parses `address` or `address/bits`.
+    fn parse(text: &str) -> Option<Self> {
+        match text.split_once('/') {
+            Some((address, bits)) => Self::of(address.parse().ok()?).widened(bits.parse().ok()?),
+            None => text.parse().ok().map(Self::of),
+        }
+    }
+
+    /// Returns the network of the first `bits` bits, or `None` if this one has fewer.
+    fn widened(self, bits: u32) -> Option<Self> {
+        let mask = u128::MAX.checked_shl(128_u32.saturating_sub(bits)).unwrap_or(0);
+        (bits <= self.bits).then_some(Self { prefix: self.prefix & mask, bits, ..self })
+    }
+
+    fn contains(self, inner: Self) -> bool {
+        inner.widened(self.bits) == Some(self)
+    }
 }
 
 fn hash(identity: &Identity) -> u64 {

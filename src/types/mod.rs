@@ -15,6 +15,7 @@ mod log;
 mod membership;
 pub(crate) mod names;
 mod path;
+mod permissions;
 mod queue;
 mod request;
 mod rng;
@@ -27,7 +28,8 @@ mod version;
 mod watch;
 mod zxid;
 
-pub use acl::{Acl, AclEntry, Permissions};
+pub use acl::{Acl, AclEntry};
+pub(crate) use acl_index::IdentityKey;
 pub use change::{Change, ChangeKind};
 pub use create_mode::{CreateMode, InvalidTtl, Lifetime, Ttl};
 pub use credentials::{Credentials, digest_identity};
@@ -39,6 +41,7 @@ pub use log::{DiskState, Lane, LogEntry, LogOp, PersistId, Recovered, SnapshotCh
 pub use membership::{DiskId, DiskRecord, EnsembleId, Membership, Voter, VoterList};
 pub use names::ChildNames;
 pub use path::{PathError, RequestPath, ZnodePath};
+pub use permissions::Permissions;
 pub(crate) use queue::pop_front_if;
 pub use request::{Caller, ChildCursor, ExpectedVersion, Read, ReadResult, Refusal, Write, WriteResult};
 pub use rng::SeededRng;

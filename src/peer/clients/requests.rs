@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::types::{ClientId, ErrorCode, Identity, Read, ReadResult, Refusal};
+use crate::types::{ClientId, ErrorCode, Identity, IdentityKey, Read, ReadResult, Refusal};
 
 use super::super::core::Core;
 use super::super::leader_messages::{ForwardedWrite, LeaderRequest};
@@ -276,11 +276,12 @@ fn add_identity(limits: &Limits, client: &mut Client, identity: Identity) -> Res
         return Err(ErrorCode::BadArguments.into());
     }
     let identities = &mut Arc::make_mut(&mut client.caller).identities;
-    let known = identities.contains(&identity);
-    if known || identities.len() < limits.identities_per_client {
-        identities.extend((!known).then_some(identity));
-        Ok(Answer::Done)
-    } else {
-        Err(ErrorCode::Throttled.into())
+    if !identities.contains(&identity) {
+        if identities.len() >= limits.identities_per_client {
+            return Err(ErrorCode::Throttled.into());
+        }
+        client.identity_keys.push(IdentityKey::of(&identity));
+        identities.push(identity);
     }
+    Ok(Answer::Done)
 }

@@ -1,7 +1,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use crate::types::{Caller, ClientId, Identity, Read, Refusal, SessionId, WriteResult, Zxid, pop_front_if};
+use crate::types::{
+    Caller, ClientId, Identity, IdentityKey, Read, Refusal, SessionId, WriteResult, Zxid, pop_front_if,
+};
 
 use super::super::leader_messages::LeaderRequest;
 use super::super::{Answer, WatchRequest};
@@ -31,6 +33,8 @@ pub(super) struct Connecting {
 pub(super) struct Client {
     /// Shared with the client's writes in flight.
     pub(super) caller: Arc<Caller>,
+    /// The keys of the caller's identities. Every change of a watched node needs a permission check.
+    pub(super) identity_keys: Vec<IdentityKey>,
     /// Unanswered requests, in order. Their numbers are consecutive.
     queue: VecDeque<PendingRequest>,
     next_number: u64,
@@ -110,6 +114,7 @@ impl ClientTable {
         self.attached.insert(
             client,
             Client {
+                identity_keys: identities.iter().map(IdentityKey::of).collect(),
                 caller: Arc::new(Caller { session, identities }),
                 queue: VecDeque::new(),
                 next_number,

@@ -30,14 +30,11 @@ impl Clients {
     pub(in super::super) fn handle_changes(&mut self, core: &mut Core, changes: &mut Vec<Change>) {
         let mut events = Vec::new();
         let table = &self.table;
-        // Most changes of one transaction are to nodes with the same ACL, and clients that watch the root are notified
-        // of all of them. So the result of the permission check is cached per client.
-        let (mut allowed, mut last_acl) = (BTreeMap::new(), None::<Acl>);
         let mut permits = |client, acl: &Acl| {
-            if last_acl.as_ref().is_none_or(|last| !last.ptr_eq(acl)) {
-                (allowed, last_acl) = (BTreeMap::new(), Some(acl.clone()));
-            }
-            *allowed.entry(client).or_insert_with(|| may_read(table, client, acl))
+            let is_permitted = may_read(table, client, acl);
+            // The other checks are counted with their events.
+            core.work_done += u64::from(!is_permitted);
+            is_permitted
         };
         self.watches.fire(changes, &mut permits, &mut events);
         emit_watch_events(core, events);
@@ -173,7 +170,10 @@ fn emit_watch_events(core: &mut Core, events: Vec<(ClientId, WatchEvent)>) {
 
 /// Returns whether the client may be notified of changes to a node with this ACL.
 fn may_read(table: &ClientTable, client: ClientId, acl: &Acl) -> bool {
-    table.get(client).is_some_and(|client| acl.permits(Permissions::READ, &client.caller.identities))
+    table.get(client).is_some_and(|client| {
+        let keys = client.identity_keys.iter().copied();
+        acl.permits_with_keys(Permissions::READ, &client.caller.identities, keys)
+    })
 }
 
 /// Removes a batch of watches from a request to restore them, and returns it as a request. Returns `None` if

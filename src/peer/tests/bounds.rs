@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use super::cluster::{Cluster, create, read, set, sid, write};
-use crate::peer::{Answer, CloseReason, ConfigError, Input, PeerEvent, ReadLevel, Request};
+use super::cluster::{Cluster, Received, create, read, set, sid, write};
+use crate::peer::{Answer, CloseReason, ConfigError, Input, PeerEvent, ReadLevel, Request, WatchRequest};
 use crate::types::{
-    Acl, ClientId, CreateMode, ErrorCode, ExpectedVersion, Identity, Password, Read, Refusal, SessionId,
-    Write,
+    Acl, AclEntry, ClientId, CreateMode, ErrorCode, ExpectedVersion, Identity, Password, Permissions, Read,
+    Refusal, SessionId, WatchMode, Write,
 };
 
 fn code(result: Result<Answer, Refusal>) -> Option<ErrorCode> {
@@ -83,6 +83,28 @@ fn identities_per_client_are_limited() {
     assert_eq!(code(cluster.ask(client, identity(4))), Some(ErrorCode::Throttled));
     let Ok(Answer::Identities(known)) = cluster.ask(client, Request::WhoAmI) else { panic!() };
     assert_eq!(known.len(), 3);
+}
+
+#[test]
+fn watch_reports_a_protected_node_once_its_client_has_the_identity() {
+    let mut cluster = Cluster::running(1);
+    let client = cluster.connect(sid(1));
+    let ann = Identity::new("digest", "ann:x");
+    let acl = Acl::new([
+        AclEntry { permissions: Permissions::WRITE, identity: Identity::anyone() },
+        AclEntry { permissions: Permissions::READ, identity: ann.clone() },
+    ]);
+    cluster.create(client, "/a", CreateMode::PERSISTENT);
+    let protect = Write::SetAcl { path: "/a".into(), acl, expected: ExpectedVersion::Any };
+    cluster.ask(client, write(protect)).unwrap();
+    let watch = WatchRequest::Add { path: "/a".into(), mode: WatchMode::Persistent };
+    cluster.ask(client, Request::Watch(watch)).unwrap();
+    for (identity, events) in [(Identity::new("digest", "bob:x"), 0), (ann, 1)] {
+        cluster.ask(client, Request::AddIdentity(identity)).unwrap();
+        cluster.ask(client, write(set("/a", "x"))).unwrap();
+        let received = cluster.clients[&client].received.iter();
+        assert_eq!(received.filter(|each| matches!(each, Received::Event(_))).count(), events);
+    }
 }
 
 #[test]
