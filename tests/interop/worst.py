@@ -186,6 +186,57 @@ def hidden_events(session, number):
     return [request("multi", [("set", path + "/hidden", b"", -1)] * 400)]
 
 
+def hidden_by_turns(session, number):
+    """The same with long identities that differ only at their ends, and with another ACL for each change."""
+    user = "u" * 990
+    session.call("add_watch", "/", 1)
+    if number % 10:
+        for credential in range(60):
+            session.auth("digest", f"{user}:{credential}".encode())
+        return []
+    paths = [f"{own(session, number)}/turn-{turn}" for turn in range(200)]
+    for turn, path in enumerate(paths):
+        readers = [(1, "digest", f"{user}:{turn:014}{entry:014}") for entry in range(14)]
+        session.call("create", path, b"", readers + [(30, "world", "anyone")], 0)
+    return [request("multi", [("set", path, b"", -1) for path in paths] * 15)]
+
+
+def hidden_deletes(session, number):
+    """Deleting a node needs no check of its own ACL, but reporting the deletion does."""
+    session.call("add_watch", "/", 1)
+    if number % 10:
+        return []
+    networks = [(1, "ip", f"10.{entry // 256}.{entry % 256}.0/24") for entry in range(1_024)]
+    paths = [f"/wide/networks-{number}-{child}" for child in range(1_000)]
+    for first in range(0, len(paths), 25):
+        session.call("multi", [("create", path, b"", networks, 0) for path in paths[first : first + 25]])
+    return [request("multi", [("delete", path, -1) for path in paths])]
+
+
+def long_names(session, number):
+    if number == 0:
+        session.call("create", "/names", b"", OPEN, 0)
+        for child in range(200):
+            session.call("create", f"/names/{'n' * 500_000}{child}", b"", OPEN, 0)
+    return [] if number % 10 else [request("children", "/names", False)]
+
+
+def long_ephemerals(session, number):
+    """The name of the parent is stored once, but is part of the path of each child."""
+    parent = own(session, number) + "/" + "p" * 100_000
+    session.call("create", parent, b"", OPEN, 0)
+    for child in range(100):
+        session.call("create", f"{parent}/{child}", b"", OPEN, 1)
+    return [request("ephemerals", "/other")]
+
+
+def long_networks(session, number):
+    """Tries to make each check of an ACL parse a megabyte."""
+    path = own(session, number) + "/network"
+    session.call("create", path, b"", [(31, "ip", "0.0.0.0/" + "0" * 900_000)], 0)
+    return [request("multi_read", [("get", path, False)] * 5_000)]
+
+
 def closings(session, number):
     """A few clients close sessions with a million ephemerals, and all others watch the deletions."""
     if number % 10:
@@ -219,5 +270,6 @@ def credentials(_session, _number):
 
 KINDS = [
     nothing, quotas, creates, sets, set_others, sequences, fails_last, too_expensive, checks, large_data, long_acls, depths, lists, counts,
-    multi_reads, large_reads, ephemerals, many_watches, short_watches, long_watches, deep_watches, events, hidden_events, closings, containers, credentials,
+    multi_reads, large_reads, ephemerals, many_watches, short_watches, long_watches, deep_watches, events, hidden_events,
+    hidden_by_turns, hidden_deletes, long_names, long_ephemerals, long_networks, closings, containers, credentials,
 ]  # fmt: skip
