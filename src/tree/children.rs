@@ -8,7 +8,7 @@ use super::quota::Usage;
 /// Lists with at most this many slots are not compacted.
 const SMALL: usize = 16;
 
-/// The smallest number of children that get a [`Listing`]. The listing is built at the first read, so children that are
+/// The smallest number of children with short names that get a [`Listing`]. The listing is built at the first read, so children that are
 /// never listed need no memory for it.
 const LISTING_MIN_CHILDREN: usize = 1_000;
 
@@ -90,7 +90,7 @@ impl Children {
         if let Some(listing) = self.listing.get_mut() {
             listing.remove(ordinal, name);
         }
-        if self.len < LISTING_MIN_CHILDREN / 2 {
+        if self.len < LISTING_MIN_CHILDREN / 2 && self.names_len < ALWAYS_LISTED_LEN / 2 {
             self.listing.take();
         }
         if at == self.front {
@@ -115,9 +115,9 @@ impl Children {
         self.len >= ALWAYS_LISTED_CHILDREN || self.names_len >= ALWAYS_LISTED_LEN
     }
 
-    /// Returns the names as text, or `None` if there are few. The first call collects them with `name_of`.
+    /// Returns the names as text, or `None` if they are few and short. The first call collects them with `name_of`.
     pub(super) fn listing<'a>(&self, mut name_of: impl FnMut(NodeId) -> &'a [u8]) -> Option<&Listing> {
-        if self.len < LISTING_MIN_CHILDREN {
+        if self.len < LISTING_MIN_CHILDREN && !self.needs_listing() {
             return self.listing.get().map(Box::as_ref);
         }
         Some(self.listing.get_or_init(|| {

@@ -1,3 +1,4 @@
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::types::ChildNames;
@@ -9,57 +10,49 @@ use crate::types::names::{BLOCK_LEN, names_in, put_name};
 /// Without it, a read would collect a million names from nodes all over the memory, which takes 65 ms.
 #[derive(Debug, Default)]
 pub(super) struct Listing {
-    blocks: Vec<Block>,
-}
-
-#[derive(Debug)]
-struct Block {
-    /// The ordinal of the first child that was added to the block.
-    first: u64,
-    text: Arc<Vec<u8>>,
+    /// The blocks, by the ordinal of the first child that was added to each.
+    blocks: BTreeMap<u64, Arc<Vec<u8>>>,
 }
 
 impl Listing {
     /// Adds a child. Its ordinal must be larger than all others.
     pub(super) fn push(&mut self, ordinal: u64, name: &[u8]) {
-        match self.blocks.last_mut() {
-            Some(block) if block.text.len() + size_of::<u32>() + name.len() <= BLOCK_LEN => {
-                put_name(Arc::make_mut(&mut block.text), name)
+        match self.blocks.values_mut().next_back() {
+            Some(block) if block.len() + size_of::<u32>() + name.len() <= BLOCK_LEN => {
+                put_name(Arc::make_mut(block), name)
             }
             _ => {
-                let mut text = Vec::with_capacity(BLOCK_LEN);
-                put_name(&mut text, name);
-                self.blocks.push(Block { first: ordinal, text: Arc::new(text) });
+                let mut block = Vec::with_capacity(BLOCK_LEN);
+                put_name(&mut block, name);
+                self.blocks.insert(ordinal, Arc::new(block));
             }
         }
     }
 
     /// Removes a child, which must be in the list.
     pub(super) fn remove(&mut self, ordinal: u64, name: &[u8]) {
-        let behind = self.blocks.partition_point(|block| block.first <= ordinal);
-        let Some(at) = behind.checked_sub(1) else { return };
-        let Some(block) = self.blocks.get_mut(at) else { return };
+        let Some((&first, block)) = self.blocks.range_mut(..=ordinal).next_back() else { return };
         let mut start = 0;
-        for known in names_in(&block.text) {
+        for known in names_in(block) {
             if known == name {
                 break;
             }
             start += size_of::<u32>() + known.len();
         }
         let end = start + size_of::<u32>() + name.len();
-        if end > block.text.len() {
+        if end > block.len() {
             return;
         }
-        if end - start == block.text.len() {
-            self.blocks.remove(at);
+        if end - start == block.len() {
+            self.blocks.remove(&first);
         } else {
-            Arc::make_mut(&mut block.text).drain(start..end);
+            Arc::make_mut(block).drain(start..end);
         }
     }
 
     /// Returns the names. `count` is their number.
     pub(super) fn names(&self, count: usize) -> ChildNames {
-        ChildNames::from_blocks(self.blocks.iter().map(|block| Arc::clone(&block.text)).collect(), count)
+        ChildNames::from_blocks(self.blocks.values().cloned().collect(), count)
     }
 
     /// Returns the number of blocks.

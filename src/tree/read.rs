@@ -251,7 +251,14 @@ impl Tree {
             Some(cursor) => Box::new(children.after(cursor.ordinal())),
             None => Box::new(children.iter()),
         };
-        let page: Vec<_> = rest.by_ref().take(limit as usize).collect();
+        let (mut page, mut len) = (Vec::new(), 0);
+        while page.len() < limit as usize
+            && len < MAX_PAGE_LEN
+            && let Some((ordinal, id)) = rest.next()
+        {
+            len += ITEM_LEN + self.slab.get(id).name_bytes().len();
+            page.push((ordinal, id));
+        }
         let next = match (page.last(), rest.next()) {
             (Some((ordinal, _)), Some(_)) => Some(ChildCursor::new(*ordinal)),
             _ => None,
@@ -285,6 +292,9 @@ fn lookup_visits(path: &str) -> usize {
 
 /// The size of an item in a list, in bytes, in addition to its text.
 const ITEM_LEN: usize = 16;
+
+/// A page of children ends once it has this many bytes.
+const MAX_PAGE_LEN: usize = 4 << 20;
 
 /// The cost of building a path from its names and sorting it, in visited nodes.
 const SORTED_PATH_VISITS: usize = 4;

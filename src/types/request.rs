@@ -157,7 +157,7 @@ pub enum Read {
         path: RequestPath,
         /// Where the previous page ended; `None` for the first page.
         after: Option<ChildCursor>,
-        /// The maximum number of names.
+        /// The maximum number of names. A page also ends after about 4 MiB.
         limit: u32,
     },
     /// ACL and stat of a node.

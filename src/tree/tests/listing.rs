@@ -13,6 +13,20 @@ fn names(tree: &Tree, read: &Read) -> (Vec<Box<str>>, u64) {
 }
 
 #[test]
+fn few_very_long_names_are_cheap_to_list_and_end_a_page_early() {
+    let mut leader = TestLeader::new();
+    leader.create("/p");
+    for number in 0..12 {
+        leader.create(&format!("/p/{}{number}", "n".repeat(500_000)));
+    }
+    leader.write(&delete(&format!("/p/{}3", "n".repeat(500_000)))).unwrap();
+    let (all, visited) = names(&leader.tree, &Read::Children { path: "/p".into() });
+    assert!(all.len() == 11 && visited < 100, "{} names, {visited} visits", all.len());
+    let page = leader.read(&Read::ChildrenPage { path: "/p".into(), after: None, limit: u32::MAX });
+    assert!(matches!(page, Ok(ReadResult::ChildrenPage { names, next: Some(_), .. }) if names == all[..9]));
+}
+
+#[test]
 fn long_child_list_is_cheap_to_read_and_complete() {
     let (mut leader, all) = (TestLeader::new(), Read::Children { path: "/p".into() });
     let one_by_one = Read::ChildrenPage { path: "/p".into(), after: None, limit: u32::MAX };
