@@ -27,7 +27,7 @@ pub struct Acl(Arc<Entries>);
 /// The entries and, unless there is only a short one, an index by identity.
 struct Entries {
     all: Arc<[AclEntry]>,
-    index: Option<AclIndex>,
+    index: Option<Box<AclIndex>>,
     text_len: usize,
 }
 
@@ -38,8 +38,8 @@ impl Acl {
         let all = entries.into();
         let text_len = all.iter().map(|entry| entry.identity.scheme.len() + entry.identity.id.len()).sum();
         let needs_index = all.len() > 1 || text_len > MAX_UNINDEXED_LEN;
-        let index =
-            needs_index.then(|| AclIndex::new(all.iter().map(|entry| (&entry.identity, entry.permissions))));
+        let pairs = all.iter().map(|entry| (&entry.identity, entry.permissions));
+        let index = needs_index.then(|| Box::new(AclIndex::new(pairs)));
         Self(Arc::new(Entries { all, index, text_len }))
     }
 

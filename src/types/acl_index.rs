@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use hashbrown::{DefaultHashBuilder, HashTable};
 use twox_hash::XxHash3_64;
 
+use super::network::Network;
 use super::{Identity, Permissions};
 
 /// What an [`AclIndex`] needs of a caller's identity. Computing it reads the whole text, so keep it for frequent checks.
@@ -110,45 +111,6 @@ impl AclIndex {
         let get = |at: usize| Some((at, self.networks.get(at)?));
         let last = self.networks.partition_point(|known| known.network <= inner).checked_sub(1)?;
         successors(get(last), |(_, known)| get(known.outer?)).find(|(_, known)| known.network.contains(inner))
-    }
-}
-
-/// The addresses of one family that begin with the same bits.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Network {
-    is_ipv4: bool,
-    /// The common bits, as the high bits of a number.
-    prefix: u128,
-    bits: u32,
-}
-
-impl Network {
-    /// Returns the network that has only this address.
-    fn of(address: IpAddr) -> Self {
-        match address {
-            IpAddr::V4(address) => {
-                Self { is_ipv4: true, prefix: u128::from(u32::from(address)) << 96, bits: 32 }
-            }
-            IpAddr::V6(address) => Self { is_ipv4: false, prefix: address.into(), bits: 128 },
-        }
-    }
-
-    /// Parses `address` or `address/bits`.
-    fn parse(text: &str) -> Option<Self> {
-        match text.split_once('/') {
-            Some((address, bits)) => Self::of(address.parse().ok()?).widened(bits.parse().ok()?),
-            None => text.parse().ok().map(Self::of),
-        }
-    }
-
-    /// Returns the network of the first `bits` bits, or `None` if this one has fewer.
-    fn widened(self, bits: u32) -> Option<Self> {
-        let mask = u128::MAX.checked_shl(128_u32.saturating_sub(bits)).unwrap_or(0);
-        (bits <= self.bits).then_some(Self { prefix: self.prefix & mask, bits, ..self })
-    }
-
-    fn contains(self, inner: Self) -> bool {
-        inner.widened(self.bits) == Some(self)
     }
 }
 

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::network::Network;
+
 /// An identity within an authentication scheme: `world:anyone`, `digest:user:hash`, `ip:10.0.0.0/8`, `super:`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Identity {
@@ -72,30 +74,8 @@ impl fmt::Debug for Identity {
 }
 
 fn network_contains(network: &str, address: &str) -> bool {
-    let (base, bits) = match network.split_once('/') {
-        Some((base, bits)) => match bits.parse::<u32>() {
-            Ok(bits) => (base, Some(bits)),
-            Err(_) => return false,
-        },
-        None => (network, None),
-    };
-    match (base.parse::<IpAddr>(), address.parse::<IpAddr>()) {
-        (Ok(IpAddr::V4(base)), Ok(IpAddr::V4(address))) => {
-            let bits = bits.unwrap_or(32);
-            bits <= 32
-                && prefix(u128::from(u32::from(base)) << 96, bits)
-                    == prefix(u128::from(u32::from(address)) << 96, bits)
-        }
-        (Ok(IpAddr::V6(base)), Ok(IpAddr::V6(address))) => {
-            let bits = bits.unwrap_or(128);
-            bits <= 128 && prefix(base.into(), bits) == prefix(address.into(), bits)
-        }
-        _ => false,
-    }
-}
-
-fn prefix(address: u128, bits: u32) -> u128 {
-    if bits == 0 { 0 } else { address >> (128 - bits) }
+    Network::parse(network)
+        .is_some_and(|network| address.parse().is_ok_and(|address| network.contains(Network::of(address))))
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ mod lineage;
 mod log;
 mod membership;
 pub(crate) mod names;
+mod network;
 mod path;
 mod permissions;
 mod queue;

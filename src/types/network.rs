@@ -1,0 +1,40 @@
+use std::net::IpAddr;
+
+/// The addresses of one family that begin with the same bits.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Network {
+    is_ipv4: bool,
+    /// The common bits, as the high bits of a number.
+    prefix: u128,
+    bits: u32,
+}
+
+impl Network {
+    /// Returns the network that has only this address.
+    pub(super) fn of(address: IpAddr) -> Self {
+        match address {
+            IpAddr::V4(address) => {
+                Self { is_ipv4: true, prefix: u128::from(u32::from(address)) << 96, bits: 32 }
+            }
+            IpAddr::V6(address) => Self { is_ipv4: false, prefix: address.into(), bits: 128 },
+        }
+    }
+
+    /// Parses `address` or `address/bits`.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        match text.split_once('/') {
+            Some((address, bits)) => Self::of(address.parse().ok()?).widened(bits.parse().ok()?),
+            None => text.parse().ok().map(Self::of),
+        }
+    }
+
+    /// Returns the network of the first `bits` bits, or `None` if this one has fewer.
+    fn widened(self, bits: u32) -> Option<Self> {
+        let mask = u128::MAX.checked_shl(128_u32.saturating_sub(bits)).unwrap_or(0);
+        (bits <= self.bits).then_some(Self { prefix: self.prefix & mask, bits, ..self })
+    }
+
+    pub(super) fn contains(self, inner: Self) -> bool {
+        inner.widened(self.bits) == Some(self)
+    }
+}
