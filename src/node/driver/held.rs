@@ -11,7 +11,7 @@ pub(super) struct HeldRequests {
     /// Cheap writes. They overtake the expensive ones while too many of those are in progress.
     cheap: VecDeque<HeldRequest>,
     expensive: VecDeque<HeldRequest>,
-    /// Expensive reads. Between two of them, the server does all its other work.
+    /// Expensive reads, and watch requests with long paths. Between two of them, the server does all its other work.
     reads: VecDeque<HeldRequest>,
     /// Whether a read was processed in this turn.
     has_read: bool,
