@@ -272,7 +272,8 @@ fn member_change(request: &ReconfigRequest) -> Option<MemberChange> {
     } else {
         MemberChange::add(list(&request.joining)?)
     };
-    let leaving = request.leaving.as_deref().unwrap_or_default().split(',').map(str::trim);
+    let leaving = request.leaving.as_deref().filter(|_| request.members.is_none());
+    let leaving = leaving.unwrap_or_default().split(',').map(str::trim);
     let leaving = leaving.filter(|server| !server.is_empty()).map(|server| server.parse().map(ServerId::new));
     change.remove = leaving.collect::<Result<_, _>>().ok()?;
     change.expected = u64::try_from(request.current).ok().map(Zxid::from_u64);
@@ -309,4 +310,19 @@ fn authenticate(
         _ => return (vec![NodeRequest::refuse(ErrorCode::AuthFailed)], true),
     };
     (node_requests, false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn full_list_of_members_replaces_the_list_of_leaving_servers() {
+        let removed = |members: Option<&str>| {
+            let (leaving, members) = (Some("2".into()), members.map(Into::into));
+            member_change(&ReconfigRequest { joining: None, leaving, members, current: -1 }).unwrap().remove
+        };
+        assert_eq!(removed(None).len(), 1);
+        assert!(removed(Some("server.2=127.0.0.1:2888:3888")).is_empty());
+    }
 }
