@@ -4,6 +4,7 @@ use bytes::BytesMut;
 use futures::task::noop_waker_ref;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 
+use crate::listener::protocol::serve_client;
 use crate::record::{
     ConnectRequest, PathRequest, Record as _, RequestBody, RequestHeader, encode_frame, frame_of,
 };
@@ -202,4 +203,21 @@ async fn socket_is_read_again_when_the_node_accepts_requests() {
     assert!(test.task.run_round(&mut context).unwrap(), "the waiting request was not sent");
     assert!(test.task.run_round(&mut context).unwrap(), "the socket is not read again");
     assert!(!test.task.run_round(&mut context).unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_bytes_do_not_extend_the_time_for_getting_a_session() {
+    let (options, node) = (ServeOptions::default(), idle_node());
+    let (limit, address) = (options.handshake, SocketAddr::from((Ipv4Addr::LOCALHOST, 1)));
+    let registration = options.registry.register(address, false, 0, 0).unwrap();
+    let server = Arc::new(Server { remote: RemoteClients::new(&node), node, options });
+    let (stream, mut socket) = tokio::io::duplex(64);
+    let began = Instant::now();
+    let client = async {
+        tokio::time::sleep(limit / 2).await;
+        socket.write_all(&frame_of(&connect_request())[..20]).await.unwrap();
+        assert_eq!(socket.read(&mut [0; 1]).await.unwrap(), 0);
+    };
+    tokio::join!(serve_client(server, Arc::default(), registration, stream, Vec::new()), client);
+    assert_eq!(began.elapsed(), limit);
 }
