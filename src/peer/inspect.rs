@@ -7,6 +7,9 @@ use super::Peer;
 /// How many sessions, ephemerals and watched paths are listed in one step.
 const PAGE: usize = 1_000;
 
+/// A long path counts once more towards [`PAGE`] for each this many bytes.
+const BYTES_PER_ITEM: usize = 64;
+
 /// How much detail an inspection has.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Detail {
@@ -110,6 +113,7 @@ impl Peer {
     pub fn list_more(&self, inspection: &mut Inspection, from: ListCursor) -> Option<ListCursor> {
         let ListCursor { place, is_public } = from;
         let is_shown = |path: &ZnodePath| !is_public || self.core.state.tree.is_public(path.as_str());
+        let cost = |path: &ZnodePath| 1 + path.as_str().len() / BYTES_PER_ITEM;
         let mut place = Some(place);
         let mut left = PAGE;
         // Each iteration uses one unit of the page. `left > 1` leaves room for at least one path after that.
@@ -132,7 +136,7 @@ impl Peer {
                 },
                 Place::Ephemerals(session, after) => {
                     let (paths, next) = self.core.state.tree.ephemerals_page(session, after, left);
-                    left -= paths.len();
+                    left = left.saturating_sub(paths.iter().map(cost).sum());
                     if let Some(report) = inspection.sessions.last_mut() {
                         report.ephemerals.extend(paths.into_iter().filter(is_shown));
                     }
@@ -148,8 +152,13 @@ impl Peer {
                 }),
                 Place::Paths(client, after) => {
                     let mut rest = self.clients.watches().paths_after(client, after.as_ref());
-                    let paths: Vec<ZnodePath> = rest.by_ref().take(left).cloned().collect();
-                    left -= paths.len();
+                    let mut paths = Vec::new();
+                    while left > 0
+                        && let Some(path) = rest.next()
+                    {
+                        left = left.saturating_sub(cost(path));
+                        paths.push(path.clone());
+                    }
                     let last = paths.last().cloned().filter(|_| rest.next().is_some());
                     if let Some(report) = inspection.watches.last_mut() {
                         report.paths.extend(paths.into_iter().filter(is_shown));

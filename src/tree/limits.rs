@@ -1,5 +1,8 @@
 use std::time::Duration;
 
+/// A list of paths that is built in one step ends once their total length reaches this many bytes.
+pub(super) const LISTED_LEN: usize = 1 << 16;
+
 /// Limits of a tree. Use the same values on all servers, except for `lookup_seed`. They have no effect on applied
 /// transactions, but with different limits one server refuses a request that another accepts.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -10,6 +10,7 @@ use crate::types::{
 };
 
 use super::acl_rules;
+use super::limits::LISTED_LEN;
 use super::node::{Kind, NodeId};
 use super::outstanding::{NodeView, OutstandingChanges};
 use super::quota::Usage;
@@ -33,9 +34,6 @@ const DATA_PER_STEP: usize = 64;
 
 /// How many pairs of an ACL entry and an identity are compared in one step.
 const COMPARED_PER_STEP: usize = 16;
-
-/// A leader ends a list of paths once their total length reaches this many bytes.
-pub(super) const LISTED_LEN: usize = 1 << 16;
 
 impl Tree {
     /// Checks `write` on the leader, and returns the transaction to propose as `zxid` at `time`. The check assumes that

@@ -2,10 +2,10 @@ use std::time::Duration;
 
 use crate::types::{Txn, WallTime, ZnodePath, Zxid};
 
+use super::limits::LISTED_LEN;
 use super::limits::TreeLimits;
 use super::node::{Kind, Node, NodeId};
 use super::outstanding::{NodeView, OutstandingChanges};
-use super::prepare::LISTED_LEN;
 use super::tree::Tree;
 
 impl Tree {

@@ -7,7 +7,7 @@ use crate::types::{Acl, Permissions, SessionId, Stat, WallTime, ZnodePath, Zxid}
 
 use super::acls::AclTable;
 use super::digest;
-use super::limits::TreeLimits;
+use super::limits::{LISTED_LEN, TreeLimits};
 use super::names::NameIndex;
 use super::node::{FIRST_ORDINAL, Kind, NewNode, Node, NodeId};
 use super::quota::{QuotaTable, Usage};
@@ -97,7 +97,7 @@ impl Tree {
     }
 
     /// Returns a page of at most `limit` of a session's ephemerals, in no particular order, and the cursor for the next
-    /// page if there are more. `after` is the cursor of the previous page.
+    /// page if there are more. `after` is the cursor of the previous page. A page also ends after about 64 KiB of paths.
     #[must_use]
     pub fn ephemerals_page(
         &self,
@@ -108,10 +108,16 @@ impl Tree {
         let from = after.map_or(Bound::Unbounded, |after| Bound::Excluded(NodeId(after)));
         let nodes = self.ephemerals.get(&session).into_iter();
         let mut rest = nodes.flat_map(|nodes| nodes.range((from, Bound::Unbounded)));
-        let some: Vec<NodeId> = rest.by_ref().take(limit).copied().collect();
-        let next =
-            some.last().or(after.map(NodeId).as_ref()).filter(|_| rest.next().is_some()).map(|last| last.0);
-        (some.into_iter().map(|id| self.path_of(id)).collect(), next)
+        let (mut page, mut len, mut last) = (Vec::new(), 0, after);
+        while page.len() < limit
+            && len < LISTED_LEN
+            && let Some(id) = rest.next()
+        {
+            let path = self.path_of(*id);
+            (len, last) = (len + path.as_str().len(), Some(id.0));
+            page.push(path);
+        }
+        (page, last.filter(|_| rest.next().is_some()))
     }
 
     /// Returns the paths of a session's ephemerals, sorted.

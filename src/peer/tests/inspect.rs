@@ -1,8 +1,8 @@
 //! Details for operators.
 
 use super::cluster::{Cluster, create, read, sid, write};
-use crate::peer::{Detail, Request};
-use crate::types::{Acl, CreateMode, Identity, Read, Write};
+use crate::peer::{Detail, Inspection, ListCursor, Request, WatchRequest};
+use crate::types::{Acl, CreateMode, Identity, Read, WatchMode, Write};
 
 #[test]
 fn public_lists_omit_names_that_are_not_public() {
@@ -31,4 +31,25 @@ fn public_lists_omit_names_that_are_not_public() {
     let (ephemerals, watches) = lists(Detail::PublicLists);
     assert_eq!(ephemerals, ["/open"]);
     assert_eq!(watches, ["/closed", "/none/below", "/open"]);
+}
+
+#[test]
+fn very_long_paths_are_listed_one_per_step() {
+    let mut cluster = Cluster::running(1);
+    let client = cluster.connect(sid(1));
+    for number in 0..3 {
+        let path = format!("/{}{number}", "p".repeat(100_000));
+        cluster.create(client, &path, CreateMode::EPHEMERAL);
+        let watch = WatchRequest::Add { path: path.into(), mode: WatchMode::Persistent };
+        cluster.ask(client, Request::Watch(watch)).unwrap();
+    }
+    let (mut inspection, mut cursor) = (Inspection::default(), ListCursor::start(Detail::Lists));
+    let mut listed = Vec::new();
+    while let Some(from) = cursor {
+        cursor = cluster.peer(sid(1)).list_more(&mut inspection, from);
+        let watched: usize = inspection.watches.iter().map(|report| report.paths.len()).sum();
+        listed.push(inspection.sessions[0].ephemerals.len() + watched);
+    }
+    listed.dedup();
+    assert_eq!(listed, [1, 2, 3, 4, 5, 6]);
 }
