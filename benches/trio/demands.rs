@@ -78,7 +78,7 @@ pub fn all(nodes: usize, mut report: impl FnMut(&'static str, Step)) {
     let path = |depth: usize| "/d".repeat(depth);
     let mut made = 0;
     while made < depth {
-        let some = (15_000 / (made + 200)).clamp(1, 100).min(depth - made);
+        let some = (9_000 / (made + 200)).clamp(1, 100).min(depth - made);
         server
             .write(client, Write::Multi((1..=some).map(|more| make(&path(made + more))).collect()))
             .expect("the request is accepted");

@@ -26,8 +26,15 @@ const LONG_ACL: usize = 16;
 /// The cost of each node that is deleted with a subtree, without its path.
 const DELETED_NODE_COST: u64 = 5;
 
+/// Looking at this many outstanding changes costs a recursive delete one step.
+const SCANNED_PER_STEP: usize = 16;
+
 /// How many bytes of a path or an ACL are read in one step.
 const TEXT_PER_STEP: usize = 256;
+
+/// This many bytes of all ancestors of a path together cost one step. Each ancestor may have a recursive watch, and
+/// every server hashes the ancestor to find it.
+const ANCESTORS_TEXT_PER_STEP: usize = 2 << 10;
 
 /// How many bytes of data cost one step. This covers the work of all servers to receive, log and hash them.
 const DATA_PER_STEP: usize = 64;
@@ -53,7 +60,8 @@ impl Tree {
         write: &Write,
     ) -> Result<Txn, Refusal> {
         let work = WorkBudget { left: self.limits.request_work };
-        let mut validator = Validator { tree: self, outstanding, caller, zxid, time, work };
+        let mut validator =
+            Validator { tree: self, outstanding, caller, zxid, time, work, has_scanned: false };
         match write {
             Write::Multi(writes) => validator.multi(writes),
             write => validator.single(write).map_err(Refusal::from),
@@ -141,6 +149,8 @@ struct Validator<'a> {
     zxid: Zxid,
     time: WallTime,
     work: WorkBudget,
+    /// Whether a recursive delete of this write has looked at the outstanding changes.
+    has_scanned: bool,
 }
 
 /// The remaining steps that one write may cost. Applying a write costs about as much as checking it.
@@ -268,6 +278,10 @@ impl Validator<'_> {
         if usize::try_from(self.outstanding.usage(self.tree, path.as_str()).count).is_ok_and(more_than) {
             return Err(ErrorCode::BadArguments);
         }
+        // The first scan is free, so that a single delete is never refused because of the writes of others.
+        if std::mem::replace(&mut self.has_scanned, true) {
+            self.work.spend((self.outstanding.len() / SCANNED_PER_STEP) as u64, "")?;
+        }
         let work = &mut self.work;
         let nodes = self
             .outstanding
@@ -392,10 +406,11 @@ pub(crate) fn cost_of(write: &Write) -> u64 {
     writes.iter().map(cost).sum()
 }
 
-/// Returns the cost of a path: two steps for each element, and one for each [`TEXT_PER_STEP`] bytes.
+/// Returns the cost of a path: two steps for each element, plus the cost of its text and that of its ancestors.
 fn path_cost(path: &str) -> u64 {
     let elements = path.bytes().filter(|byte| *byte == b'/').count();
-    (2 * elements + path.len() / TEXT_PER_STEP) as u64
+    let ancestors_len = elements.saturating_sub(1).saturating_mul(path.len());
+    (2 * elements + path.len() / TEXT_PER_STEP + ancestors_len / ANCESTORS_TEXT_PER_STEP) as u64
 }
 
 /// Returns the cost of checking an ACL against these identities. It is zero for a short ACL.

@@ -40,8 +40,8 @@ def own(session, number, data=b""):
 def deep(session, number, depth):
     """Creates a node at this depth."""
     path = own(session, number)
-    for begin in range(0, depth, 9):
-        session.call("multi", [("create", path + "/d" * (begin + more + 1), b"", OPEN, 0) for more in range(9)])
+    for begin in range(0, depth, 5):
+        session.call("multi", [("create", path + "/d" * (begin + more + 1), b"", OPEN, 0) for more in range(5)])
     return path + "/d" * depth
 
 
@@ -117,7 +117,7 @@ def long_acls(session, number):
 
 def depths(session, number):
     path = deep(session, number, 1_500)
-    return [request("multi", [("set", path, b"x", -1)] * 9), request("exists", path, True)]
+    return [request("multi", [("set", path, b"x", -1)] * 5), request("exists", path, True)]
 
 
 def lists(_session, _number):

@@ -641,6 +641,31 @@ fn path_of_half_a_million_elements_is_refused() {
 }
 
 #[test]
+fn path_that_is_both_long_and_deep_is_refused() {
+    let mut leader = TestLeader::new();
+    let name = format!("/{}", "n".repeat(55));
+    assert_eq!(leader.refused(&delete(&name.repeat(500))), ErrorCode::NoNode);
+    assert_eq!(leader.refused(&delete(&name.repeat(3_000))), ErrorCode::TooExpensive);
+}
+
+#[test]
+fn many_outstanding_changes_limit_a_multi_of_recursive_deletes_but_not_a_single_one() {
+    let mut leader = TestLeader::with_limits(TreeLimits { request_work: 100, ..TreeLimits::default() });
+    let mut prepare = |write: &Write| {
+        leader.advance();
+        let prepared =
+            leader.tree.prepare(&mut leader.outstanding, &anyone(), leader.zxid, leader.time, write);
+        prepared.err().map(|refusal| refusal.code)
+    };
+    for number in 0..2_000 {
+        assert_eq!(prepare(&create(&format!("/{number}"), CreateMode::PERSISTENT)), None);
+    }
+    let [first, second] = ["/0", "/1"].map(|path| Write::DeleteTree { path: path.into(), limit: 1 });
+    assert_eq!(prepare(&Write::Multi(vec![first.clone(), second])), Some(ErrorCode::TooExpensive));
+    assert_eq!(prepare(&first), None);
+}
+
+#[test]
 fn ephemerals_with_very_long_paths_are_not_listed() {
     let mut leader = TestLeader::new();
     let parent = format!("/{}", "p".repeat(900_000));
