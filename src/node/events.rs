@@ -104,6 +104,12 @@ pub(super) fn trace(server: ServerId, event: &PeerEvent) {
             "the states of the servers differ, and no majority agrees; start the servers that are down, or \
              restart the others one by one: each rebuilds its state from its disk",
         ),
+        PeerEvent::TooManyEvents { limit, disconnected } => warn!(
+            %server, limit, disconnected,
+            "a write caused too many watch events, so the clients with the most were disconnected; split the \
+             write, spread the watchers over more servers, or raise `maxWatchEvents` \
+             (`Limits::events_per_transaction`)",
+        ),
         PeerEvent::ApplyFailed { zxid } => {
             warn!(
                 %server, %zxid,

@@ -110,6 +110,11 @@ pub struct Limits {
     /// How many bytes of paths all clients of one server may watch together. Above this, only clients that watch less
     /// than 64 KiB of paths can register watches. Others are refused with `Throttled`.
     pub watched_len: usize,
+    /// How many watch events one transaction may cause on this server. An event counts once for each watch that it
+    /// matches. Above this, the clients with the most events are disconnected as `Overloaded`, except the writer and
+    /// those with at most four. They keep their sessions, and restore their watches as after any other disconnection.
+    /// So the persistent watches of ZooKeeper's clients miss these events.
+    pub events_per_transaction: usize,
     /// How many recent changes are kept for clients that resume a watch. Fewer are kept if their paths or ACLs are long.
     pub remembered_changes: usize,
     /// How many log entries are kept in memory for learners that reconnect.
@@ -143,6 +148,7 @@ impl Default for Limits {
             identities_per_client: 64,
             watches_per_client: 100_000,
             watched_len: 256 << 20,
+            events_per_transaction: 60_000,
             remembered_changes: 10_000,
             log_window: 10_000,
             snapshot_every: 100_000,

@@ -90,7 +90,7 @@ impl Peer {
                 self.refresh_members();
             }
         }
-        self.clients.handle_changes(&mut self.core, &mut self.replica.changes);
+        self.clients.handle_changes(&mut self.core, transaction, &mut self.replica.changes);
         if let Some(leader) = &mut self.leader {
             leader.handle_applied(self.core.now.time, zxid, transaction);
         }

@@ -217,7 +217,8 @@ pub enum CloseReason {
     Moved,
     /// The client closed its session.
     ClosedByClient,
-    /// The client violated the protocol, has too many requests waiting, or reads its replies and events too slowly.
+    /// The client violated the protocol, has too many requests waiting, or reads its replies and events too slowly. Or
+    /// a transaction caused [too many events](PeerEvent::TooManyEvents).
     Overloaded,
 }
 
@@ -329,6 +330,14 @@ pub enum PeerEvent {
     SessionExpired {
         /// The session.
         session: SessionId,
+    },
+    /// A transaction caused too many watch events, so the clients with the most were disconnected. They keep their
+    /// sessions.
+    TooManyEvents {
+        /// The value of [`Limits::events_per_transaction`](super::Limits::events_per_transaction).
+        limit: usize,
+        /// How many clients were disconnected.
+        disconnected: usize,
     },
     /// A committed transaction could not be applied to this server's state, and changed nothing. The state of this
     /// server, or of the leader that proposed it, is wrong. The next comparison of states finds out which.

@@ -8,6 +8,7 @@
 //! Watches are not replicated. A client that connects to another server registers its watches again, with
 //! [`Watches::restore`] or from the stored [`RecentChanges`].
 
+mod overload;
 mod path_map;
 mod recent;
 mod registry;

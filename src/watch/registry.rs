@@ -16,8 +16,8 @@ const BYTES_PER_SHORT_PATH: usize = 4 << 10;
 
 /// The watches of the clients that are connected to this server.
 ///
-/// A client has each kind of watch at most once at a path: registering it again changes nothing. The cost of an event
-/// depends on the depth of its path and on the number of clients that receive it, not on the number of other watches.
+/// A client has each kind of watch at most once at a path: registering it again changes nothing. The cost of a change
+/// depends on its path and on the number of watches that it matches, not on the number of other watches.
 #[derive(Debug)]
 pub struct Watches {
     data: WatchTable,
@@ -100,18 +100,24 @@ impl Watches {
     /// If it has many, some stay in the tables until [`clean_up`](Self::clean_up) removes them. Until then `fire` may
     /// call `permits` for this client, and `permits` must return `false`.
     pub fn forget_client(&mut self, client: ClientId) {
+        self.forget_client_lazily(client);
+        self.clean_up(CLEAN_UP_BATCH);
+    }
+
+    /// Like [`forget_client`](Self::forget_client), but leaves all watches in the tables for `clean_up`.
+    pub(crate) fn forget_client_lazily(&mut self, client: ClientId) {
         let Some(ClientWatches { paths, size }) = self.clients.remove(&client) else { return };
         self.size.count -= size.count;
         self.size.len -= size.len;
         self.gone.push_back((client, paths.into_iter()));
-        self.clean_up(CLEAN_UP_BATCH);
     }
 
     /// Removes the remaining watches of disconnected clients at up to `paths` paths, or fewer if the paths are long.
-    pub fn clean_up(&mut self, paths: usize) {
+    /// Returns how much of this budget is left.
+    pub fn clean_up(&mut self, paths: usize) -> usize {
         let mut budget = paths;
         while budget > 0 {
-            let Some((client, remaining)) = self.gone.front_mut() else { return };
+            let Some((client, remaining)) = self.gone.front_mut() else { break };
             let client = *client;
             match remaining.next() {
                 Some((path, kinds)) => {
@@ -124,6 +130,7 @@ impl Watches {
                 None => drop(self.gone.pop_front()),
             }
         }
+        budget
     }
 
     /// Returns whether there are watches to [clean up](Self::clean_up).
@@ -300,7 +307,7 @@ impl Watches {
         forget(&mut self.clients, &mut self.size, client, path, kinds);
     }
 
-    fn table(&self, kind: WatchKind) -> &WatchTable {
+    pub(super) fn table(&self, kind: WatchKind) -> &WatchTable {
         match kind {
             WatchKind::Data => &self.data,
             WatchKind::Child => &self.child,
@@ -309,7 +316,7 @@ impl Watches {
         }
     }
 
-    fn table_mut(&mut self, kind: WatchKind) -> &mut WatchTable {
+    pub(super) fn table_mut(&mut self, kind: WatchKind) -> &mut WatchTable {
         match kind {
             WatchKind::Data => &mut self.data,
             WatchKind::Child => &mut self.child,

@@ -1,11 +1,11 @@
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, VecDeque};
 
 use crate::types::{ClientId, ZnodePath};
 
 use super::path_map::PathMap;
 
 /// The kinds of watches. A client can have all of them at the same path.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum WatchKind {
     /// One-shot, found by data passes.
     Data,
@@ -29,12 +29,13 @@ pub(super) struct WatchTable {
     lengths: Option<BTreeMap<usize, usize>>,
 }
 
-/// The clients that watch a path, in order. Most paths have only one, which needs no allocation.
+/// The clients that watch a path, in order. Most paths have only one, which needs no allocation. Many are kept in a
+/// sorted list, because one transaction may have to read millions, and a set takes ten times as long.
 #[derive(Debug)]
 enum Watchers {
     One(ClientId),
     #[expect(clippy::box_collection, reason = "the common case stays at 16 bytes")]
-    Many(Box<BTreeSet<ClientId>>),
+    Many(Box<VecDeque<ClientId>>),
 }
 
 impl WatchKind {
@@ -80,22 +81,31 @@ impl WatchTable {
     }
 
     /// Returns the watchers of `path` and of its ancestors.
-    ///
-    /// Skips ancestors whose length no watched path has. So the cost of a deep path depends on its depth, not on its
-    /// depth times its length.
     pub(super) fn subtrees(&self, path: &str) -> impl Iterator<Item = ClientId> {
+        self.possible_ancestors(path).filter_map(|ancestor| self.get(ancestor)).flatten()
+    }
+
+    /// Returns `path` and its ancestors, except those whose length no watched path has. This saves hashing
+    /// each ancestor of a deep path.
+    pub(super) fn possible_ancestors<'a>(&self, path: &'a str) -> impl Iterator<Item = &'a str> {
         let lengths = self.lengths.iter().filter(|lengths| !lengths.is_empty());
         lengths.flat_map(move |lengths| {
-            self_and_ancestors(path)
-                .filter(|ancestor| lengths.contains_key(&ancestor.len()))
-                .filter_map(|ancestor| self.get(ancestor))
-                .flatten()
+            self_and_ancestors(path).filter(|ancestor| lengths.contains_key(&ancestor.len()))
         })
     }
 
     /// Returns the watchers of `path`, in order.
     pub(super) fn get(&self, path: &str) -> Option<impl Iterator<Item = ClientId>> {
         self.watchers.get(path).map(|(_, watchers)| watchers.iter())
+    }
+
+    /// Returns the number of watchers of `path`.
+    pub(super) fn count(&self, path: &str) -> usize {
+        match self.watchers.get(path) {
+            None => 0,
+            Some((_, Watchers::One(_))) => 1,
+            Some((_, Watchers::Many(clients))) => clients.len(),
+        }
     }
 
     /// Returns the table's copy of `path`, if anyone watches it.
@@ -121,6 +131,14 @@ impl WatchTable {
         }
     }
 
+    /// Removes the watchers of `path` for which `keep` returns `false`.
+    pub(super) fn retain(&mut self, path: &str, keep: impl Fn(ClientId) -> bool) {
+        let Some(watchers) = self.watchers.get_mut(path) else { return };
+        if watchers.retain(keep) {
+            self.remove_all(path);
+        }
+    }
+
     pub(super) fn remove_all(&mut self, path: &str) {
         if self.watchers.remove(path).is_none() {
             return;
@@ -140,9 +158,11 @@ impl Watchers {
     fn insert(&mut self, client: ClientId) {
         match self {
             Self::One(only) if *only == client => {}
-            Self::One(only) => *self = Self::Many(Box::new(BTreeSet::from([*only, client]))),
+            Self::One(only) => *self = Self::Many(Box::new([client.min(*only), client.max(*only)].into())),
             Self::Many(clients) => {
-                clients.insert(client);
+                if let Err(at) = clients.binary_search(&client) {
+                    clients.insert(at, client);
+                }
             }
         }
     }
@@ -152,13 +172,35 @@ impl Watchers {
         match self {
             Self::One(only) => *only == client,
             Self::Many(clients) => {
-                clients.remove(&client);
-                if let (1, Some(only)) = (clients.len(), clients.first()) {
-                    *self = Self::One(*only);
+                if let Ok(at) = clients.binary_search(&client) {
+                    clients.remove(at);
                 }
-                false
+                self.shrink()
             }
         }
+    }
+
+    /// Removes the clients for which `keep` returns `false`. Returns `true` if none is left.
+    fn retain(&mut self, keep: impl Fn(ClientId) -> bool) -> bool {
+        match self {
+            Self::One(only) => !keep(*only),
+            Self::Many(clients) => {
+                clients.retain(|client| keep(*client));
+                self.shrink()
+            }
+        }
+    }
+
+    /// Frees unused memory. Returns `true` if no client is left.
+    fn shrink(&mut self) -> bool {
+        let Self::Many(clients) = self else { return false };
+        match clients.front() {
+            None => return true,
+            Some(only) if clients.len() == 1 => *self = Self::One(*only),
+            Some(_) if clients.len() < clients.capacity() / 4 => clients.shrink_to(clients.len() * 2),
+            Some(_) => {}
+        }
+        false
     }
 
     fn iter(&self) -> impl Iterator<Item = ClientId> {

@@ -122,6 +122,7 @@ pub(crate) struct LimitsText {
     identities_per_client: usize,
     watches_per_client: usize,
     watched_len: usize,
+    events_per_transaction: usize,
     remembered_changes: usize,
     log_window: usize,
     snapshot_every: u64,

@@ -36,6 +36,7 @@ const IMPLEMENTED: &[(&str, &str)] = &[
     ("maxCnxns", "10000"),
     ("maxRequestWork", "30000"),
     ("maxSessionTimeout", "40000"),
+    ("maxWatchEvents", "60000"),
     ("metricsProvider.className", "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"),
     ("metricsProvider.exportJvmInfo", "false"),
     ("metricsProvider.httpHost", "127.0.0.1"),

@@ -145,6 +145,7 @@ fn clients(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>) -> 
             .and_then(|(bytes, _)| u32::try_from(bytes).ok())
             .unwrap_or(DEFAULT_MAX_BUFFER),
         request_work: settings.count("maxRequestWork", "steps of work", 1_000..=u32::MAX),
+        watch_events: settings.count("maxWatchEvents", "events", 1_000..=u32::MAX),
     }
 }
 

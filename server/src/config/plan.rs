@@ -206,6 +206,7 @@ fn node(cfg: &ZooCfg, cluster: ClusterId, server: ServerId, seed: [u8; 32]) -> N
     let limits = &mut peer.limits;
     limits.data_len = usize_of(cfg.clients.max_buffer);
     limits.request_work = cfg.clients.request_work.map_or(limits.request_work, u64::from);
+    limits.events_per_transaction = cfg.clients.watch_events.map_or(limits.events_per_transaction, usize_of);
     limits.snapshot_every = cfg.storage.snapshot_every.into();
     match cfg.storage.snapshot_kib {
         Some(0) => limits.snapshot_len = u64::MAX,

@@ -115,6 +115,8 @@ pub struct Clients {
     pub max_buffer: u32,
     /// `maxRequestWork`: how much work one request may cause, if set. Only quorate has this key.
     pub request_work: Option<u32>,
+    /// `maxWatchEvents`: how many watch events one write may cause, if set. Only quorate has this key.
+    pub watch_events: Option<u32>,
 }
 
 /// An address to listen at.

@@ -16,6 +16,9 @@ use super::watching::{RESTORE_COST, take_restore_batch};
 /// How many watched paths of disconnected clients are removed between two checks of the budget.
 const CLEANUP_BATCH: usize = 100;
 
+/// How many watched paths are removed at once when clients disconnect, for all clients of one step together.
+const IMMEDIATE_CLEANUPS: usize = 1_000;
+
 #[derive(Debug)]
 pub(super) struct Backlog {
     /// How much work answers may cost, in visited nodes. The budget is renewed whenever the time advances. Work is
@@ -24,13 +27,21 @@ pub(super) struct Backlog {
     /// The time that `budget_left` is for.
     budget_time: Time,
     budget_left: u64,
+    /// What is left of [`IMMEDIATE_CLEANUPS`]. It is renewed with the budget.
+    cleanups_left: usize,
     /// Clients with deferred answers, in the order of their turns. Some may have disconnected.
     deferred_clients: VecDeque<ClientId>,
 }
 
 impl Backlog {
     pub(super) fn new(now: Time, budget: u64) -> Self {
-        Self { budget, budget_time: now, budget_left: budget, deferred_clients: VecDeque::new() }
+        Self {
+            budget,
+            budget_time: now,
+            budget_left: budget,
+            cleanups_left: IMMEDIATE_CLEANUPS,
+            deferred_clients: VecDeque::new(),
+        }
     }
 
     /// Drops all deferred clients, because the server has disconnected them.
@@ -43,6 +54,7 @@ impl Backlog {
         if self.budget_time < now {
             self.budget_time = now;
             self.budget_left = self.budget;
+            self.cleanups_left = IMMEDIATE_CLEANUPS;
         }
     }
 
@@ -91,7 +103,8 @@ impl Clients {
     /// Removes the watches of a disconnected client. If there are many, the rest is removed in later steps.
     pub(super) fn forget_watches(&mut self, now: Time, client: ClientId) {
         self.backlog.renew_budget(now);
-        self.watches.forget_client(client);
+        self.watches.forget_client_lazily(client);
+        self.backlog.cleanups_left = self.watches.clean_up(self.backlog.cleanups_left);
     }
 
     /// Continues deferred work: first the answers, one client after the other, then the watches of disconnected

@@ -180,6 +180,9 @@ pub(crate) fn describe_event(event: &PeerEvent) -> String {
             format!("SnapshotNotSaved could not save a snapshot at {zxid}")
         }
         PeerEvent::SessionExpired { session } => format!("SessionExpired expires session {session}"),
+        PeerEvent::TooManyEvents { disconnected, .. } => {
+            format!("TooManyEvents disconnects {disconnected} watchers")
+        }
         PeerEvent::ApplyFailed { zxid } => format!("ApplyFailed cannot apply {zxid}, and changes nothing"),
         PeerEvent::StatesDiffer { zxid, digests } => {
             format!("StatesDiffer finds no quorum with the same state at {zxid}: {digests:x?}")

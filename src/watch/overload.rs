@@ -1,0 +1,187 @@
+//! Limits how many events one transaction causes.
+//!
+//! The number of events is the number of changes times the number of their watchers. The leader cannot limit it, because
+//! each server knows only its own watches.
+
+use std::collections::BTreeMap;
+
+use hashbrown::{HashMap, HashSet};
+
+use crate::types::{Change, ChangeKind, ClientId, ZnodePath};
+
+use super::Watches;
+use super::tables::WatchKind;
+
+/// A client with at most this many events is never forgotten. So a small transaction reaches any number of watchers.
+const FEW_EVENTS: usize = 4;
+
+/// How often some changes trigger the watches of each kind at each path. The key includes the length of the path, so
+/// that a long path is not compared with all its ancestors.
+type Triggers = BTreeMap<(WatchKind, usize, ZnodePath), usize>;
+
+impl Watches {
+    /// Forgets clients until these changes cause at most `limit` events: first those with the most events, and among
+    /// equals the newest. Keeps the client `spared` and all with only a few events, even above the limit. Returns the
+    /// forgotten clients. The caller must disconnect them, and [clean up](Self::clean_up) their watches.
+    ///
+    /// An event counts once for each watch that it matches, also if the client may not read the node. The cost is
+    /// proportional to the number of matching watches, however often each one matches.
+    pub fn limit_events(
+        &mut self,
+        changes: &[Change],
+        limit: usize,
+        spared: Option<ClientId>,
+    ) -> Vec<ClientId> {
+        if !self.may_exceed(changes, limit) {
+            return Vec::new();
+        }
+        let triggers = self.triggers(changes);
+        let busiest = self.busiest_clients(&triggers, limit, spared);
+        if !busiest.is_empty() {
+            // Remove the triggered watches now, so that `fire` does not visit them. The others are cleaned up later.
+            let forgotten: HashSet<ClientId> = busiest.iter().copied().collect();
+            for (kind, _, path) in triggers.keys() {
+                self.table_mut(*kind).retain(path.as_str(), |client| !forgotten.contains(&client));
+            }
+            busiest.iter().for_each(|client| self.forget_client_lazily(*client));
+        }
+        busiest
+    }
+
+    /// Returns `false` if the changes cannot cause more than `limit` events. Does not visit single watches.
+    fn may_exceed(&self, changes: &[Change], limit: usize) -> bool {
+        // A change triggers a watch at most once. The count does not include the watches of disconnected clients.
+        if self.count().saturating_mul(changes.len()) <= limit && !self.needs_clean_up() {
+            return false;
+        }
+        let mut events = 0;
+        self.visit_passes(changes, |kind, path| events += self.table(kind).count(path));
+        events > limit
+    }
+
+    fn triggers(&self, changes: &[Change]) -> Triggers {
+        let mut triggers = Triggers::new();
+        self.visit_passes(changes, |kind, path| {
+            let Some(key) = self.table(kind).key(path) else { return };
+            let times = triggers.entry((kind, path.len(), key.clone())).or_default();
+            *times = if matches!(kind, WatchKind::Data | WatchKind::Child) { 1 } else { *times + 1 };
+        });
+        triggers
+    }
+
+    /// Calls `visit` for each kind of watch and each path that the passes of these changes look up.
+    fn visit_passes(&self, changes: &[Change], mut visit: impl FnMut(WatchKind, &str)) {
+        for Change { path, kind, .. } in changes {
+            visit(WatchKind::Data, path.as_str());
+            visit(WatchKind::Persistent, path.as_str());
+            for ancestor in self.table(WatchKind::Recursive).possible_ancestors(path.as_str()) {
+                visit(WatchKind::Recursive, ancestor);
+            }
+            if matches!(kind, ChangeKind::Deleted { .. }) {
+                visit(WatchKind::Child, path.as_str());
+            }
+            if let Some(parent) = path.parent_str().filter(|_| !matches!(kind, ChangeKind::DataChanged)) {
+                visit(WatchKind::Child, parent);
+                visit(WatchKind::Persistent, parent);
+            }
+        }
+    }
+
+    /// Returns the clients that have to be forgotten.
+    fn busiest_clients(&self, triggers: &Triggers, limit: usize, spared: Option<ClientId>) -> Vec<ClientId> {
+        let mut events = HashMap::<ClientId, usize>::new();
+        for ((kind, _, path), times) in triggers {
+            let clients = self.table(*kind).get(path.as_str()).into_iter().flatten();
+            clients.for_each(|client| *events.entry(client).or_default() += times);
+        }
+        let mut total: usize = events.values().sum();
+        // Disconnected clients whose watches remain come first.
+        let mut candidates: Vec<_> = events
+            .into_iter()
+            .map(|(client, events)| (self.count_of(client) == 0, events, client))
+            .filter(|&(is_gone, events, client)| is_gone || (events > FEW_EVENTS && Some(client) != spared))
+            .collect();
+        candidates.sort_unstable();
+        let mut busiest = Vec::new();
+        while total > limit
+            && let Some((_, events, client)) = candidates.pop()
+        {
+            total -= events;
+            busiest.push(client);
+        }
+        busiest
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::watch::tests::{ANN, BOB, Model, Watch, created, data_set, deleted, fire, register};
+
+    fn creations(count: usize) -> Vec<Change> {
+        (0..count).map(|number| created(1, &format!("/a/{number}"))).collect()
+    }
+
+    #[test]
+    fn clients_with_the_most_events_are_forgotten_and_among_equals_the_newest() {
+        let mut watches = Watches::new();
+        (2..=5).for_each(|client| register(&mut watches, ClientId::new(client), "/", Watch::Recursive));
+        (0..10).for_each(|number| register(&mut watches, ANN, &format!("/a/{number}"), Watch::Data));
+        assert_eq!(watches.limit_events(&creations(20), 90, None), []);
+        assert_eq!(
+            watches.limit_events(&creations(20), 69, Some(ClientId::new(4))),
+            [5, 3].map(ClientId::new)
+        );
+        assert_eq!(fire(&mut watches, &creations(20)).len(), 50);
+    }
+
+    #[test]
+    fn small_transaction_reaches_any_number_of_watchers() {
+        let mut watches = Watches::new();
+        (1..=100).for_each(|client| register(&mut watches, ClientId::new(client), "/a", Watch::Persistent));
+        assert_eq!(watches.limit_events(&creations(FEW_EVENTS), 10, None), []);
+    }
+
+    #[test]
+    fn watches_on_all_ancestors_count_for_a_single_change() {
+        let mut watches = Watches::new();
+        (1..=20).for_each(|depth| register(&mut watches, ANN, &"/a".repeat(depth), Watch::Recursive));
+        assert_eq!(watches.limit_events(&[data_set(1, &"/a".repeat(20))], 19, None), [ANN]);
+    }
+
+    #[test]
+    fn remaining_watches_of_a_disconnected_client_harm_no_other() {
+        let mut watches = Watches::new();
+        (0..1_500).for_each(|number| register(&mut watches, BOB, &format!("/a/{number}"), Watch::Data));
+        register(&mut watches, ANN, "/", Watch::Recursive);
+        watches.forget_client(BOB);
+        assert_eq!(watches.limit_events(&creations(1_500), 1_500, None), [BOB]);
+        assert_eq!(fire(&mut watches, &creations(1_500)).len(), 1_500);
+    }
+
+    proptest! {
+        #[test]
+        fn other_clients_receive_all_their_events_within_the_limit(
+            registered in prop::collection::vec((1..6_u64, 0..4_usize, 0..4_usize), 0..30),
+            changed in prop::collection::vec((1..4_usize, 0..3_usize), 1..30),
+            limit in 5 * FEW_EVENTS..60,
+        ) {
+            let paths = ["/", "/a", "/a/b", "/c"];
+            let (mut watches, mut model) = (Watches::new(), Model::default());
+            for (client, path, kind) in registered {
+                let kind = [Watch::Data, Watch::Child, Watch::Persistent, Watch::Recursive][kind];
+                register(&mut watches, ClientId::new(client), paths[path], kind);
+                model.0.insert((ClientId::new(client), paths[path].to_owned(), kind));
+            }
+            let changes: Vec<_> =
+                changed.iter().map(|&(path, kind)| [created, deleted, data_set][kind](1, paths[path])).collect();
+            let forgotten = watches.limit_events(&changes, limit, None);
+            model.0.retain(|(client, ..)| !forgotten.contains(client));
+            let events = fire(&mut watches, &changes);
+            prop_assert!(events.len() <= limit);
+            prop_assert_eq!(events, model.fire(&changes));
+        }
+    }
+}
