@@ -90,7 +90,18 @@ pub fn all(nodes: usize, mut report: impl FnMut(&'static str, Step)) {
     largest_multi(&mut server, client, |_| set(&path(depth)));
     report(&mut server, "the largest multi of such writes");
 
+    let watcher = server.connect();
+    for depth in 1..=depth {
+        let watch = WatchRequest::Add { path: path(depth).into(), mode: WatchMode::PersistentRecursive };
+        server.request(watcher, Request::Watch(watch)).expect("the request is accepted");
+    }
+    largest_multi(&mut server, client, |_| set(&path(depth)));
+    report(&mut server, "the same with a recursive watch on each ancestor");
+    server.disconnect(watcher);
+
     watches(&mut server, nodes, &mut report);
+    many_watchers(&mut server, client, nodes, &mut report);
+    recursive_deletes(&mut server, client, &mut report);
     acls(&mut server, &mut report);
 
     let reader = server.connect();
@@ -120,16 +131,7 @@ fn watches(
     report: &mut impl FnMut(&mut SingleServer, &'static str),
 ) {
     let watcher = server.connect();
-    let data = (0..nodes.min(50_000)).map(|n| format!("/flat/{n:07}").into()).collect();
-    let none = Vec::new;
-    let restore = WatchRequest::Restore {
-        since: Zxid::from_u64(u64::MAX),
-        data,
-        exist: none(),
-        child: none(),
-        persistent: none(),
-        recursive: none(),
-    };
+    let restore = data_watches(nodes.min(50_000));
     server.request(watcher, Request::Watch(restore)).expect("the watches are accepted");
     report(server, "restoring 50,000 watches");
     server.disconnect(watcher);
@@ -146,6 +148,60 @@ fn watches(
     server.disconnect(watcher);
     server.advance(Duration::from_millis(100));
     report(server, "closing a connection with 100 of these watches");
+}
+
+/// Changes 3,000 nodes in one multi, while many clients watch all of them.
+fn many_watchers(
+    server: &mut SingleServer,
+    writer: ClientId,
+    nodes: usize,
+    report: &mut impl FnMut(&mut SingleServer, &'static str),
+) {
+    let recursive = WatchRequest::Add { path: "/".into(), mode: WatchMode::PersistentRecursive };
+    let many = (nodes / 1_000).max(100);
+    for (watch, count, what) in [
+        (recursive, many, "a large multi for very many clients with a recursive watch"),
+        (data_watches(3_000), 60, "a large multi for 60 clients with a watch on each of its nodes"),
+        (data_watches(3_000), many, "the same for very many clients"),
+    ] {
+        let watchers: Vec<_> = (0..count).map(|_| server.connect()).collect();
+        for watcher in &watchers {
+            server.request(*watcher, Request::Watch(watch.clone())).expect("the watches are accepted");
+        }
+        server.take_largest();
+        let sets = (0..3_000).map(|n| set(&format!("/flat/{n:07}")));
+        server.write(writer, Write::Multi(sets.collect())).expect("the request is accepted");
+        watchers.into_iter().for_each(|watcher| server.disconnect(watcher));
+        server.advance(Duration::from_millis(100));
+        report(server, what);
+    }
+}
+
+/// Returns a request to watch the first `count` children of `/flat`.
+fn data_watches(count: usize) -> WatchRequest {
+    WatchRequest::Restore {
+        since: Zxid::from_u64(u64::MAX),
+        data: (0..count).map(|n| format!("/flat/{n:07}").into()).collect(),
+        exist: Vec::new(),
+        child: Vec::new(),
+        persistent: Vec::new(),
+        recursive: Vec::new(),
+    }
+}
+
+/// Each recursive delete looks at all outstanding changes. Here these are 15,000 new nodes.
+fn recursive_deletes(
+    server: &mut SingleServer,
+    client: ClientId,
+    report: &mut impl FnMut(&mut SingleServer, &'static str),
+) {
+    let small = |first| Write::Multi((0..15).map(|n| make(&format!("/o{first}-{n}"))).collect());
+    let delete_tree = |n| Write::DeleteTree { path: format!("/flat/{n:07}").into(), limit: 1 };
+    let last = Write::Multi((0..1_000).map(delete_tree).collect());
+    server
+        .write_at_once(client, (0..1_000).map(small).chain([last]).collect())
+        .expect("the ping is answered");
+    report(server, "a multi of recursive deletes behind 1,000 outstanding writes");
 }
 
 /// Uses the longest possible ACL, and a client with the largest number of identities, none of which is in it.

@@ -411,7 +411,7 @@ ATTACKS = {
     "greedy": (greedy, 58, 2, 15, ""),
     "flood": (flood, 600, 1, 60, "maxClientCnxns=0\n"),
     "restart": (restart, 600, 1, 0, "maxClientCnxns=0\n"),
-    "nodes": (nodes, 30, 1, 4, ""),
+    "nodes": (nodes, 30, 1, 4, "maxClientCnxns=0\n"),
 }
 
 

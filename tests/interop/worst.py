@@ -6,7 +6,7 @@ that are sent again and again.
 
 import struct
 
-from wire import OPERATIONS, SET_WATCHES, Writer
+from wire import OPERATIONS, SET_WATCHES, Session, Writer
 
 OPEN = [(31, "world", "anyone")]
 # Below jute.maxbuffer, which counts the header too.
@@ -43,6 +43,16 @@ def deep(session, number, depth):
     for begin in range(0, depth, 5):
         session.call("multi", [("create", path + "/d" * (begin + more + 1), b"", OPEN, 0) for more in range(5)])
     return path + "/d" * depth
+
+
+def more_sessions(session):
+    """Opens five more sessions at the same server, which stay open as long as `session` does.
+
+    With the default of `--connections`, each server then has as many as `maxClientCnxns` allows one host by default.
+    """
+    host, port = session.socket.getpeername()
+    session.others = [Session(f"{host}:{port}", timeout=40_000) for _ in range(5)]
+    return session.others
 
 
 def nothing(_session, _number):
@@ -174,6 +184,34 @@ def events(session, number):
     return [] if number % 10 else sets(session, number)
 
 
+def watched_ancestors(session, number):
+    """Each ancestor of a node with a very long path has a recursive watch."""
+    if number % 10:
+        return []
+    path = own(session, number)
+    for _ in range(250):
+        path += "/" + "a" * 800
+        assert session.call("create", path, b"", OPEN, 0).error == 0
+        session.call("add_watch", path, 1)
+    return [request("set", path, b"x", -1)]
+
+
+def crowd(session, number):
+    """Many clients watch everything, and never read. The servers disconnect most of them."""
+    for watcher in more_sessions(session):
+        watcher.call("add_watch", "/", 1)
+    return [] if number % 10 else sets(session, number)
+
+
+def crowd_on_nodes(session, number):
+    """Many clients have a watch on each node that one multi changes."""
+    watches = set_watches([f"/wide/{child:010}" for child in range(MOST)])
+    for watcher in more_sessions(session):
+        watcher.send(watches)
+        watcher.receive()
+    return [] if number else set_others(session, number)
+
+
 def hidden_events(session, number):
     """No client may read what changes. The server must check that for each change and each client."""
     session.call("add_watch", "/", 1)
@@ -272,4 +310,5 @@ KINDS = [
     nothing, quotas, creates, sets, set_others, sequences, fails_last, too_expensive, checks, large_data, long_acls, depths, lists, counts,
     multi_reads, large_reads, ephemerals, many_watches, short_watches, long_watches, deep_watches, events, hidden_events,
     hidden_by_turns, hidden_deletes, long_names, long_ephemerals, long_networks, closings, containers, credentials,
+    watched_ancestors, crowd, crowd_on_nodes,
 ]  # fmt: skip
