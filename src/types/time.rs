@@ -42,8 +42,11 @@ impl Add<Duration> for Time {
     type Output = Self;
 
     /// Saturates at the largest instant, which no clock reaches.
+    #[inline]
     fn add(self, duration: Duration) -> Self {
-        Self(self.0.saturating_add(u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)))
+        // Not `as_micros`, because it calculates with 128 bits, and every step computes deadlines.
+        let micros = duration.as_secs().saturating_mul(1_000_000);
+        Self(self.0.saturating_add(micros).saturating_add(duration.subsec_micros().into()))
     }
 }
 

@@ -420,7 +420,7 @@ impl Core {
     /// `None` unless more is committed than is durable here.
     pub(super) fn disk_deadline(&self) -> Option<Time> {
         let is_behind = self.history.committed() > self.history.durable();
-        self.disk.deadline(self.config.sync_timeout).filter(|_| is_behind)
+        if is_behind { self.disk.deadline(self.config.sync_timeout) } else { None }
     }
 
     /// Returns whether no write in progress can still change the durable state.

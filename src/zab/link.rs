@@ -118,7 +118,11 @@ impl LinkEnd {
     /// Returns when to give up the link because nothing that was sent arrives: after `timeout`, plus the time that the
     /// messages in flight need on a slow link.
     pub(super) fn deadline(&self, timeout: Duration) -> Option<Time> {
-        (!self.in_flight.is_empty()).then(|| self.progress + timeout + self.transfer_time())
+        self.has_in_flight().then(|| self.progress + timeout + self.transfer_time())
+    }
+
+    pub(super) fn has_in_flight(&self) -> bool {
+        !self.in_flight.is_empty()
     }
 }
 

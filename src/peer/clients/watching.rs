@@ -34,7 +34,15 @@ impl Clients {
         transaction: &Transaction,
         changes: &mut Vec<Change>,
     ) {
-        self.limit_events(core, transaction, changes);
+        if self.watches.count() > 0 {
+            self.limit_events(core, transaction, changes);
+            self.notify_watchers(core, changes);
+        }
+        self.recent.record(changes);
+        changes.shrink_to(KEPT_CAPACITY);
+    }
+
+    fn notify_watchers(&mut self, core: &mut Core, changes: &[Change]) {
         let mut events = Vec::new();
         let table = &self.table;
         let mut permits = |client, acl: &Acl| {
@@ -45,8 +53,6 @@ impl Clients {
         };
         self.watches.fire(changes, &mut permits, &mut events);
         emit_watch_events(core, events);
-        self.recent.record(changes);
-        changes.shrink_to(KEPT_CAPACITY);
     }
 
     /// Disconnects the clients with the most events if the changes cause too many.

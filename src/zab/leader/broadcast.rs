@@ -154,9 +154,9 @@ impl Leader {
     /// Returns whether a returning follower still lacks entries that were not sent to it. Its disk may be too slow to
     /// ever catch up, so the result becomes `false` after the init timeout.
     pub(in super::super) fn has_follower_behind(&self, core: &Core) -> bool {
-        let longest = core.timeouts().init;
-        let is_behind =
-            |learner: &LearnerLink| learner.behind_since.is_some_and(|since| core.now < since + longest);
+        let is_behind = |learner: &LearnerLink| {
+            learner.behind_since.is_some_and(|since| core.now < since + core.timeouts().init)
+        };
         self.learners.values().any(|learner| !learner.observer && is_behind(learner))
     }
 

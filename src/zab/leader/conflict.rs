@@ -34,12 +34,11 @@ impl Leader {
     /// heartbeat that was sent after the learner reported the conflict. A leader that is not established stops
     /// permanently if a quorum reports conflicts. Until one of these happens, both sides wait.
     pub(super) fn resolve_conflicts(&mut self, core: &mut Core) -> Result<(), StepDownReason> {
-        let conflicting = |leader: &Self, server: ServerId| match leader.learners.get(&server)?.phase {
-            SyncPhase::Conflicting { since, conflict } => Some((since, conflict)),
+        let conflicts = self.learners.iter().filter_map(|(server, learner)| match learner.phase {
+            SyncPhase::Conflicting { since, conflict } => Some((*server, (since, conflict))),
             _ => None,
-        };
-        let all: Vec<_> =
-            self.learners.keys().filter_map(|server| Some((*server, conflicting(self, *server)?))).collect();
+        });
+        let all: Vec<_> = conflicts.collect();
         let Some((_, (_, first))) = all.first() else { return Ok(()) };
         if let LeaderStage::Established { epoch } = self.stage {
             let confirmed_round = self.confirmed_round(core);

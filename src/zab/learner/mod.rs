@@ -399,8 +399,9 @@ impl Learner {
 
     /// Returns when to give up the link because nothing that was sent arrives. A silent leader is detected earlier.
     fn link_deadline(&self, core: &Core) -> Option<Time> {
+        let link = self.link.as_ref().filter(|link| link.has_in_flight())?;
         let Timeouts { sync, init } = self.timeouts(core);
-        self.link.as_ref().and_then(|link| link.deadline(sync + init))
+        link.deadline(sync + init)
     }
 }
 
