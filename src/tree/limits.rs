@@ -14,8 +14,9 @@ pub struct TreeLimits {
     /// The largest cost of one write or of one [`Read::Multi`](crate::types::Read::Multi), in steps. More expensive
     /// requests are refused with [`TooExpensive`](crate::ErrorCode::TooExpensive), so that no request keeps a server
     /// busy for long. An operation costs five steps, plus two for each element of its path. So does each node that is
-    /// deleted with a subtree. Long paths cost more. In a multi, each recursive delete after the first also pays for the
-    /// outstanding changes of all clients, so a busy leader accepts fewer. A thousand steps take about half a millisecond.
+    /// deleted with a subtree. Long paths cost more. In a multi, each recursive delete after the first also pays for all
+    /// outstanding changes: those of the multi itself and those of other writes. So a busy leader accepts fewer. A thousand
+    /// steps take half a millisecond to one millisecond.
     pub request_work: u64,
     /// The largest number of reads in a [`Read::Multi`](crate::types::Read::Multi).
     pub multi_reads: usize,

@@ -32,8 +32,8 @@ const SCANNED_PER_STEP: usize = 16;
 /// How many bytes of a path or an ACL are read in one step.
 const TEXT_PER_STEP: usize = 256;
 
-/// This many bytes of all ancestors of a path together cost one step. Each ancestor may have a recursive watch, and
-/// every server hashes the ancestor to find it.
+/// How many bytes of a path's ancestors cost one step. Each ancestor may have a recursive watch, and every server hashes
+/// the ancestor to find it. As an upper limit, each one counts with the length of the whole path.
 const ANCESTORS_TEXT_PER_STEP: usize = 2 << 10;
 
 /// How many bytes of data cost one step. This covers the work of all servers to receive, log and hash them.
@@ -232,7 +232,10 @@ impl Validator<'_> {
         let path = if mode.sequential {
             // This counter has 64 bits. ZooKeeper's has 32 and overflows to negative numbers, so that sorting by name
             // puts the newest node first.
-            ZnodePath::parse(format!("{}{:010}", path.as_str(), above.created))
+            let numbered = format!("{}{:010}", path.as_str(), above.created);
+            // Pay for the number too. Otherwise deleting the node could be too expensive.
+            self.work.spend(path_cost(&numbered) - path_cost(path.as_str()), "")?;
+            ZnodePath::parse(numbered)
         } else {
             path.parse()
         };
@@ -278,7 +281,7 @@ impl Validator<'_> {
         if usize::try_from(self.outstanding.usage(self.tree, path.as_str()).count).is_ok_and(more_than) {
             return Err(ErrorCode::BadArguments);
         }
-        // The first scan is free, so that a single delete is never refused because of the writes of others.
+        // The first scan is free, so that writes outside the subtree never cause a single delete to be refused.
         if std::mem::replace(&mut self.has_scanned, true) {
             self.work.spend((self.outstanding.len() / SCANNED_PER_STEP) as u64, "")?;
         }

@@ -649,6 +649,21 @@ fn path_that_is_both_long_and_deep_is_refused() {
 }
 
 #[test]
+fn longest_sequential_node_that_can_be_created_can_be_deleted() {
+    let mut leader = TestLeader::with_limits(TreeLimits { request_work: 3_000, ..TreeLimits::default() });
+    for depth in 1..=600 {
+        leader.create(&"/d".repeat(depth));
+    }
+    let mode = CreateMode { sequential: true, ..CreateMode::PERSISTENT };
+    let longest = (1..=5_000).rev().find_map(|len| {
+        leader.write(&create(&format!("{}/{}", "/d".repeat(600), "n".repeat(len)), mode)).ok()
+    });
+    let Some(WriteResult::Created { path, .. }) = longest else { panic!("{longest:?}") };
+    assert!(path.name().len() < 5_000, "longer names are refused");
+    leader.write(&delete(path.as_str())).unwrap();
+}
+
+#[test]
 fn many_outstanding_changes_limit_a_multi_of_recursive_deletes_but_not_a_single_one() {
     let mut leader = TestLeader::with_limits(TreeLimits { request_work: 100, ..TreeLimits::default() });
     let mut prepare = |write: &Write| {
