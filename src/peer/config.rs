@@ -111,9 +111,9 @@ pub struct Limits {
     /// than 64 KiB of paths can register watches. Others are refused with `Throttled`.
     pub watched_len: usize,
     /// How many watch events one transaction may cause on this server. An event counts once for each watch that it
-    /// matches. Above this, the clients with the most events are disconnected as `Overloaded`, except the writer and
-    /// those with at most four. They keep their sessions, and restore their watches as after any other disconnection.
-    /// So the persistent watches of ZooKeeper's clients miss these events.
+    /// matches. Above this, the clients with the most events are disconnected as `Overloaded`. They keep their sessions,
+    /// and restore their watches as after any other disconnection. So the persistent watches of ZooKeeper's clients miss
+    /// these events. The writer, and clients with at most four events, stay connected.
     pub events_per_transaction: usize,
     /// How many recent changes are kept for clients that resume a watch. Fewer are kept if their paths or ACLs are long.
     pub remembered_changes: usize,

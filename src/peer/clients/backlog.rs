@@ -16,7 +16,8 @@ use super::watching::{RESTORE_COST, take_restore_batch};
 /// How many watched paths of disconnected clients are removed between two checks of the budget.
 const CLEANUP_BATCH: usize = 100;
 
-/// How many watched paths are removed at once when clients disconnect, for all clients of one step together.
+/// How many watched paths are removed at once when clients disconnect, for all clients together. Like the budget,
+/// this is renewed whenever the time advances.
 const IMMEDIATE_CLEANUPS: usize = 1_000;
 
 #[derive(Debug)]
@@ -27,7 +28,7 @@ pub(super) struct Backlog {
     /// The time that `budget_left` is for.
     budget_time: Time,
     budget_left: u64,
-    /// What is left of [`IMMEDIATE_CLEANUPS`]. It is renewed with the budget.
+    /// What is left of [`IMMEDIATE_CLEANUPS`].
     cleanups_left: usize,
     /// Clients with deferred answers, in the order of their turns. Some may have disconnected.
     deferred_clients: VecDeque<ClientId>,
