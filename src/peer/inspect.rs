@@ -7,7 +7,7 @@ use super::Peer;
 /// How many sessions, ephemerals and watched paths are listed in one step.
 const PAGE: usize = 1_000;
 
-/// A long path counts once more towards [`PAGE`] for each this many bytes.
+/// How many bytes of a path count as one more item of a [`PAGE`].
 const BYTES_PER_ITEM: usize = 64;
 
 /// How much detail an inspection has.
