@@ -62,6 +62,14 @@ pub trait File: Send + Sync {
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
+
+    /// Frees up to `len` bytes at the end of a removed file, which nobody will read again. Returns whether more can be
+    /// freed. Does nothing if the file still has a name, such as a hard link in a backup.
+    ///
+    /// By default this does nothing, and the space is freed all at once when the file is closed.
+    fn shrink_removed(&self, _len: u64) -> io::Result<bool> {
+        Ok(false)
+    }
 }
 
 /// The lock of a directory. Dropping it unlocks the directory.
@@ -191,6 +199,16 @@ impl File for OsFile {
     fn len(&self) -> io::Result<u64> {
         Ok(self.0.metadata()?.len())
     }
+
+    #[cfg(unix)]
+    fn shrink_removed(&self, len: u64) -> io::Result<bool> {
+        let metadata = self.0.metadata()?;
+        if std::os::unix::fs::MetadataExt::nlink(&metadata) > 0 {
+            return Ok(false);
+        }
+        self.0.set_len(metadata.len().saturating_sub(len))?;
+        Ok(metadata.len() > len)
+    }
 }
 
 struct OsLock(fs::File);
@@ -273,6 +291,22 @@ mod tests {
             assert!(dir.is_dir());
         }
         fs::remove_dir_all(top).unwrap();
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn file_is_shrunk_only_after_its_last_name_is_removed() {
+        let dir = std::env::temp_dir().join(format!("quorate-shrink-{}", std::process::id()));
+        let files = OsFileSystem::new(&dir).unwrap();
+        let file = files.create_new("log").unwrap();
+        file.write_at(0, &[1; 100]).unwrap();
+        fs::hard_link(dir.join("log"), dir.join("backup")).unwrap();
+        let shrink = || (file.shrink_removed(60).unwrap(), file.len().unwrap());
+        files.remove("log").unwrap();
+        assert_eq!(shrink(), (false, 100));
+        files.remove("backup").unwrap();
+        assert_eq!([shrink(), shrink()], [(true, 40), (false, 0)]);
+        fs::remove_dir_all(dir).unwrap();
     }
 
     #[test]

@@ -6,12 +6,14 @@ use parking_lot::{Mutex, RwLock};
 use super::index::{Index, read_ranges};
 use super::log::Log;
 use super::record::MAX_PAYLOAD;
+use super::release::Pace;
 use super::reserve::{RESERVE, ReserveFileSystem};
+use super::segment::segment_name;
 use super::snapshot::{
     SnapshotIdentity, SnapshotReader, SnapshotWriter, UNFINISHED, received_name, snapshot_name, snapshot_zxid,
 };
 use super::{FileStorageOptions, io_error, recovery};
-use crate::storage::fs::{DirLock, FileSystem};
+use crate::storage::fs::{DirLock, File, FileSystem};
 use crate::storage::memory::chunk_refused;
 use crate::storage::{StorageError, outline::Outline};
 use crate::types::{LogEntry, LogOp, Recovered, SnapshotChunk, WriteBatch, Zxid};
@@ -124,14 +126,23 @@ impl Core {
         self.poison_on_error(self.reserve.restore().map_err(to_error))
     }
 
-    /// Keeps the newest `snapshots_kept` snapshots at or before `zxid`, and removes everything that is older.
-    pub(super) fn purge(&self, zxid: Zxid) -> Result<(), StorageError> {
-        self.purge_to(zxid, self.options.snapshots_kept)
+    /// Keeps the newest `snapshots_kept` snapshots at or before `zxid`, and removes everything that is older. Frees the
+    /// space at this pace, or at once without one.
+    pub(super) fn purge(&self, zxid: Zxid, pace: Option<&Pace>) -> Result<(), StorageError> {
+        let removed = self.purge_to(zxid, self.options.snapshots_kept)?;
+        let Some(pace) = pace.filter(|_| !removed.is_empty()) else { return Ok(()) };
+        // Without the sync, a power cut could bring back a file that is partly freed.
+        let synced = self.fs.sync_dir().map_err(io_error(|| format!("syncing {}", self.location())));
+        self.poison_on_read_error(synced)?;
+        if let Err(error) = pace.release(removed) {
+            tracing::warn!(directory = %self.location(), %error, "purged files cannot be shrunk, so their space is freed at once");
+        }
+        Ok(())
     }
 
     /// Removes everything that is older than the newest `keep` snapshots at or before `zxid`. Only snapshots that are
-    /// intact to the last byte count.
-    fn purge_to(&self, zxid: Zxid, keep: usize) -> Result<(), StorageError> {
+    /// intact to the last byte count. Returns the removed files, which keep their space until they are closed.
+    fn purge_to(&self, zxid: Zxid, keep: usize) -> Result<Vec<Arc<dyn File>>, StorageError> {
         let index = self.index()?;
         let candidates: Vec<Zxid> =
             index.lock().outline.usable_snapshots().rev().filter(|at| *at <= zxid).collect();
@@ -142,7 +153,7 @@ impl Core {
             }
         }
         if self.closing.load(Ordering::Relaxed) {
-            return Ok(());
+            return Ok(Vec::new());
         }
         let mut log_guard = self.log.lock();
         let log = log_guard.as_mut().ok_or_else(not_recovered)?;
@@ -153,12 +164,18 @@ impl Core {
             kept.retain(|at| outline.has_snapshot(*at) && outline.contains(*at));
             kept.last().copied()
         };
-        let Some(oldest) = oldest else { return Ok(()) };
-        let mut obsolete = self.poison_on_error(log.purge(oldest))?;
-        obsolete.extend(self.poison_on_error(self.forget_snapshots_before(oldest, &index))?);
+        let Some(oldest) = oldest else { return Ok(Vec::new()) };
+        let segments = self.poison_on_error(log.purge(oldest))?;
+        let snapshots = self.poison_on_error(self.forget_snapshots_before(oldest, &index))?;
         // Removing large files can take seconds. Writes must not wait for it.
         drop(log_guard);
-        self.poison_on_error(obsolete.iter().try_for_each(|name| self.remove(name)))
+        // If a snapshot cannot be opened, its space is freed at once.
+        let opened = snapshots.iter().filter_map(|name| self.fs.open(name).ok());
+        let mut removed: Vec<Arc<dyn File>> = opened.map(Arc::from).collect();
+        let mut names = segments.iter().map(|segment| segment_name(segment.number)).chain(snapshots);
+        self.poison_on_error(names.try_for_each(|name| self.remove(&name)))?;
+        removed.extend(segments.into_iter().map(|segment| segment.file));
+        Ok(removed)
     }
 
     pub(super) fn read_log(&self, after: Zxid, limit: usize) -> Result<Vec<LogEntry>, StorageError> {
@@ -331,7 +348,7 @@ impl Core {
         }
     }
 
-    /// Like `poison_on_error`, for operations that only read. Running out of file descriptors does not poison the
+    /// Like `poison_on_error`, for operations that change no file. Running out of file descriptors does not poison the
     /// storage here, because the state on disk is still known.
     fn poison_on_read_error<T>(&self, outcome: Result<T, StorageError>) -> Result<T, StorageError> {
         if let Err(StorageError::TooManyFiles { .. }) = outcome {

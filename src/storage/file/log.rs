@@ -121,8 +121,8 @@ impl Log {
     }
 
     /// Drops the segments that contain no entry after `oldest_kept` from the log. `oldest_kept` is the zxid of a
-    /// snapshot. Returns the names of their files, which the caller must remove.
-    pub(super) fn purge(&mut self, oldest_kept: Zxid) -> Result<Vec<String>, StorageError> {
+    /// snapshot. Returns these segments. The caller must remove their files.
+    pub(super) fn purge(&mut self, oldest_kept: Zxid) -> Result<Vec<Segment>, StorageError> {
         let first = self.index.lock().segment_of_next(oldest_kept);
         if first.number == self.control.first_segment {
             return Ok(Vec::new());
@@ -134,11 +134,7 @@ impl Log {
         let mut index = self.index.lock();
         index.outline.cut_front(first.start);
         let kept = index.segments.iter().position(|segment| segment.number == first.number);
-        Ok(index
-            .segments
-            .drain(..kept.unwrap_or_default())
-            .map(|segment| segment_name(segment.number))
-            .collect())
+        Ok(index.segments.drain(..kept.unwrap_or_default()).collect())
     }
 
     fn append(&mut self, entries: Vec<LogEntry>) -> Result<(), StorageError> {

@@ -22,6 +22,7 @@ mod log;
 mod options;
 mod record;
 mod recovery;
+mod release;
 mod removed;
 mod reserve;
 mod scan;
@@ -39,9 +40,10 @@ use async_trait::async_trait;
 use futures::channel::oneshot;
 
 use self::core::Core;
+use self::release::Pace;
 use super::fs::{FileSystem, OsFileSystem};
 use super::{Storage, StorageError};
-use crate::types::{LogEntry, Recovered, SnapshotChunk, WriteBatch, Zxid};
+use crate::types::{LogEntry, LogOp, Recovered, SnapshotChunk, WriteBatch, Zxid};
 
 pub use options::{FileStorageOptions, IfEmpty, RecoveryPolicy};
 pub use removed::removed_entries_file_name;
@@ -57,6 +59,7 @@ pub(crate) use scan::complete_records;
 /// finished. If [`close`](Storage::close) was awaited before, that is at once.
 pub struct FileStorage {
     core: Arc<Core>,
+    pace: Arc<Pace>,
     threads: Option<Threads>,
 }
 
@@ -143,7 +146,7 @@ impl FileStorage {
     ///
     /// Returns the same errors as [`open`](Self::open).
     pub fn open_inline(fs: Arc<dyn FileSystem>, options: FileStorageOptions) -> Result<Self, StorageError> {
-        Ok(Self { core: Arc::new(Core::open(fs, options)?), threads: None })
+        Ok(Self { core: Arc::new(Core::open(fs, options)?), pace: Arc::default(), threads: None })
     }
 
     async fn run<T: Send + 'static>(
@@ -175,15 +178,25 @@ impl Storage for FileStorage {
     }
 
     async fn write(&self, batch: WriteBatch) -> Result<(), StorageError> {
+        for op in &batch.ops {
+            if let LogOp::Append(entries) = op {
+                self.pace.record_write(entries.iter().map(|entry| entry.payload.len()).sum());
+            }
+        }
         let purge = self.run(Worker::Writes, |core| core.write(batch)).await?;
         match (purge, &self.threads) {
             (None, _) => Ok(()),
-            (Some(zxid), None) => self.core.purge(zxid),
+            (Some(zxid), None) => self.core.purge(zxid, None),
             (Some(zxid), Some(threads)) => {
                 // A purge verifies snapshots, which may take long, so the write does not wait for it. If the purge
                 // fails, the storage is poisoned, and the next call returns the reason.
-                let core = self.core.clone();
-                threads.post(Worker::Purges, Box::new(move || drop(core.purge(zxid))))
+                let (core, pace, hurry) = (self.core.clone(), self.pace.clone(), self.pace.hurry());
+                let purge = move || {
+                    // Only an earlier purge has to hurry.
+                    drop(hurry);
+                    drop(core.purge(zxid, Some(&pace)));
+                };
+                threads.post(Worker::Purges, Box::new(purge))
             }
         }
     }
@@ -193,6 +206,7 @@ impl Storage for FileStorage {
     }
 
     async fn save_snapshot(&self, chunk: SnapshotChunk) -> Result<(), StorageError> {
+        self.pace.record_write(chunk.bytes.len());
         self.run(Worker::Snapshots, move |core| core.save_snapshot(&chunk)).await
     }
 
@@ -210,11 +224,13 @@ impl Storage for FileStorage {
     }
 
     async fn free_space(&self) -> Result<(), StorageError> {
+        let _hurry = self.pace.hurry();
         self.run(Worker::Purges, Core::free_space).await
     }
 
     async fn close(&self) {
         self.core.cancel_purges();
+        let _hurry = self.pace.hurry();
         for worker in [Worker::Writes, Worker::Snapshots, Worker::Reads, Worker::Purges] {
             // An error means that the thread has ended. Then it has no work left.
             let _ = self.run(worker, |_| Ok(())).await;
@@ -229,6 +245,11 @@ impl Storage for FileStorage {
 impl Drop for FileStorage {
     fn drop(&mut self) {
         self.core.cancel_purges();
+        if let Some(threads) = &self.threads {
+            // Hurry until a running purge has ended and unlocked the directory. An error means that its thread has ended.
+            let hurry = self.pace.hurry();
+            let _ = threads.post(Worker::Purges, Box::new(move || drop(hurry)));
+        }
     }
 }
 

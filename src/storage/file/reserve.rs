@@ -175,6 +175,10 @@ impl File for ReservedFile {
     fn len(&self) -> io::Result<u64> {
         self.file.len()
     }
+
+    fn shrink_removed(&self, len: u64) -> io::Result<bool> {
+        self.file.shrink_removed(len)
+    }
 }
 
 fn is_snapshot(name: &str) -> bool {

@@ -1,4 +1,4 @@
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Barrier};
 use std::{io, thread};
 
@@ -8,7 +8,7 @@ use futures::executor::block_on;
 
 use super::support::*;
 use quorate::storage::fs::{DirLock, File, FileSystem};
-use quorate::storage::{FileStorage, Storage, StorageError};
+use quorate::storage::{FileStorage, FileStorageOptions, Storage, StorageError};
 use quorate::types::{Epoch, LogOp, SnapshotChunk, WriteBatch, Zxid};
 use quorate_sim::disk::SimDisk;
 
@@ -114,6 +114,19 @@ struct HangingDisk {
     disk: SimDisk,
     hangs: Arc<AtomicBool>,
     barrier: Arc<Barrier>,
+    /// How many removed files were shrunk.
+    shrunk: Arc<AtomicUsize>,
+}
+
+impl HangingDisk {
+    fn new() -> Self {
+        Self {
+            disk: SimDisk::new(),
+            hangs: Arc::default(),
+            barrier: Arc::new(Barrier::new(2)),
+            shrunk: Arc::default(),
+        }
+    }
 }
 
 struct HangingFile(Box<dyn File>, HangingDisk);
@@ -176,12 +189,44 @@ impl File for HangingFile {
     fn len(&self) -> io::Result<u64> {
         self.0.len()
     }
+
+    fn shrink_removed(&self, _len: u64) -> io::Result<bool> {
+        self.1.shrunk.fetch_add(1, Ordering::Relaxed);
+        Ok(false)
+    }
+}
+
+#[test]
+fn purge_shrinks_every_file_that_it_removes() {
+    let disk = HangingDisk::new();
+    let options = FileStorageOptions { snapshots_kept: 1, ..options() };
+    FileStorage::format_on(Arc::new(disk.clone()), &options).unwrap();
+    let storage = FileStorage::open_on(Arc::new(disk.clone()), options).unwrap();
+    block_on(storage.recover()).unwrap();
+    let write = |op| block_on(storage.write(WriteBatch { ops: vec![op] })).unwrap();
+    write(LogOp::Append(entries(1, 1..=30, 500)));
+    for counter in [10, 30] {
+        let bytes = Bytes::from_static(b"state");
+        block_on(storage.save_snapshot(SnapshotChunk {
+            zxid: zxid(1, counter),
+            offset: 0,
+            bytes,
+            last: true,
+        }))
+        .unwrap();
+    }
+    let before = disk.disk.files().len();
+    write(LogOp::PurgeUpTo(zxid(1, 30)));
+    // Runs after the purge.
+    block_on(storage.free_space()).unwrap();
+    let removed = before - disk.disk.files().len();
+    assert!(removed > 2, "{removed}");
+    assert_eq!(disk.shrunk.load(Ordering::Relaxed), removed);
 }
 
 #[test]
 fn dropping_the_storage_does_not_wait_for_a_disk_that_hangs() {
-    let hanging =
-        HangingDisk { disk: SimDisk::new(), hangs: Arc::default(), barrier: Arc::new(Barrier::new(2)) };
+    let hanging = HangingDisk::new();
     FileStorage::format_on(Arc::new(hanging.clone()), &options()).unwrap();
     let storage = FileStorage::open_on(Arc::new(hanging.clone()), options()).unwrap();
     block_on(storage.recover()).unwrap();
