@@ -50,6 +50,7 @@ impl AclTable {
         if let Some((_, id)) = known.copied() {
             return self.acquire_again(id);
         }
+        acl.build_index();
         let slot = SharedAcl { acl: acl.clone(), hash: digest::acl_hash(acl), lookup, nodes: 1 };
         let id = match self.vacant.pop() {
             Some(id) => {

@@ -114,10 +114,12 @@ impl Application<'_> {
             time: self.time,
         };
         let id = tree.insert(parent, new, acl).ok_or(ErrorCode::Throttled)?;
+        // The tree's copy has its index already.
+        let acl = tree.acls.get(tree.slab.get(id).acl).clone();
         tree.count(parent, Usage::of_node(data.map_or(0, Bytes::len)));
         let stat = tree.slab.get(id).stat();
         tree.set_limits(path.as_str(), Some(data));
-        self.push_change(path.clone(), ChangeKind::Created { parent_acl }, acl.clone());
+        self.push_change(path.clone(), ChangeKind::Created { parent_acl }, acl);
         Ok(WriteResult::Created { path: path.clone(), stat })
     }
 

@@ -372,6 +372,7 @@ impl Validator<'_> {
         let each = if acl.entries().iter().any(is_auth) { self.caller.identities.len() } else { 1 };
         self.work.spend((acl.entries().len() * each) as u64, "")?;
         acl_rules::finish(acl, &self.caller.identities, self.tree.limits.acl_entries)
+            .inspect(Acl::build_index)
     }
 
     fn check_data_len(&self, data: Option<&Bytes>) -> Result<(), ErrorCode> {

@@ -1,7 +1,7 @@
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -24,10 +24,10 @@ pub struct AclEntry {
 #[derive(Clone)]
 pub struct Acl(Arc<Entries>);
 
-/// The entries and, unless there is only a short one, an index by identity.
+/// The entries, and their index once it is needed. Most ACLs are only passed on, or equal one that the tree has.
 struct Entries {
     all: Arc<[AclEntry]>,
-    index: Option<Box<AclIndex>>,
+    index: OnceLock<Box<AclIndex>>,
     text_len: usize,
 }
 
@@ -37,10 +37,7 @@ impl Acl {
     pub fn new(entries: impl Into<Arc<[AclEntry]>>) -> Self {
         let all = entries.into();
         let text_len = all.iter().map(|entry| entry.identity.scheme.len() + entry.identity.id.len()).sum();
-        let needs_index = all.len() > 1 || text_len > MAX_UNINDEXED_LEN;
-        let pairs = all.iter().map(|entry| (&entry.identity, entry.permissions));
-        let index = needs_index.then(|| Box::new(AclIndex::new(pairs)));
-        Self(Arc::new(Entries { all, index, text_len }))
+        Self(Arc::new(Entries { all, index: OnceLock::new(), text_len }))
     }
 
     /// Returns the ACL that lets everyone do everything, `world:anyone:cdrwa`.
@@ -92,7 +89,7 @@ impl Acl {
                 && (entry.identity.is_anyone()
                     || caller.iter().any(|identity| entry.identity.covers(identity)))
         };
-        let is_allowed = match &self.0.index {
+        let is_allowed = match self.index() {
             Some(index) => {
                 index.permits_anyone(wanted)
                     || caller.iter().zip(keys).any(|(identity, key)| index.permits(wanted, identity, key))
@@ -100,6 +97,18 @@ impl Acl {
             None => self.0.all.iter().any(allows),
         };
         is_allowed || caller.iter().any(Identity::is_super)
+    }
+
+    /// Builds the index now, so that no later check has to pay for it.
+    pub(crate) fn build_index(&self) {
+        self.index();
+    }
+
+    /// Returns the index by identity, or `None` if there is only one short entry.
+    fn index(&self) -> Option<&AclIndex> {
+        let Entries { all, index, text_len } = &*self.0;
+        let build = || Box::new(AclIndex::new(all.iter().map(|entry| (&entry.identity, entry.permissions))));
+        (all.len() > 1 || *text_len > MAX_UNINDEXED_LEN).then(|| &**index.get_or_init(build))
     }
 
     fn world(permissions: Permissions) -> Self {
