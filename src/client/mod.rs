@@ -361,6 +361,7 @@ impl Client {
 
     /// Proves an identity to the servers, now and after every reconnect. The only scheme is `digest`, with
     /// credentials of the form `user:password`. A client of a remote server sends them over the network, so use TLS.
+    /// Credentials of more than 4 KiB are refused with `BadArguments`.
     pub fn add_auth(&self, scheme: &str, credentials: &str) -> Call<()> {
         if scheme != "digest" {
             return Call::failed(ClientError::UnknownScheme(scheme.to_owned()));

@@ -136,7 +136,7 @@ pub enum Request {
     Heartbeat,
     /// Adds an identity that the connection has proved. Only for hosts: they have checked the proof.
     AddIdentity(Identity),
-    /// Adds the identity that these credentials prove.
+    /// Adds the identity that these credentials prove. Refused with `BadArguments` above [`Credentials::MAX_LEN`].
     Authenticate(Credentials),
     /// Returns the identities of the connection.
     WhoAmI,

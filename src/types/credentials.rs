@@ -15,10 +15,17 @@ use super::Identity;
 pub struct Credentials(Arc<str>);
 
 impl Credentials {
+    /// The length in bytes above which a server refuses credentials. It hashes them, and anyone may send them.
+    pub const MAX_LEN: usize = 4 << 10;
+
     /// Creates credentials from text of the form `user:password`.
     #[must_use]
     pub fn new(text: &str) -> Self {
         Self(text.into())
+    }
+
+    pub(crate) fn is_too_long(&self) -> bool {
+        self.0.len() > Self::MAX_LEN
     }
 
     /// Returns the identity that the credentials prove.

@@ -302,8 +302,10 @@ def containers(session, number):
     return [request("multi", made), request("multi", boxes)]
 
 
-def credentials(_session, _number):
-    return [struct.pack(">ii", -4, 100) + Writer().int(0).string("digest").buffer(b"x:" + b"y" * (FRAME - 100)).bytes()]
+def credentials(_session, number):
+    """Most clients send the longest credentials that a server hashes. The others send a full frame."""
+    text = b"x:".ljust(4_096 if number % 10 else FRAME - 100, b"y")
+    return [struct.pack(">ii", -4, 100) + Writer().int(0).string("digest").buffer(text).bytes()]
 
 
 KINDS = [

@@ -89,6 +89,10 @@ impl Clients {
                 client.push(tag, PendingBody::Ready(answer));
                 None
             }
+            Request::Authenticate(credentials) if credentials.is_too_long() => {
+                client.push(tag, PendingBody::Ready(Err(ErrorCode::BadArguments.into())));
+                None
+            }
             Request::Authenticate(credentials) => {
                 let answer = add_identity(&core.config.limits, client, credentials.identity());
                 client.push(tag, PendingBody::Ready(answer));

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::cluster::{Cluster, Received, create, read, set, sid, write};
 use crate::peer::{Answer, CloseReason, ConfigError, Input, PeerEvent, ReadLevel, Request, WatchRequest};
 use crate::types::{
-    Acl, AclEntry, ClientId, CreateMode, ErrorCode, ExpectedVersion, Identity, Password, Permissions, Read,
-    Refusal, SessionId, WatchMode, Write,
+    Acl, AclEntry, ClientId, CreateMode, Credentials, ErrorCode, ExpectedVersion, Identity, Password,
+    Permissions, Read, Refusal, SessionId, WatchMode, Write,
 };
 
 fn code(result: Result<Answer, Refusal>) -> Option<ErrorCode> {
@@ -70,6 +70,15 @@ fn nested_multi_is_refused_by_every_server() {
         let refusal = cluster.ask(client, write(nested)).unwrap_err();
         assert_eq!((refusal.code, refusal.operation), (ErrorCode::MarshallingError, Some(1)));
     }
+}
+
+#[test]
+fn credentials_of_more_than_4_kib_are_refused() {
+    let mut cluster = Cluster::running(1);
+    let client = cluster.connect(sid(1));
+    let credentials = |len: usize| Request::Authenticate(Credentials::new(&format!("{:x<len$}", "ann:")));
+    assert_eq!(cluster.ask(client, credentials(4_096)), Ok(Answer::Done));
+    assert_eq!(code(cluster.ask(client, credentials(4_097))), Some(ErrorCode::BadArguments));
 }
 
 #[test]

@@ -12,8 +12,8 @@ use crate::record::{
 use quorate::client::digest_identity;
 use quorate::peer::{MemberChange, ReadLevel, Request, WatchRequest};
 use quorate::types::{
-    CreateMode, ErrorCode, ExpectedVersion, Identity, Lifetime, Read, RequestPath, ServerId, Ttl, WatchMode,
-    WatchTarget, Write, Zxid,
+    CreateMode, Credentials, ErrorCode, ExpectedVersion, Identity, Lifetime, Read, RequestPath, ServerId,
+    Ttl, WatchMode, WatchTarget, Write, Zxid,
 };
 
 use super::ConnectionOptions;
@@ -293,10 +293,10 @@ fn authenticate(
 ) -> (Vec<NodeRequest>, bool) {
     let add = |identity, reply_kind| NodeRequest { request: Request::AddIdentity(identity), reply_kind };
     let accept = || NodeRequest { request: Request::Ping, reply_kind: ReplyKind::Auth };
+    let credentials = packet.auth.as_deref().unwrap_or_default();
     let node_requests = match &*packet.scheme {
-        "digest" => {
-            let credentials = String::from_utf8_lossy(packet.auth.as_deref().unwrap_or_default());
-            let digest = digest_identity(&credentials);
+        "digest" if credentials.len() <= Credentials::MAX_LEN => {
+            let digest = digest_identity(&String::from_utf8_lossy(credentials));
             let is_super = options
                 .super_digest
                 .as_ref()

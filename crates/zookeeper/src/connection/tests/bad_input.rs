@@ -243,6 +243,16 @@ fn failed_authentication_is_answered_and_closes_the_connection() {
 }
 
 #[test]
+fn credentials_of_more_than_4_kib_are_refused() {
+    for (len, code) in [(4_096, 0), (4_097, AUTH_FAILED)] {
+        let mut host = Host::open();
+        let auth = Some(format!("{:x<len$}", "ann:").into());
+        host.call(xid::AUTH, &RequestBody::Auth(AuthPacket { kind: 0, scheme: "digest".into(), auth }));
+        assert_eq!(host.headers(), [(xid::AUTH, code)]);
+    }
+}
+
+#[test]
 fn only_the_configured_password_makes_a_superuser() {
     let digest = "super:D/InIHSb7yEEbrWz8b9l71RjZJU=";
     for (super_digest, password, is_super) in
