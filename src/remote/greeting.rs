@@ -28,16 +28,23 @@ pub(super) async fn greet(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     server: &str,
 ) -> Result<(), ConnectError> {
-    let lost = |error: std::io::Error| ConnectError::Unreachable {
-        server: server.to_owned(),
-        reason: error.to_string(),
+    // With TLS 1.3, the client finishes its handshake before the server has checked its certificate.
+    let tls_failure = |error: &std::io::Error| {
+        let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
+        Some(ConnectError::Tls { server: server.to_owned(), reason: error.to_string() })
+    };
+    let lost = |error: std::io::Error| {
+        tls_failure(&error).unwrap_or_else(|| ConnectError::Unreachable {
+            server: server.to_owned(),
+            reason: error.to_string(),
+        })
     };
     stream.write_all(&PROTOCOL.encode()).await.map_err(lost)?;
     stream.flush().await.map_err(lost)?;
     let mut answer = [0; ANSWER_LEN];
     // A server of another kind closes the connection, because it does not understand the greeting.
     let other = || ConnectError::NotQuorate { server: server.to_owned() };
-    stream.read_exact(&mut answer).await.map_err(|_| other())?;
+    stream.read_exact(&mut answer).await.map_err(|error| tls_failure(&error).unwrap_or_else(other))?;
     let (_version, code) = PROTOCOL.decode_answer(&answer).ok_or_else(other)?;
     let reason = match code {
         0 => return Ok(()),

@@ -148,6 +148,12 @@ fn client_and_server_prove_their_identity_with_certificates() {
         assert!(matches!(refused, ConnectError::Tls { .. }), "{refused}");
         // The files are read for every connection.
         std::fs::write(&authorities, server.cert.pem()).unwrap();
+        std::fs::write(&chain, server.cert.pem()).unwrap();
+        std::fs::write(&key, server.signing_key.serialize_pem()).unwrap();
+        let refused = Client::connect_with(&address, options.clone()).await.unwrap_err();
+        assert!(matches!(refused, ConnectError::Tls { .. }), "{refused}");
+        std::fs::write(&chain, ann.cert.pem()).unwrap();
+        std::fs::write(&key, ann.signing_key.serialize_pem()).unwrap();
         let client = Client::connect_with(&address, options).await.unwrap();
         let identities = client.who_am_i().await.unwrap();
         assert!(identities.iter().any(|identity| &*identity.scheme == "x509"), "{identities:?}");
