@@ -40,6 +40,7 @@ pub struct Server {
     transport: Weak<TcpTransport>,
     /// Accepts remote clients.
     accepting: Option<JoinHandle<()>>,
+    client_tls: Option<Arc<ClientTls>>,
 }
 
 /// The options of a [`Server`].
@@ -132,7 +133,7 @@ impl Server {
         let files = options.files();
         let ServerOptions { dir, server, peers, security, clients, client_tls, connections, cluster: _ } =
             options;
-        let tls = client_tls.map(|config| ClientTls::new(&config)).transpose()?;
+        let client_tls = client_tls.map(|config| ClientTls::new(&config).map(Arc::new)).transpose()?;
         let listener = match clients {
             Some(address) => match TcpListener::bind(&address).await {
                 Ok(listener) => Some(listener),
@@ -148,10 +149,10 @@ impl Server {
         });
         let accepting = listener.map(|listener| {
             let clients = RemoteClients::new(&node).with_limit(connections);
-            let clients = if let Some(tls) = tls { clients.with_tls(tls) } else { clients };
+            let clients = if let Some(tls) = client_tls.clone() { clients.with_tls(tls) } else { clients };
             tokio::spawn(clients.accept(listener))
         });
-        Ok(Self { node, transport: Arc::downgrade(&transport), accepting })
+        Ok(Self { node, transport: Arc::downgrade(&transport), accepting, client_tls })
     }
 
     /// Starts a client of this server, with a session of its own. Its calls wait while the server has no quorum.
@@ -185,6 +186,17 @@ impl Server {
         self.transport.upgrade().map_or(Ok(()), |transport| transport.replace_certificates(certificates))
     }
 
+    /// Replaces the certificates for remote clients. New connections use them; existing ones are not affected.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the certificates cannot be used, or the server was started without any. Then nothing changes.
+    pub fn replace_client_certificates(&self, certificates: &ClientTlsConfig) -> Result<(), TlsError> {
+        let cause = "the server was started without `client_tls`; set it and restart the server".to_owned();
+        let tls = self.client_tls.as_ref().ok_or(TlsError { part: "the port for clients", cause })?;
+        tls.replace(certificates)
+    }
+
     /// Returns the handle to the server: its status, its events, and connections for your own protocols.
     #[must_use]
     pub fn node(&self) -> &Node {
@@ -213,15 +225,46 @@ impl Drop for Server {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::remote::{ClientCertificates, ConnectError, ConnectOptions};
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn server_keeps_its_data_and_serves_its_own_and_remote_clients() {
-        let dir = std::env::temp_dir().join(format!("quorate-server-{}", std::process::id()));
+    /// Returns the options for a single server that accepts remote clients.
+    async fn single_server(name: &str) -> ServerOptions {
+        let dir = std::env::temp_dir().join(format!("quorate-{name}-{}", std::process::id()));
         let free = || TcpListener::bind("127.0.0.1:0");
         let ports =
             [free().await.unwrap(), free().await.unwrap()].map(|port| port.local_addr().unwrap().to_string());
         let [peer, clients] = ports;
-        let options = ServerOptions { clients: Some(clients.clone()), ..ServerOptions::new(&dir, 1, [peer]) };
+        ServerOptions { clients: Some(clients), ..ServerOptions::new(dir, 1, [peer]) }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn certificate_for_remote_clients_is_replaced_while_the_server_runs() {
+        let [old, new] = [(); 2].map(|()| {
+            let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+            let (chain, key) = (issued.cert.pem().into(), issued.signing_key.serialize_pem().into());
+            ClientTlsConfig { chain, key, client_authorities: None, require_client_certificate: false }
+        });
+        let options = ServerOptions { client_tls: Some(old), ..single_server("certificate").await };
+        let (dir, address) = (options.dir.clone(), options.clients.clone().unwrap());
+        let server = Server::create(options).await.unwrap();
+        let authorities = dir.join("authorities.pem");
+        std::fs::write(&authorities, &new.chain).unwrap();
+        let certificates = Some(ClientCertificates { authorities, identity: None });
+        let trust_new = ConnectOptions { certificates, ..ConnectOptions::new().unwrap() };
+        assert!(matches!(
+            Client::connect_with(&address, trust_new.clone()).await,
+            Err(ConnectError::Tls { .. })
+        ));
+        server.replace_client_certificates(&new).unwrap();
+        Client::connect_with(&address, trust_new).await.unwrap();
+        server.stop().await;
+        std::fs::remove_dir_all(dir).unwrap();
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn server_keeps_its_data_and_serves_its_own_and_remote_clients() {
+        let options = single_server("server").await;
+        let (dir, clients) = (options.dir.clone(), options.clients.clone().unwrap());
         let server = Server::create(options.clone()).await.unwrap();
         server.client().unwrap().create("/a", "x").await.unwrap();
         server.stop().await;

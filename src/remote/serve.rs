@@ -77,7 +77,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 pub struct RemoteClients {
     node: Node,
     connections: usize,
-    tls: Option<ClientTls>,
+    tls: Option<Arc<ClientTls>>,
     /// Held while a long request is decoded, and for a while after that. So such requests take at most a quarter of the time.
     long_requests: tokio::sync::Mutex<()>,
 }
@@ -118,10 +118,11 @@ impl RemoteClients {
         Self { connections, ..self }
     }
 
-    /// Encrypts the connections that [`accept`](Self::accept) accepts. Without this, they are not encrypted.
+    /// Encrypts the connections that [`accept`](Self::accept) accepts. Without this, they are not encrypted. To
+    /// [replace](ClientTls::replace) the certificates later, pass an `Arc` and keep a clone.
     #[must_use]
-    pub fn with_tls(self, tls: ClientTls) -> Self {
-        Self { tls: Some(tls), ..self }
+    pub fn with_tls(self, tls: impl Into<Arc<ClientTls>>) -> Self {
+        Self { tls: Some(tls.into()), ..self }
     }
 
     /// Accepts clients at `listener` until the future is dropped. That disconnects them; their sessions continue.
