@@ -423,6 +423,11 @@ impl Core {
         if is_behind { self.disk.deadline(self.config.sync_timeout) } else { None }
     }
 
+    /// Returns whether the write in progress has taken longer than `least`, and much longer than recent ones.
+    pub(super) fn is_disk_hung_for(&self, least: Duration) -> bool {
+        self.disk.deadline(least).is_some_and(|deadline| deadline <= self.now)
+    }
+
     /// Returns whether no write in progress can still change the durable state.
     pub(super) fn is_settled(&self) -> bool {
         self.last_durable == self.last_issued && self.saving.is_none() && !self.history.has_unsubmitted()

@@ -138,8 +138,8 @@ pub enum StepDownReason {
     /// This server must not lead: it may have lost acknowledged data, or it has no vote.
     #[error("this server must not lead")]
     MustNotLead,
-    /// The disk hangs while a quorum of other servers continues.
-    #[error("the disk hangs; the other servers continue without this one")]
+    /// The disk hangs while those of other servers work.
+    #[error("the disk hangs; this server takes no part until it responds")]
     DiskHangs,
     /// The leader was silent for too long.
     #[error("the leader was silent for too long")]

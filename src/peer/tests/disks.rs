@@ -60,6 +60,24 @@ fn leader_with_a_hung_disk_steps_down_until_the_disk_recovers() {
 }
 
 #[test]
+fn leader_with_a_hung_disk_releases_its_only_follower() {
+    let mut cluster = Cluster::running(3);
+    let old = cluster.leader().unwrap();
+    let [follower, unreachable] = others(old);
+    cluster.cut(old, unreachable);
+    cluster.run_until("only one follows", |c| c.role(unreachable) == Role::Looking);
+    let client = cluster.connect(follower);
+    let began = cluster.now;
+    cluster.hang_disk(old);
+    cluster.send(client, write(create("/stuck", CreateMode::PERSISTENT)));
+    cluster.run_for(IN_TIME);
+    assert_eq!(cluster.role(old), Role::Leading, "a single slow write costs no election");
+    cluster.run_until("another leads", |c| c.leader().is_some_and(|leader| leader != old));
+    write_anywhere(&mut cluster, "/next");
+    assert!(cluster.now.since(began) < IN_TIME * 2, "{:?}", cluster.now.since(began));
+}
+
+#[test]
 fn follower_with_a_hung_disk_disconnects_its_clients() {
     let mut cluster = Cluster::running(3);
     let leader = cluster.leader().unwrap();

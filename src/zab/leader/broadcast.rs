@@ -194,7 +194,7 @@ impl Leader {
         }
     }
 
-    /// Steps down if there is no quorum, or if a quorum continues while this server's disk hangs.
+    /// Steps down if there is no quorum, or if this server's disk hangs while those of others work.
     pub(super) fn check_quorum(&mut self, core: &Core) -> Result<(), StepDownReason> {
         if !self.is_established() {
             self.check_bid(core)?;
@@ -202,7 +202,7 @@ impl Leader {
                 return Ok(());
             }
         }
-        if core.disk_deadline().is_some_and(|deadline| deadline <= core.now) {
+        if core.disk_deadline().is_some_and(|deadline| deadline <= core.now) || self.blocks_commits(core) {
             return Err(StepDownReason::DiskHangs);
         }
         let own = core.config.server;
@@ -213,6 +213,17 @@ impl Leader {
             Some(heard) if heard + core.config.sync_timeout > core.now => Ok(()),
             _ => Err(StepDownReason::QuorumLost),
         }
+    }
+
+    /// Returns whether this server's disk has hung for the init timeout on entries that a follower has acknowledged.
+    ///
+    /// If only a bare quorum follows, nothing is committed without this disk. But the followers may reach voters that
+    /// this server does not reach, and form a quorum with them. That is not certain, so the timeout is the longer one.
+    fn blocks_commits(&self, core: &Core) -> bool {
+        let is_ahead = |learner: &LearnerLink| !learner.observer && learner.acked > core.history.durable();
+        core.is_disk_hung_for(core.timeouts().init)
+            && self.learners.values().any(is_ahead)
+            && self.quorum.is_reached(|server| server != core.config.server)
     }
 
     /// Gives up a bid that makes no progress. Slow disks and links get more time, but only while a quorum is connected.
