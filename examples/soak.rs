@@ -2,7 +2,7 @@
 //!
 //! | flag | meaning |
 //! |---|---|
-//! | `--mode safety\|liveness` | what each world is checked for (safety) |
+//! | `--mode safety\|liveness\|stress` | what each world is checked for (safety) |
 //! | `--seed S` | the first seed (1) |
 //! | `--seeds N` | how many seeds (100; unlimited if only `--minutes` is given) |
 //! | `--minutes M` | stop after this many minutes of real time |
@@ -150,9 +150,11 @@ fn print_report(options: &Options, report: &SwarmReport, totals: &mut Totals) {
     let failed = report.failure.is_some();
     if failed || options.verbose || options.trace {
         let left = report.final_faults.as_ref().map(|left| format!(", left as {left:?}")).unwrap_or_default();
+        let causes =
+            report.stress.map_or_else(|| format!("{:?}", report.kinds), |stress| format!("{stress:?}"));
         println!(
-            "seed {} {:016x} {voters}+{observers} servers, {} committed, {} reads, {:?}{left}: {verdict}",
-            report.seed, report.hash, report.counters.committed, report.counters.oracle.reads, report.kinds,
+            "seed {} {:016x} {voters}+{observers} servers, {} committed, {} reads, {causes}{left}: {verdict}",
+            report.seed, report.hash, report.counters.committed, report.counters.oracle.reads,
         );
     }
     if failed {

@@ -6,8 +6,8 @@
 #   scripts/mutants.sh NAME…          runs only these
 #
 # A mutant is a patch in mutants/. The lines before its diff name the rule that it breaks and the invariants that this affects. With the
-# line `mode: liveness` it runs in that mode of the soak, with `patience: 4` four times as long as the others. The simulator contains
-# nothing made for a mutant: it is the same program with the same seeds, from 1. The unchanged sources must pass, before and after.
+# line `mode: liveness` or `mode: stress` it runs in that mode of the soak, with `patience: 4` four times as long as the others. The
+# simulator contains nothing made for a mutant: it is the same program with the same seeds, from 1. The unchanged sources must pass, before and after.
 #
 # Mutants that are not found are in mutants/unfound/, with the reasons in docs/mutants.md. They run only by name, as unfound/NAME.
 #
@@ -111,9 +111,9 @@ row() { printf '| %-32s | %5s | %7s | %s |\n' "$1" "$2" "$3" "$(tr '|' '/' <<<"$
 
 # Checks that the unchanged sources pass. Otherwise a failure would not show that a mutant was found.
 unbroken() {
-    local mode modes=safety
+    local mode modes
     build || { cat "$work/build.log" >&2; exit 1; }
-    for name in "${all[@]}"; do [[ $(said_of "$name" mode safety) == liveness ]] && modes='safety liveness'; done
+    modes=$({ echo safety; for name in "${all[@]}"; do said_of "$name" mode safety; done; } | sort -u)
     for mode in $modes; do
         hunt "$mode" "$baseline" 10
         if [[ -n $found ]]; then

@@ -41,6 +41,7 @@ pub fn of_seed(case: &Case, fault_duration: Option<Duration>, flag: &str) -> (St
     let (prefix, mode) = match case.mode {
         Mode::Safety => ("seed", ""),
         Mode::Liveness => ("liveness-seed", "--mode liveness "),
+        Mode::Stress => ("stress-seed", "--mode stress "),
     };
     let span =
         fault_duration.map(|duration| format!(" --span {}", duration.as_secs_f64())).unwrap_or_default();

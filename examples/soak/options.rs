@@ -75,7 +75,8 @@ pub fn parse_args() -> Result<Invocation, String> {
                 options.mode = match value()?.as_str() {
                     "safety" => Mode::Safety,
                     "liveness" => Mode::Liveness,
-                    other => return Err(format!("unknown mode {other}; use safety or liveness")),
+                    "stress" => Mode::Stress,
+                    other => return Err(format!("unknown mode {other}; use safety, liveness or stress")),
                 }
             }
             "--seed" => options.first = number(&value()?)?,

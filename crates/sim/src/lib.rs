@@ -22,6 +22,7 @@
 //! | `machine` | tasks in virtual time, clocks, the network, and disks that lose unsynced data |
 //! | `world` | an ensemble and its clients, the handles that a test uses, and random clients |
 //! | `faults` | single faults, plans of random ones, and permanent ones |
+//! | `stress` | heavy load or one fault in a healthy ensemble, and the limits on what other clients may notice |
 //! | `checks` | the invariants, the expected replies and watch events, and the progress that a quorum must make |
 //! | `search` | random worlds, the same world with a fault at each point, and a smaller case that fails in the same way |
 //! | `report` | the trace and its hash, failures, cases as text, and the page |
@@ -36,6 +37,7 @@ mod machine;
 pub mod model;
 mod report;
 mod search;
+mod stress;
 mod text;
 mod world;
 
@@ -50,6 +52,7 @@ pub use search::{
     Mode, Shrink, Shrunk, Swarm, SwarmReport, Sweep, SweepPoint, SweepReport, learner_scenario,
     quorum_scenario,
 };
+pub use stress::Stress;
 pub use world::{
     Process, SimServer, Workload, World, WorldConfig, WorldCounters, check, check_determinism, check_with,
 };

@@ -147,6 +147,19 @@ fn healed_quorum_recovers_despite_permanent_faults_around_it() {
 }
 
 #[test]
+fn healthy_ensemble_absorbs_every_kind_of_stress() {
+    let swarm = Swarm::new(Mode::Stress);
+    let mut kinds = Vec::new();
+    for case in (1..100).map(|seed| swarm.case(seed)) {
+        if !kinds.contains(&case.stress) {
+            kinds.push(case.stress);
+            assert_eq!(swarm.run(case.seed).failure, None, "seed {}", case.seed);
+        }
+    }
+    assert_eq!(kinds.len(), 12);
+}
+
+#[test]
 fn same_seed_gives_the_same_trace() {
     let swarm = Swarm { fault_duration: Duration::from_secs(2), ..Swarm::default() };
     let (first, second) = (swarm.run(5), swarm.run(5));

@@ -195,8 +195,8 @@ impl World {
         let leader = self.current_leader().map(|leader| leader.id());
         if leader.and_then(|leader| self.with_machine(leader, |machine| machine.disk.is_hung())) == Some(true)
         {
-            // A leader whose disk hangs steps down by itself only if a quorum continues without it. (ROADMAP, known
-            // limits.)
+            // After earlier hangs, the leader takes its disk for a slow one, and waits four times as long as they lasted.
+            // `Stress::HungDisk` checks the short limit for a disk that was fast.
             limit += STORAGE_TIMEOUT;
         }
         let processes = (0..clients).filter_map(|number| self.process_numbered(number));
@@ -297,7 +297,7 @@ impl World {
     }
 
     /// Returns how often the coverage point was reached.
-    fn hits(&self, point: CoveragePoint) -> u64 {
+    pub(crate) fn hits(&self, point: CoveragePoint) -> u64 {
         let all = self.inner().coverage.hits();
         all.iter().filter(|(reached, _)| *reached == point).map(|(_, hits)| hits).sum()
     }

@@ -9,7 +9,7 @@ use thiserror::Error;
 use quorate::types::{ServerId, Time};
 
 use crate::text::{duration, time};
-use crate::{CoreShape, FinalFaults, Mode, Plan, Workload, WorldConfig};
+use crate::{CoreShape, FinalFaults, Mode, Plan, Stress, Workload, WorldConfig};
 
 /// A world and everything that happens to it: all that [`Swarm`](crate::Swarm) draws from a seed. Unlike the seed, a case can be made smaller and
 /// written to a file. Its text is TOML. It lists what differs from the [defaults](Self::quiet), and parses back to the same case.
@@ -64,6 +64,9 @@ pub struct Case {
     /// How long all clients are idle after the recovery. The quorum must still work after this time.
     #[serde(with = "duration")]
     pub idle: Duration,
+    /// What happens in stress mode. It overrides the parts of `config` that it depends on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stress: Option<Stress>,
 }
 
 /// The text is not a valid case. The message names the line and the field, if one is to blame.
@@ -87,6 +90,7 @@ impl Case {
             final_faults: FinalFaults::default(),
             recovery_limit: Duration::from_secs(60),
             idle: Duration::ZERO,
+            stress: None,
         }
     }
 

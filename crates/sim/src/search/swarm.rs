@@ -11,7 +11,8 @@ use crate::faults::maintenance;
 use crate::machine::disk::DiskLoss;
 use crate::{
     Case, CoreShape, Failure, FaultKind, FinalFaults, JoinHandle, KeptEvents, Latency, Plan,
-    RegisterCounters, StorageConfig, Topology, TraceEvent, Workload, World, WorldConfig, WorldCounters,
+    RegisterCounters, StorageConfig, Stress, Topology, TraceEvent, Workload, World, WorldConfig,
+    WorldCounters,
 };
 
 /// How long a healed quorum may take to elect a leader and commit a write, in virtual time. To catch up, servers have up to five times as long;
@@ -30,6 +31,8 @@ pub enum Mode {
     Safety,
     /// Liveness while the other servers are permanently broken: a quorum elects a leader, commits writes, answers all clients, and comes to rest.
     Liveness,
+    /// That a healthy ensemble absorbs one [`Stress`]. No other faults happen.
+    Stress,
 }
 
 /// Random worlds. Each seed selects its own ensemble, limits, clients, fault kinds and rates.
@@ -76,6 +79,8 @@ pub struct SwarmReport {
     pub kinds: Vec<FaultKind>,
     /// In liveness mode, the permanent faults at the end.
     pub final_faults: Option<FinalFaults>,
+    /// In stress mode, what happened.
+    pub stress: Option<Stress>,
     /// The duration of the run, in virtual time.
     pub virtual_time: Duration,
     /// The counters of the world.
@@ -95,7 +100,7 @@ impl Swarm {
         let fault_duration = match mode {
             Mode::Safety => Duration::from_secs(8),
             // Just long enough to build up some history. This mode is about the permanent faults that follow.
-            Mode::Liveness => Duration::from_secs(5),
+            Mode::Liveness | Mode::Stress => Duration::from_secs(5),
         };
         Self {
             mode,
@@ -116,7 +121,18 @@ impl Swarm {
     /// Returns the world of this seed without running it.
     #[must_use]
     pub fn case(&self, seed: u64) -> Case {
-        let mut rng = SeededRng::seed_from_u64(seed ^ 0x5377_6172_6d00_0000);
+        let rng = SeededRng::seed_from_u64(seed ^ 0x5377_6172_6d00_0000);
+        let case = match self.mode {
+            Mode::Safety | Mode::Liveness => self.case_with_faults(seed, rng),
+            Mode::Stress => self.case_with_stress(seed, rng),
+        };
+        #[cfg(feature = "tokio")]
+        let case =
+            Case { config: WorldConfig { remote_clients: self.remote_clients, ..case.config }, ..case };
+        case
+    }
+
+    fn case_with_faults(&self, seed: u64, mut rng: SeededRng) -> Case {
         let config = draw_config(&mut rng);
         let clients = 1 + rng.below(4);
         let topology = Topology::of(&config, clients);
@@ -150,7 +166,7 @@ impl Swarm {
             _ => Duration::ZERO,
         };
         let final_faults = match self.mode {
-            Mode::Safety => FinalFaults::healed(draw_core(&mut rng, &topology, intact)),
+            Mode::Safety | Mode::Stress => FinalFaults::healed(draw_core(&mut rng, &topology, intact)),
             Mode::Liveness => FinalFaults::draw(&mut rng, &topology, intact),
         };
         let mut case = Case {
@@ -165,13 +181,27 @@ impl Swarm {
             final_faults,
             recovery_limit: PROGRESS_TIMEOUT,
             idle,
+            stress: None,
         };
         maintenance::draw(&mut rng, &topology, &mut case);
-        #[cfg(feature = "tokio")]
-        {
-            case.config.remote_clients = self.remote_clients;
-        }
         case
+    }
+
+    /// Draws a healthy ensemble, a few random clients, and a stress.
+    fn case_with_stress(&self, seed: u64, mut rng: SeededRng) -> Case {
+        let config = WorldConfig {
+            voters: if rng.chance(2, 3) { 3 } else { 5 },
+            observers: rng.below(2),
+            // No rare long delays: on a slow disk, each would be a hang.
+            disk_latency: Latency {
+                spread: Duration::from_micros(1 << rng.below(13)),
+                ..Latency::fixed(Duration::from_micros(100))
+            },
+            ..WorldConfig::default()
+        };
+        let (clients, stress) = (rng.below(3), Some(Stress::draw(&mut rng)));
+        let work_until = Time::ZERO + self.fault_duration;
+        Case { mode: self.mode, config, clients, work_until, stress, ..Case::quiet(seed) }
     }
 }
 
@@ -184,7 +214,11 @@ impl Case {
 
     /// Like [`run`](Self::run), but passes the new world to `prepare` first.
     pub(crate) fn run_watched(&self, keep: KeptEvents, prepare: impl FnOnce(&World)) -> SwarmReport {
-        let world = World::with(self.seed, WorldConfig { keep, ..self.config.clone() });
+        let mut config = WorldConfig { keep, ..self.config.clone() };
+        if let Some(stress) = self.stress {
+            stress.configure(self.seed, &mut config);
+        }
+        let world = World::with(self.seed, config);
         prepare(&world);
         // A panic is reported like any other failure, with its seed.
         let outcome = catch_unwind(AssertUnwindSafe(|| self.run_and_check(&world)));
@@ -195,6 +229,7 @@ impl Case {
             servers: (self.config.voters, self.config.observers),
             kinds: self.plan.kinds.clone(),
             final_faults: (self.mode == Mode::Liveness).then(|| self.final_faults.clone()),
+            stress: self.stress,
             virtual_time: world.now().since(Time::ZERO),
             counters: world.counters(),
             registers: *outcome.as_ref().unwrap_or(&RegisterCounters::default()),
@@ -216,6 +251,10 @@ impl Case {
         match self.mode {
             Mode::Safety => world.run(self.check_safety(world)),
             Mode::Liveness => world.run(self.check_liveness(world, working)),
+            Mode::Stress => {
+                let missing = || Failure::Misused("a case in stress mode needs a `stress`".to_owned());
+                world.run(self.stress.ok_or_else(missing)?.check(world))
+            }
         }??;
         world.check_registers()
     }

@@ -1,0 +1,129 @@
+//! The kinds of stress that disks and machines cause.
+
+use std::future::IntoFuture as _;
+use std::time::Duration;
+
+use quorate::client::ClientOptions;
+use quorate::types::ErrorCode;
+
+use super::{Outcome, RETURN_TIME, Trial, demand, is_serving, wait_until};
+use crate::machine::disk::SimDisk;
+use crate::{Fault, SimServer};
+
+/// How long an election and the first write after it may take.
+const ELECTION_TIME: Duration = Duration::from_secs(1);
+
+impl Trial<'_> {
+    pub(super) async fn slow_disks(&mut self) -> Outcome {
+        // A write waits for the sync in progress and for its own, at the leader and at the client's server.
+        let limit = self.world.inner().config.disk_latency.min * 8;
+        self.run_with_bystanders(limit, async {
+            self.world.sleep(Duration::from_secs(20)).await;
+            Ok(())
+        })
+        .await
+    }
+
+    pub(super) async fn hung_disk(&mut self) -> Outcome {
+        let (hung, config) = (self.any_server(), &self.world.inner().config);
+        let mut others = self.world.servers();
+        others.retain(|server| server.id() != hung.id());
+        let mut limit = config.timing.sync_timeout();
+        if hung.id() == self.leader.id() && self.rng.chance(1, 2) {
+            // Only a bare quorum follows the leader, so nothing is committed without its disk.
+            let cut = usize::try_from((config.voters - 1) / 2)?;
+            others.iter().take(cut).for_each(|other| hung.partition(other));
+            self.world.sleep(limit * 2).await;
+            limit = config.timing.tick * config.timing.init_limit + config.timing.notification_max;
+        }
+        let others: Vec<_> = others.iter().map(SimServer::id).collect();
+        let client = self.world.process().client_of(&others, self.world.client_options());
+        client.connected().await?;
+        hung.hang_disk();
+        let began = self.world.now();
+        let write = || client.create("/after-", "").sequential().into_future();
+        self.with_timeout(limit + ELECTION_TIME, "the first write", write()).await??;
+        let left = (limit + ELECTION_TIME).saturating_sub(self.world.now().since(began));
+        wait_until(self.world, "the server with the hung disk to stop serving", left, || !is_serving(&hung))
+            .await?;
+        self.with_timeout(RETURN_TIME, "the next write", write()).await??;
+        hung.rejoin();
+        hung.repair_disk();
+        self.await_caught_up(&hung).await
+    }
+
+    pub(super) async fn full_disks(&mut self) -> Outcome {
+        let (server, len) = (self.any_server().id(), self.between(500, 4_000));
+        let client = self.client_of(server);
+        client.create("/first", "").await?;
+        for server in self.world.servers() {
+            self.world.apply(Fault::DiskFull(server.id(), self.rng.below(20_000)));
+        }
+        let fill = async {
+            loop {
+                if let Err(error) = client.create("/value-", vec![1; len]).sequential().await {
+                    return error;
+                }
+            }
+        };
+        let refusal = self.with_timeout(RETURN_TIME, "filling the disks", fill).await?;
+        demand(refusal.is(ErrorCode::DiskFull), || format!("a write failed: {refusal}"))?;
+        self.with_timeout(RETURN_TIME, "a delete", client.delete("/first").into_future()).await??;
+        self.check_leader_stays()
+    }
+
+    pub(super) async fn flipped_bit(&mut self) -> Outcome {
+        let (damaged, client) = (self.any_server(), self.world.client());
+        client.connected().await?;
+        self.world.apply(Fault::MemoryFlip(damaged.id()));
+        // States are compared only after a change. `NodeRuns` fails if another server stops.
+        self.with_timeout(RETURN_TIME, "a write", client.create("/after", "").into_future()).await??;
+        wait_until(self.world, "the damaged server to stop", RETURN_TIME, || !damaged.is_running()).await?;
+        damaged.restart();
+        self.await_caught_up(&damaged).await
+    }
+
+    pub(super) async fn damaged_snapshots(&mut self) -> Outcome {
+        let client = self.client_of(self.leader.id());
+        self.learner.crash();
+        for _ in 0..self.between(100, 200) {
+            client.create("/value-", "").sequential().await?;
+        }
+        self.world.sleep(Duration::from_millis(self.rng.below(1_000))).await;
+        let disk = self.disk_of(&self.leader)?;
+        for name in disk.files().iter().filter(|name| name.starts_with("snapshot-")) {
+            let len = disk.contents(name).map_or(1, |file| file.len() as u64);
+            disk.flip_bit(name, self.rng.below(len), 0);
+        }
+        self.learner.restart();
+        self.await_caught_up(&self.learner).await?;
+        self.check_leader_stays()
+    }
+
+    pub(super) async fn late_leader(&mut self) -> Outcome {
+        let (process, session_timeout) = (self.world.process(), Duration::from_secs(2));
+        let holder = process.client_with(ClientOptions { session_timeout, ..self.world.client_options() });
+        holder.create("/lock", "").ephemeral().await?;
+        process.cut_off();
+        // The leader does not count its own delays against a session, but only for one more timeout.
+        let deadline = self.world.now() + session_timeout * 4;
+        while self.world.now() < deadline {
+            self.leader.pause();
+            self.world.sleep(Duration::from_millis(210 + self.rng.below(200))).await;
+            self.leader.resume();
+            self.world.sleep(Duration::from_millis(10)).await;
+        }
+        let lock = self.client_of(self.leader.id()).exists("/lock").await?;
+        demand(lock.is_none(), || {
+            format!("a session is alive {:?} after its client died", session_timeout * 4)
+        })?;
+        self.check_leader_stays()
+    }
+
+    pub(super) fn disk_of(&self, server: &SimServer) -> Outcome<SimDisk> {
+        Ok(self
+            .world
+            .with_machine(server.id(), |machine| machine.disk.clone())
+            .ok_or("there is no such server")?)
+    }
+}

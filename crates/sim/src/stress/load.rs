@@ -1,0 +1,156 @@
+//! The kinds of stress that clients cause.
+
+use std::future::IntoFuture as _;
+use std::time::Duration;
+
+use futures::future::{Either, join, select, try_join, try_join_all};
+
+use quorate::client::Client;
+use quorate::peer::Role;
+use quorate::types::{Acl, CreateMode, ErrorCode, Lifetime, Write};
+
+use super::{Outcome, RETURN_TIME, Trial, demand, is_serving, wait_until};
+use crate::{Fault, LinkFaults};
+
+/// How long a small write may wait, beyond the transfer of a large one.
+const SMALL_WRITE_TIME: Duration = Duration::from_millis(250);
+
+impl Trial<'_> {
+    pub(super) async fn large_write(&mut self, bytes_per_milli: u64) -> Outcome {
+        let (server, len) = (self.any_server().id(), self.between(100_000, 1 << 20));
+        // The write is transmitted to the leader, from there to the followers, and to observers once it is committed.
+        let ways = 1 + u64::from(server != self.leader.id()) + self.world.inner().config.observers.min(1);
+        let limit = Duration::from_millis(ways * len as u64 / bytes_per_milli) + SMALL_WRITE_TIME;
+        let writer = self.client_of(server);
+        self.run_with_bystanders(limit, async {
+            self.with_timeout(limit, "the large write", writer.create("/large", vec![1; len]).into_future())
+                .await??;
+            Ok(())
+        })
+        .await
+    }
+
+    pub(super) async fn overload(&mut self, bytes_per_milli: u64) -> Outcome {
+        // Few large values, or many small ones.
+        let len = 100 << self.between(0, 10);
+        let lanes = (1_000_000 / len).clamp(10, 100);
+        // A leader takes the requests of a learner in batches, which must fit into `Limits::outstanding`.
+        let mut servers = vec![self.learner.id(); self.between(1, 3)];
+        servers.extend(vec![self.leader.id(); self.between(0, 7)]);
+        let clients: Vec<_> = servers.into_iter().map(|server| self.client_of(server)).collect();
+        // A small write waits at most for the transfer of all others, to the leader and from it.
+        let limit = Duration::from_millis(2 * (clients.len() * lanes * (len + 100)) as u64 / bytes_per_milli);
+        self.run_with_bystanders(limit + SMALL_WRITE_TIME, async {
+            try_join_all(clients.iter().map(|client| overwrite(client, len, lanes, 1))).await.map(drop)
+        })
+        .await
+    }
+
+    pub(super) async fn expensive_requests(&mut self) -> Outcome {
+        let server = self.any_server().id();
+        let (client, multi_len, multis) =
+            (self.client_of(server), self.between(100, 2_000), self.between(10, 150));
+        let ephemerals = |count| {
+            let (acl, mode) = (Acl::open(), CreateMode { lifetime: Lifetime::Ephemeral, sequential: true });
+            Write::Multi(vec![Write::Create { path: "/many/".into(), data: None, acl, mode }; count])
+        };
+        self.run_with_bystanders(SMALL_WRITE_TIME, async {
+            client.create("/many", "").await?;
+            for _ in 0..multis {
+                client.write(ephemerals(10)).await?;
+            }
+            for write in [ephemerals(multi_len), Write::DeleteTree { path: "/many".into(), limit: u32::MAX }]
+            {
+                match client.write(write).await {
+                    Err(error) if !error.is(ErrorCode::TooExpensive) => return Err(error.into()),
+                    _ => {}
+                }
+            }
+            Ok(client.close().await?)
+        })
+        .await
+    }
+
+    pub(super) async fn large_values(&mut self) -> Outcome {
+        let (server, len) = (self.any_server().id(), self.between(5_000, 20_000));
+        let client = self.client_of(server);
+        let config = &self.world.inner().config;
+        // For each snapshot that is kept, and for the next one: the log before it, and the snapshot itself.
+        let interval = config.limits.snapshot_len + config.files.segment_len + 4 * len as u64;
+        let limit = (config.files.snapshots_kept as u64 + 2) * interval + config.files.reserve;
+        let writes = async {
+            let path = client.create("/large", "").await?.path;
+            for _ in 0..3 * limit / len as u64 {
+                client.set(&path, vec![1; len]).await?;
+                self.world.sleep(Duration::from_millis(100)).await;
+            }
+            Ok(())
+        };
+        self.run_with_bystanders(SMALL_WRITE_TIME, writes).await?;
+        self.world.servers().iter().try_for_each(|server| {
+            let disk = self.disk_of(server)?;
+            let used: usize =
+                disk.files().iter().filter_map(|name| disk.contents(name)).map(|file| file.len()).sum();
+            demand(used as u64 <= limit, || {
+                format!("S{} uses {used} bytes; the limit is {limit}", server.id())
+            })
+        })
+    }
+
+    pub(super) async fn broken_connection(&mut self) -> Outcome {
+        let (count, process) = (self.between(10, 300), self.world.process());
+        let pauses: Vec<_> = (0..5).map(|_| Duration::from_micros(self.rng.below(20_000))).collect();
+        let client = process.client();
+        client.create("/many", "").await?;
+        let creates = (0..count).map(|number| client.create(format!("/many/{number}"), "").into_future());
+        let breaks = async {
+            for pause in pauses {
+                self.world.sleep(pause).await;
+                process.disconnect();
+            }
+        };
+        // A create that was executed twice would fail, because its node exists.
+        self.with_timeout(RETURN_TIME, "the writes", join(try_join_all(creates), breaks)).await?.0?;
+        Ok(())
+    }
+
+    pub(super) async fn returning_server(&mut self) -> Outcome {
+        let (leader, learner) = (self.leader.clone(), self.learner.clone());
+        let is_follower = learner.status().is_some_and(|status| status.role == Role::Following);
+        // The load is up to 640 writes or 4 MB a second, and the server misses more than 300 of them.
+        let slow = LinkFaults { bytes_per_milli: self.between(2_400, 2_800) as u64, ..LinkFaults::default() };
+        let (client, down) = (self.client_of(leader.id()), Duration::from_millis(650 + self.rng.below(100)));
+        // The leader slows down only for a follower, and only until the last 1 MiB of the log is in flight to it.
+        let is_close = || {
+            let both = leader.status().zip(learner.status());
+            !is_follower
+                || both
+                    .is_some_and(|(leader, learner)| leader.logged.as_u64() <= learner.logged.as_u64() + 220)
+        };
+        let restart = async {
+            learner.crash();
+            self.world.apply(Fault::Link(leader.id(), learner.id(), slow));
+            self.world.sleep(down).await;
+            learner.restart();
+            let catches_up = wait_until(self.world, "the follower to catch up", RETURN_TIME, is_close);
+            let serves = wait_until(self.world, "the server to serve", RETURN_TIME, || is_serving(&learner));
+            try_join(catches_up, serves).await.map(drop)
+        };
+        let (Either::Left((done, _)) | Either::Right((done, _))) =
+            select(Box::pin(restart), Box::pin(overwrite(&client, 6_400, 64, usize::MAX))).await;
+        done?;
+        self.check_leader_stays()
+    }
+}
+
+/// Overwrites a new node with `len` bytes, in `lanes` concurrent sequences of `times` writes each.
+async fn overwrite(client: &Client, len: usize, lanes: usize, times: usize) -> Outcome {
+    let path = client.create("/value-", "").sequential().await?.path;
+    let lane = |_| async {
+        for _ in 0..times {
+            client.set(&path, vec![1; len]).await?;
+        }
+        Ok(())
+    };
+    try_join_all((0..lanes).map(lane)).await.map(drop)
+}

@@ -1,0 +1,243 @@
+//! Heavy load and faults that an ensemble must absorb, each with a limit on what other clients may notice.
+//!
+//! The other modes inject so many faults at once that any election or delay may be justified. Here there is one cause, so
+//! the limits can be tight. The seed draws its size, its time and the server that it hits.
+
+mod faults;
+mod load;
+
+use std::cell::Cell;
+use std::error::Error;
+use std::future::{Future, IntoFuture as _};
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::{try_join, try_join_all};
+use serde::{Deserialize, Serialize};
+use strum::VariantArray;
+
+use quorate::client::{Client, ClientOptions};
+use quorate::types::{Epoch, SeededRng, ServerId};
+
+use crate::{CoveragePoint, Failure, Latency, LinkFaults, SimServer, World, WorldConfig};
+
+/// A load or a fault for [`Mode::Stress`](crate::Mode::Stress), with the limits that the ensemble must keep.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, VariantArray)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Stress {
+    /// One write takes seconds on slow links. Other writes wait only for its transfer.
+    LargeWrite,
+    /// Clients send more than the links carry. They are slowed down, and none is refused.
+    Overload,
+    /// A client sends huge multis and closes a session with many ephemerals. Other writes wait only briefly.
+    ExpensiveRequests,
+    /// A client overwrites a large value again and again. The directories stay small.
+    LargeValues,
+    /// The connection of a client with many writes in flight breaks. It receives the answers to all of them.
+    BrokenConnection,
+    /// A server restarts under a load that is too much for its link. It serves again, and a follower catches up.
+    ReturningServer,
+    /// Every write to every disk takes up to four seconds. The leader stays, and writes are committed.
+    SlowDisks,
+    /// The disk of one server hangs. That server stops serving, and the others continue.
+    HungDisk,
+    /// All disks become full. Writes that add data are refused, and deletes are executed.
+    FullDisks,
+    /// A bit flips in the memory of one server. It stops alone, and recovers with a restart.
+    FlippedBit,
+    /// The leader's snapshots are damaged when a follower needs one. The follower still catches up.
+    DamagedSnapshots,
+    /// The leader is paused again and again, each time briefly. The session of a dead client still expires.
+    LateLeader,
+}
+
+/// How long a new ensemble may take to serve, even with slow disks.
+const START_TIME: Duration = Duration::from_secs(60);
+
+/// How long a restarted server may take to serve again.
+const RETURN_TIME: Duration = Duration::from_secs(5);
+
+type Outcome<T = ()> = Result<T, Box<dyn Error>>;
+
+impl Stress {
+    pub(crate) fn draw(rng: &mut SeededRng) -> Self {
+        pick(rng, Self::VARIANTS).unwrap_or(Self::LargeWrite)
+    }
+
+    /// Sets the limits and latencies that this stress needs. Small limits keep the worlds small.
+    pub(crate) fn configure(self, seed: u64, config: &mut WorldConfig) {
+        let rng = &mut SeededRng::seed_from_u64(seed);
+        let WorldConfig { limits, disk_latency, files, work_time, .. } = config;
+        match self {
+            Self::Overload => limits.outstanding = 512,
+            Self::ExpensiveRequests => {
+                (limits.request_work, limits.deletions_per_step) = (300, 20);
+                *work_time = Duration::from_micros(20 + rng.below(80));
+            }
+            Self::LargeValues => (limits.snapshot_len, files.segment_len) = (32_768 << rng.below(3), 16_384),
+            Self::ReturningServer => {
+                (limits.outstanding, limits.snapshot_chunk) = (256, 65_536);
+                *disk_latency = Latency::fixed(Duration::from_millis(20));
+            }
+            Self::SlowDisks => disk_latency.min = Duration::from_millis(400 + rng.below(2_600)),
+            Self::FullDisks => files.reserve = 65_536 << rng.below(2),
+            Self::DamagedSnapshots => (limits.snapshot_every, limits.log_window) = (10 + rng.below(20), 4),
+            _ => {}
+        }
+    }
+
+    /// Applies this stress to a healthy world. Does nothing with fewer than three voters, which tolerate no fault.
+    pub(crate) async fn check(self, world: &World) -> Result<(), Failure> {
+        if world.inner().config.voters < 3 {
+            return Ok(());
+        }
+        self.apply(world).await.map_err(|error| Failure::Violated {
+            at: world.now(),
+            invariant: "StaysAlive",
+            what: format!("{self:?}: {error}"),
+        })
+    }
+
+    async fn apply(self, world: &World) -> Outcome {
+        let mut rng = world.fork_rng();
+        // Links are slow from the start, because changing a link loses its frames in flight.
+        let bytes_per_milli = match self {
+            // From 1 to 10 Mbit/s.
+            Self::LargeWrite => 125 + rng.below(1_126),
+            Self::Overload => 1_000 + rng.below(3_000),
+            _ => 0,
+        };
+        world.network().set_all_faults(LinkFaults { bytes_per_milli, ..LinkFaults::default() });
+        let mut trial = Trial::start(world, rng).await?;
+        match self {
+            Self::LargeWrite => trial.large_write(bytes_per_milli).await,
+            Self::Overload => trial.overload(bytes_per_milli).await,
+            Self::ExpensiveRequests => trial.expensive_requests().await,
+            Self::LargeValues => trial.large_values().await,
+            Self::BrokenConnection => trial.broken_connection().await,
+            Self::ReturningServer => trial.returning_server().await,
+            Self::SlowDisks => trial.slow_disks().await,
+            Self::HungDisk => trial.hung_disk().await,
+            Self::FullDisks => trial.full_disks().await,
+            Self::FlippedBit => trial.flipped_bit().await,
+            Self::DamagedSnapshots => trial.damaged_snapshots().await,
+            Self::LateLeader => trial.late_leader().await,
+        }
+    }
+}
+
+/// A world in which all servers serve, and its state before the stress.
+struct Trial<'a> {
+    world: &'a World,
+    rng: SeededRng,
+    leader: SimServer,
+    /// A random follower or observer.
+    learner: SimServer,
+    epoch: Option<Epoch>,
+    link_resets: u64,
+}
+
+impl<'a> Trial<'a> {
+    async fn start(world: &'a World, mut rng: SeededRng) -> Outcome<Self> {
+        let all_serve = || world.servers().iter().all(is_serving);
+        wait_until(world, "all servers to serve", START_TIME, all_serve).await?;
+        world.sleep(Duration::from_millis(rng.below(1_000))).await;
+        let leader = world.leader().await;
+        let learners: Vec<_> =
+            world.servers().into_iter().filter(|server| server.id() != leader.id()).collect();
+        let learner = pick(&mut rng, &learners).ok_or("there is no learner")?;
+        let (epoch, link_resets) = (epoch_of(&leader), world.hits(CoveragePoint::LinkReset));
+        Ok(Self { world, rng, leader, learner, epoch, link_resets })
+    }
+
+    /// Returns the leader or the learner, at random.
+    fn any_server(&mut self) -> SimServer {
+        if self.rng.chance(1, 2) { self.leader.clone() } else { self.learner.clone() }
+    }
+
+    fn between(&mut self, least: usize, most: usize) -> usize {
+        least + usize::try_from(self.rng.below((most - least + 1) as u64)).unwrap_or(0)
+    }
+
+    fn client_of(&self, server: ServerId) -> Client {
+        let options =
+            ClientOptions { session_timeout: Duration::from_secs(30), ..self.world.client_options() };
+        self.world.process().client_of(&[server], options)
+    }
+
+    /// Awaits `future` for at most `limit`.
+    async fn with_timeout<T>(
+        &self,
+        limit: Duration,
+        what: &str,
+        future: impl Future<Output = T>,
+    ) -> Outcome<T> {
+        Ok(self
+            .world
+            .timeout(limit, future)
+            .await
+            .ok_or_else(|| format!("{what} took more than {limit:?}"))?)
+    }
+
+    /// Runs `work` while a client of each server sends small writes. Checks that none of these takes longer than `limit`,
+    /// and that the leader and all links stay.
+    async fn run_with_bystanders(&self, limit: Duration, work: impl Future<Output = Outcome>) -> Outcome {
+        let servers = self.world.servers();
+        let clients: Vec<_> = servers.iter().map(|server| self.client_of(server.id())).collect();
+        let creates =
+            clients.iter().map(|client| client.create("/bystander-", "").sequential().into_future());
+        let nodes = self.with_timeout(START_TIME, "the first writes", try_join_all(creates)).await??;
+        let is_done = &Cell::new(false);
+        let bystanders = clients.iter().zip(&nodes).map(|(client, node)| async move {
+            while !is_done.get() {
+                let write = client.set(&node.path, "x").into_future();
+                self.with_timeout(limit, "the write of another client", write).await??;
+                self.world.sleep(Duration::from_millis(100)).await;
+            }
+            Ok(())
+        });
+        try_join(work.inspect(|_| is_done.set(true)), try_join_all(bystanders)).await?;
+        self.check_leader_stays()?;
+        let resets = self.world.hits(CoveragePoint::LinkReset) - self.link_resets;
+        demand(resets == 0, || format!("{resets} links between servers were reset"))
+    }
+
+    fn check_leader_stays(&self) -> Outcome {
+        let stays = is_serving(&self.leader) && epoch_of(&self.leader) == self.epoch;
+        demand(stays, || format!("S{} has lost its leadership", self.leader.id()))
+    }
+
+    /// Waits until `server` serves and has applied all that is committed now.
+    async fn await_caught_up(&self, server: &SimServer) -> Outcome {
+        let committed = self.world.counters().last_committed;
+        let is_synced =
+            || server.status().is_some_and(|status| status.serving && status.applied >= committed);
+        wait_until(self.world, &format!("S{} to catch up", server.id()), RETURN_TIME, is_synced).await
+    }
+}
+
+async fn wait_until(world: &World, what: &str, limit: Duration, is_done: impl Fn() -> bool) -> Outcome {
+    let deadline = world.now() + limit;
+    while !is_done() {
+        demand(world.now() < deadline, || format!("waited more than {limit:?} for {what}"))?;
+        world.sleep(Duration::from_millis(10)).await;
+    }
+    Ok(())
+}
+
+fn demand(holds: bool, otherwise: impl FnOnce() -> String) -> Outcome {
+    if holds { Ok(()) } else { Err(otherwise().into()) }
+}
+
+fn is_serving(server: &SimServer) -> bool {
+    server.status().is_some_and(|status| status.serving)
+}
+
+fn epoch_of(server: &SimServer) -> Option<Epoch> {
+    server.status().map(|status| status.epoch)
+}
+
+fn pick<T: Clone>(rng: &mut SeededRng, items: &[T]) -> Option<T> {
+    items.get(usize::try_from(rng.below(items.len() as u64)).ok()?).cloned()
+}
