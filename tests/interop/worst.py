@@ -184,6 +184,12 @@ def events(session, number):
     return [] if number % 10 else sets(session, number)
 
 
+def smaller_events(session, number):
+    """The same with multis of which several are in flight at once."""
+    session.call("add_watch", "/", 1)
+    return [] if number % 10 else [request("multi", [("set", own(session, number), b"x", -1)] * 200)]
+
+
 def watched_ancestors(session, number):
     """Each ancestor of a node with a very long path has a recursive watch."""
     if number % 10:
@@ -312,5 +318,5 @@ KINDS = [
     nothing, quotas, creates, sets, set_others, sequences, fails_last, too_expensive, checks, large_data, long_acls, depths, lists, counts,
     multi_reads, large_reads, ephemerals, many_watches, short_watches, long_watches, deep_watches, events, hidden_events,
     hidden_by_turns, hidden_deletes, long_names, long_ephemerals, long_networks, closings, containers, credentials,
-    watched_ancestors, crowd, crowd_on_nodes,
+    smaller_events, watched_ancestors, crowd, crowd_on_nodes,
 ]  # fmt: skip

@@ -4,21 +4,33 @@
 //! server keeps only about one expensive write of its clients [in flight](super::super::clients::expensive_in_flight).
 //! The leader receives the expensive writes of all servers, and proposes them one after the other. Meanwhile, small
 //! writes of other clients overtake the expensive ones that wait.
+//!
+//! A multi can cost a follower more than the leader, because of the watches of its clients. Several multis could then
+//! pile up at a follower that the quorum does not need. So the next expensive write also waits a moment for all
+//! followers.
 
 use std::collections::VecDeque;
 use std::collections::btree_map::{BTreeMap, Entry};
+use std::time::Duration;
 
-use crate::types::{ClientId, ServerId, Zxid, pop_front_if};
+use crate::types::{ClientId, ServerId, Time, Write, Zxid, pop_front_if};
+use crate::zab::Zab;
 
 use super::super::Limits;
 use super::super::leader_messages::{ForwardedWrite, LeaderRequest};
 use super::super::size::{MIN_EXPENSIVE, check_write_size, expensive_cost};
+
+/// How long a multi waits for the slowest follower. It sets no timer: the next heartbeat at the latest ends the wait.
+const FOLLOWER_WAIT: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
 pub(super) struct ExpensiveQueue {
     /// Expensive writes that are proposed but not applied, and their costs.
     proposed: VecDeque<(Zxid, u64)>,
     cost: u64,
+    /// Expensive multis that some follower has not acknowledged, with the times of their proposals and their costs.
+    unacknowledged: VecDeque<(Zxid, Time, u64)>,
+    unacknowledged_cost: u64,
     /// Writes that wait, and later requests of the same clients.
     waiting: VecDeque<WaitingRequest>,
     /// The total size of the waiting requests in bytes.
@@ -38,7 +50,7 @@ struct WaitingRequest {
 
 impl ExpensiveQueue {
     fn has_capacity(&self, limits: &Limits) -> bool {
-        self.cost < (limits.request_work / 2).max(1)
+        self.cost.max(self.unacknowledged_cost) < (limits.request_work / 2).max(1)
     }
 
     /// Returns the request if it can be handled now. Otherwise queues it: because it is expensive and others are in
@@ -82,10 +94,26 @@ impl ExpensiveQueue {
     }
 
     /// Records a proposed write with its cost.
-    pub(super) fn proposed(&mut self, zxid: Zxid, cost: u64) {
-        if cost >= MIN_EXPENSIVE {
-            self.proposed.push_back((zxid, cost));
-            self.cost += cost;
+    pub(super) fn proposed(&mut self, now: Time, zxid: Zxid, write: &Write, cost: u64) {
+        if cost < MIN_EXPENSIVE {
+            return;
+        }
+        self.proposed.push_back((zxid, cost));
+        self.cost += cost;
+        if matches!(write, Write::Multi(_)) {
+            self.unacknowledged.push_back((zxid, now, cost));
+            self.unacknowledged_cost += cost;
+        }
+    }
+
+    /// Stops waiting for the multis that all followers have acknowledged, and for those that have waited long enough.
+    pub(super) fn check_followers(&mut self, now: Time, zab: &Zab) {
+        let is_done = |&(zxid, since, _): &(Zxid, Time, u64)| {
+            let mut followers = zab.learners().filter(|learner| learner.voting && learner.synced);
+            since + FOLLOWER_WAIT <= now || followers.all(|follower| follower.acknowledged >= zxid)
+        };
+        while let Some((.., cost)) = pop_front_if(&mut self.unacknowledged, is_done) {
+            self.unacknowledged_cost -= cost;
         }
     }
 

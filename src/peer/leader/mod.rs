@@ -115,6 +115,7 @@ impl Leader {
 
     /// Removes and returns the next request from the queue of expensive writes, if it can be handled now.
     pub(super) fn next_expensive(&mut self, core: &Core) -> Option<(ServerId, LeaderRequest)> {
+        self.expensive.check_followers(core.now.time, &core.zab);
         if self.has_epoch(core) { self.expensive.next(&core.config.limits) } else { None }
     }
 

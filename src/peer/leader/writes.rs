@@ -52,7 +52,7 @@ impl Leader {
             let prepared = check_write_size(&write, &caller.identities)
                 .and_then(|_| check_protected(core, &caller, &write))
                 .and_then(|()| tree.prepare(&mut self.outstanding, &caller, zxid, core.now.wall, &write));
-            self.expensive.proposed(zxid, cost.max(tree.visits() - visits));
+            self.expensive.proposed(core.now.time, zxid, &write, cost.max(tree.visits() - visits));
             prepared.unwrap_or_else(Txn::Refused)
         };
         self.propose(core, zxid, session, Some(Origin { server: from, client, number }), request, txn);

@@ -1,5 +1,7 @@
 //! Which requests are expensive, and expensive writes from clients of several servers.
 
+use std::time::Duration;
+
 use super::cluster::{Cluster, set, sid, write};
 use crate::peer::{Answer, Peer, ReadLevel, Request, WatchRequest};
 use crate::types::{
@@ -53,6 +55,26 @@ fn small_write_passes_waiting_expensive_writes() {
     let small = place(&cluster, other, small);
     let passed = large.iter().filter(|(client, tag)| place(&cluster, *client, *tag) > small).count();
     assert_eq!(passed, 2);
+}
+
+#[test]
+fn expensive_multi_waits_a_moment_for_the_slowest_follower() {
+    let mut cluster = cluster();
+    let leader = cluster.leader().unwrap();
+    let (client, other) = (cluster.connect(leader), cluster.connect(leader));
+    cluster.create(client, "/a", CreateMode::PERSISTENT);
+    let wait = |cluster: &mut Cluster, client, request| {
+        let began = cluster.now;
+        cluster.ask(client, request).unwrap();
+        cluster.now.since(began)
+    };
+    let moment = Duration::from_millis(50);
+    assert!((0..3).all(|_| wait(&mut cluster, client, large("/a")) < moment));
+    cluster.hang_disk([1, 2].map(sid).into_iter().find(|server| *server != leader).unwrap());
+    assert!(wait(&mut cluster, client, large("/a")) < moment);
+    assert!(wait(&mut cluster, other, write(set("/a", "y"))) < moment);
+    let waited = wait(&mut cluster, client, large("/a"));
+    assert!(moment < waited && waited < moment * 5, "{waited:?}");
 }
 
 #[test]
