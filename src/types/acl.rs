@@ -91,8 +91,9 @@ impl Acl {
         };
         let is_allowed = match self.index() {
             Some(index) => {
+                let mut candidates = caller.iter().zip(keys).filter(|(_, key)| index.may_match(*key));
                 index.permits_anyone(wanted)
-                    || caller.iter().zip(keys).any(|(identity, key)| index.permits(wanted, identity, key))
+                    || candidates.any(|(identity, key)| index.permits(wanted, identity, key))
             }
             None => self.0.all.iter().any(allows),
         };

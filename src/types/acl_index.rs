@@ -34,6 +34,10 @@ pub(super) struct AclIndex {
     exact: HashTable<IndexedIdentity>,
     /// Seeded differently on each server, so that nobody can construct identities that collide in `exact`.
     hasher: DefaultHashBuilder,
+    /// A bit for each identity in `exact`. It saves most look-ups of identities that are not there.
+    filter: [u64; 4],
+    /// Selects an identity's bit. Odd, and random like `hasher`.
+    filter_seed: u64,
     /// Sorted. So each network comes after all networks that contain it.
     networks: Vec<IndexedNetwork>,
 }
@@ -56,6 +60,7 @@ impl AclIndex {
     /// Creates the index of the ACL with these entries.
     pub(super) fn new<'a>(entries: impl Iterator<Item = (&'a Identity, Permissions)>) -> Self {
         let (mut index, mut networks) = (Self::default(), Vec::new());
+        index.filter_seed = index.hasher.hash_one(0) | 1;
         for (identity, permissions) in entries {
             match &*identity.scheme {
                 "world" if identity.is_anyone() => index.anyone |= permissions,
@@ -77,11 +82,27 @@ impl AclIndex {
 
     fn add_exact(&mut self, identity: &Identity, permissions: Permissions) {
         let (hash, hasher) = (hash(identity), &self.hasher);
+        let (word, bit) = self.filter_position(hash);
+        self.filter.get_mut(word).into_iter().for_each(|word| *word |= bit);
         let is_same = |known: &IndexedIdentity| known.hash == hash && known.identity == *identity;
         self.exact
             .entry(hasher.hash_one(hash), is_same, |known| hasher.hash_one(known.hash))
             .and_modify(|known| known.permissions |= permissions)
             .or_insert_with(|| IndexedIdentity { hash, identity: identity.clone(), permissions });
+    }
+
+    /// Returns the word of the filter for this hash, and the mask of its bit.
+    const fn filter_position(&self, hash: u64) -> (usize, u64) {
+        let position = hash.wrapping_mul(self.filter_seed) >> 56;
+        ((position / 64) as usize, 1 << (position % 64))
+    }
+
+    /// Returns `false` if no entry can match the identity with this key.
+    #[inline]
+    pub(super) fn may_match(&self, key: IdentityKey) -> bool {
+        let IdentityKey::Hash(hash) = key else { return true };
+        let (word, bit) = self.filter_position(hash);
+        self.filter.get(word).is_some_and(|word| word & bit != 0)
     }
 
     /// Returns whether everyone may do any of `wanted`.
