@@ -69,6 +69,7 @@ const INVARIANTS = {
   ReplicaEquality: 'Two servers at the same zxid must have the same state.',
   NodeRuns: 'A server may stop by itself only if its disk failed.',
   StableLeader: 'Without faults, the leader must stay the same.',
+  StaysAlive: 'One heavy load or fault may delay other clients only within a limit.',
   NoMessageStorm: 'Idle servers may send no more messages than heartbeats need.',
   BoundedQueues: 'Every queue must have a bound.',
   ExpiryLowerBound: 'A session may not expire before its timeout has passed.',
