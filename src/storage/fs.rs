@@ -12,7 +12,8 @@ use std::path::{Path, PathBuf};
 /// Implementations MUST follow these rules:
 ///
 /// 1. `rename` replaces an existing file of the new name. It is atomic, even if the power fails.
-/// 2. A removed file stays readable through handles that were opened before.
+/// 2. A removed file stays readable through handles that were opened before, until it is
+///    [shrunk](File::shrink_removed).
 pub trait FileSystem: Send + Sync {
     /// Creates an empty file for reading and writing. Fails with `AlreadyExists` if there is one.
     fn create_new(&self, name: &str) -> io::Result<Box<dyn File>>;
@@ -63,8 +64,8 @@ pub trait File: Send + Sync {
         Ok(self.len()? == 0)
     }
 
-    /// Frees up to `len` bytes at the end of a removed file, which nobody will read again. Returns whether more can be
-    /// freed. Does nothing if the file still has a name, such as a hard link in a backup.
+    /// Frees up to `len` bytes at the end of a removed file. Other handles can no longer read them. Returns whether
+    /// more can be freed. Does nothing if the file still has a name, such as a hard link in a backup.
     ///
     /// By default this does nothing, and the space is freed all at once when the file is closed.
     fn shrink_removed(&self, _len: u64) -> io::Result<bool> {

@@ -20,7 +20,8 @@ use super::super::Limits;
 use super::super::leader_messages::{ForwardedWrite, LeaderRequest};
 use super::super::size::{MIN_EXPENSIVE, check_write_size, expensive_cost};
 
-/// How long a multi waits for the slowest follower. It sets no timer: the next heartbeat at the latest ends the wait.
+/// How long the leader waits for the slowest follower to acknowledge a multi. There is no timer, so the wait may last
+/// until the next heartbeat after that.
 const FOLLOWER_WAIT: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
