@@ -360,17 +360,6 @@ impl Core {
         self.history.has_deliverable().then(|| self.now + STEP_GAP)
     }
 
-    /// Delivers entries up to `last`, as far as the budget of this step allows. Returns whether all of them are
-    /// delivered.
-    pub(super) fn deliver_up_to(&mut self, last: Zxid) -> bool {
-        while self.history.delivered() < last
-            && let Some(delivery) = self.next_delivery()
-        {
-            self.outputs.push_back(delivery);
-        }
-        self.history.delivered() >= last
-    }
-
     /// Groups `payloads` for messages of about `chunk` bytes each.
     pub(super) fn group_payloads(&self, payloads: Vec<Bytes>) -> Vec<Vec<Bytes>> {
         let mut groups: Vec<Vec<Bytes>> = Vec::new();

@@ -335,8 +335,14 @@ impl Zab {
                 return Some(output);
             }
             if !std::mem::take(&mut self.core.dirty) {
-                // Deliveries come last and one by one, so that no other output waits for them.
+                // Deliveries come last and one by one, so that no other output waits for them. The caller may take
+                // seconds to apply them all, and heartbeats must be answered meanwhile.
                 if let Some(delivery) = self.core.next_delivery() {
+                    self.core.dirty = match &self.role {
+                        RoleState::Leader(leader) => leader.was_waiting_for_delivery(&self.core),
+                        RoleState::Learner(learner) => learner.was_waiting_for_delivery(&self.core),
+                        RoleState::Idle => false,
+                    };
                     return Some(delivery);
                 }
                 if let RoleState::Leader(leader) = &mut self.role {
@@ -631,7 +637,9 @@ impl Zab {
             self.end_role(self.core.now);
             // Callers that wait for committed entries still get them. What exceeds the budget of this step follows
             // later.
-            let _all = self.core.deliver_up_to(Zxid::MAX);
+            while let Some(delivery) = self.core.next_delivery() {
+                self.core.outputs.push_back(delivery);
+            }
             match reason {
                 // The conflict becomes durable first, so that a restart does not forget it.
                 StepDownReason::Conflict(conflict) => self.core.persist_conflict(conflict),

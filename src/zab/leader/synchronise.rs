@@ -151,7 +151,7 @@ impl Leader {
         let tip = core.history.tip();
         core.history.set_committed(tip);
         // Without a recent snapshot this takes many steps, with heartbeats in between.
-        if !core.deliver_up_to(tip) {
+        if core.history.delivered() < tip {
             self.progress = core.now;
             return;
         }
@@ -167,6 +167,12 @@ impl Leader {
             }
         }
         core.outputs.push_back(ZabOutput::Established { epoch });
+    }
+
+    /// Returns whether the last delivered entry was the one that [`establish`](Self::establish) waited for.
+    pub(in super::super) fn was_waiting_for_delivery(&self, core: &Core) -> bool {
+        matches!(self.stage, LeaderStage::Synchronising { .. })
+            && core.history.delivered() == core.history.tip()
     }
 
     /// Sends entries that were read from the log to all learners that need them.

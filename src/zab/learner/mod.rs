@@ -289,7 +289,7 @@ impl Learner {
             // Replies can be older than UPTODATE if the leader has started its next epoch on this link.
             deliver_replies_before(&mut self.replies, core, committed);
         }
-        if self.up_to_date.take_if(|committed| core.deliver_up_to(*committed)).is_some() {
+        if self.up_to_date.take_if(|committed| *committed <= core.history.delivered()).is_some() {
             self.synced = true;
             self.attempts = 0;
             core.outputs.push_back(ZabOutput::Synced { epoch: self.epoch });
@@ -308,6 +308,12 @@ impl Learner {
             let message = link.numbered(core.now, Body::Forward { payloads });
             core.send(self.leader, message);
         }
+    }
+
+    /// Returns whether a reply or UPTODATE waited for the last delivered entry. It must be processed before the next one.
+    pub(super) fn was_waiting_for_delivery(&self, core: &Core) -> bool {
+        let reply = self.replies.front().map(|(barrier, _)| *barrier);
+        [reply, self.up_to_date].into_iter().flatten().any(|zxid| zxid <= core.history.delivered())
     }
 
     /// Notifies the leader that this server leaves.
@@ -426,7 +432,7 @@ struct ProtocolError(String);
 /// before it, and before everything that was committed later.
 fn deliver_replies_before(replies: &mut VecDeque<(Zxid, Bytes)>, core: &mut Core, end: Zxid) {
     while let Some((_, payload)) =
-        pop_front_if(replies, |(barrier, _)| *barrier < end && core.deliver_up_to(*barrier))
+        pop_front_if(replies, |(barrier, _)| *barrier < end && *barrier <= core.history.delivered())
     {
         core.outputs.push_back(ZabOutput::Replied { payload });
     }
