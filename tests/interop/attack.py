@@ -142,20 +142,32 @@ def bystander(port, stop, gaps):
     gaps.put((port, max(longest, time.monotonic() - last), writes, refused, lost))
 
 
+def bare_syncs(directory, stop, longest):
+    """Syncs a small file without any server. Reports the longest time, which shows the stalls of the machine itself."""
+    with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
+        while not stop.wait(0.02):
+            began = time.monotonic()
+            os.pwrite(file.fileno(), b"x" * 512, 0)
+            os.fdatasync(file.fileno())
+            longest.value = max(longest.value, time.monotonic() - began)
+
+
 class Bystanders:
-    """One bystander for each server, each in its own process."""
+    """One bystander for each server, and bare syncs for comparison, each in its own process."""
 
     def __init__(self, ensemble):
         self.ensemble, self.stop, self.gaps = ensemble, multiprocessing.Event(), multiprocessing.Queue()
         self.processes = [
             multiprocessing.Process(target=bystander, args=(port, self.stop, self.gaps)) for port in ensemble.clients
         ]
+        self.bare = multiprocessing.Value("d")
+        self.processes.append(multiprocessing.Process(target=bare_syncs, args=(ensemble.dir, self.stop, self.bare)))
         for process in self.processes:
             process.start()
 
     def report(self, what):
         self.stop.set()
-        found = sorted(self.gaps.get() for _ in self.processes)
+        found = sorted(self.gaps.get() for _ in self.ensemble.clients)
         for process in self.processes:
             process.join()
         found = {port: rest for port, *rest in found}
@@ -166,6 +178,7 @@ class Bystanders:
                 f"{lost} connections lost",
                 flush=True,
             )
+        print(f"{what}: a bare sync took up to {self.bare.value * 1000:.0f} ms", flush=True)
 
 
 def client_hello():
