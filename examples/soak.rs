@@ -3,6 +3,7 @@
 //! | flag | meaning |
 //! |---|---|
 //! | `--mode safety\|liveness\|stress` | what each world is checked for (safety) |
+//! | `--stress KIND` | stress mode with only the seeds that draw this kind, such as `HungDisk` |
 //! | `--seed S` | the first seed (1) |
 //! | `--seeds N` | how many seeds (100; unlimited if only `--minutes` is given) |
 //! | `--minutes M` | stop after this many minutes of real time |
@@ -86,6 +87,9 @@ fn main() -> ExitCode {
                         break;
                     }
                     let case = planned.clone().unwrap_or_else(|| swarm.case(options.first + index));
+                    if options.stress.is_some() && case.stress != options.stress {
+                        continue;
+                    }
                     let mut report = case.run(keep);
                     if options.twice {
                         let (first, second) = (report.hash, case.run(keep).hash);

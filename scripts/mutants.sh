@@ -6,8 +6,9 @@
 #   scripts/mutants.sh NAME…          runs only these
 #
 # A mutant is a patch in mutants/. The lines before its diff name the rule that it breaks and the invariants that this affects. With the
-# line `mode: liveness` or `mode: stress` it runs in that mode of the soak, with `patience: 4` four times as long as the others. The
-# simulator contains nothing made for a mutant: it is the same program with the same seeds, from 1. The unchanged sources must pass, before and after.
+# line `mode: liveness` it runs in that mode of the soak. With `stress: KIND` it runs in stress mode, without the seeds that draw another
+# kind. With `patience: 4` it runs four times as long as the others. The simulator contains nothing made for a mutant: it is the same program
+# with the same seeds, from 1. The unchanged sources must pass, before and after.
 #
 # Mutants that are not found are in mutants/unfound/, with the reasons in docs/mutants.md. They run only by name, as unfound/NAME.
 #
@@ -71,19 +72,27 @@ said_of() {
     echo "${value:-$3}"
 }
 
+# Prints the flags of the soak for a mutant.
+flags_of() {
+    local stress
+    stress=$(said_of "$1" stress '')
+    if [[ -n $stress ]]; then echo "--stress $stress"; else echo "--mode $(said_of "$1" mode safety)"; fi
+}
+
 # Runs seeds until one fails. Sets `tried`, `found` (empty if none) and `took`.
 hunt() {
-    local mode=$1 most=$2 limit=$3 line began=$EPOCHREALTIME pid
+    local flags most=$2 limit=$3 line began=$EPOCHREALTIME pid
+    read -ra flags <<<"$1"
     tried=0 found=
     # The program checks the time only between seeds; `timeout` ends a seed that never ends.
     timeout "$(awk "BEGIN { print int($limit * 60) + 60 }")" \
-        "$soak" --mode "$mode" --seed 1 --seeds "$most" --minutes "$limit" --jobs 1 --shrink 0 --verbose \
+        "$soak" "${flags[@]}" --seed 1 --seeds "$most" --minutes "$limit" --jobs 1 --shrink 0 --verbose \
         --out "$work/soak" >"$fifo" 2>&1 &
     pid=$!
     while IFS= read -r line; do
         case $line in
         'seed '*)
-            tried=$((tried + 1))
+            read -r _ tried _ <<<"$line"
             if [[ $line == *': FAILED '* ]]; then
                 found=${line##*': FAILED '}
                 kill "$pid" 2>/dev/null || true
@@ -111,17 +120,17 @@ row() { printf '| %-32s | %5s | %7s | %s |\n' "$1" "$2" "$3" "$(tr '|' '/' <<<"$
 
 # Checks that the unchanged sources pass. Otherwise a failure would not show that a mutant was found.
 unbroken() {
-    local mode modes
+    local flags
     build || { cat "$work/build.log" >&2; exit 1; }
-    modes=$({ echo safety; for name in "${all[@]}"; do said_of "$name" mode safety; done; } | sort -u)
-    for mode in $modes; do
-        hunt "$mode" "$baseline" 10
+    while read -r flags; do
+        # Only one of 25 seeds draws a given kind of stress.
+        if [[ $flags == --stress* ]]; then hunt "$flags" "$((baseline * 3))" 10; else hunt "$flags" "$baseline" 10; fi
         if [[ -n $found ]]; then
-            echo "the unchanged sources fail in $mode mode, seed $tried: $found" >&2
+            echo "the unchanged sources fail with $flags, seed $tried: $found" >&2
             exit 1
         fi
-        row "(none, $mode)" "$tried" "$took" "passes"
-    done
+        row "(none, ${flags#* })" "$tried" "$took" "passes"
+    done < <({ echo '--mode safety'; for name in "${all[@]}"; do flags_of "$name"; done; } | sort -u)
 }
 
 restore
@@ -140,7 +149,7 @@ for name in "${all[@]}"; do
             missed=$((missed + 1))
         else
             patience=$(said_of "$name" patience 1)
-            hunt "$(said_of "$name" mode safety)" "$((seeds * patience))" "$(awk "BEGIN { print $minutes * $patience }")"
+            hunt "$(flags_of "$name")" "$((seeds * patience))" "$(awk "BEGIN { print $minutes * $patience }")"
             if [[ -n $found ]]; then
                 row "$name" "$tried" "$took" "$found"
             else

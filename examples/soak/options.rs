@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use quorate_sim::Mode;
+use quorate_sim::{Mode, Stress};
 
 use super::evidence::{Evidence, moment};
 
@@ -13,6 +13,8 @@ use super::evidence::{Evidence, moment};
 pub struct Options {
     /// What each world is checked for.
     pub mode: Mode,
+    /// Seeds that draw another kind of stress are skipped.
+    pub stress: Option<Stress>,
     /// The first seed.
     pub first: u64,
     /// How many seeds to run; `None` for no limit.
@@ -53,6 +55,7 @@ pub enum Invocation {
 pub fn parse_args() -> Result<Invocation, String> {
     let mut options = Options {
         mode: Mode::Safety,
+        stress: None,
         first: 1,
         seeds: None,
         limit: None,
@@ -78,6 +81,11 @@ pub fn parse_args() -> Result<Invocation, String> {
                     "stress" => Mode::Stress,
                     other => return Err(format!("unknown mode {other}; use safety, liveness or stress")),
                 }
+            }
+            "--stress" => {
+                let kind = value()?;
+                let unknown = |_| format!("unknown stress {kind}; see docs/soak.md");
+                (options.mode, options.stress) = (Mode::Stress, Some(kind.parse().map_err(unknown)?));
             }
             "--seed" => options.first = number(&value()?)?,
             "--seeds" => options.seeds = Some(number(&value()?)?),

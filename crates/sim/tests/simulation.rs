@@ -150,13 +150,13 @@ fn healed_quorum_recovers_despite_permanent_faults_around_it() {
 fn healthy_ensemble_absorbs_every_kind_of_stress() {
     let swarm = Swarm::new(Mode::Stress);
     let mut kinds = Vec::new();
-    for case in (1..100).map(|seed| swarm.case(seed)) {
+    for case in (1..300).map(|seed| swarm.case(seed)) {
         if !kinds.contains(&case.stress) {
             kinds.push(case.stress);
             assert_eq!(swarm.run(case.seed).failure, None, "seed {}", case.seed);
         }
     }
-    assert_eq!(kinds.len(), 12);
+    assert_eq!(kinds.len(), 25);
 }
 
 #[test]

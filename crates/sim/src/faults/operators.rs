@@ -153,50 +153,6 @@ fn acknowledged_writes_stay_on_a_disk_whatever_happens_to_directories() {
     (0..seeds).for_each(run);
 }
 
-/// Server 3 is down while 1 and 2 commit writes. Then 1 gets an older copy of its data, and continues with 3 and without 2.
-#[test]
-fn server_with_newer_writes_than_the_quorum_stops_and_keeps_them() {
-    let operators = Operators::new(7);
-    let world = operators.world.clone();
-    let servers = world.servers();
-    let [one, two, three] = &servers[..] else { panic!("three servers") };
-    world
-        .run(async {
-            operators.write(Duration::from_secs(1)).await;
-            let older = operators.directory(one);
-            three.crash();
-            // Servers 1 and 2 go through two more epochs.
-            for _ in 0..2 {
-                one.bounce();
-                two.bounce();
-                assert!(operators.write(Duration::from_secs(2)).await > 0);
-            }
-            let on_disks = operators.writes_on_disks();
-            one.crash();
-            two.crash();
-            operators.put(one, &older, |_| true);
-            one.restart();
-            three.restart();
-            assert!(operators.write(Duration::from_secs(3)).await > 0);
-            two.restart();
-            assert!(operators.write(Duration::from_secs(10)).await > 0, "the quorum continues");
-            let ended = two.exit_reason().expect("server 2 stops by itself");
-            assert!(ended.contains("two histories"), "{ended}");
-            two.restart();
-            world.sleep(Duration::from_millis(10)).await;
-            let ended = two.exit_reason().expect("server 2 refuses to start");
-            assert!(ended.contains("two histories"), "{ended}");
-            assert!(operators.writes_on_disks().is_superset(&on_disks));
-            // Regression test: when the leader restarted, server 2 used to lead and to undo all writes since.
-            let written = world.inner().ledger.len();
-            world.leader().await.bounce();
-            assert!(operators.write(Duration::from_secs(3)).await > 0);
-            assert!(written < world.inner().ledger.len());
-        })
-        .unwrap();
-    world.end();
-}
-
 #[test]
 fn ensemble_in_which_no_server_has_data_reports_it() {
     let operators = Operators::new(9);

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use serde::{Deserialize, Serialize};
 
 use quorate::node::Node;
-use quorate::peer::Ensemble;
+use quorate::peer::{Ensemble, Timing};
 use quorate::storage::{FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy, Storage, StorageError};
 use quorate::types::{ClusterId, SeededRng, ServerId, VersionRange};
 
@@ -29,6 +29,8 @@ pub(crate) struct Machine {
     pub(crate) release: Option<(VersionRange, u16)>,
     /// The configured ensemble, if it differs from the world's.
     pub(crate) ensemble: Option<Ensemble>,
+    /// The configured timing, if it differs from the world's.
+    pub(crate) timing: Option<Timing>,
     pub(crate) node: Option<Node>,
     /// Incremented by every start.
     pub(crate) incarnation: u64,
@@ -87,6 +89,7 @@ impl Machine {
             unmounted: None,
             release: None,
             ensemble: None,
+            timing: None,
             node: None,
             incarnation: 0,
             exit_reason: None,

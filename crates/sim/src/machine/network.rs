@@ -218,6 +218,8 @@ impl Network {
             let free = link.free_at.entry(frame.lane).or_default();
             departs = now.max(*free) + Duration::from_micros(micros);
             *free = departs;
+            let millis = u64::try_from(departs.since(now).as_millis()).unwrap_or(u64::MAX);
+            counters.most_queued = counters.most_queued.max(millis.saturating_mul(faults.bytes_per_milli));
         }
         let mut arrives = departs + faults.latency.draw(rng);
         if faults.reorder.draw(rng) {
@@ -295,6 +297,8 @@ pub struct NetworkCounters {
     pub in_flight: u64,
     /// Frames held now.
     pub held: u64,
+    /// The largest number of bytes that waited for one link with limited bandwidth.
+    pub most_queued: u64,
 }
 
 /// The [`Transport`] of one incarnation of a server.

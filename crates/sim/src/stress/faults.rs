@@ -6,22 +6,14 @@ use std::time::Duration;
 use quorate::client::ClientOptions;
 use quorate::types::ErrorCode;
 
-use super::{Outcome, RETURN_TIME, Trial, demand, is_serving, wait_until};
-use crate::machine::disk::SimDisk;
+use super::{ELECTION_TIME, Outcome, RETURN_TIME, Trial, demand, is_serving, wait_until};
 use crate::{Fault, SimServer};
-
-/// How long an election and the first write after it may take.
-const ELECTION_TIME: Duration = Duration::from_secs(1);
 
 impl Trial<'_> {
     pub(super) async fn slow_disks(&mut self) -> Outcome {
         // A write waits for the sync in progress and for its own, at the leader and at the client's server.
         let limit = self.world.inner().config.disk_latency.min * 8;
-        self.run_with_bystanders(limit, async {
-            self.world.sleep(Duration::from_secs(20)).await;
-            Ok(())
-        })
-        .await
+        self.run_bystanders_for(limit, Duration::from_secs(20)).await
     }
 
     pub(super) async fn hung_disk(&mut self) -> Outcome {
@@ -91,7 +83,7 @@ impl Trial<'_> {
         }
         self.world.sleep(Duration::from_millis(self.rng.below(1_000))).await;
         let disk = self.disk_of(&self.leader)?;
-        for name in disk.files().iter().filter(|name| name.starts_with("snapshot-")) {
+        for name in &self.snapshots_of(&self.leader)? {
             let len = disk.contents(name).map_or(1, |file| file.len() as u64);
             disk.flip_bit(name, self.rng.below(len), 0);
         }
@@ -118,12 +110,5 @@ impl Trial<'_> {
             format!("a session is alive {:?} after its client died", session_timeout * 4)
         })?;
         self.check_leader_stays()
-    }
-
-    pub(super) fn disk_of(&self, server: &SimServer) -> Outcome<SimDisk> {
-        Ok(self
-            .world
-            .with_machine(server.id(), |machine| machine.disk.clone())
-            .ok_or("there is no such server")?)
     }
 }

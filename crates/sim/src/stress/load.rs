@@ -7,13 +7,14 @@ use futures::future::{Either, join, select, try_join, try_join_all};
 
 use quorate::client::Client;
 use quorate::peer::Role;
-use quorate::types::{Acl, CreateMode, ErrorCode, Lifetime, Write};
+use quorate::types::{Acl, CreateMode, ErrorCode, ExpectedVersion, Lifetime, Write};
 
-use super::{Outcome, RETURN_TIME, Trial, demand, is_serving, wait_until};
-use crate::{Fault, LinkFaults};
+use super::{Outcome, RETURN_TIME, SMALL_WRITE_TIME, Trial, demand, is_serving, wait_until};
+use crate::{CoveragePoint, Fault, LinkFaults};
 
-/// How long a small write may wait, beyond the transfer of a large one.
-const SMALL_WRITE_TIME: Duration = Duration::from_millis(250);
+/// How many bytes may wait for one link under overload: the window of 1 MiB, and the messages that exceed it. A real
+/// transport drops frames when its queue is full.
+const MAX_QUEUED: u64 = 3 << 19;
 
 impl Trial<'_> {
     pub(super) async fn large_write(&mut self, bytes_per_milli: u64) -> Outcome {
@@ -43,7 +44,9 @@ impl Trial<'_> {
         self.run_with_bystanders(limit + SMALL_WRITE_TIME, async {
             try_join_all(clients.iter().map(|client| overwrite(client, len, lanes, 1))).await.map(drop)
         })
-        .await
+        .await?;
+        let queued = self.world.network().counters().most_queued;
+        demand(queued <= MAX_QUEUED, || format!("{queued} bytes waited for one link"))
     }
 
     pub(super) async fn expensive_requests(&mut self) -> Outcome {
@@ -59,6 +62,9 @@ impl Trial<'_> {
             for _ in 0..multis {
                 client.write(ephemerals(10)).await?;
             }
+            client.create("/zookeeper/quota/many", "").await?;
+            client.create("/zookeeper/quota/many/zookeeper_limits", "countHardLimit=100000").await?;
+            client.write(ephemerals(20)).await?;
             for write in [ephemerals(multi_len), Write::DeleteTree { path: "/many".into(), limit: u32::MAX }]
             {
                 match client.write(write).await {
@@ -95,6 +101,28 @@ impl Trial<'_> {
                 format!("S{} uses {used} bytes; the limit is {limit}", server.id())
             })
         })
+    }
+
+    pub(super) async fn many_snapshots(&mut self) -> Outcome {
+        self.run_bystanders_for(SMALL_WRITE_TIME, Duration::from_secs(20)).await?;
+        let snapshots = self.snapshots_of(&self.leader)?;
+        demand(snapshots != self.snapshots_of(&self.learner)?, || {
+            format!("two servers took all their snapshots at the same time: {snapshots:?}")
+        })
+    }
+
+    pub(super) async fn long_backlog(&mut self) -> Outcome {
+        let client = self.client_of(self.leader.id());
+        // A write visits all ancestors of its node, so a deep one is expensive although it is small.
+        let path = client.create("/d".repeat(100), "").with_parents().await?.path;
+        self.learner.crash();
+        for _ in 0..self.between(30, 50) {
+            (0..10).fold(client.multi(), |multi, _| multi.set(&path, "", ExpectedVersion::Any)).await?;
+        }
+        self.link_resets = self.world.hits(CoveragePoint::LinkReset);
+        self.learner.restart();
+        self.await_caught_up(&self.learner).await?;
+        self.run_bystanders_for(RETURN_TIME, Duration::from_secs(1)).await
     }
 
     pub(super) async fn broken_connection(&mut self) -> Outcome {

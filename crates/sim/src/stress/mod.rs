@@ -3,8 +3,10 @@
 //! The other modes inject so many faults at once that any election or delay may be justified. Here there is one cause, so
 //! the limits can be tight. The seed draws its size, its time and the server that it hits.
 
+mod administration;
 mod faults;
 mod load;
+mod sessions;
 
 use std::cell::Cell;
 use std::error::Error;
@@ -14,15 +16,16 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::{try_join, try_join_all};
 use serde::{Deserialize, Serialize};
-use strum::VariantArray;
+use strum::{EnumString, VariantArray};
 
 use quorate::client::{Client, ClientOptions};
 use quorate::types::{Epoch, SeededRng, ServerId};
 
+use crate::machine::disk::SimDisk;
 use crate::{CoveragePoint, Failure, Latency, LinkFaults, SimServer, World, WorldConfig};
 
 /// A load or a fault for [`Mode::Stress`](crate::Mode::Stress), with the limits that the ensemble must keep.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, VariantArray)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, EnumString, VariantArray)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Stress {
@@ -50,6 +53,32 @@ pub enum Stress {
     DamagedSnapshots,
     /// The leader is paused again and again, each time briefly. The session of a dead client still expires.
     LateLeader,
+    /// A server returns after many expensive writes. It applies them without losing its link.
+    LongBacklog,
+    /// Clients write steadily. The servers take their snapshots at different times.
+    ManySnapshots,
+    /// The leader is cut off for longer than a session timeout. It cannot end a session, which continues elsewhere.
+    CutOffLeader,
+    /// The server of a lock's holder is cut off. The holder notices it before the lock is released.
+    CutOffHolder,
+    /// A second connection closes a session. The first one is notified that the session has expired.
+    SecondConnection,
+    /// A disconnected watcher misses equal events of one transaction. It receives all of them later.
+    MissedEvents,
+    /// A client is idle after a burst of writes. The servers do not keep the answers.
+    IdleSession,
+    /// The leader's wall clock jumps forward. TTL nodes and empty containers are not deleted at once.
+    WallClockJump,
+    /// The servers are restarted one by one with a much shorter tick. The leader stays in between.
+    ChangedTick,
+    /// A quorum continues from an older directory. Servers that have the lost writes stop, and keep them.
+    OlderDirectory,
+    /// A server is started with the data of another ensemble. It is kept out.
+    ForeignServer,
+    /// The counters of a node reach the limit of 32 bits. Sequential names keep their order, and no version is -1.
+    LargeCounters,
+    /// The counter of the zxid is exhausted again and again. Clients stay connected.
+    ExhaustedEpochs,
 }
 
 /// How long a new ensemble may take to serve, even with slow disks.
@@ -57,6 +86,12 @@ const START_TIME: Duration = Duration::from_secs(60);
 
 /// How long a restarted server may take to serve again.
 const RETURN_TIME: Duration = Duration::from_secs(5);
+
+/// How long an election and the first write after it may take.
+const ELECTION_TIME: Duration = Duration::from_secs(1);
+
+/// How long a small write may wait, beyond the transfer of a large one.
+const SMALL_WRITE_TIME: Duration = Duration::from_millis(250);
 
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
 
@@ -68,9 +103,9 @@ impl Stress {
     /// Sets the limits and latencies that this stress needs. Small limits keep the worlds small.
     pub(crate) fn configure(self, seed: u64, config: &mut WorldConfig) {
         let rng = &mut SeededRng::seed_from_u64(seed);
-        let WorldConfig { limits, disk_latency, files, work_time, .. } = config;
+        let WorldConfig { timing, limits, disk_latency, files, work_time, .. } = config;
         match self {
-            Self::Overload => limits.outstanding = 512,
+            Self::Overload => (limits.outstanding, limits.snapshot_chunk) = (512, 65_536),
             Self::ExpensiveRequests => {
                 (limits.request_work, limits.deletions_per_step) = (300, 20);
                 *work_time = Duration::from_micros(20 + rng.below(80));
@@ -83,6 +118,12 @@ impl Stress {
             Self::SlowDisks => disk_latency.min = Duration::from_millis(400 + rng.below(2_600)),
             Self::FullDisks => files.reserve = 65_536 << rng.below(2),
             Self::DamagedSnapshots => (limits.snapshot_every, limits.log_window) = (10 + rng.below(20), 4),
+            Self::LongBacklog => *work_time = Duration::from_micros(20 + rng.below(20)),
+            Self::ManySnapshots => (limits.snapshot_every, files.snapshots_kept) = (100 + rng.below(50), 20),
+            Self::CutOffLeader | Self::CutOffHolder => (timing.sync_limit, timing.init_limit) = (50, 100),
+            Self::IdleSession => limits.snapshot_every = 100,
+            Self::ChangedTick => timing.tick = Duration::from_millis(2_500 + rng.below(1_500)),
+            Self::ExhaustedEpochs => limits.last_counter = 50 << rng.below(3),
             _ => {}
         }
     }
@@ -123,6 +164,19 @@ impl Stress {
             Self::FlippedBit => trial.flipped_bit().await,
             Self::DamagedSnapshots => trial.damaged_snapshots().await,
             Self::LateLeader => trial.late_leader().await,
+            Self::LongBacklog => trial.long_backlog().await,
+            Self::ManySnapshots => trial.many_snapshots().await,
+            Self::CutOffLeader => trial.cut_off_leader().await,
+            Self::CutOffHolder => trial.cut_off_holder().await,
+            Self::SecondConnection => trial.second_connection().await,
+            Self::MissedEvents => trial.missed_events().await,
+            Self::IdleSession => trial.idle_session().await,
+            Self::WallClockJump => trial.wall_clock_jump().await,
+            Self::ChangedTick => trial.changed_tick().await,
+            Self::OlderDirectory => trial.older_directory().await,
+            Self::ForeignServer => trial.foreign_server().await,
+            Self::LargeCounters => trial.large_counters().await,
+            Self::ExhaustedEpochs => trial.exhausted_epochs().await,
         }
     }
 }
@@ -134,6 +188,7 @@ struct Trial<'a> {
     leader: SimServer,
     /// A random follower or observer.
     learner: SimServer,
+    /// The epoch that the leader must stay in, or `None` if it may start others.
     epoch: Option<Epoch>,
     link_resets: u64,
 }
@@ -199,12 +254,22 @@ impl<'a> Trial<'a> {
         });
         try_join(work.inspect(|_| is_done.set(true)), try_join_all(bystanders)).await?;
         self.check_leader_stays()?;
+        self.check_links_stay()
+    }
+
+    /// Like [`run_with_bystanders`](Self::run_with_bystanders), without other work.
+    async fn run_bystanders_for(&self, limit: Duration, duration: Duration) -> Outcome {
+        self.run_with_bystanders(limit, self.world.sleep(duration).map(Ok)).await
+    }
+
+    fn check_links_stay(&self) -> Outcome {
         let resets = self.world.hits(CoveragePoint::LinkReset) - self.link_resets;
         demand(resets == 0, || format!("{resets} links between servers were reset"))
     }
 
     fn check_leader_stays(&self) -> Outcome {
-        let stays = is_serving(&self.leader) && epoch_of(&self.leader) == self.epoch;
+        let stays =
+            is_serving(&self.leader) && (self.epoch.is_none() || epoch_of(&self.leader) == self.epoch);
         demand(stays, || format!("S{} has lost its leadership", self.leader.id()))
     }
 
@@ -214,6 +279,19 @@ impl<'a> Trial<'a> {
         let is_synced =
             || server.status().is_some_and(|status| status.serving && status.applied >= committed);
         wait_until(self.world, &format!("S{} to catch up", server.id()), RETURN_TIME, is_synced).await
+    }
+
+    fn disk_of(&self, server: &SimServer) -> Outcome<SimDisk> {
+        let disk = self.world.with_machine(server.id(), |machine| machine.disk.clone());
+        Ok(disk.ok_or("there is no such server")?)
+    }
+
+    /// Returns the names of the snapshot files of a server, oldest first.
+    fn snapshots_of(&self, server: &SimServer) -> Outcome<Vec<String>> {
+        let mut names = self.disk_of(server)?.files();
+        names.retain(|name| name.starts_with("snapshot-"));
+        names.sort_unstable();
+        Ok(names)
     }
 }
 

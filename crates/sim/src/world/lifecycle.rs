@@ -54,7 +54,7 @@ impl World {
         rng.fill(&mut seed);
         let ensemble = machine.ensemble.clone().unwrap_or_else(|| inner.ensemble.clone());
         let mut peer = PeerConfig {
-            timing: inner.config.timing.clone(),
+            timing: machine.timing.clone().unwrap_or_else(|| inner.config.timing.clone()),
             limits: inner.config.limits.clone(),
             ..PeerConfig::new(ClusterId::new(1), server, ensemble, seed)
         };

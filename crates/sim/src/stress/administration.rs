@@ -1,0 +1,171 @@
+//! The kinds of stress that operators cause, and those that come with the age of an ensemble.
+
+use std::future::IntoFuture as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate::peer::{NodeCopy, StateBuilder, Timing};
+use quorate::storage::Storage;
+use quorate::types::{
+    Acl, EnsembleId, EntryId, Epoch, LeadershipId, Lifetime, LogOp, Membership, SessionId, WallTime,
+    WriteBatch, ZnodePath, Zxid,
+};
+
+use super::{Outcome, RETURN_TIME, SMALL_WRITE_TIME, START_TIME, Trial, demand, is_serving, wait_until};
+use crate::{CoveragePoint, Fault, SimServer};
+
+impl Trial<'_> {
+    pub(super) async fn changed_tick(&mut self) -> Outcome {
+        let timing = Timing { tick: Timing::default().tick, ..self.world.inner().config.timing.clone() };
+        let mut servers = self.world.servers();
+        while !servers.is_empty() {
+            let server = servers.swap_remove(self.between(0, servers.len() - 1));
+            self.world.with_machine(server.id(), |machine| machine.timing = Some(timing.clone()));
+            server.bounce();
+            // An observer notices only after its sync timeout that its leader was restarted.
+            self.world.sleep(self.world.inner().config.timing.sync_timeout()).await;
+            let trial = Trial::start(self.world, self.rng.fork()).await?;
+            let joined = self.world.hits(CoveragePoint::SyncDiff);
+            // Without writes, only heartbeats keep the links alive.
+            self.world.sleep(self.world.inner().config.timing.tick).await;
+            trial.run_bystanders_for(SMALL_WRITE_TIME, Duration::from_millis(300)).await?;
+            let again = self.world.hits(CoveragePoint::SyncDiff) - joined;
+            demand(again == 0, || format!("learners had to join their leader again, {again} times"))?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn older_directory(&mut self) -> Outcome {
+        // The invariants do not hold if a quorum loses acknowledged writes.
+        self.world.inner().checker().disable();
+        let (voters, mut servers) =
+            (usize::try_from(self.world.inner().config.voters)?, self.world.servers());
+        servers.get_mut(..voters).unwrap_or_default().rotate_left(self.between(0, voters - 1));
+        // Only `restored` and `complete` get the next writes. Then `restored` loses them, and continues with `behind`.
+        let (quorum, behind) = servers.split_at(voters / 2 + 1);
+        let (restored, complete) = quorum.split_first().ok_or("there is no server")?;
+        self.world.apply(Fault::CopyDirectory(restored.id()));
+        behind.iter().for_each(SimServer::crash);
+        for _ in 0..self.between(1, 3) {
+            quorum.iter().for_each(SimServer::bounce);
+            self.write_to_ledger().await?;
+        }
+        quorum.iter().for_each(SimServer::crash);
+        self.world.apply(Fault::RestoreDirectory(restored.id()));
+        self.world.accept_disk_contents();
+        behind.iter().chain([restored]).for_each(SimServer::restart);
+        self.write_to_ledger().await?;
+        // The second start shows that a server remembers the conflict.
+        for _ in 0..2 {
+            complete.iter().for_each(SimServer::restart);
+            let has_stopped =
+                |server: &SimServer| server.exit_reason().is_some_and(|why| why.contains("two histories"));
+            let all_have_stopped = || complete.iter().all(has_stopped);
+            wait_until(self.world, "the servers with the lost writes to stop", START_TIME, all_have_stopped)
+                .await?;
+        }
+        self.world.leader().await.bounce();
+        self.write_to_ledger().await?;
+        Ok(self.world.check_writes_served_or_kept().await?)
+    }
+
+    pub(super) async fn foreign_server(&mut self) -> Outcome {
+        // The invariants know only one ensemble.
+        self.world.inner().checker().disable();
+        let (stranger, epoch) = (self.learner.clone(), Epoch::new(u32::try_from(self.between(5, 1_000))?));
+        let membership = Membership {
+            ensemble: Some(EnsembleId::new(self.rng.next_u64().max(1))),
+            voters: self.world.inner().ensemble.voters(),
+            ..Membership::default()
+        };
+        self.client_of(self.leader.id()).create("/own", "").await?;
+        let storage = self.replace_data(&stranger, epoch, []).await?;
+        storage.write(WriteBatch { ops: vec![LogOp::Membership(membership)] }).await?;
+        drop(storage);
+        // The stranger has the highest epoch, and takes part in the next election.
+        self.world.servers().iter().for_each(SimServer::bounce);
+        self.with_timeout(START_TIME, "a write", self.world.client().set("/own", "").into_future()).await??;
+        self.world.sleep(RETURN_TIME).await;
+        demand(self.world.servers().iter().all(SimServer::is_running), || "a server has stopped".to_owned())?;
+        demand(!is_serving(&stranger), || "a server of another ensemble serves clients".to_owned())
+    }
+
+    pub(super) async fn large_counters(&mut self) -> Outcome {
+        // The invariants know only histories that begin with an empty tree.
+        self.world.inner().checker().disable();
+        let (epoch, left) = (Epoch::new(9), u8::try_from(self.between(1, 10))?);
+        let (zxid, time) = (Zxid::new(epoch, 1), WallTime::default());
+        let node = NodeCopy {
+            path: ZnodePath::parse("/old")?,
+            data: None,
+            acl: Acl::open(),
+            lifetime: Lifetime::Persistent,
+            owner: SessionId::NONE,
+            czxid: zxid,
+            mzxid: zxid,
+            pzxid: zxid,
+            ctime: time,
+            mtime: time,
+            version: -1 - i32::from(left),
+            aversion: 0,
+            children_created: (u32::MAX >> self.rng.below(2)) - u32::from(left),
+        };
+        for server in self.world.servers() {
+            self.replace_data(&server, epoch, [node.clone()]).await?;
+        }
+        self.world.servers().iter().for_each(SimServer::restart);
+        let (client, mut previous) = (self.world.client(), node.path);
+        let writes = async {
+            for _ in 0..left + 2 {
+                let child = client.create("/old/child-", "").sequential().await?.path;
+                demand(child.as_str() > previous.as_str(), || {
+                    format!("{child} was created after {previous}")
+                })?;
+                previous = child;
+                let version = client.set("/old", "").await?.version;
+                demand(version != -1, || "a node has the version -1, which means any version".to_owned())?;
+            }
+            Ok(())
+        };
+        self.with_timeout(RETURN_TIME, "the writes", writes).await?
+    }
+
+    pub(super) async fn exhausted_epochs(&mut self) -> Outcome {
+        self.epoch = None;
+        self.run_bystanders_for(SMALL_WRITE_TIME, Duration::from_secs(10)).await?;
+        let closed = self.world.hits(CoveragePoint::SessionResumed);
+        demand(closed == 0, || format!("{closed} clients had to reconnect"))
+    }
+
+    /// Writes to the ledger for a while, once there is a leader.
+    async fn write_to_ledger(&self) -> Outcome {
+        self.with_timeout(START_TIME, "an election", self.world.client().connected()).await??;
+        self.world.write_to_ledger(self.world.now() + Duration::from_millis(500)).await;
+        Ok(())
+    }
+
+    /// Stops a server, and replaces its data by a snapshot with these nodes in this epoch. Returns its open storage.
+    async fn replace_data(
+        &self,
+        server: &SimServer,
+        epoch: Epoch,
+        nodes: impl IntoIterator<Item = NodeCopy>,
+    ) -> Outcome<Arc<dyn Storage>> {
+        server.wipe_disk();
+        let (storage, _) = self
+            .world
+            .with_machine(server.id(), |machine| machine.open())
+            .ok_or("there is no such server")??;
+        storage.recover().await?;
+        let mut state = StateBuilder::new(0);
+        nodes.into_iter().try_for_each(|node| state.add_node(node))?;
+        let entry = |counter| EntryId { zxid: Zxid::new(epoch, counter), leadership: LeadershipId::new(1) };
+        for chunk in state.finish(entry(1), entry(2), WallTime::default()) {
+            storage.save_snapshot(chunk).await?;
+        }
+        let ops =
+            vec![LogOp::ResetTo(entry(2).zxid), LogOp::AcceptedEpoch(epoch), LogOp::CurrentEpoch(epoch)];
+        storage.write(WriteBatch { ops }).await?;
+        Ok(storage)
+    }
+}

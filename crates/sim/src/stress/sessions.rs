@@ -1,0 +1,138 @@
+//! The kinds of stress that concern sessions and the lifetimes of nodes.
+
+use std::future::IntoFuture as _;
+use std::time::Duration;
+
+use futures::future::try_join_all;
+
+use quorate::client::{Client, ClientOptions, Multi, SessionState, WatchItem};
+use quorate::node::{Connection, Delivery};
+use quorate::peer::{CloseReason, Connected, Request, SessionRequest};
+use quorate::types::{CreateMode, Password, SessionId, Zxid};
+
+use super::{ELECTION_TIME, Outcome, RETURN_TIME, Trial, demand};
+use crate::{Fault, Process, SimServer};
+
+/// A session timeout that is shorter than the sync timeout of these worlds, as with a usual `zoo.cfg`.
+const SHORT_SESSION: Duration = Duration::from_secs(3);
+
+impl Trial<'_> {
+    pub(super) async fn cut_off_leader(&mut self) -> Outcome {
+        let (process, holder) = self.lock_holder(&self.world.servers()).await?;
+        self.leader.isolate();
+        process.cut_off();
+        // The leader proposes to close the session, and cannot commit it.
+        self.world.sleep(SHORT_SESSION + Duration::from_millis(300 + self.rng.below(500))).await;
+        process.reconnect();
+        let limit = self.world.inner().config.timing.sync_timeout() + ELECTION_TIME;
+        self.with_timeout(limit, "the holder's write", holder.set("/lock", "").into_future()).await??;
+        Ok(())
+    }
+
+    pub(super) async fn cut_off_holder(&mut self) -> Outcome {
+        let (_, holder) = self.lock_holder(std::slice::from_ref(&self.learner)).await?;
+        let rival = self.client_of(self.leader.id());
+        let mut changes = rival.watch("/lock").await?;
+        self.world.sleep(Duration::from_millis(self.rng.below(2_000))).await;
+        self.learner.isolate();
+        self.with_timeout(SHORT_SESSION * 2, "the release of the lock", changes.next()).await?;
+        demand(holder.state() != SessionState::Connected, || {
+            "a client is connected although its session has expired".to_owned()
+        })
+    }
+
+    pub(super) async fn second_connection(&mut self) -> Outcome {
+        let mut servers = [&self.leader, &self.learner];
+        servers.rotate_left(usize::from(self.rng.chance(1, 2)));
+        let (mut first, Connected { session, password, .. }) = connect(servers[0], None).await?;
+        let (mut second, _) = connect(servers[1], Some((session, password))).await?;
+        self.world.sleep(Duration::from_millis(self.rng.below(1_000))).await;
+        second.send(1, Request::CloseSession).await?;
+        let last = self.with_timeout(RETURN_TIME, "the end of the first connection", first.next()).await?;
+        demand(matches!(last, Some(Delivery::Closed(CloseReason::Expired))), || {
+            format!("the first connection of a closed session received {last:?}")
+        })
+    }
+
+    pub(super) async fn missed_events(&mut self) -> Outcome {
+        let (server, count, process) = (self.any_server().id(), self.between(2, 20), self.world.process());
+        let (writer, watcher) = (self.client_of(server), process.client());
+        writer.create("/parent", "").await?;
+        watcher.sync().await?;
+        let mut events = watcher.watch("/parent").await?;
+        process.cut_off();
+        process.disconnect();
+        // All events of this transaction are equal.
+        let create =
+            |multi: Multi, number| multi.create(format!("/parent/{number}"), "", CreateMode::PERSISTENT);
+        (0..count).fold(writer.multi(), create).await?;
+        process.reconnect();
+        for _ in 0..count {
+            let item = self.with_timeout(RETURN_TIME, "a missed event", events.next()).await?;
+            demand(matches!(item, Some(WatchItem::Event(_))), || format!("a watch received {item:?}"))?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn idle_session(&mut self) -> Outcome {
+        let (server, count) = (self.any_server().id(), self.between(100, 250));
+        let (idle, other) = (self.client_of(server), self.client_of(self.leader.id()));
+        idle.create("/many", "").await?;
+        try_join_all((0..count).map(|_| idle.create("/many/burst-", "").sequential().into_future())).await?;
+        // Now the names exist only in the answers that the servers remember.
+        other.delete_tree("/many").await?;
+        self.world.sleep(Duration::from_secs(15)).await;
+        for _ in 0..=self.world.inner().config.limits.snapshot_every {
+            other.set("/", "").await?;
+        }
+        self.world.sleep(Duration::from_secs(1)).await;
+        let newest = self.snapshots_of(&self.leader)?.pop().ok_or("there is no snapshot")?;
+        let snapshot = self.disk_of(&self.leader)?.contents(&newest).unwrap_or_default();
+        let kept = snapshot.windows(6).filter(|name| name == b"burst-").count();
+        demand(kept <= 16, || format!("a snapshot contains {kept} answers for an idle client"))
+    }
+
+    pub(super) async fn wall_clock_jump(&mut self) -> Outcome {
+        let server = self.any_server().id();
+        let client = self.client_of(server);
+        let child = || client.create("/container/child-", "").sequential();
+        client.create("/ttl", "").ttl(Duration::from_secs(60)).await?;
+        client.create("/container", "").container().await?;
+        let first = child().await?.path;
+        client.delete(&first).await?;
+        self.world.apply(Fault::WallJump(self.leader.id(), 1_000 << self.rng.below(20)));
+        self.world.sleep(Duration::from_secs(1 + self.rng.below(20))).await;
+        demand(client.exists("/ttl").await?.is_some(), || "a TTL node was deleted too early".to_owned())?;
+        let second = child().await?.path;
+        demand(second.as_str() > first.as_str(), || format!("{second} was created after {first}"))
+    }
+
+    /// Returns a client of these servers that has a short session and owns `/lock`, and its process.
+    async fn lock_holder(&self, servers: &[SimServer]) -> Outcome<(Process, Client)> {
+        let servers: Vec<_> = servers.iter().map(SimServer::id).collect();
+        let options = ClientOptions { session_timeout: SHORT_SESSION, ..self.world.client_options() };
+        let process = self.world.process();
+        let holder = process.client_of(&servers, options);
+        holder.create("/lock", "").ephemeral().await?;
+        Ok((process, holder))
+    }
+}
+
+/// Opens a connection that does not reconnect, for a new session or for the one in `resume`.
+async fn connect(
+    server: &SimServer,
+    resume: Option<(SessionId, Password)>,
+) -> Outcome<(Connection, Connected)> {
+    let request = SessionRequest {
+        resume,
+        timeout_millis: 30_000,
+        last_seen: Zxid::ZERO,
+        identities: Vec::new(),
+        accepts_read_only: false,
+    };
+    let mut connection = server.node().ok_or("the server does not run")?.open(request)?;
+    match connection.next().await {
+        Some(Delivery::Connected(connected)) => Ok((connection, connected)),
+        other => Err(format!("a new connection received {other:?}").into()),
+    }
+}
