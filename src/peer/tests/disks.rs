@@ -60,6 +60,18 @@ fn leader_with_a_hung_disk_steps_down_until_the_disk_recovers() {
 }
 
 #[test]
+fn leader_with_a_hung_disk_does_not_wait_for_its_next_heartbeat() {
+    let mut cluster = Cluster::new(3).tuned(|config| config.timing.tick = Duration::from_secs(2)).run();
+    let old = cluster.leader().unwrap();
+    let client = cluster.connect(old);
+    let began = cluster.now;
+    cluster.hang_disk(old);
+    cluster.send(client, write(create("/stuck", CreateMode::PERSISTENT)));
+    cluster.run_until("its client is disconnected", |c| c.clients[&client].closed.is_some());
+    assert_eq!(cluster.now.since(began).as_millis() / 100, 100, "the sync timeout is 10 s");
+}
+
+#[test]
 fn leader_with_a_hung_disk_releases_its_only_follower() {
     let mut cluster = Cluster::running(3);
     let old = cluster.leader().unwrap();

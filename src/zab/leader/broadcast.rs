@@ -194,7 +194,7 @@ impl Leader {
         }
     }
 
-    /// Steps down if there is no quorum, or if this server's disk hangs while those of others work.
+    /// Steps down if there is no quorum, or if this server's hung disk keeps a bare quorum from committing.
     pub(super) fn check_quorum(&mut self, core: &Core) -> Result<(), StepDownReason> {
         if !self.is_established() {
             self.check_bid(core)?;
@@ -202,7 +202,7 @@ impl Leader {
                 return Ok(());
             }
         }
-        if core.disk_deadline().is_some_and(|deadline| deadline <= core.now) || self.blocks_commits(core) {
+        if self.blocks_commits(core) {
             return Err(StepDownReason::DiskHangs);
         }
         let own = core.config.server;

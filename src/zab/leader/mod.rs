@@ -200,6 +200,9 @@ impl Leader {
     }
 
     pub(super) fn handle_timeout(&mut self, core: &mut Core) -> Result<(), StepDownReason> {
+        if self.disk_deadline(core).is_some_and(|deadline| deadline <= core.now) {
+            return Err(StepDownReason::DiskHangs);
+        }
         if core.now < self.next_tick {
             return Ok(());
         }
@@ -213,7 +216,15 @@ impl Leader {
     }
 
     pub(super) fn poll_timeout(&self, core: &Core) -> Time {
-        self.requests_due(core).map_or(self.next_tick, |due| due.min(self.next_tick))
+        [self.requests_due(core), self.disk_deadline(core)]
+            .into_iter()
+            .flatten()
+            .fold(self.next_tick, Time::min)
+    }
+
+    /// Returns when to step down because this server's disk hangs while a quorum of others continues.
+    fn disk_deadline(&self, core: &Core) -> Option<Time> {
+        core.disk_deadline().filter(|_| self.serves)
     }
 
     /// Processes all inputs since the last call, and produces the outputs that follow.
