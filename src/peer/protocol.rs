@@ -272,11 +272,11 @@ impl Peer {
                 self.halt(Halt::FeatureLevel(UnsupportedLevel { level, supported: self.core.config.levels }));
             }
             ZabOutput::SteppedDown { reason: StepDownReason::HandedOver(successor) } => {
-                self.stop_serving();
+                self.finish_serving();
                 self.appoint(successor);
             }
             ZabOutput::SteppedDown { reason } => {
-                self.stop_serving();
+                self.finish_serving();
                 // The next election starts once the log is durable. That can take long if the disk hangs.
                 self.election.stop();
                 self.wants_election = true;
@@ -284,6 +284,17 @@ impl Peer {
             }
             ZabOutput::Event(event) => self.handle_zab_event(event),
         }
+    }
+
+    /// Stops serving after the role has ended. Clients still get the answers to committed writes, as far as this step can
+    /// apply them. The election must not wait for a longer backlog.
+    fn finish_serving(&mut self) {
+        while !self.replica.apply_queue.is_step_full(&self.core)
+            && let Some(delivery) = self.core.zab.poll_delivery()
+        {
+            self.handle_zab_output(delivery);
+        }
+        self.stop_serving();
     }
 
     fn handle_zab_event(&mut self, event: ZabEvent) {

@@ -62,4 +62,9 @@ impl ZabConfig {
     pub(super) fn max_in_flight(&self) -> usize {
         self.chunk.saturating_mul(16).max(1 << 20)
     }
+
+    /// Returns how many bytes of entries may wait to be delivered before a learner delays its acknowledgements.
+    pub(super) fn max_backlog(&self) -> usize {
+        self.max_in_flight().saturating_mul(16)
+    }
 }

@@ -29,6 +29,8 @@ pub(super) struct History {
     deliverable: usize,
     /// How many entries of the window are delivered.
     delivered: usize,
+    /// The size of all entries in the window, in bytes.
+    size: usize,
     /// The size of the delivered entries in the window, in bytes.
     delivered_size: usize,
     /// How many entries of the window were submitted to the storage.
@@ -84,6 +86,7 @@ impl History {
             committed: base,
             deliverable: 0,
             delivered: 0,
+            size: 0,
             delivered_size: 0,
             submitted: 0,
             limit,
@@ -127,6 +130,7 @@ impl History {
                 });
             }
         }
+        self.size += entry_size(&entry);
         self.window.push_back(entry);
         true
     }
@@ -156,6 +160,7 @@ impl History {
     /// Removes all entries after `to`. Does nothing if the history [may not be truncated](Self::may_truncate) there.
     pub(super) fn truncate(&mut self, to: Zxid) {
         let Some(keep) = self.offset(to).filter(|_| to >= self.committed) else { return };
+        self.size -= self.window.iter().skip(keep).map(entry_size).sum::<usize>();
         self.window.truncate(keep);
         self.submitted = self.submitted.min(keep);
         while let Some(run) = self.runs.back_mut() {
@@ -185,7 +190,8 @@ impl History {
         self.snapshot = Some(zxid);
         self.durable = self.durable.min(zxid);
         self.committed = zxid;
-        (self.deliverable, self.delivered, self.submitted, self.delivered_size) = (0, 0, 0, 0);
+        (self.deliverable, self.delivered, self.submitted) = (0, 0, 0);
+        (self.size, self.delivered_size) = (0, 0);
     }
 
     /// Records that all entries up to `zxid` are durable.
@@ -227,6 +233,11 @@ impl History {
     /// Returns whether an entry is ready to be delivered.
     pub(super) const fn has_deliverable(&self) -> bool {
         self.delivered < self.deliverable
+    }
+
+    /// Returns the size of the entries that are not delivered yet, in bytes.
+    pub(super) const fn undelivered_size(&self) -> usize {
+        self.size - self.delivered_size
     }
 
     /// Records a durable snapshot at `zxid`. Returns the zxid of the previous one.
@@ -355,6 +366,7 @@ impl History {
         let readable_before = self.log_start <= self.base;
         self.base = entry.zxid;
         self.base_index += 1;
+        self.size -= entry_size(&entry);
         self.delivered_size = self.delivered_size.saturating_sub(entry_size(&entry));
         self.delivered -= 1;
         self.deliverable -= 1;

@@ -362,6 +362,11 @@ impl Zab {
         }
     }
 
+    /// Returns the next delivery ahead of all other outputs. Only for a server that has just stepped down.
+    pub(crate) fn poll_delivery(&mut self) -> Option<ZabOutput> {
+        self.core.next_delivery()
+    }
+
     /// Proposes `payload` and returns its zxid. Any number of proposals may be in progress. Leader only.
     ///
     /// # Errors
@@ -635,11 +640,6 @@ impl Zab {
     fn end_role_on_error(&mut self, result: Result<(), StepDownReason>) {
         if let Err(reason) = result {
             self.end_role(self.core.now);
-            // Callers that wait for committed entries still get them. What exceeds the budget of this step follows
-            // later.
-            while let Some(delivery) = self.core.next_delivery() {
-                self.core.outputs.push_back(delivery);
-            }
             match reason {
                 // The conflict becomes durable first, so that a restart does not forget it.
                 StepDownReason::Conflict(conflict) => self.core.persist_conflict(conflict),

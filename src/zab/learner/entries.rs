@@ -39,7 +39,7 @@ impl Learner {
                 }
                 self.phase = LearnerPhase::CatchingUp;
             }
-            SyncMode::Snapshot(_) if self.synced => {
+            SyncMode::Snapshot(_) if self.synced || self.up_to_date.is_some() => {
                 // Its clients would never get replies for the entries that the snapshot skips.
                 self.reset(core, "this server needs a snapshot, but cannot install one while it serves");
                 return Ok(());
@@ -159,7 +159,7 @@ impl Learner {
             core.complete_voter_change();
             self.completion = Some(core.last_ticket());
         }
-        self.up_to_date = Some(committed);
+        self.up_to_date = Some((self.epoch, committed));
         Ok(())
     }
 

@@ -47,8 +47,8 @@ pub(super) struct Learner {
     leader_committed: Zxid,
     /// The last entry that was acknowledged on this link.
     acked: Zxid,
-    /// The entry that must be delivered before this server serves.
-    up_to_date: Option<Zxid>,
+    /// The epoch in which UPTODATE arrived, and the entry that must be delivered before this server serves.
+    up_to_date: Option<(Epoch, Zxid)>,
     /// The write that records that the new voters decide alone. Once it is durable, the leader is notified.
     completion: Option<Ticket>,
     synced: bool,
@@ -280,19 +280,21 @@ impl Learner {
             self.phase,
             LearnerPhase::CatchingUp | LearnerPhase::Entering { .. } | LearnerPhase::Entered
         );
-        if streaming && core.history.durable() > self.acked {
+        if streaming && core.history.durable() > self.acked && !has_long_backlog(core) {
             self.acked = core.history.durable();
             let message = link.numbered(core.now, Body::Ack { zxid: self.acked });
             core.send(self.leader, message);
         }
-        if let Some(committed) = self.up_to_date {
+        if let Some((_, committed)) = self.up_to_date {
             // Replies can be older than UPTODATE if the leader has started its next epoch on this link.
             deliver_replies_before(&mut self.replies, core, committed);
         }
-        if self.up_to_date.take_if(|committed| *committed <= core.history.delivered()).is_some() {
+        if let Some((epoch, _)) =
+            self.up_to_date.take_if(|(_, committed)| *committed <= core.history.delivered())
+        {
             self.synced = true;
             self.attempts = 0;
-            core.outputs.push_back(ZabOutput::Synced { epoch: self.epoch });
+            core.outputs.push_back(ZabOutput::Synced { epoch });
         }
         deliver_replies_before(&mut self.replies, core, Zxid::MAX);
         let max_in_flight = core.config.max_in_flight() as u64;
@@ -310,10 +312,13 @@ impl Learner {
         }
     }
 
-    /// Returns whether a reply or UPTODATE waited for the last delivered entry. It must be processed before the next one.
+    /// Returns whether a reply, UPTODATE or an acknowledgement waited for the last delivered entry. It must be processed
+    /// before the next one.
     pub(super) fn was_waiting_for_delivery(&self, core: &Core) -> bool {
         let reply = self.replies.front().map(|(barrier, _)| *barrier);
-        [reply, self.up_to_date].into_iter().flatten().any(|zxid| zxid <= core.history.delivered())
+        let up_to_date = self.up_to_date.map(|(_, committed)| committed);
+        [reply, up_to_date].into_iter().flatten().any(|zxid| zxid <= core.history.delivered())
+            || core.history.durable() > self.acked && !has_long_backlog(core)
     }
 
     /// Notifies the leader that this server leaves.
@@ -427,6 +432,12 @@ pub(super) const MAX_WAITING_BYTES: usize = 64 << 20;
 
 /// A violation of the protocol by the leader.
 struct ProtocolError(String);
+
+/// Returns whether the caller applies entries much more slowly than they arrive. The learner then acknowledges nothing, so
+/// that the leader stops sending. Otherwise the entries would fill its memory.
+fn has_long_backlog(core: &Core) -> bool {
+    core.history.has_deliverable() && core.history.undelivered_size() > core.config.max_backlog()
+}
 
 /// Delivers the replies that were made before `end` was committed. A reply comes after everything that was committed
 /// before it, and before everything that was committed later.

@@ -5,11 +5,62 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::types::{LeadershipId, LogEntry};
-use crate::zab::{Body, ForwardError, Ticket};
+use crate::zab::{Body, ForwardError, Ticket, ZabOutput};
 
 use super::net::{Net, sid, zx};
 
 const LARGE: usize = 100_000;
+
+/// Passes the waiting messages of one server to another, without carrying out its outputs and without advancing the clock.
+fn pass_messages(net: &mut Net, from: u64, to: u64) {
+    let now = net.now;
+    for message in net.hold_messages(from, to) {
+        net.zab(to).handle_message(now, sid(from), message);
+    }
+}
+
+/// Commits the proposals of leader 1 with follower 2, without advancing the clock. The follower has not received the commit yet.
+fn commit_at_once(net: &mut Net) {
+    net.sync_all(1);
+    pass_messages(net, 1, 2);
+    net.drain(2);
+    if !net.server(2).writes.is_empty() {
+        net.sync_all(2);
+    }
+    pass_messages(net, 2, 1);
+    net.drain(1);
+}
+
+#[test]
+fn learner_that_applies_slowly_makes_its_leader_wait() {
+    let mut net = Net::with(2, 0, 1, |config| config.chunk = 1 << 16);
+    net.form(1, &[2]);
+    let (leadership, payload) = (LeadershipId::new(1), Bytes::from(vec![0; 1 << 20]));
+    // The clock stands still, so the follower can deliver only the entries of one step.
+    for _ in 0..30 {
+        let zxid = net.zab(1).propose(payload.clone()).unwrap();
+        net.record_proposed(&LogEntry { zxid, leadership, payload: payload.clone() });
+        net.drain(1);
+        commit_at_once(&mut net);
+    }
+    assert_eq!(net.zab(2).tip(), zx(1, 17), "one entry is delivered, and 16 MiB wait");
+    net.commit(1, 1, &[1, 2]);
+}
+
+#[test]
+fn learner_steps_down_without_waiting_for_its_backlog() {
+    let mut net = Net::new(2, 0, 1);
+    net.form(1, &[2]);
+    net.propose(1, 10);
+    commit_at_once(&mut net);
+    pass_messages(&mut net, 1, 2);
+    let now = net.now;
+    let follower = net.zab(2);
+    follower.handle_peer_gone(now, sid(1));
+    let outputs = std::iter::from_fn(|| follower.poll_output());
+    let later = outputs.skip_while(|output| !matches!(output, ZabOutput::SteppedDown { .. }));
+    assert_eq!(later.filter(|output| matches!(output, ZabOutput::Deliver { .. })).count(), 10);
+}
 
 #[test]
 fn leader_keeps_its_quorum_while_it_delivers_a_long_history() {
