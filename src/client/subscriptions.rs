@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use super::subscription::Subscription;
 
-use crate::types::{RequestPath, WatchEvent, WatchTarget, Zxid};
+use crate::types::{RequestPath, WatchEvent, WatchTarget, Zxid, self_and_ancestors};
 
 /// The persistent watches of a session. The cost of an event depends on the depth of its path and on the watches that
 /// match it, not on the total number of watches.
@@ -46,20 +46,13 @@ impl Subscriptions {
 
     /// Passes an event to the watches at its path and at all paths above it.
     pub(super) fn offer(&mut self, event: &WatchEvent) {
-        let mut next = Some(event.path.as_str());
-        while let Some(path) = next
-            && !self.all.is_empty()
-        {
-            for id in self.by_path.get(path).into_iter().flatten() {
-                if let Some(subscription) = self.all.get_mut(id) {
-                    subscription.offer(event);
-                }
+        if self.all.is_empty() {
+            return;
+        }
+        for id in ids_at_and_above(&self.by_path, event.path.as_str()) {
+            if let Some(subscription) = self.all.get_mut(&id) {
+                subscription.offer(event);
             }
-            next = match path.rsplit_once('/') {
-                Some(("", "")) | None => None,
-                Some(("", _)) => Some("/"),
-                Some((parent, _)) => Some(parent),
-            };
         }
     }
 
@@ -72,5 +65,28 @@ impl Subscriptions {
     pub(super) fn end(&mut self) {
         self.by_path.clear();
         std::mem::take(&mut self.all).into_values().for_each(|subscription| subscription.end());
+    }
+}
+
+fn ids_at_and_above(by_path: &BTreeMap<RequestPath, Vec<u64>>, path: &str) -> impl Iterator<Item = u64> {
+    self_and_ancestors(path).filter_map(|path| by_path.get(path)).flatten().copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::mailbox::Mailbox;
+    use super::*;
+    use crate::types::WatchMode;
+
+    #[test]
+    fn event_is_offered_only_to_the_watches_at_and_above_its_path() {
+        let mut subscriptions = Subscriptions::default();
+        let paths =
+            ["/".to_owned(), "/a".to_owned()].into_iter().chain((2..1_000).map(|id| format!("/a/{id}")));
+        for (id, path) in (0..).zip(paths) {
+            let mode = WatchMode::PersistentRecursive;
+            subscriptions.insert(id, Subscription::new(path.into(), mode, Zxid::ZERO, Mailbox::new(1)));
+        }
+        assert_eq!(ids_at_and_above(&subscriptions.by_path, "/a/7/b").collect::<Vec<_>>(), [7, 1, 0]);
     }
 }

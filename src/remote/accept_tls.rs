@@ -160,3 +160,44 @@ fn certificates(part: &'static str, pem: &[u8]) -> Result<Vec<CertificateDer<'st
 fn unusable<E: fmt::Display>(part: &'static str) -> impl FnOnce(E) -> TlsError {
     move |cause| TlsError { part, cause: cause.to_string() }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use parking_lot::Mutex;
+    use rustls::ClientConfig;
+    use rustls::server::{ClientHello, ResolvesServerCert};
+    use rustls::sign::CertifiedKey;
+    use tokio::net::TcpListener;
+    use tokio_rustls::TlsConnector;
+
+    use super::*;
+
+    /// Records the name of the thread that handles a client's first message, and ends the handshake.
+    #[derive(Debug, Default)]
+    struct ThreadName(Mutex<Option<String>>);
+
+    impl ResolvesServerCert for ThreadName {
+        fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+            *self.0.lock() = thread::current().name().map(str::to_owned);
+            None
+        }
+    }
+
+    #[tokio::test]
+    async fn handshake_with_a_client_does_not_run_on_the_thread_of_its_caller() {
+        let name = Arc::new(ThreadName::default());
+        let server = ServerConfig::builder().with_no_client_auth().with_cert_resolver(name.clone());
+        let tls =
+            ClientTls { current: RwLock::new(Arc::new(server)), threads: HandshakeThreads::start().unwrap() };
+        let client =
+            ClientConfig::builder().with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let connect = TlsConnector::from(Arc::new(client)).connect("one.test".try_into().unwrap(), stream);
+        let (_, accepted) = tokio::join!(connect, tls.accept(listener.accept().await.unwrap().0));
+        assert!(accepted.is_err());
+        assert_eq!(name.0.lock().as_deref(), Some("quorate-tls"));
+    }
+}

@@ -92,7 +92,7 @@ impl OsFileSystem {
     pub fn new(dir: impl Into<PathBuf>) -> io::Result<Self> {
         // Absolute, because the process may change its working directory later.
         let dir = std::path::absolute(dir.into())?;
-        create_directory(&dir)?;
+        create_directory(&dir, &mut sync_directory)?;
         if let Some(parent) = dir.parent() {
             sync_directory(parent)?;
         }
@@ -245,19 +245,19 @@ fn write_some(file: &fs::File, offset: u64, bytes: &[u8]) -> io::Result<usize> {
     std::os::windows::fs::FileExt::seek_write(file, bytes, offset)
 }
 
-/// Creates a directory and its missing parents, and makes their names durable.
-fn create_directory(dir: &Path) -> io::Result<()> {
+/// Creates a directory and its missing parents, and makes their names durable with `sync`.
+fn create_directory(dir: &Path, sync: &mut impl FnMut(&Path) -> io::Result<()>) -> io::Result<()> {
     if dir.is_dir() {
         return Ok(());
     }
     if let Some(parent) = dir.parent() {
-        create_directory(parent)?;
+        create_directory(parent, sync)?;
         match fs::create_dir(dir) {
             // Another process has just created it.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists && dir.is_dir() => {}
             created => created?,
         }
-        sync_directory(parent)?;
+        sync(parent)?;
     }
     Ok(())
 }
@@ -284,13 +284,17 @@ mod tests {
     }
 
     #[test]
-    fn missing_parent_directories_are_created() {
+    fn missing_parent_directories_are_created_durably() {
         let top = std::env::temp_dir().join(format!("quorate-nested-{}", std::process::id()));
         let dir = top.join("a/b/c");
-        for _ in 0..2 {
-            drop(OsFileSystem::new(&dir).unwrap());
-            assert!(dir.is_dir());
-        }
+        let mut synced = Vec::new();
+        let mut sync = |parent: &Path| {
+            synced.push(parent.to_owned());
+            Ok(())
+        };
+        create_directory(&dir, &mut sync).unwrap();
+        assert_eq!(synced, [std::env::temp_dir(), top.clone(), top.join("a"), top.join("a/b")]);
+        drop(OsFileSystem::new(&dir).unwrap());
         fs::remove_dir_all(top).unwrap();
     }
 

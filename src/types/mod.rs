@@ -41,6 +41,7 @@ pub use lineage::{EntryId, LeadershipId, Lineage};
 pub use log::{DiskState, Lane, LogEntry, LogOp, PersistId, Recovered, SnapshotChunk, WriteBatch};
 pub use membership::{DiskId, DiskRecord, EnsembleId, Membership, Voter, VoterList};
 pub use names::ChildNames;
+pub(crate) use path::self_and_ancestors;
 pub use path::{PathError, RequestPath, ZnodePath};
 pub use permissions::Permissions;
 pub(crate) use queue::pop_front_if;

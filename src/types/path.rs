@@ -354,6 +354,16 @@ fn is_forbidden(character: char) -> bool {
         | '\u{10000}'..)
 }
 
+/// Returns `path` and its ancestors, up to the root.
+pub(crate) fn self_and_ancestors(path: &str) -> impl Iterator<Item = &str> {
+    std::iter::successors(Some(path), |path| match path.rsplit_once('/') {
+        _ if *path == "/" => None,
+        Some(("", _)) => Some("/"),
+        Some((parent, _)) => Some(parent),
+        None => None,
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,6 +1,6 @@
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::types::{ClientId, ZnodePath};
+use crate::types::{ClientId, ZnodePath, self_and_ancestors};
 
 use super::path_map::PathMap;
 
@@ -210,14 +210,4 @@ impl Watchers {
         };
         one.into_iter().chain(many.into_iter().flatten())
     }
-}
-
-/// Returns `path` and its ancestors, up to the root.
-fn self_and_ancestors(path: &str) -> impl Iterator<Item = &str> {
-    std::iter::successors(Some(path), |path| match path.rsplit_once('/') {
-        _ if *path == "/" => None,
-        Some(("", _)) => Some("/"),
-        Some((parent, _)) => Some(parent),
-        None => None,
-    })
 }

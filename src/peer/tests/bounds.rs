@@ -363,6 +363,12 @@ fn limits_larger_than_a_frame_are_invalid() {
     config.limits.snapshot_every = 0;
     assert_eq!(config.validate(), Err(ConfigError::ZeroLimit("snapshot_every")));
     config.limits.snapshot_every = 1;
+    config.limits.requests_per_client = 1_025;
+    assert_eq!(config.validate(), Err(ConfigError::TooManyRequests));
+    config.limits.requests_per_client = 1_024;
+    config.timing.sync_limit = config.timing.init_limit + 1;
+    assert_eq!(config.validate(), Err(ConfigError::Reversed("sync_limit", "init_limit")));
+    config.timing.sync_limit = config.timing.init_limit;
     config.timing.tick = Duration::MAX;
     assert_eq!(config.validate(), Ok(()));
     let _does_not_overflow = crate::peer::protocol::zab_config(&config);

@@ -10,7 +10,7 @@ use super::support::*;
 use quorate::storage::fs::{DirLock, File, FileSystem};
 use quorate::storage::{FileStorage, FileStorageOptions, Storage, StorageError};
 use quorate::types::{Epoch, LogOp, SnapshotChunk, WriteBatch, Zxid};
-use quorate_sim::disk::SimDisk;
+use quorate_sim::disk::{DiskFault, OperationKind, SimDisk};
 
 #[test]
 fn concurrent_reads_see_consistent_histories_during_truncations() {
@@ -97,7 +97,7 @@ fn failed_background_purge_poisons_the_storage() {
     let bytes = Bytes::from_static(b"state");
     block_on(storage.save_snapshot(SnapshotChunk { zxid: zxid(1, 30), offset: 0, bytes, last: true }))
         .unwrap();
-    disk.fail_at(disk.operations() + 1, quorate_sim::disk::DiskFault::Error);
+    disk.fail_at(disk.operations() + 1, DiskFault::Error);
     write(LogOp::PurgeUpTo(zxid(1, 30))).unwrap();
     // Runs after the purge, and may fail with it.
     drop(block_on(storage.free_space()));
@@ -113,6 +113,8 @@ fn failed_background_purge_poisons_the_storage() {
 struct HangingDisk {
     disk: SimDisk,
     hangs: Arc<AtomicBool>,
+    /// Like `hangs`, for the next removal of a file.
+    removal_hangs: Arc<AtomicBool>,
     barrier: Arc<Barrier>,
     /// How many removed files were shrunk.
     shrunk: Arc<AtomicUsize>,
@@ -123,8 +125,16 @@ impl HangingDisk {
         Self {
             disk: SimDisk::new(),
             hangs: Arc::default(),
+            removal_hangs: Arc::default(),
             barrier: Arc::new(Barrier::new(2)),
             shrunk: Arc::default(),
+        }
+    }
+
+    fn hang_if(&self, flag: &AtomicBool) {
+        if flag.swap(false, Ordering::Relaxed) {
+            self.barrier.wait();
+            self.barrier.wait();
         }
     }
 }
@@ -145,6 +155,7 @@ impl FileSystem for HangingDisk {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
+        self.hang_if(&self.removal_hangs);
         self.disk.remove(name)
     }
 
@@ -179,10 +190,7 @@ impl File for HangingFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        if self.1.hangs.swap(false, Ordering::Relaxed) {
-            self.1.barrier.wait();
-            self.1.barrier.wait();
-        }
+        self.1.hang_if(&self.1.hangs);
         self.0.sync_data()
     }
 
@@ -197,7 +205,7 @@ impl File for HangingFile {
 }
 
 #[test]
-fn purge_shrinks_every_file_that_it_removes() {
+fn purge_delays_no_write_and_shrinks_every_file_that_it_removes() {
     let disk = HangingDisk::new();
     let options = FileStorageOptions { snapshots_kept: 1, ..options() };
     FileStorage::format_on(Arc::new(disk.clone()), &options).unwrap();
@@ -216,12 +224,27 @@ fn purge_shrinks_every_file_that_it_removes() {
         .unwrap();
     }
     let before = disk.disk.files().len();
+    disk.removal_hangs.store(true, Ordering::Relaxed);
     write(LogOp::PurgeUpTo(zxid(1, 30)));
+    disk.barrier.wait();
+    write(LogOp::AcceptedEpoch(Epoch::new(3)));
+    disk.barrier.wait();
     // Runs after the purge.
     block_on(storage.free_space()).unwrap();
     let removed = before - disk.disk.files().len();
     assert!(removed > 2, "{removed}");
     assert_eq!(disk.shrunk.load(Ordering::Relaxed), removed);
+}
+
+#[test]
+fn large_snapshot_is_synced_before_its_end() {
+    let disk = SimDisk::new();
+    FileStorage::format_on(Arc::new(disk.clone()), &options()).unwrap();
+    let storage = FileStorage::open_on(Arc::new(disk.clone()), options()).unwrap();
+    block_on(storage.recover()).unwrap();
+    disk.fail_next(&[OperationKind::Sync], DiskFault::Error);
+    let chunk = SnapshotChunk { zxid: zxid(1, 1), offset: 0, bytes: vec![7; 2 << 20].into(), last: false };
+    assert!(block_on(storage.save_snapshot(chunk)).is_err(), "the failure shows that there was a sync");
 }
 
 #[test]
