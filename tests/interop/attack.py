@@ -3,9 +3,10 @@
 
     tests/interop/attack.py tls      [--connections 12000] [--rounds 5]     TLS handshakes, all at once
     tests/interop/attack.py silent   [--connections 5000] [--files 1024]    connections that send nothing
-    tests/interop/attack.py greedy   [--connections 58] [--seconds 15]      clients that request long lists and read nothing
+    tests/interop/attack.py greedy   [--connections 60] [--seconds 15]      clients that request long lists and read nothing
     tests/interop/attack.py flood    [--connections 600] [--seconds 60]     more large writes than the servers can execute
     tests/interop/attack.py restart  [--connections 600]                    restarts a follower under the maximum load of writes
+    tests/interop/attack.py hung                                            stops the thread that writes the log, as a hung disk would
     tests/interop/attack.py nodes    [--nodes 1000000] [--only KIND,…]      the worst requests, with very many nodes
 
 Needs Linux, Python and openssl. `--program` is the program, `--victim` the attacked server: leader (the default) or follower.
@@ -14,6 +15,9 @@ Fails only if a server stops or does not serve afterwards; the times depend on t
 
 import argparse
 import asyncio
+import ctypes
+import glob
+import http.client
 import multiprocessing
 import os
 import resource
@@ -49,8 +53,9 @@ class Ensemble:
 
     def __init__(self, program, files=None, more=""):
         self.dir = tempfile.mkdtemp(prefix="quorate-attack-")
-        self.clients, self.secure, quorum = (free_ports(12)[n : n + 3] for n in (0, 3, 6))
-        lines = "".join(f"server.{n + 1}=127.0.0.1:{quorum[n]}:{quorum[n] + 1}\n" for n in range(3))
+        ports = free_ports(15)
+        self.clients, self.secure, self.admin, self.quorum, election = (ports[n : n + 3] for n in range(0, 15, 3))
+        lines = "".join(f"server.{n + 1}=127.0.0.1:{self.quorum[n]}:{election[n]}\n" for n in range(3))
         pem = os.path.join(self.dir, "server.pem")
         subprocess.run(
             ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=localhost", "-days", "2"]
@@ -67,7 +72,7 @@ class Ensemble:
                 file.write(f"{n + 1}\n")
             with open(os.path.join(home, "zoo.cfg"), "w") as file:
                 file.write(
-                    f"tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={home}/data\nadmin.enableServer=false\n"
+                    f"tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={home}/data\nadmin.serverPort={self.admin[n]}\n"
                     f"clientPort={self.clients[n]}\nsecureClientPort={self.secure[n]}\n"
                     f"ssl.keyStore.location={pem}\nssl.clientAuth=none\n{more}{lines}"
                 )
@@ -102,6 +107,14 @@ class Ensemble:
             if time.monotonic() > end:
                 raise SystemExit(f"not all servers serve clients: {self.modes()}; the logs are in {self.dir}")
             time.sleep(0.1)
+
+    def is_ready(self, n):
+        connection = http.client.HTTPConnection("127.0.0.1", self.admin[n], timeout=5)
+        connection.request("GET", "/health/ready")
+        return connection.getresponse().status == 200
+
+    def newest_snapshots(self):
+        return [max(glob.glob(f"{self.dir}/{n + 1}/data/quorate/snapshot-*"), default="") for n in range(3)]
 
     def resident(self, n):
         with open(f"/proc/{self.processes[n].pid}/status") as status:
@@ -212,6 +225,15 @@ async def connect_all(port, count, first=b"", spread=True):
     return await asyncio.gather(*(one(number) for number in range(count)))
 
 
+def seconds_until(is_done, limit=60):
+    began = time.monotonic()
+    while not is_done():
+        if time.monotonic() > began + limit:
+            raise SystemExit(f"the expected state was not reached in {limit} s")
+        time.sleep(0.02)
+    return time.monotonic() - began
+
+
 def tls(ensemble, victim, options):
     hello = client_hello()
     watching = Bystanders(ensemble)
@@ -225,11 +247,19 @@ def tls(ensemble, victim, options):
 
 def silent(ensemble, victim, options):
     held = [asyncio.run(connect_all(port, options.connections)) for port in ensemble.clients]
-    watching = Bystanders(ensemble)
+    watching, before = Bystanders(ensemble), ensemble.newest_snapshots()
     time.sleep(options.seconds)
     watching.report("silent connections")
-    follower = next(n for n in range(3) if n != victim)
-    print("modes", ensemble.modes(), "log files in KiB", ensemble.log_sizes(), "server", follower + 1, flush=True)
+    saved = sum(new > old for old, new in zip(before, ensemble.newest_snapshots()))
+    print(f"{saved} servers took snapshots; their log files have {ensemble.log_sizes()} KiB", flush=True)
+    # A restarted follower has to get past new silent connections at both ports of the leader.
+    for connection in sum(held, []):
+        connection.close()
+    leader, follower = map(ensemble.modes().index, ("leader", "follower"))
+    ensemble.stop(follower)
+    held = [asyncio.run(connect_all(ports[leader], options.connections)) for ports in (ensemble.clients, ensemble.quorum)]
+    ensemble.start(follower)
+    print(f"a restarted follower serves after {seconds_until(lambda: ensemble.mode(follower) == 'follower'):.1f} s", flush=True)
     for connection in sum(held, []):
         connection.close()
 
@@ -418,12 +448,32 @@ def restart(ensemble, _victim, options):
         load.stop()
 
 
+def hung(ensemble, victim, _options):
+    seize, interrupt, detach = 0x4206, 0x4207, 17
+    names = glob.glob(f"/proc/{ensemble.processes[victim].pid}/task/*/comm")
+    thread = next(int(name.split("/")[4]) for name in names if open(name).read() == "quorate-log\n")
+
+    def ptrace(request):
+        if ctypes.CDLL(None, use_errno=True).ptrace(request, thread, None, None) != 0:
+            raise OSError(ctypes.get_errno(), "ptrace failed")
+
+    watching = Bystanders(ensemble)
+    time.sleep(1)
+    ptrace(seize)
+    ptrace(interrupt)
+    print(f"the server is not ready after {seconds_until(lambda: not ensemble.is_ready(victim)):.1f} s; syncLimit is 10 s", flush=True)
+    time.sleep(3)
+    watching.report("hung disk")
+    ptrace(detach)
+
+
 ATTACKS = {
     "tls": (tls, 12_000, 5, 0, ""),
     "silent": (silent, 5_000, 1, 20, "snapCount=500\n"),
-    "greedy": (greedy, 58, 2, 15, ""),
+    "greedy": (greedy, 60, 2, 15, "maxClientCnxns=0\n"),
     "flood": (flood, 600, 1, 60, "maxClientCnxns=0\n"),
     "restart": (restart, 600, 1, 0, "maxClientCnxns=0\n"),
+    "hung": (hung, 0, 1, 0, ""),
     "nodes": (nodes, 30, 1, 4, "maxClientCnxns=0\n"),
 }
 
@@ -431,7 +481,7 @@ ATTACKS = {
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("attack", choices=ATTACKS)
-    parser.add_argument("--program", default="target/debug/quorate")
+    parser.add_argument("--program", default="target/release/quorate")
     parser.add_argument("--victim", choices=["leader", "follower"], default="leader")
     parser.add_argument("--connections", type=int)
     parser.add_argument("--rounds", type=int)

@@ -282,14 +282,23 @@ def long_networks(session, number):
 
 
 def closings(session, number):
-    """A few clients close sessions with a million ephemerals, and all others watch the deletions."""
-    if number % 10:
+    """A few clients close sessions with a million ephemerals together, and all others watch the deletions."""
+    return close_with(333_000 if number % 10 == 0 else 0, session, number)
+
+
+def one_closing(session, number):
+    """The same with one session that has all of them."""
+    return close_with(1_000_000 if number == 0 else 0, session, number)
+
+
+def close_with(ephemerals, session, number):
+    if not ephemerals:
         session.call("add_watch", "/", 1)
         return []
     # An own path, because other kinds leave children in theirs.
     path = f"/end-{number}"
     session.call("create", path, b"", OPEN, 0)
-    fill(session, path, 0, 333_000, 1)
+    fill(session, path, 0, ephemerals, 1)
     return [struct.pack(">ii", 1, CLOSE)]
 
 
@@ -317,6 +326,6 @@ def credentials(_session, number):
 KINDS = [
     nothing, quotas, creates, sets, set_others, sequences, fails_last, too_expensive, checks, large_data, long_acls, depths, lists, counts,
     multi_reads, large_reads, ephemerals, many_watches, short_watches, long_watches, deep_watches, events, hidden_events,
-    hidden_by_turns, hidden_deletes, long_names, long_ephemerals, long_networks, closings, containers, credentials,
+    hidden_by_turns, hidden_deletes, long_names, long_ephemerals, long_networks, closings, one_closing, containers, credentials,
     smaller_events, watched_ancestors, crowd, crowd_on_nodes,
 ]  # fmt: skip
