@@ -122,6 +122,10 @@ fn main() -> ExitCode {
         eprint!("\n\n");
     }
     let Ok(totals) = totals.into_inner() else { return ExitCode::FAILURE };
+    if let Some(stress) = options.stress.filter(|_| totals.seeds == 0) {
+        eprintln!("none of these seeds draws the stress {stress:?}; nothing was run");
+        return ExitCode::from(2);
+    }
     // With `--trace`, the pages replace this table.
     if !options.trace {
         println!("{}", totals.table(&options, started.elapsed()));

@@ -100,7 +100,7 @@ hunt() {
             fi
             ;;
         *' panicked at '*)
-            tried=$((tried + 1))
+            tried="after $tried"
             found="a panic: ${line##*panicked at }"
             kill "$pid" 2>/dev/null || true
             break
@@ -123,8 +123,8 @@ unbroken() {
     local flags
     build || { cat "$work/build.log" >&2; exit 1; }
     while read -r flags; do
-        # Only one of 25 seeds draws a given kind of stress.
-        if [[ $flags == --stress* ]]; then hunt "$flags" "$((baseline * 3))" 10; else hunt "$flags" "$baseline" 10; fi
+        # One seed in 25 draws a given kind of stress.
+        if [[ $flags == --stress* ]]; then hunt "$flags" "$((baseline * 10))" 10; else hunt "$flags" "$baseline" 10; fi
         if [[ -n $found ]]; then
             echo "the unchanged sources fail with $flags, seed $tried: $found" >&2
             exit 1

@@ -10,7 +10,8 @@ use super::options::Options;
 /// The sums over all worlds of a run.
 #[derive(Default)]
 pub struct Totals {
-    seeds: u64,
+    /// How many seeds were run.
+    pub seeds: u64,
     virtual_time: Duration,
     idle: Duration,
     operations: u64,

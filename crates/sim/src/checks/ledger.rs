@@ -31,7 +31,6 @@ struct State {
 
 impl Ledger {
     /// Returns how many writes were acknowledged.
-    #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.0.lock().acknowledged.len()
     }

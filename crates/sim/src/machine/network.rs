@@ -297,7 +297,7 @@ pub struct NetworkCounters {
     pub in_flight: u64,
     /// Frames held now.
     pub held: u64,
-    /// The largest number of bytes that waited for one link with limited bandwidth.
+    /// The largest number of bytes that waited in one lane of a link with limited bandwidth.
     pub most_queued: u64,
 }
 

@@ -11,7 +11,9 @@ use quorate::types::{
     WriteBatch, ZnodePath, Zxid,
 };
 
-use super::{Outcome, RETURN_TIME, SMALL_WRITE_TIME, START_TIME, Trial, demand, is_serving, wait_until};
+use super::{
+    Outcome, RETURN_TIME, SMALL_WRITE_TIME, START_TIME, Trial, demand, epoch_of, is_serving, wait_until,
+};
 use crate::{CoveragePoint, Fault, SimServer};
 
 impl Trial<'_> {
@@ -55,7 +57,7 @@ impl Trial<'_> {
         self.world.accept_disk_contents();
         behind.iter().chain([restored]).for_each(SimServer::restart);
         self.write_to_ledger().await?;
-        // The second start shows that a server remembers the conflict.
+        // At the second start, a server remembers the conflict. It stops although it reaches no other.
         for _ in 0..2 {
             complete.iter().for_each(SimServer::restart);
             let has_stopped =
@@ -63,6 +65,7 @@ impl Trial<'_> {
             let all_have_stopped = || complete.iter().all(has_stopped);
             wait_until(self.world, "the servers with the lost writes to stop", START_TIME, all_have_stopped)
                 .await?;
+            complete.iter().for_each(SimServer::isolate);
         }
         self.world.leader().await.bounce();
         self.write_to_ledger().await?;
@@ -82,7 +85,7 @@ impl Trial<'_> {
         let storage = self.replace_data(&stranger, epoch, []).await?;
         storage.write(WriteBatch { ops: vec![LogOp::Membership(membership)] }).await?;
         drop(storage);
-        // The stranger has the highest epoch, and takes part in the next election.
+        // The stranger has the highest epoch, so as a voter it would win the next election.
         self.world.servers().iter().for_each(SimServer::bounce);
         self.with_timeout(START_TIME, "a write", self.world.client().set("/own", "").into_future()).await??;
         self.world.sleep(RETURN_TIME).await;
@@ -131,17 +134,22 @@ impl Trial<'_> {
     }
 
     pub(super) async fn exhausted_epochs(&mut self) -> Outcome {
-        self.epoch = None;
+        let first = self.epoch.take();
         self.run_bystanders_for(SMALL_WRITE_TIME, Duration::from_secs(10)).await?;
-        let closed = self.world.hits(CoveragePoint::SessionResumed);
-        demand(closed == 0, || format!("{closed} clients had to reconnect"))
+        demand(epoch_of(&self.leader) > first, || "the leader has started no other epoch".to_owned())?;
+        let resumed = self.world.hits(CoveragePoint::SessionResumed);
+        demand(resumed == 0, || format!("{resumed} clients had to reconnect"))
     }
 
-    /// Writes to the ledger for a while, once there is a leader.
+    /// Writes to the ledger until at least ten more writes are acknowledged.
     async fn write_to_ledger(&self) -> Outcome {
-        self.with_timeout(START_TIME, "an election", self.world.client().connected()).await??;
-        self.world.write_to_ledger(self.world.now() + Duration::from_millis(500)).await;
-        Ok(())
+        let before = self.world.inner().ledger.len();
+        let write = async {
+            while self.world.inner().ledger.len() < before + 10 {
+                self.world.write_to_ledger(self.world.now() + Duration::from_millis(300)).await;
+            }
+        };
+        self.with_timeout(START_TIME, "ten writes", write).await
     }
 
     /// Stops a server, and replaces its data by a snapshot with these nodes in this epoch. Returns its open storage.

@@ -7,9 +7,9 @@ use futures::future::{Either, join, select, try_join, try_join_all};
 
 use quorate::client::Client;
 use quorate::peer::Role;
-use quorate::types::{Acl, CreateMode, ErrorCode, ExpectedVersion, Lifetime, Write};
+use quorate::types::{Acl, CreateMode, Epoch, ErrorCode, ExpectedVersion, Lifetime, Write};
 
-use super::{Outcome, RETURN_TIME, SMALL_WRITE_TIME, Trial, demand, is_serving, wait_until};
+use super::{Outcome, RETURN_TIME, SMALL_WRITE_TIME, Trial, demand, epoch_of, is_serving, wait_until};
 use crate::{CoveragePoint, Fault, LinkFaults};
 
 /// How many bytes may wait for one link under overload: the window of 1 MiB, and the messages that exceed it. A real
@@ -105,24 +105,37 @@ impl Trial<'_> {
 
     pub(super) async fn many_snapshots(&mut self) -> Outcome {
         self.run_bystanders_for(SMALL_WRITE_TIME, Duration::from_secs(20)).await?;
-        let snapshots = self.snapshots_of(&self.leader)?;
-        demand(snapshots != self.snapshots_of(&self.learner)?, || {
-            format!("two servers took all their snapshots at the same time: {snapshots:?}")
+        let (own, other) = (self.snapshots_of(&self.leader)?, self.snapshots_of(&self.learner)?);
+        demand(own.iter().zip(&other).any(|(own, other)| own != other), || {
+            format!("two servers did not take snapshots at different times: {own:?} and {other:?}")
         })
     }
 
     pub(super) async fn long_backlog(&mut self) -> Outcome {
         let client = self.client_of(self.leader.id());
         // A write visits all ancestors of its node, so a deep one is expensive although it is small.
-        let path = client.create("/d".repeat(100), "").with_parents().await?.path;
+        let path = client.create("/d".repeat(250), "").with_parents().await?.path;
         self.learner.crash();
-        for _ in 0..self.between(30, 50) {
+        for _ in 0..self.between(90, 110) {
             (0..10).fold(client.multi(), |multi, _| multi.set(&path, "", ExpectedVersion::Any)).await?;
         }
         self.link_resets = self.world.hits(CoveragePoint::LinkReset);
         self.learner.restart();
-        self.await_caught_up(&self.learner).await?;
-        self.run_bystanders_for(RETURN_TIME, Duration::from_secs(1)).await
+        if self.rng.chance(1, 2) {
+            wait_until(self.world, "the server to serve", RETURN_TIME * 2, || is_serving(&self.learner))
+                .await?;
+            return self.run_bystanders_for(RETURN_TIME, Duration::from_secs(1)).await;
+        }
+        // The next leader needs the learner, or is the learner, while that still applies its backlog.
+        let committed = self.world.counters().last_committed;
+        let has_backlog = || self.learner.status().is_some_and(|status| status.logged >= committed);
+        wait_until(self.world, "the learner to receive its backlog", RETURN_TIME, has_backlog).await?;
+        self.leader.crash();
+        self.with_timeout(RETURN_TIME * 2, "a write", self.world.client().set("/d", "").into_future())
+            .await??;
+        let (first, last) =
+            (self.epoch.map(Epoch::number), epoch_of(&self.world.leader().await).map(Epoch::number));
+        demand(last == first.map(|first| first + 1), || "more than one election was needed".to_owned())
     }
 
     pub(super) async fn broken_connection(&mut self) -> Outcome {

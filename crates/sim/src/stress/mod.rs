@@ -73,7 +73,7 @@ pub enum Stress {
     ChangedTick,
     /// A quorum continues from an older directory. Servers that have the lost writes stop, and keep them.
     OlderDirectory,
-    /// A server is started with the data of another ensemble. It is kept out.
+    /// A server is started with the data of another ensemble. It is refused.
     ForeignServer,
     /// The counters of a node reach the limit of 32 bits. Sequential names keep their order, and no version is -1.
     LargeCounters,
@@ -90,7 +90,7 @@ const RETURN_TIME: Duration = Duration::from_secs(5);
 /// How long an election and the first write after it may take.
 const ELECTION_TIME: Duration = Duration::from_secs(1);
 
-/// How long a small write may wait, beyond the transfer of a large one.
+/// How long a small write may wait, beyond the transfer of other writes.
 const SMALL_WRITE_TIME: Duration = Duration::from_millis(250);
 
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
@@ -118,7 +118,7 @@ impl Stress {
             Self::SlowDisks => disk_latency.min = Duration::from_millis(400 + rng.below(2_600)),
             Self::FullDisks => files.reserve = 65_536 << rng.below(2),
             Self::DamagedSnapshots => (limits.snapshot_every, limits.log_window) = (10 + rng.below(20), 4),
-            Self::LongBacklog => *work_time = Duration::from_micros(20 + rng.below(20)),
+            Self::LongBacklog => *work_time = Duration::from_micros(10 + rng.below(4)),
             Self::ManySnapshots => (limits.snapshot_every, files.snapshots_kept) = (100 + rng.below(50), 20),
             Self::CutOffLeader | Self::CutOffHolder => (timing.sync_limit, timing.init_limit) = (50, 100),
             Self::IdleSession => limits.snapshot_every = 100,

@@ -36,7 +36,9 @@ impl Trial<'_> {
         self.world.sleep(Duration::from_millis(self.rng.below(2_000))).await;
         self.learner.isolate();
         self.with_timeout(SHORT_SESSION * 2, "the release of the lock", changes.next()).await?;
-        demand(holder.state() != SessionState::Connected, || {
+        let state = holder.state();
+        demand(rival.exists("/lock").await?.is_none(), || "the lock was not released".to_owned())?;
+        demand(state != SessionState::Connected, || {
             "a client is connected although its session has expired".to_owned()
         })
     }
@@ -87,7 +89,7 @@ impl Trial<'_> {
         }
         self.world.sleep(Duration::from_secs(1)).await;
         let newest = self.snapshots_of(&self.leader)?.pop().ok_or("there is no snapshot")?;
-        let snapshot = self.disk_of(&self.leader)?.contents(&newest).unwrap_or_default();
+        let snapshot = self.disk_of(&self.leader)?.contents(&newest).ok_or("the snapshot has gone")?;
         let kept = snapshot.windows(6).filter(|name| name == b"burst-").count();
         demand(kept <= 16, || format!("a snapshot contains {kept} answers for an idle client"))
     }

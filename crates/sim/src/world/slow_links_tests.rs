@@ -1,8 +1,9 @@
 //! Tests with links on which a single message takes longer than any timeout.
 
+use std::cell::Cell;
 use std::time::Duration;
 
-use futures::future::select;
+use futures::future::join;
 
 use crate::{CoveragePoint, LinkFaults, SimServer, World, WorldConfig};
 
@@ -24,9 +25,11 @@ fn write_over(bytes_per_milli: u64, len: usize, seed: u64) {
                 let ways = if *through == leader.id() { 1 } else { 2 };
                 let longest = ways * transfer + Duration::from_millis(250);
                 let large = writer.create("/large-", vec![1_u8; len]).sequential();
+                let is_done = &Cell::new(false);
                 let large = async {
                     let started = world.now();
                     large.await.unwrap();
+                    is_done.set(true);
                     let took = world.now().since(started);
                     assert!(took <= longest, "{took:?} of {longest:?} at {bytes_per_milli} bytes/ms");
                 };
@@ -35,7 +38,7 @@ fn write_over(bytes_per_milli: u64, len: usize, seed: u64) {
                     let world = &world;
                     async move {
                         let session = client.connected().await.unwrap();
-                        loop {
+                        while !is_done.get() {
                             let started = world.now();
                             client.create("/small-", "").sequential().await.unwrap();
                             let took = world.now().since(started);
@@ -46,7 +49,7 @@ fn write_over(bytes_per_milli: u64, len: usize, seed: u64) {
                     }
                 });
                 let small = futures::future::join_all(small);
-                select(Box::pin(large), Box::pin(small)).await;
+                join(large, small).await;
                 assert_eq!(writer.session_id(), Some(session));
             }
             let now = world.leader().await;
