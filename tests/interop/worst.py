@@ -296,7 +296,7 @@ def close_with(ephemerals, session, number):
         session.call("add_watch", "/", 1)
         return []
     # An own path, because other kinds leave children in theirs.
-    path = f"/end-{number}"
+    path = f"/end-{number}-{ephemerals}"
     session.call("create", path, b"", OPEN, 0)
     fill(session, path, 0, ephemerals, 1)
     return [struct.pack(">ii", 1, CLOSE)]
