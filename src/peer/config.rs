@@ -121,7 +121,8 @@ pub struct Limits {
     pub log_window: usize,
     /// The largest number of transactions between two snapshots. For each snapshot a server draws a random limit
     /// between half of this and all of it, so that the servers do not write their snapshots at the same time.
-    /// In a large tree the limit is multiplied by the number of nodes divided by 400,000, rounded down.
+    /// In a large tree the limit is multiplied by the number of nodes divided by 400,000, rounded down. With more
+    /// than 16 MiB of data, a server also waits for its turn, until it has reached four times the limit.
     pub snapshot_every: u64,
     /// The largest number of bytes of transactions between two snapshots. A server draws a random limit as for
     /// `snapshot_every`. If the state is larger than this value, the size of the state is used instead. This bounds the

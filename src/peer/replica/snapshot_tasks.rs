@@ -18,6 +18,12 @@ const FULL_SHARE: u64 = 1024;
 /// snapshot.
 const NODES_PER_INTERVAL: u64 = 400_000;
 
+/// From this size of the state, in bytes, a snapshot delays the syncs of the log. So the servers take turns.
+const LARGE_STATE: u64 = 16 << 20;
+
+/// A server stops waiting for its turn when its log has reached this multiple of the limits.
+const OVERDUE: u64 = 4;
+
 /// Snapshots in progress. At most one chunk is in flight to the storage at a time.
 #[derive(Debug)]
 pub(super) struct SnapshotTasks {
@@ -75,12 +81,15 @@ impl SnapshotTasks {
 
     /// Returns whether a snapshot is due. A large tree is written only after the log has grown by a similar amount, so
     /// that snapshots add the same cost to a write for every size of the tree.
-    fn is_due(&self, limits: &Limits, nodes: usize, state_len: u64) -> bool {
+    fn is_due(&self, limits: &Limits, nodes: usize, state_len: u64, has_turn: impl FnOnce() -> bool) -> bool {
         let transactions = limits.snapshot_every.saturating_mul((nodes as u64 / NODES_PER_INTERVAL).max(1));
-        let share =
-            |limit: u64| (u128::from(limit) * u128::from(self.share)).div_ceil(u128::from(FULL_SHARE));
-        u128::from(self.applied) >= share(transactions)
-            || u128::from(self.applied_len) >= share(limits.snapshot_len.max(state_len))
+        let has_reached = |share: u64| {
+            let part = |limit: u64| (u128::from(limit) * u128::from(share)).div_ceil(u128::from(FULL_SHARE));
+            u128::from(self.applied) >= part(transactions)
+                || u128::from(self.applied_len) >= part(limits.snapshot_len.max(state_len))
+        };
+        has_reached(self.share)
+            && (state_len < LARGE_STATE || has_turn() || has_reached(OVERDUE * FULL_SHARE))
     }
 
     /// Removes and returns the chunk in flight if it is this one.
@@ -89,7 +98,7 @@ impl SnapshotTasks {
     }
 
     /// Restarts the count, with a new random limit. Otherwise all servers would write their snapshots at the same time,
-    /// and writes to all logs would be slow meanwhile. Taking turns would need extra messages.
+    /// and writes to all logs would be slow meanwhile.
     fn restart_count(&mut self) {
         (self.applied, self.applied_len) = (0, 0);
         self.share = FULL_SHARE - self.rng.below(FULL_SHARE / 2 + 1);
@@ -142,7 +151,7 @@ impl Replica {
     pub(super) fn begin_snapshot(&mut self, core: &mut Core) {
         let (nodes, state_len) = (core.state.tree.len(), core.state.tree.approximate_data_size());
         let snapshots = &mut self.snapshots;
-        let is_due = snapshots.is_due(&core.config.limits, nodes, state_len)
+        let is_due = snapshots.is_due(&core.config.limits, nodes, state_len, || has_turn(core))
             || snapshots.needed.is_some_and(|at_least| at_least <= core.state.applied);
         if is_due && snapshots.own.is_none() && snapshots.restore.is_none() {
             let lineage = core.zab.lineage(core.state.applied);
@@ -271,6 +280,17 @@ impl Replica {
     }
 }
 
+/// Returns whether this server may start a large snapshot at the applied zxid. Each zxid selects one member.
+///
+/// Random limits alone are not enough: under heavy load, all servers reach theirs between two comparisons of their states.
+fn has_turn(core: &Core) -> bool {
+    let members = || core.members.known.members().map(|(server, _)| server);
+    // Mixed, because a steady load may advance the zxid by a multiple of the number of members.
+    let mixed = core.state.applied.as_u64().wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+    let own = members().position(|server| server == core.config.server);
+    own.is_none_or(|own| own as u64 == mixed % members().count() as u64)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -278,7 +298,12 @@ mod tests {
     #[test]
     fn snapshots_become_rarer_as_the_tree_grows() {
         let is_due = |applied, nodes| {
-            SnapshotTasks { applied, ..SnapshotTasks::new([7; 32]) }.is_due(&Limits::default(), nodes, 0)
+            SnapshotTasks { applied, ..SnapshotTasks::new([7; 32]) }.is_due(
+                &Limits::default(),
+                nodes,
+                0,
+                || false,
+            )
         };
         assert!(!is_due(49_999, 4) && is_due(100_000, 400_000));
         assert!(!is_due(499_999, 4_000_000) && is_due(1_000_000, 4_000_000));

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use super::cluster::{Cluster, sid};
+use bytes::Bytes;
+
+use super::cluster::{Cluster, sid, write};
 use crate::peer::{Ensemble, PeerConfig, PeerEvent};
-use crate::types::{CreateMode, ServerId};
+use crate::types::{Acl, CreateMode, ServerId, Write};
 use crate::zab::SyncMode;
 
 /// Configures frequent snapshots, small chunks, and few log entries in memory.
@@ -163,6 +165,27 @@ fn servers_save_snapshots_at_different_zxids() {
         assert!(positions.windows(2).all(|pair| (15..=33).contains(&(pair[1] - pair[0]))), "{saved:?}");
     }
     assert!(saved[0] != saved[1] && saved[1] != saved[2] && saved[0] != saved[2], "{saved:?}");
+}
+
+#[test]
+fn servers_with_a_large_state_take_turns_although_all_are_due_at_once() {
+    let mut cluster = Cluster::new(3).tuned(|config| config.limits.snapshot_len = 17 << 20).run();
+    let client = cluster.connect(cluster.leader().unwrap());
+    let (data, acl, mode) = (Some(Bytes::from(vec![0; 1 << 20])), Acl::open(), CreateMode::PERSISTENT);
+    for number in 0..18 {
+        let path = format!("/{number}").into();
+        cluster.send(client, write(Write::Create { path, data: data.clone(), acl: acl.clone(), mode }));
+    }
+    for number in 0..15 {
+        cluster.create(client, &format!("/n{number}"), mode);
+        cluster.run_for(Duration::from_millis(200));
+    }
+    let saved = cluster.events.iter().filter_map(|(_, event)| match event {
+        PeerEvent::SnapshotSaved { zxid, .. } => Some(*zxid),
+        _ => None,
+    });
+    let saved: Vec<_> = saved.collect();
+    assert!(saved.len() == 3 && saved.is_sorted_by(|earlier, later| earlier < later), "{saved:?}");
 }
 
 #[test]
