@@ -7,8 +7,8 @@
 #
 # A mutant is a patch in mutants/. The lines before its diff name the rule that it breaks and the invariants that this affects. With the
 # line `mode: liveness` it runs in that mode of the soak. With `stress: KIND` it runs in stress mode, without the seeds that draw another
-# kind. With `patience: 4` it runs four times as long as the others. The simulator contains nothing made for a mutant: it is the same program
-# with the same seeds, from 1. The unchanged sources must pass, before and after.
+# kind. With `patience: 4` it runs four times as long as the others. The soak is the same program with the same seeds, from 1. The unchanged
+# sources must pass, before and after.
 #
 # Mutants that are not found are in mutants/unfound/, with the reasons in docs/mutants.md. They run only by name, as unfound/NAME.
 #
