@@ -9,8 +9,9 @@
     tests/interop/attack.py hung                                            stops the thread that writes the log, as a hung disk would
     tests/interop/attack.py nodes    [--nodes 1000000] [--only KIND,…]      the worst requests, with very many nodes
 
-Needs Linux, Python and openssl. `--program` is the program, `--victim` the attacked server: leader (the default) or follower.
-Fails only if a server stops or does not serve afterwards; the times depend on the machine.
+Needs Linux, Python and openssl; `hung` also needs the permission to use ptrace. `--program` is the program (the release build by
+default), `--victim` the attacked server: leader (the default) or follower. Fails only if a server stops, does not serve afterwards,
+or stays ready with a hung disk; the times depend on the machine.
 """
 
 import argparse

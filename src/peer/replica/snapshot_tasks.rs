@@ -285,7 +285,7 @@ impl Replica {
 /// Random limits alone are not enough: under heavy load, all servers reach theirs between two comparisons of their states.
 fn has_turn(core: &Core) -> bool {
     let members = || core.members.known.members().map(|(server, _)| server);
-    // Mixed, because a steady load may advance the zxid by a multiple of the number of members.
+    // The zxid is hashed, because a steady load may always advance it by a multiple of the number of members.
     let mixed = core.state.applied.as_u64().wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
     let own = members().position(|server| server == core.config.server);
     own.is_none_or(|own| own as u64 == mixed % members().count() as u64)
