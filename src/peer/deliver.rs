@@ -28,7 +28,7 @@ impl Peer {
         {
             return self.halt(Halt::FeatureLevel(unsupported));
         }
-        if self.replica.apply_queue.has_held() || self.clients.must_wait(&self.core, &transaction) {
+        if self.has_unfinished() || self.clients.must_wait(&self.core, &transaction) {
             self.hold(HeldTransaction { zxid, transaction, len });
             self.apply_some_held();
         } else {
@@ -44,7 +44,7 @@ impl Peer {
     /// Like `apply_held`, but stops when the step reaches its limit. Returns whether it applied any.
     pub(super) fn apply_some_held(&mut self) -> bool {
         let mut any = false;
-        while self.replica.apply_queue.has_held()
+        while self.has_unfinished()
             && !self.replica.apply_queue.is_step_full(&self.core)
             && self.apply_first_held()
         {
@@ -53,7 +53,18 @@ impl Peer {
         any
     }
 
+    /// Returns whether a delivered transaction is held, or its watch events are pending.
+    fn has_unfinished(&self) -> bool {
+        self.replica.apply_queue.has_held() || self.clients.has_pending_events()
+    }
+
+    /// Continues with the watch events of the last transaction, or else applies the next one. Returns whether it did.
     fn apply_first_held(&mut self) -> bool {
+        if self.clients.has_pending_events() {
+            self.clients.continue_pending_events(&mut self.core);
+            self.handle_leader_replies();
+            return true;
+        }
         let may = |held: &HeldTransaction| !self.clients.must_wait(&self.core, &held.transaction);
         let Some(HeldTransaction { zxid, transaction, len }) = self.replica.apply_queue.release_if(may)
         else {
@@ -90,11 +101,10 @@ impl Peer {
                 self.refresh_members();
             }
         }
-        self.clients.handle_changes(&mut self.core, transaction, &mut self.replica.changes);
         if let Some(leader) = &mut self.leader {
             leader.handle_applied(self.core.now.time, zxid, transaction);
         }
-        self.clients.handle_applied(&mut self.core, transaction, outcome);
+        self.clients.handle_applied(&mut self.core, transaction, outcome, &mut self.replica.changes);
         self.handle_leader_replies();
         self.reach_checkpoint();
     }

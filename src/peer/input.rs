@@ -147,7 +147,8 @@ pub enum Request {
 /// How recent the answer to a read must be.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub enum ReadLevel {
-    /// The current state of this server. Does not even wait for the session's own writes.
+    /// The current state of this server. Does not even wait for the session's own writes, unless the server
+    /// is busy with a transaction that exceeds [`Limits::events_per_transaction`](super::Limits::events_per_transaction).
     Local,
     /// Includes the session's own earlier writes, and is never older than what the session has already seen.
     #[default]

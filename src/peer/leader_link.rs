@@ -140,8 +140,9 @@ impl Peer {
 
     /// Handles the replies of the leader in order, as far as their zxids are applied.
     pub(super) fn handle_leader_replies(&mut self) {
-        while let Some(DeferredReply { reply, .. }) =
-            pop_front_if(&mut self.leader_replies, |reply| reply.after <= self.core.state.applied)
+        while !self.clients.has_pending_events()
+            && let Some(DeferredReply { reply, .. }) =
+                pop_front_if(&mut self.leader_replies, |reply| reply.after <= self.core.state.applied)
         {
             self.handle_leader_reply(reply);
         }

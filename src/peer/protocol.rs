@@ -109,6 +109,10 @@ impl Peer {
     fn poll_zab(&mut self) -> Option<ZabOutput> {
         let is_full = self.leader.as_ref().is_some_and(|leader| !leader.has_capacity(&self.core, false));
         self.core.zab.hold_requests(is_full);
+        if self.clients.has_pending_events() {
+            // Deliveries cannot be applied now. In ZAB, their number is limited by flow control.
+            return self.core.zab.poll_before_deliveries();
+        }
         self.core.zab.poll_output()
     }
 
@@ -294,6 +298,7 @@ impl Peer {
         {
             self.handle_zab_output(delivery);
         }
+        self.apply_some_held();
         self.stop_serving();
     }
 

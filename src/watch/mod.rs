@@ -17,6 +17,8 @@ mod tables;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use overload::EventLimiter;
+
 pub use recent::{Compacted, RecentChanges};
 pub use registry::Watches;
 pub use restore::WatchesToRestore;

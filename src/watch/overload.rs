@@ -19,6 +19,71 @@ const FEW_EVENTS: usize = 4;
 /// that a long path is not compared with all its ancestors.
 type Triggers = BTreeMap<(WatchKind, usize, ZnodePath), usize>;
 
+/// The search for the clients that have to be forgotten. It visits each matching watch twice, one path at a time: to count
+/// the events, and to remove the watches of the forgotten clients.
+#[derive(Debug)]
+pub(crate) struct EventLimiter {
+    limit: usize,
+    spared: Option<ClientId>,
+    uncounted: Triggers,
+    /// The paths whose watchers are counted, but not removed yet.
+    counted: Vec<(WatchKind, ZnodePath)>,
+    events: HashMap<ClientId, usize>,
+    /// The clients to forget, once all events are counted.
+    busiest: Vec<ClientId>,
+    is_busiest: HashSet<ClientId>,
+}
+
+impl EventLimiter {
+    /// Visits the watchers of the next path. Returns their number, or `None` if no path is left.
+    ///
+    /// Between two calls, clients may be forgotten and cleaned up. Watches must not be registered or fired.
+    pub(crate) fn visit_next(&mut self, watches: &mut Watches) -> Option<usize> {
+        if let Some(((kind, _, path), times)) = self.uncounted.pop_first() {
+            let visited = watches.table(kind).count(path.as_str());
+            let clients = watches.table(kind).get(path.as_str()).into_iter().flatten();
+            clients.for_each(|client| *self.events.entry(client).or_default() += times);
+            self.counted.push((kind, path));
+            if self.uncounted.is_empty() {
+                self.choose_busiest(watches);
+            }
+            return Some(visited);
+        }
+        // Remove the triggered watches now, so that `fire` does not visit them. The others are cleaned up later.
+        let (kind, path) = self.counted.pop().filter(|_| !self.busiest.is_empty())?;
+        let visited = watches.table(kind).count(path.as_str());
+        watches.table_mut(kind).retain(path.as_str(), |client| !self.is_busiest.contains(&client));
+        Some(visited)
+    }
+
+    /// Forgets the busiest clients and returns them. All paths must have been visited.
+    pub(crate) fn finish(self, watches: &mut Watches) -> Vec<ClientId> {
+        self.busiest.iter().for_each(|client| watches.forget_client_lazily(*client));
+        self.busiest
+    }
+
+    fn choose_busiest(&mut self, watches: &Watches) {
+        let mut total: usize = self.events.values().sum();
+        // Disconnected clients whose watches remain come first.
+        let mut candidates: Vec<_> = self
+            .events
+            .drain()
+            .map(|(client, events)| (watches.count_of(client) == 0, events, client))
+            .filter(|&(is_gone, events, client)| {
+                is_gone || (events > FEW_EVENTS && Some(client) != self.spared)
+            })
+            .collect();
+        candidates.sort_unstable();
+        while total > self.limit
+            && let Some((_, events, client)) = candidates.pop()
+        {
+            total -= events;
+            self.busiest.push(client);
+            self.is_busiest.insert(client);
+        }
+    }
+}
+
 impl Watches {
     /// Forgets clients until these changes cause at most `limit` events: first those with the most events, and among
     /// equals the newest. Keeps the client `spared` and all with only a few events, even above the limit. Returns the
@@ -32,20 +97,28 @@ impl Watches {
         limit: usize,
         spared: Option<ClientId>,
     ) -> Vec<ClientId> {
-        if !self.may_exceed(changes, limit) {
-            return Vec::new();
-        }
-        let triggers = self.triggers(changes);
-        let busiest = self.busiest_clients(&triggers, limit, spared);
-        if !busiest.is_empty() {
-            // Remove the triggered watches now, so that `fire` does not visit them. The others are cleaned up later.
-            let forgotten: HashSet<ClientId> = busiest.iter().copied().collect();
-            for (kind, _, path) in triggers.keys() {
-                self.table_mut(*kind).retain(path.as_str(), |client| !forgotten.contains(&client));
-            }
-            busiest.iter().for_each(|client| self.forget_client_lazily(*client));
-        }
-        busiest
+        let Some(mut limiter) = self.event_limiter(changes, limit, spared) else { return Vec::new() };
+        while limiter.visit_next(self).is_some() {}
+        limiter.finish(self)
+    }
+
+    /// Begins the work of [`limit_events`](Self::limit_events), for a caller that splits it into steps. Returns `None` if
+    /// the changes stay within the limit.
+    pub(crate) fn event_limiter(
+        &self,
+        changes: &[Change],
+        limit: usize,
+        spared: Option<ClientId>,
+    ) -> Option<EventLimiter> {
+        self.may_exceed(changes, limit).then(|| EventLimiter {
+            limit,
+            spared,
+            uncounted: self.triggers(changes),
+            counted: Vec::new(),
+            events: HashMap::new(),
+            busiest: Vec::new(),
+            is_busiest: HashSet::new(),
+        })
     }
 
     /// Returns `false` if the changes cannot cause more than `limit` events. Does not visit single watches.
@@ -85,31 +158,6 @@ impl Watches {
                 visit(WatchKind::Persistent, parent);
             }
         }
-    }
-
-    /// Returns the clients that have to be forgotten.
-    fn busiest_clients(&self, triggers: &Triggers, limit: usize, spared: Option<ClientId>) -> Vec<ClientId> {
-        let mut events = HashMap::<ClientId, usize>::new();
-        for ((kind, _, path), times) in triggers {
-            let clients = self.table(*kind).get(path.as_str()).into_iter().flatten();
-            clients.for_each(|client| *events.entry(client).or_default() += times);
-        }
-        let mut total: usize = events.values().sum();
-        // Disconnected clients whose watches remain come first.
-        let mut candidates: Vec<_> = events
-            .into_iter()
-            .map(|(client, events)| (self.count_of(client) == 0, events, client))
-            .filter(|&(is_gone, events, client)| is_gone || (events > FEW_EVENTS && Some(client) != spared))
-            .collect();
-        candidates.sort_unstable();
-        let mut busiest = Vec::new();
-        while total > limit
-            && let Some((_, events, client)) = candidates.pop()
-        {
-            total -= events;
-            busiest.push(client);
-        }
-        busiest
     }
 }
 

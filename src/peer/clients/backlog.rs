@@ -73,7 +73,9 @@ impl Clients {
     pub(super) fn answer_ready_requests(&mut self, core: &mut Core, id: ClientId) {
         self.backlog.renew_budget(core.now.time);
         while let Some(client) = self.table.get_mut(id).filter(|client| !client.is_deferred) {
-            if self.backlog.is_spent() && client.first_costs_work() {
+            if (self.backlog.is_spent() && client.first_costs_work())
+                || (self.pending_events.is_some() && client.first_is_ready())
+            {
                 client.is_deferred = true;
                 return self.backlog.deferred_clients.push_back(id);
             }
@@ -95,10 +97,10 @@ impl Clients {
         }
     }
 
-    /// Returns when deferred work can continue, or `None` if no work is deferred.
+    /// Returns when deferred work can continue, or `None` if there is none, or if it waits for watch events.
     pub(in super::super) fn next_budget(&self) -> Option<Time> {
         let any = !self.backlog.deferred_clients.is_empty() || self.watches.needs_clean_up();
-        any.then(|| self.backlog.budget_time + PAUSE)
+        (any && !self.has_pending_events()).then(|| self.backlog.budget_time + PAUSE)
     }
 
     /// Removes the watches of a disconnected client. If there are many, the rest is removed in later steps.

@@ -92,6 +92,11 @@ impl Clients {
     /// Answers the heartbeats of all rounds that the leader has acknowledged. Clients whose sessions have ended get no
     /// answer: they are disconnected once this server has applied the end.
     pub(in super::super) fn answer_heartbeats(&mut self, core: &mut Core, ack: &HeartbeatAck) {
+        if let Some(pending) = &mut self.pending_events {
+            // A reply contains the applied zxid, so it must not precede the events.
+            pending.heartbeat_ack = Some(ack.clone());
+            return;
+        }
         let ended: BTreeSet<SessionId> = ack.ended.iter().copied().collect();
         let clients = self.heartbeats.clients.clone();
         for id in clients {

@@ -3,12 +3,13 @@
 mod backlog;
 mod expensive_in_flight;
 mod heartbeats;
+mod overload;
 mod read_index;
 mod requests;
 mod table;
 mod watching;
 
-use crate::types::{ClientId, SessionId, Time, Transaction, Txn};
+use crate::types::{ClientId, Origin, SessionId, Time, Transaction, Txn};
 use crate::watch::{RecentChanges, Watches};
 
 use super::core::Core;
@@ -20,6 +21,7 @@ use super::{CloseReason, Connected, Output, SessionRequest};
 use backlog::Backlog;
 use expensive_in_flight::ExpensiveInFlight;
 use heartbeats::Heartbeats;
+use overload::PendingEvents;
 use read_index::ReadIndexes;
 use table::{ClientTable, Connecting, PendingBody};
 
@@ -29,6 +31,7 @@ pub(super) struct Clients {
     table: ClientTable,
     watches: Watches,
     recent: RecentChanges,
+    pending_events: Option<Box<PendingEvents>>,
     backlog: Backlog,
     expensive: ExpensiveInFlight,
     heartbeats: Heartbeats,
@@ -44,6 +47,7 @@ impl Clients {
             table: ClientTable::default(),
             watches: Watches::new(),
             recent,
+            pending_events: None,
             backlog: Backlog::new(core.now.time, limits.answer_work),
             expensive: ExpensiveInFlight::default(),
             heartbeats: Heartbeats::default(),
@@ -114,6 +118,9 @@ impl Clients {
         self.expensive = ExpensiveInFlight::default();
         self.heartbeats.clear();
         self.read_indexes.clear();
+        if let Some(mut pending) = self.pending_events.take() {
+            self.recent.record(&mut pending.changes);
+        }
         for client in self.table.detach_all() {
             self.forget_watches(core.now.time, client);
             core.emit(Output::Closed { client, reason: CloseReason::NotServing });
@@ -142,18 +149,13 @@ impl Clients {
     /// Returns whether the transaction comes from a client of this server whose earlier requests are not answered yet.
     /// If it were applied now, their answers would show the effect of a later write, and zxids would go backwards.
     pub(super) fn must_wait(&self, core: &Core, transaction: &Transaction) -> bool {
-        let origin = transaction.origin.filter(|origin| origin.server == core.config.server);
+        let origin = local_origin(core, transaction);
         origin.and_then(|origin| self.table.get(origin.client)).is_some_and(|client| client.is_deferred)
     }
 
     /// Answers the client that waits for an applied transaction, if it is attached to this server.
-    pub(super) fn handle_applied(
-        &mut self,
-        core: &mut Core,
-        transaction: &Transaction,
-        outcome: ApplyOutcome,
-    ) {
-        let origin = transaction.origin.filter(|origin| origin.server == core.config.server);
+    fn answer_origin(&mut self, core: &mut Core, transaction: &Transaction, outcome: ApplyOutcome) {
+        let origin = local_origin(core, transaction);
         if let Txn::CreateSession { timeout_millis, password } = transaction.txn {
             let Some(origin) = origin else { return };
             let client = origin.client;
@@ -211,4 +213,9 @@ impl Clients {
     pub(super) fn session_of(&self, client: ClientId) -> Option<SessionId> {
         self.table.get(client).map(|client| client.caller.session)
     }
+}
+
+/// Returns the connection that waits for a transaction, if it is at this server.
+fn local_origin(core: &Core, transaction: &Transaction) -> Option<Origin> {
+    transaction.origin.filter(|origin| origin.server == core.config.server)
 }

@@ -37,6 +37,7 @@ impl Clients {
         }
         let session = client.caller.session;
         let is_first = client.queue_is_empty();
+        let may_answer = self.pending_events.is_none();
         let leader_request = match request {
             Request::Write { write, number: request } => {
                 match check_write_size(&write, &client.caller.identities) {
@@ -56,14 +57,14 @@ impl Clients {
                 let number = client.push(tag, PendingBody::Close(None));
                 Some((LeaderRequest::Close { client: id, number, session }, 0))
             }
-            Request::Read { read, level: ReadLevel::Local, watch } => {
+            Request::Read { read, level: ReadLevel::Local, watch } if may_answer => {
                 let found = self.read_tree(core, id, &read, watch, &mut 0);
                 let result = found.map(Answer::Found).map_err(Refusal::from);
                 core.emit(Output::Reply(Reply { client: id, tag, zxid: core.state.applied, result }));
                 None
             }
             Request::Read { read, level, watch } => {
-                let confirmed = level == ReadLevel::Session;
+                let confirmed = matches!(level, ReadLevel::Local | ReadLevel::Session);
                 let number = client.push(tag, PendingBody::Read { read, watch, confirmed });
                 if !confirmed {
                     self.read_indexes.add(id, number);
@@ -115,7 +116,7 @@ impl Clients {
         let Some((leader_request, size)) = leader_request else {
             // If no other request is queued, this one is answered at once. It needs no budget, because the host can
             // measure how long this call takes.
-            if self.table.get(id).is_some_and(Client::sets_many_watches) {
+            if !may_answer || self.table.get(id).is_some_and(Client::sets_many_watches) {
                 self.answer_ready_requests(core, id);
             } else if is_first
                 && let Some(pending) = self.table.get_mut(id).and_then(|client| client.pop_ready())

@@ -249,6 +249,10 @@ impl Client {
             .is_some_and(|first| matches!(first.body, PendingBody::Watch(WatchRequest::Restore { .. })))
     }
 
+    pub(super) fn first_is_ready(&self) -> bool {
+        self.queue.front().is_some_and(PendingRequest::is_ready)
+    }
+
     /// Returns whether the first request is ready, but takes work to answer.
     pub(super) fn first_costs_work(&self) -> bool {
         self.queue.front().is_some_and(|first| first.is_ready() && first.costs_work())

@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 
 use crate::types::{
-    Acl, Change, ClientId, ErrorCode, Permissions, RequestPath, Transaction, WatchEvent, WatchMode,
-    ZnodePath, Zxid,
+    Acl, Change, ClientId, ErrorCode, Permissions, RequestPath, WatchEvent, WatchMode, ZnodePath, Zxid,
 };
 use crate::watch::{Compacted, WatchesToRestore};
 
 use super::super::core::Core;
-use super::super::{Answer, CloseReason, Limits, Output, PeerEvent, WatchRequest};
+use super::super::{Answer, Limits, Output, WatchRequest};
 use super::Clients;
 use super::table::ClientTable;
 
@@ -26,16 +25,10 @@ pub(super) const RESTORE_COST: u64 = 10;
 const RESTORE_BATCH: usize = 200;
 
 impl Clients {
-    /// Notifies the clients that watch what a transaction has changed. Takes the changes, to replay them later for
-    /// clients that missed them.
-    pub(in super::super) fn handle_changes(
-        &mut self,
-        core: &mut Core,
-        transaction: &Transaction,
-        changes: &mut Vec<Change>,
-    ) {
+    /// Notifies the clients that watch these changes. Takes the changes, to replay them later for clients that missed
+    /// them.
+    pub(super) fn handle_changes(&mut self, core: &mut Core, changes: &mut Vec<Change>) {
         if self.watches.count() > 0 {
-            self.limit_events(core, transaction, changes);
             self.notify_watchers(core, changes);
         }
         self.recent.record(changes);
@@ -53,21 +46,6 @@ impl Clients {
         };
         self.watches.fire(changes, &mut permits, &mut events);
         emit_watch_events(core, events);
-    }
-
-    /// Disconnects the clients with the most events if the changes cause too many.
-    fn limit_events(&mut self, core: &mut Core, transaction: &Transaction, changes: &[Change]) {
-        let limit = core.config.limits.events_per_transaction;
-        // If the writer lost its reply, it might repeat the write again and again.
-        let origin = transaction.origin.filter(|origin| origin.server == core.config.server);
-        let mut busiest = self.watches.limit_events(changes, limit, origin.map(|origin| origin.client));
-        busiest.retain(|client| self.table.get(*client).is_some());
-        if !busiest.is_empty() {
-            core.event(PeerEvent::TooManyEvents { limit, disconnected: busiest.len() });
-        }
-        for client in busiest {
-            self.close(core, client, CloseReason::Overloaded);
-        }
     }
 
     /// Forgets the recent changes, because the state now comes from a snapshot.

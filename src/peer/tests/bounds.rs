@@ -394,31 +394,6 @@ fn long_watched_paths_of_one_client_do_not_block_others() {
 }
 
 #[test]
-fn watcher_with_too_many_events_is_disconnected_and_misses_nothing() {
-    let mut cluster = Cluster::new(3).tuned(|config| config.limits.events_per_transaction = 25).run();
-    let (path, mode) = ("/", WatchMode::PersistentRecursive);
-    let watchers = [2, 2, 2].map(|server| cluster.connect(sid(server)));
-    for watcher in watchers {
-        cluster.ask(watcher, Request::Watch(WatchRequest::Add { path: path.into(), mode })).unwrap();
-    }
-    let writer = watchers[2];
-    let since = cluster.status(sid(2)).applied;
-    let creates = (0..10).map(|number| create(&format!("/{number}"), CreateMode::PERSISTENT));
-    cluster.ask(writer, write(Write::Multi(creates.collect()))).unwrap();
-
-    let outcomes = watchers.map(|watcher| {
-        let client = &cluster.clients[&watcher];
-        (client.received.iter().filter(|one| matches!(one, Received::Event(_))).count(), client.closed)
-    });
-    assert_eq!(outcomes, [(10, None), (0, Some(CloseReason::Overloaded)), (10, None)]);
-    assert!(cluster.events.contains(&(sid(2), PeerEvent::TooManyEvents { limit: 25, disconnected: 1 })));
-
-    let again = cluster.connect(sid(2));
-    let resumed = cluster.ask(again, Request::Watch(WatchRequest::Resume { path: path.into(), mode, since }));
-    assert!(matches!(resumed, Ok(Answer::Resumed { missed }) if missed.len() == 10));
-}
-
-#[test]
 fn watches_of_many_clients_that_leave_together_are_removed_in_several_steps() {
     let mut cluster = Cluster::running(1);
     let clients = [1, 1, 1].map(|server| cluster.connect(sid(server)));

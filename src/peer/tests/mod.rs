@@ -11,6 +11,7 @@ mod inspect;
 mod members;
 mod observers;
 mod order;
+mod overload;
 mod read_only;
 mod reaping;
 mod record;
