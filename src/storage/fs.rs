@@ -71,6 +71,12 @@ pub trait File: Send + Sync {
     fn shrink_removed(&self, _len: u64) -> io::Result<bool> {
         Ok(false)
     }
+
+    /// Hints that the first `len` bytes are durable, and are unlikely to be read soon. A cache can drop them.
+    ///
+    /// Logs and snapshots would otherwise fill the page cache at the speed of the disk. They would displace the files of
+    /// other programs, and count as used memory in a container. By default this does nothing.
+    fn evict(&self, _len: u64) {}
 }
 
 /// The lock of a directory. Dropping it unlocks the directory.
@@ -209,6 +215,16 @@ impl File for OsFile {
         }
         self.0.set_len(metadata.len().saturating_sub(len))?;
         Ok(metadata.len() > len)
+    }
+
+    #[cfg(target_os = "linux")]
+    fn evict(&self, len: u64) {
+        // Without a length, the advice would apply to the whole file.
+        if let Some(len) = std::num::NonZeroU64::new(len)
+            && let Err(error) = rustix::fs::fadvise(&self.0, 0, Some(len), rustix::fs::Advice::DontNeed)
+        {
+            tracing::debug!(%error, "a file stays in the page cache");
+        }
     }
 }
 

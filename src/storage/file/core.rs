@@ -33,6 +33,8 @@ pub(super) struct Core {
     closing: AtomicBool,
     saving: Mutex<Option<SnapshotWriter>>,
     log: Mutex<Option<Log>>,
+    /// The snapshots that a purge has verified, and that the last purge has kept.
+    verified: Mutex<Vec<Zxid>>,
     /// Locked shared while log files are read, and exclusively while entries are removed.
     truncation: RwLock<()>,
     index: Mutex<Option<Arc<Mutex<Index>>>>,
@@ -54,6 +56,7 @@ impl Core {
             closing: AtomicBool::new(false),
             saving: Mutex::new(None),
             log: Mutex::new(None),
+            verified: Mutex::new(Vec::new()),
             truncation: RwLock::new(()),
             index: Mutex::new(None),
             failed: Mutex::new(None),
@@ -140,15 +143,19 @@ impl Core {
         Ok(())
     }
 
-    /// Removes everything that is older than the newest `keep` snapshots at or before `zxid`. Only snapshots that are
-    /// intact to the last byte count. Returns the removed files, which keep their space until they are closed.
+    /// Removes everything that is older than the newest `keep` snapshots at or before `zxid`. Only snapshots that were
+    /// found intact to the last byte count. Returns the removed files, which keep their space until they are closed.
     fn purge_to(&self, zxid: Zxid, keep: usize) -> Result<Vec<Arc<dyn File>>, StorageError> {
         let index = self.index()?;
         let candidates: Vec<Zxid> =
             index.lock().outline.usable_snapshots().rev().filter(|at| *at <= zxid).collect();
+        let verified = std::mem::take(&mut *self.verified.lock());
         let mut kept = Vec::new();
         for candidate in candidates {
-            if kept.len() < keep && self.is_whole(candidate) {
+            // The newest one is always read, because the recovery needs it. Reading all of them again would cost the disk
+            // several times as much as writing the snapshot.
+            let is_known = !kept.is_empty() && verified.contains(&candidate);
+            if kept.len() < keep && (is_known || self.is_whole(candidate)) {
                 kept.push(candidate);
             }
         }
@@ -160,11 +167,13 @@ impl Core {
         self.check()?;
         // A truncation or a reset may have removed some of them in the meantime.
         let oldest = {
-            let outline = &index.lock().outline;
+            let (outline, newest) = (&index.lock().outline, kept.first().copied());
             kept.retain(|at| outline.has_snapshot(*at) && outline.contains(*at));
-            kept.last().copied()
+            // Only the newest one is certain to be intact.
+            kept.last().copied().filter(|_| kept.first().copied() == newest)
         };
         let Some(oldest) = oldest else { return Ok(Vec::new()) };
+        *self.verified.lock() = kept;
         let segments = self.poison_on_error(log.purge(oldest))?;
         let snapshots = self.poison_on_error(self.forget_snapshots_before(oldest, &index))?;
         // Removing large files can take seconds. Writes must not wait for it.

@@ -22,6 +22,8 @@ static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 const LARGE_BATCH: usize = 64 << 10;
 /// The capacity that the buffer keeps after a larger batch, in bytes.
 const BUFFER_KEPT: usize = 4 << 20;
+/// The log leaves the page cache in pieces of this length, in bytes.
+const EVICTED_AT_ONCE: u64 = 4 << 20;
 
 /// Writes the log and the control record. There is only one writer.
 ///
@@ -179,6 +181,10 @@ impl Log {
         }
         self.active.file.sync_data().map_err(&to_error)?;
         drop(to_error);
+        let evicted = end - end % EVICTED_AT_ONCE;
+        if evicted > self.active.end {
+            self.active.file.evict(evicted);
+        }
         self.active.end = end;
         self.active.chain = chain;
         self.tip = tip;
@@ -198,6 +204,7 @@ impl Log {
 
     /// Starts the next segment. The current one is already durable.
     fn roll(&mut self) -> Result<(), StorageError> {
+        self.active.file.evict(self.active.allocated);
         let (start, chain) = (self.tip, self.active.chain);
         let (active, segment) = self.create_segment(SegmentKind::Continues, start, chain)?;
         self.active = active;

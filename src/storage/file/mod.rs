@@ -13,7 +13,8 @@
 //! | `lock` | locked while the storage is open |
 //!
 //! A batch needs one write and one sync of the log, and one of `control` if it changes an epoch. All data is checked
-//! by checksum when it is read. Files are not mapped into memory, and their contents are not kept there.
+//! by checksum when it is read. Files are not mapped into memory, and their contents are not kept there. On Linux, logs
+//! and snapshots leave the page cache soon after they are written.
 
 mod control;
 mod core;

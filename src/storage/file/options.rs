@@ -20,7 +20,8 @@ pub struct FileStorageOptions {
     /// reserve: the ensemble refuses writes that add data, and deleting nodes frees space. With 0, a server stops
     /// when its disk is full.
     pub reserve: u64,
-    /// How many snapshots a purge keeps, at least 1. The log after the oldest of them is kept too.
+    /// How many snapshots a purge keeps, at least 1. The log after the oldest of them is kept too. A purge verifies the
+    /// newest snapshot, and each older one only once.
     pub snapshots_kept: usize,
 }
 

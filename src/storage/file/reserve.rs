@@ -179,6 +179,10 @@ impl File for ReservedFile {
     fn shrink_removed(&self, len: u64) -> io::Result<bool> {
         self.file.shrink_removed(len)
     }
+
+    fn evict(&self, len: u64) {
+        self.file.evict(len);
+    }
 }
 
 fn is_snapshot(name: &str) -> bool {

@@ -112,6 +112,7 @@ impl SnapshotWriter {
         self.block.clear();
         if self.end - self.synced >= SYNC_DISTANCE {
             self.file.sync_data()?;
+            self.file.evict(self.synced);
             self.synced = self.end;
         }
         Ok(())
@@ -138,15 +139,26 @@ impl SnapshotReader {
 
     /// Returns whether every byte is as it was written.
     pub(super) fn verify(&self) -> io::Result<bool> {
-        self.verify_while(|| true)
+        self.verify_blocks(|_| true)
     }
 
-    /// Like [`verify`](Self::verify), but stops and returns `false` as soon as `is_wanted` does.
+    /// Like [`verify`](Self::verify), but evicts the file from the page cache as it goes. Stops and returns `false` as soon as
+    /// `is_wanted` does.
     pub(super) fn verify_while(&self, is_wanted: impl Fn() -> bool) -> io::Result<bool> {
+        self.verify_blocks(|offset| {
+            if offset.is_multiple_of(SYNC_DISTANCE) {
+                self.file.evict(offset);
+            }
+            is_wanted()
+        })
+    }
+
+    /// Calls `may_read` before each block, with its offset in the snapshot.
+    fn verify_blocks(&self, may_read: impl Fn(u64) -> bool) -> io::Result<bool> {
         let mut chain = self.identity.seed();
         let mut buffer = Vec::new();
         for block in 0..self.len.div_ceil(BLOCK as u64) {
-            if !is_wanted() {
+            if !may_read(block * BLOCK as u64) {
                 return Ok(false);
             }
             let Some((_, sum)) = self.block(block, &mut buffer)? else { return Ok(false) };

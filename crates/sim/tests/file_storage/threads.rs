@@ -1,4 +1,4 @@
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Barrier};
 use std::{io, thread};
 
@@ -118,6 +118,10 @@ struct HangingDisk {
     barrier: Arc<Barrier>,
     /// How many removed files were shrunk.
     shrunk: Arc<AtomicUsize>,
+    /// How many bytes were read.
+    read: Arc<AtomicU64>,
+    /// The longest part of a file that was evicted from the cache, in bytes.
+    evicted: Arc<AtomicU64>,
 }
 
 impl HangingDisk {
@@ -128,7 +132,16 @@ impl HangingDisk {
             removal_hangs: Arc::default(),
             barrier: Arc::new(Barrier::new(2)),
             shrunk: Arc::default(),
+            read: Arc::default(),
+            evicted: Arc::default(),
         }
+    }
+
+    fn storage(&self, options: FileStorageOptions) -> Driver {
+        FileStorage::format_on(Arc::new(self.clone()), &options).unwrap();
+        let storage = FileStorage::open_inline(Arc::new(self.clone()), options).unwrap();
+        block_on(storage.recover()).unwrap();
+        Driver(storage)
     }
 
     fn hang_if(&self, flag: &AtomicBool) {
@@ -178,6 +191,7 @@ impl FileSystem for HangingDisk {
 
 impl File for HangingFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+        self.1.read.fetch_add(buffer.len() as u64, Ordering::Relaxed);
         self.0.read_at(offset, buffer)
     }
 
@@ -202,6 +216,41 @@ impl File for HangingFile {
         self.1.shrunk.fetch_add(1, Ordering::Relaxed);
         Ok(false)
     }
+
+    fn evict(&self, len: u64) {
+        self.1.evicted.fetch_max(len, Ordering::Relaxed);
+    }
+}
+
+#[test]
+fn log_and_snapshots_do_not_stay_in_the_page_cache() {
+    let disk = HangingDisk::new();
+    let storage = disk.storage(FileStorageOptions { segment_len: 6 << 20, ..options() });
+    let evicted_mib = || disk.evicted.swap(0, Ordering::Relaxed) >> 20;
+    storage.append(entries(1, 1..=5, 1_000_000)).unwrap();
+    assert_eq!(evicted_mib(), 4, "a part of the active segment");
+    storage.append(entries(1, 6..=7, 1_000_000)).unwrap();
+    assert_eq!(evicted_mib(), 5, "the rest of a full segment");
+    storage.save(zxid(1, 7), &vec![1; 4 << 20]).unwrap();
+    assert_eq!(evicted_mib(), 3, "a snapshot while it is written");
+    storage.write(vec![LogOp::PurgeUpTo(zxid(1, 7))]).unwrap();
+    assert_eq!(evicted_mib(), 3, "a snapshot while a purge reads it");
+}
+
+#[test]
+fn purge_reads_an_older_snapshot_again_only_if_the_newest_is_damaged() {
+    let disk = HangingDisk::new();
+    let storage = disk.storage(options());
+    let snapshots_read_by_purge = |counter, is_damaged: bool| {
+        storage.append(entries(1, counter..=counter, 100)).unwrap();
+        storage.save(zxid(1, counter), &[1; 50_000]).unwrap();
+        assert!(!is_damaged || disk.disk.flip_bit(&format!("snapshot-00000001{counter:08x}"), 900, 0));
+        disk.read.store(0, Ordering::Relaxed);
+        storage.write(vec![LogOp::PurgeUpTo(zxid(1, counter))]).unwrap();
+        disk.read.load(Ordering::Relaxed) / 50_000
+    };
+    assert_eq!([1, 2, 3].map(|counter| snapshots_read_by_purge(counter, false)), [1, 1, 1]);
+    assert_eq!(snapshots_read_by_purge(4, true), 2);
 }
 
 #[test]
