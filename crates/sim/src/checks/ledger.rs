@@ -25,6 +25,8 @@ struct State {
     acknowledged: BTreeSet<u32>,
     /// The acknowledged writes that were on a disk at the last check.
     on_disks: BTreeSet<u32>,
+    /// The files of removed entries that servers have named in their messages.
+    reported: BTreeSet<String>,
     /// The first failure.
     lost: Option<Failure>,
 }
@@ -33,6 +35,11 @@ impl Ledger {
     /// Returns how many writes were acknowledged.
     pub(crate) fn len(&self) -> usize {
         self.0.lock().acknowledged.len()
+    }
+
+    /// Records that a server's message names a file of removed entries.
+    pub(crate) fn record_reported(&self, file: String) {
+        self.0.lock().reported.insert(file);
     }
 }
 
@@ -115,8 +122,8 @@ impl World {
         self.inner().ledger.0.lock().on_disks = on_disks;
     }
 
-    /// Checks at the end that each write on a disk is served, or kept for the operator: in a file of removed entries, or at
-    /// a server that does not serve. Skips this check if there is no leader, or if the nodes cannot be listed.
+    /// Checks at the end that each write on a disk is served, or kept for the operator: in a file that a message names, or
+    /// at a server that does not serve. Skips this check if there is no leader, or if the nodes cannot be listed.
     ///
     /// # Errors
     ///
@@ -133,8 +140,8 @@ impl World {
             .filter(|server| server.status().is_some_and(|status| status.serving))
             .map(crate::SimServer::id)
             .collect();
-        let kept =
-            self.writes_on_disks(|server, file| file.starts_with("removed-") || !serves.contains(&server));
+        let reported = self.inner().ledger.0.lock().reported.clone();
+        let kept = self.writes_on_disks(|server, file| reported.contains(file) || !serves.contains(&server));
         let is_served = |number: &u32| served.names.iter().any(|name| **name == *format!("w-{number:08}"));
         let missing: Vec<_> = self
             .writes_on_disks(|_, _| true)

@@ -6,11 +6,13 @@ use quorate::node::Monitor;
 use quorate::peer::{
     Answer, CloseReason, Input, Message, Output, PeerEvent, ReadLevel, Request, Role, Status, WatchRequest,
 };
+use quorate::storage::removed_entries_file_name;
 use quorate::types::{ErrorCode, Now, Refusal, ServerId, WatchEvent, WatchEventKind, Zxid};
 use quorate::zab::{Body, Promise, SyncMode};
 
 use crate::checks::coverage::{Coverage, CoveragePoint};
 use crate::checks::leases::Leases;
+use crate::checks::ledger::Ledger;
 use crate::checks::oracle::Oracle;
 use crate::checks::{Checker, ServerEvent};
 use crate::report::wording::{describe_event, describe_message};
@@ -25,6 +27,7 @@ pub(crate) struct Probe {
     pub(crate) oracle: Oracle,
     pub(crate) coverage: Coverage,
     pub(crate) leases: Leases,
+    pub(crate) ledger: Ledger,
     /// Whether the server was an established leader after its last step.
     pub(crate) led: Mutex<bool>,
     /// Virtual time for one unit of work.
@@ -76,6 +79,9 @@ impl Monitor for Probe {
                 }
             }
             _ => {}
+        }
+        if let Output::Event(PeerEvent::RolledBack { to, from }) = output {
+            self.ledger.record_reported(removed_entries_file_name(*to, *from));
         }
         if let Some(point) = point_of_output(output) {
             self.coverage.sometimes(point);

@@ -81,6 +81,7 @@ impl World {
             oracle: inner.oracle.clone(),
             coverage: inner.coverage.clone(),
             leases: inner.leases.clone(),
+            ledger: inner.ledger.clone(),
             led: Mutex::new(false),
             work_time: inner.config.work_time,
         };
