@@ -341,14 +341,16 @@ class Greedy:
     def __init__(self, port, kind, number):
         self.session = Session(f"127.0.0.1:{port}", timeout=40_000)
         frames = [struct.pack(">i", len(frame)) + frame for frame in kind(self.session, number)]
-        self.socket, self.frames = self.session.socket, frames
+        # Small requests are sent many at a time. Otherwise this script would use the processors instead of the servers.
+        self.batch = max(1, (64 << 10) // len(frames[0])) if len(frames) == 1 else 1
+        self.socket, self.frames = self.session.socket, [frame * self.batch for frame in frames]
         self.socket.setblocking(False)
         self.sent, self.left = 0, memoryview(b"")
         self.wanted = selectors.EVENT_READ | (selectors.EVENT_WRITE if frames else 0)
 
     def write(self):
         if not self.left:
-            self.left, self.sent = memoryview(self.frames[self.sent % len(self.frames)]), self.sent + 1
+            self.left, self.sent = memoryview(self.frames[self.sent % len(self.frames)]), self.sent + self.batch
         self.left = self.left[self.socket.send(self.left) :]
 
     def read(self, space):
