@@ -8,7 +8,7 @@ use super::{BackupError, BackupFacts};
 use crate::storage::fs::{File, FileSystem as _, OsFileSystem};
 
 /// How many bytes are written between two syncs. The syncs of a server's log wait for those of a backup on the same
-/// disk, so each of these must be short.
+/// disk, so each sync of the backup must be short.
 const SYNC_DISTANCE: u64 = 256 << 10;
 
 /// A backup file that is being written, for example from the bytes of a [`Backup`](super::Backup).

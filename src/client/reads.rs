@@ -94,8 +94,8 @@ impl<T: Send + 'static> ReadCall<T> {
         Self { level: ReadLevel::Linearizable, ..self }
     }
 
-    /// Reads the server's current state, without waiting even for the client's own writes. [`ReadLevel::Local`] has
-    /// one exception.
+    /// Reads the server's current state, without waiting even for the client's own writes. It waits only if the
+    /// server has [pending events](crate::peer::Status::has_pending_events).
     pub fn local(self) -> Self {
         Self { level: ReadLevel::Local, ..self }
     }
@@ -137,8 +137,8 @@ impl<T: Send + 'static> WatchableRead<T> {
         Self(self.0.linearizable())
     }
 
-    /// Reads the server's current state, without waiting even for the client's own writes. [`ReadLevel::Local`] has
-    /// one exception.
+    /// Reads the server's current state, without waiting even for the client's own writes. It waits only if the
+    /// server has [pending events](crate::peer::Status::has_pending_events).
     pub fn local(self) -> Self {
         Self(self.0.local())
     }

@@ -148,7 +148,7 @@ pub enum Request {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub enum ReadLevel {
     /// The current state of this server. Does not even wait for the session's own writes, unless the server
-    /// is busy with a transaction that exceeds [`Limits::events_per_transaction`](super::Limits::events_per_transaction).
+    /// has [pending events](super::Status::has_pending_events).
     Local,
     /// Includes the session's own earlier writes, and is never older than what the session has already seen.
     #[default]

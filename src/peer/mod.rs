@@ -309,6 +309,7 @@ impl Peer {
             logged: self.core.zab.durable_tip(),
             committed: self.core.zab.committed(),
             applied: self.core.state.applied,
+            has_pending_events: self.clients.has_pending_events(),
             digest: self.core.state.digest(),
             feature_level: self.core.state.feature_level,
             znodes: self.core.state.tree.len() as u64,

@@ -416,6 +416,9 @@ pub struct Status {
     pub committed: Zxid,
     /// The last transaction that it has applied to its tree.
     pub applied: Zxid,
+    /// Whether the watch events of `applied` are not sent yet. This happens only if they exceed
+    /// [`Limits::events_per_transaction`](super::Limits::events_per_transaction). No client gets an answer meanwhile.
+    pub has_pending_events: bool,
     /// The digest of its state at `applied`.
     pub digest: u64,
     /// The feature level of its state: the version of messages and transactions that the ensemble uses.

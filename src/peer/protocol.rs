@@ -109,16 +109,14 @@ impl Peer {
     fn poll_zab(&mut self) -> Option<ZabOutput> {
         let is_full = self.leader.as_ref().is_some_and(|leader| !leader.has_capacity(&self.core, false));
         self.core.zab.hold_requests(is_full);
-        if self.clients.has_pending_events() {
-            // Deliveries cannot be applied now. In ZAB, their number is limited by flow control.
-            return self.core.zab.poll_before_deliveries();
-        }
-        self.core.zab.poll_output()
+        // Entries that cannot be applied now stay in ZAB, where flow control limits their number.
+        self.core.zab.poll(!self.clients.has_pending_events())
     }
 
     /// Hands the leadership over if this leader has lost its vote in a change of the voters. Returns whether it did.
     fn hand_over_without_vote(&mut self) -> bool {
         let is_over = self.leader.is_some()
+            && !self.clients.has_pending_events()
             && self.core.members.next.is_none()
             && self.core.zab.quorum().weight(self.core.config.server) == 0;
         let successor = if is_over { self.core.zab.hand_over(self.core.now.time) } else { None };

@@ -330,33 +330,30 @@ impl Zab {
     /// Returns the next output, or `None` when all inputs are processed.
     #[must_use]
     pub fn poll_output(&mut self) -> Option<ZabOutput> {
-        if let Some(output) = self.poll_before_deliveries() {
-            return Some(output);
-        }
-        // Deliveries come last and one by one, so that no other output waits for them. The caller may take
-        // seconds to apply them all, and heartbeats must be answered meanwhile.
-        if let Some(delivery) = self.core.next_delivery() {
-            self.core.dirty = match &self.role {
-                RoleState::Leader(leader) => leader.was_waiting_for_delivery(&self.core),
-                RoleState::Learner(learner) => learner.was_waiting_for_delivery(&self.core),
-                RoleState::Idle => false,
-            };
-            return Some(delivery);
-        }
-        if let RoleState::Leader(leader) = &mut self.role {
-            leader.process_requests(&mut self.core);
-        }
-        self.core.outputs.pop_front()
+        self.poll(true)
     }
 
-    /// Returns the next output that does not have to wait for a delivery.
-    pub(crate) fn poll_before_deliveries(&mut self) -> Option<ZabOutput> {
+    /// Like [`poll_output`](Self::poll_output). Unless `delivers` is true, committed entries wait.
+    pub(crate) fn poll(&mut self, delivers: bool) -> Option<ZabOutput> {
         loop {
             if let Some(output) = self.core.outputs.pop_front() {
                 return Some(output);
             }
             if !std::mem::take(&mut self.core.dirty) {
-                return None;
+                // Deliveries come last and one by one, so that no other output waits for them. The caller may take
+                // seconds to apply them all, and heartbeats must be answered meanwhile.
+                if delivers && let Some(delivery) = self.core.next_delivery() {
+                    self.core.dirty = match &self.role {
+                        RoleState::Leader(leader) => leader.was_waiting_for_delivery(&self.core),
+                        RoleState::Learner(learner) => learner.was_waiting_for_delivery(&self.core),
+                        RoleState::Idle => false,
+                    };
+                    return Some(delivery);
+                }
+                if let RoleState::Leader(leader) = &mut self.role {
+                    leader.process_requests(&mut self.core);
+                }
+                return self.core.outputs.pop_front();
             }
             let result = match &mut self.role {
                 RoleState::Leader(leader) => leader.flush(&mut self.core),

@@ -110,12 +110,16 @@ impl Clients {
         self.backlog.cleanups_left = self.watches.clean_up(self.backlog.cleanups_left);
     }
 
-    /// Continues deferred work: first the answers, one client after the other, then the watches of disconnected
-    /// clients.
+    /// Continues deferred work if it is due.
     pub(in super::super) fn continue_deferred(&mut self, core: &mut Core) {
-        if self.next_budget().is_none_or(|due| due > core.now.time) {
-            return;
+        if self.next_budget().is_some_and(|due| due <= core.now.time) {
+            self.do_deferred(core);
         }
+    }
+
+    /// Does deferred work within the budget: first the answers, one client after the other, then the watches of
+    /// disconnected clients.
+    pub(super) fn do_deferred(&mut self, core: &mut Core) {
         self.backlog.renew_budget(core.now.time);
         while !self.backlog.is_spent()
             && let Some(id) = self.backlog.deferred_clients.pop_front()

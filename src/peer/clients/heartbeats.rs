@@ -94,7 +94,9 @@ impl Clients {
     pub(in super::super) fn answer_heartbeats(&mut self, core: &mut Core, ack: &HeartbeatAck) {
         if let Some(pending) = &mut self.pending_events {
             // A reply contains the applied zxid, so it must not precede the events.
-            pending.heartbeat_ack = Some(ack.clone());
+            if pending.heartbeat_ack.as_ref().is_none_or(|known| known.round < ack.round) {
+                pending.heartbeat_ack = Some(ack.clone());
+            }
             return;
         }
         let ended: BTreeSet<SessionId> = ack.ended.iter().copied().collect();

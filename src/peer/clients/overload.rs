@@ -23,7 +23,7 @@ pub(super) struct PendingEvents {
     transaction: Transaction,
     outcome: ApplyOutcome,
     pub(super) changes: Vec<Change>,
-    /// The last acknowledgement of heartbeats that has arrived meanwhile.
+    /// The newest acknowledgement of heartbeats that has arrived meanwhile.
     pub(super) heartbeat_ack: Option<HeartbeatAck>,
 }
 
@@ -78,10 +78,10 @@ impl Clients {
         }
         self.handle_changes(core, &mut changes);
         self.answer_origin(core, &transaction, outcome);
-        // These must not wait for the next transaction, whose events may be pending again.
+        // Heartbeats and deferred answers must not wait for the next transaction, whose events may be pending again.
         if let Some(ack) = heartbeat_ack {
             self.answer_heartbeats(core, &ack);
         }
-        self.continue_deferred(core);
+        self.do_deferred(core);
     }
 }

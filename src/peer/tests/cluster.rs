@@ -242,6 +242,12 @@ impl Cluster {
         self.peers.remove(&server);
     }
 
+    /// Makes a learner reset its link to the leader.
+    pub(super) fn reset_link(&mut self, server: ServerId) {
+        let leader = self.leader().unwrap();
+        self.peers.get_mut(&server).unwrap().core.zab.reject(self.now, leader, "a test".to_owned());
+    }
+
     /// Makes the disk hang: writes do not become durable from now on.
     pub(super) fn hang_disk(&mut self, server: ServerId) {
         self.hung.entry(server).or_default();

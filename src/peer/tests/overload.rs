@@ -1,8 +1,10 @@
 //! Transactions that cause too many watch events.
 
-use super::cluster::{Cluster, Received, create, set, sid, write};
-use crate::peer::{Answer, CloseReason, Input, PeerEvent, ReadLevel, Request, WatchRequest};
-use crate::types::{ClientId, CreateMode, Read, WatchMode, Write, Zxid};
+use std::time::Duration;
+
+use super::cluster::{Cluster, Received, create, sid, write};
+use crate::peer::{Answer, CloseReason, PeerConfig, PeerEvent, ReadLevel, Request, WatchRequest};
+use crate::types::{ClientId, CreateMode, Read, WatchMode, Write};
 
 /// Creating this many nodes fills a step.
 const NODES: usize = 2_000;
@@ -32,35 +34,44 @@ fn watcher_with_too_many_events_is_disconnected_and_misses_nothing() {
     assert!(matches!(resumed, Ok(Answer::Resumed { missed }) if missed.len() == 10));
 }
 
-/// A server that has applied a large multi, and has not yet found the watchers to disconnect.
-struct Overloaded {
-    cluster: Cluster,
-    /// Two clients that watch everything. There are enough events for the first one only.
-    watchers: [ClientId; 2],
-    before: Zxid,
-}
-
-fn overloaded_server() -> Overloaded {
-    let mut cluster = Cluster::new(3).tuned(|config| config.limits.events_per_transaction = NODES).run();
-    let [first, second, writer] = [2, 2, 1].map(|server| cluster.connect(sid(server)));
-    for watcher in [first, second] {
+/// Three servers, with two clients at server 2 that watch everything.
+fn watched_cluster(tune: fn(&mut PeerConfig)) -> (Cluster, [ClientId; 2]) {
+    let mut cluster = Cluster::new(3).tuned(tune).run();
+    let watchers = [2, 2].map(|server| cluster.connect(sid(server)));
+    for watcher in watchers {
         let watch = WatchRequest::Add { path: "/".into(), mode: WatchMode::PersistentRecursive };
         cluster.ask(watcher, Request::Watch(watch)).unwrap();
     }
-    let before = cluster.status(sid(1)).applied;
-    let creates = (0..NODES).map(|number| create(&format!("/{number}"), CreateMode::PERSISTENT));
-    cluster.send(writer, write(Write::Multi(creates.collect())));
-    cluster.send(writer, write(set("/0", "later")));
-    cluster.run_until("the multi is applied", |c| c.status(sid(2)).applied > before);
-    assert_eq!(cluster.clients[&first].received.len(), 1, "the events are left to a later step");
-    Overloaded { cluster, watchers: [first, second], before }
+    (cluster, watchers)
+}
+
+fn events_for_one_watcher(config: &mut PeerConfig) {
+    config.limits.events_per_transaction = NODES;
+}
+
+/// Commits two large multis. Returns when server 2 has applied the first, and its events are pending.
+fn overload(cluster: &mut Cluster, writer: ClientId) {
+    // Server 2 writes both multis at once, after the hung write of this new session.
+    cluster.hang_disk(sid(2));
+    cluster.connect(sid(1));
+    for multi in 0..2 {
+        let creates = (0..NODES).map(|number| create(&format!("/{multi}-{number}"), CreateMode::PERSISTENT));
+        cluster.send(writer, write(Write::Multi(creates.collect())));
+    }
+    cluster.run_for(Duration::from_millis(400));
+    cluster.release_disk(sid(2));
+    cluster.run_until("events are pending", |c| c.status(sid(2)).has_pending_events);
+    let status = cluster.status(sid(2));
+    assert!(status.logged > status.applied, "the second multi is ready to be applied");
 }
 
 #[test]
-fn no_reply_precedes_events_that_take_several_steps() {
-    let get = |level| Request::Read { read: Read::Get { path: "/1".into() }, level, watch: false };
-    for request in [get(ReadLevel::Local), get(ReadLevel::Session), Request::Ping, Request::Heartbeat] {
-        let Overloaded { mut cluster, watchers: [kept, dropped], .. } = overloaded_server();
+fn no_reply_precedes_pending_events() {
+    let get = |level| Request::Read { read: Read::Get { path: "/0-1".into() }, level, watch: false };
+    for request in [get(ReadLevel::Local), get(ReadLevel::Session), Request::Ping] {
+        let (mut cluster, [kept, dropped]) = watched_cluster(events_for_one_watcher);
+        let writer = cluster.connect(sid(1));
+        overload(&mut cluster, writer);
         cluster.send(dropped, request.clone());
         cluster.ask(kept, request).unwrap();
 
@@ -72,39 +83,38 @@ fn no_reply_precedes_events_that_take_several_steps() {
 }
 
 #[test]
-fn clients_are_answered_between_transactions_with_too_many_events() {
-    let mut cluster = Cluster::new(1).tuned(|config| config.limits.events_per_transaction = 10).run();
-    let [writer, other] = [1, 1].map(|server| cluster.connect(sid(server)));
-    let watch = WatchRequest::Add { path: "/".into(), mode: WatchMode::PersistentRecursive };
-    cluster.ask(writer, Request::Watch(watch)).unwrap();
-    let before = cluster.status(sid(1)).applied;
-    let multis = [1, 2, 3].map(|multi| {
-        let creates = (0..NODES).map(|number| create(&format!("/{multi}-{number}"), CreateMode::PERSISTENT));
-        cluster.send(writer, write(Write::Multi(creates.collect())))
-    });
-    cluster.run_until("the first multi is applied", |c| c.status(sid(1)).applied > before);
-    cluster.ask(other, Request::Ping).unwrap();
-    assert!(!cluster.clients[&writer].replies.contains_key(&multis[2]));
-}
-
-#[test]
-fn events_that_take_several_steps_precede_those_of_later_transactions() {
-    let Overloaded { mut cluster, watchers: [kept, _], .. } = overloaded_server();
-    cluster.run_until("all events arrive", |c| c.clients[&kept].received.len() == NODES + 2);
+fn pending_events_precede_those_of_later_transactions() {
+    let (mut cluster, [kept, _]) = watched_cluster(events_for_one_watcher);
+    let writer = cluster.connect(sid(1));
+    overload(&mut cluster, writer);
+    cluster.run_until("all events arrive", |c| c.clients[&kept].received.len() == 1 + 2 * NODES);
     let zxid = |one: &Received| if let Received::Event(event) = one { Some(event.zxid) } else { None };
     assert!(cluster.clients[&kept].received.iter().filter_map(zxid).is_sorted());
 }
 
 #[test]
-fn server_that_loses_its_leader_before_the_events_keeps_them_for_clients_that_resume() {
-    let Overloaded { mut cluster, before, .. } = overloaded_server();
-    cluster.input(sid(2), Input::PeerGone(cluster.leader().unwrap()));
+fn clients_are_answered_between_two_transactions_with_too_many_events() {
+    let (mut cluster, [writer, _]) = watched_cluster(|config| config.limits.events_per_transaction = 10);
+    let other = cluster.connect(sid(2));
+    overload(&mut cluster, writer);
+    let first = cluster.status(sid(2)).applied;
+    cluster.ask(other, Request::Ping).unwrap();
+    assert!(cluster.clients[&other].replies.values().all(|(zxid, _)| *zxid == first));
+}
+
+#[test]
+fn server_that_loses_its_link_keeps_pending_events_for_clients_that_resume() {
+    let (mut cluster, [watcher, _]) = watched_cluster(events_for_one_watcher);
+    let writer = cluster.connect(sid(1));
+    let since = cluster.status(sid(1)).applied;
+    overload(&mut cluster, writer);
+    cluster.reset_link(sid(2));
     cluster.run_until("it stops serving", |c| !c.status(sid(2)).serving);
+    assert_eq!(cluster.clients[&watcher].received.len(), 1);
     cluster.await_serving();
 
     let again = cluster.connect(sid(2));
-    let resume =
-        WatchRequest::Resume { path: "/".into(), mode: WatchMode::PersistentRecursive, since: before };
+    let resume = WatchRequest::Resume { path: "/".into(), mode: WatchMode::PersistentRecursive, since };
     let resumed = cluster.ask(again, Request::Watch(resume));
-    assert!(matches!(resumed, Ok(Answer::Resumed { missed }) if missed.len() == NODES + 1));
+    assert!(matches!(resumed, Ok(Answer::Resumed { missed }) if missed.len() == 2 * NODES));
 }

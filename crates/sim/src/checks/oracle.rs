@@ -134,6 +134,10 @@ impl Oracle {
     /// Handles the end of a turn, in which the server has applied everything up to `status.applied`. The current
     /// identities of its clients decide which clients receive the watch events.
     pub(crate) fn applied(&self, at: Time, status: &Status, checker: &Checker) {
+        if status.has_pending_events {
+            // The turn that sends them is checked instead. Every reply is checked in any case.
+            return;
+        }
         let (server, zxid) = (status.server, status.applied);
         let max = self.max_requests;
         self.check(at, server, checker, |replica, reference, cluster, owners, _| {

@@ -167,6 +167,7 @@ fn status(counter: u32, znodes: u64) -> Status {
         applied: at(counter),
         digest: counter.into(),
         feature_level: 1,
+        has_pending_events: false,
         znodes,
         sessions: 1,
         clients: 1,

@@ -111,6 +111,7 @@ fn status(server: ServerId, role: Role, epoch: u32, committed: Zxid, digest: u64
         applied: committed,
         digest,
         feature_level: 1,
+        has_pending_events: false,
         znodes: 0,
         sessions: 0,
         clients: 0,

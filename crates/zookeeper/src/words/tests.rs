@@ -53,6 +53,7 @@ fn report(role: Role) -> ServerReport {
             applied: zxid,
             digest: 0xabc,
             feature_level: 1,
+            has_pending_events: false,
             znodes: 6,
             sessions: 1,
             clients: 1,
