@@ -36,7 +36,7 @@ impl Peer {
         }
     }
 
-    /// Applies held transactions until one has to wait for its client.
+    /// Sends pending watch events, and applies held transactions until one has to wait for its client.
     pub(super) fn apply_held(&mut self) {
         while self.apply_first_held() {}
     }
@@ -58,7 +58,7 @@ impl Peer {
         self.replica.apply_queue.has_held() || self.clients.has_pending_events()
     }
 
-    /// Continues with the watch events of the last transaction, or else applies the next one. Returns whether it did.
+    /// Continues the pending watch events, or else applies the first held transaction. Returns whether it did either.
     fn apply_first_held(&mut self) -> bool {
         if self.clients.has_pending_events() {
             self.clients.continue_pending_events(&mut self.core);

@@ -416,7 +416,7 @@ pub struct Status {
     pub committed: Zxid,
     /// The last transaction that it has applied to its tree.
     pub applied: Zxid,
-    /// Whether the watch events of `applied` are not sent yet. This happens only if they exceed
+    /// Whether the watch events of `applied` are not sent yet. This happens only if they may exceed
     /// [`Limits::events_per_transaction`](super::Limits::events_per_transaction). No client gets an answer meanwhile.
     pub has_pending_events: bool,
     /// The digest of its state at `applied`.

@@ -97,7 +97,7 @@ impl Clients {
         }
     }
 
-    /// Returns when deferred work can continue, or `None` if there is none, or if it waits for watch events.
+    /// Returns when deferred work can continue. Returns `None` if no work is deferred, or while watch events are pending.
     pub(in super::super) fn next_budget(&self) -> Option<Time> {
         let any = !self.backlog.deferred_clients.is_empty() || self.watches.needs_clean_up();
         (any && !self.has_pending_events()).then(|| self.backlog.budget_time + PAUSE)

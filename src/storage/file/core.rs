@@ -143,8 +143,8 @@ impl Core {
         Ok(())
     }
 
-    /// Removes everything that is older than the newest `keep` snapshots at or before `zxid`. Only snapshots that were
-    /// found intact to the last byte count. Returns the removed files, which keep their space until they are closed.
+    /// Removes everything that is older than the newest `keep` snapshots at or before `zxid`. A snapshot counts only if a
+    /// purge has verified it. Returns the removed files, which keep their space until they are closed.
     fn purge_to(&self, zxid: Zxid, keep: usize) -> Result<Vec<Arc<dyn File>>, StorageError> {
         let index = self.index()?;
         let candidates: Vec<Zxid> =
