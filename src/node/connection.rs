@@ -276,7 +276,7 @@ impl Stream for Deliveries {
                     this.unsent.remove(size);
                     return Poll::Ready(Some(delivery));
                 }
-                Queued::Events(events) => this.events = events.into_iter(),
+                Queued::Events(events) => this.events = Arc::unwrap_or_clone(events).into_iter(),
             }
         }
     }
@@ -287,7 +287,8 @@ impl Stream for Deliveries {
 enum Queued {
     Delivery(Delivery),
     /// Several events at once: one transaction can fire thousands of watches, and an entry in the queue costs more than an event.
-    Events(Vec<WatchEvent>),
+    /// The queues of other clients may share the list.
+    Events(Arc<Vec<WatchEvent>>),
 }
 
 /// The server's end of a [`Connection`].
@@ -363,11 +364,11 @@ impl Outbound {
     ///
     /// Returns an error if the queue is full or the client is gone. Close the connection then.
     pub fn deliver_events(&mut self, events: Vec<WatchEvent>) -> Result<(), Undeliverable> {
-        self.queue_events(events).inspect(|()| self.wake())
+        self.queue_events(Arc::new(events)).inspect(|()| self.wake())
     }
 
     /// Like [`deliver_events`](Self::deliver_events), without waking the client.
-    pub(super) fn queue_events(&mut self, events: Vec<WatchEvent>) -> Result<(), Undeliverable> {
+    pub(super) fn queue_events(&mut self, events: Arc<Vec<WatchEvent>>) -> Result<(), Undeliverable> {
         let size = events.iter().map(event_size).sum();
         if events.is_empty() { Ok(()) } else { self.enqueue(size, Queued::Events(events), Sender::try_queue) }
     }

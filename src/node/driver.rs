@@ -1,4 +1,5 @@
 mod backups;
+mod event_lists;
 mod held;
 mod inbounds;
 mod requests;
@@ -19,6 +20,7 @@ use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, FuturesUnordered};
 
 use backups::Backups;
+use event_lists::EventLists;
 use held::HeldRequests;
 use inbounds::Inbounds;
 use wakes::DelayedWakes;
@@ -90,6 +92,7 @@ pub(super) struct Driver {
     gone: BoxStream<'static, ServerId>,
     requests: Inbounds,
     clients: BTreeMap<ClientId, Outbound>,
+    event_lists: EventLists,
     wakes: DelayedWakes,
     held: HeldRequests,
     /// When the driver last passed `Input::KeepAlive` to the peer for the clients whose requests it holds back.
@@ -174,6 +177,7 @@ impl Driver {
             gone: gone.boxed(),
             requests: Inbounds::default(),
             clients: BTreeMap::new(),
+            event_lists: EventLists::default(),
             wakes: DelayedWakes::default(),
             held: HeldRequests::default(),
             held_reported_at: Time::ZERO,

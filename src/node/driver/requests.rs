@@ -118,7 +118,7 @@ impl Driver {
     /// Sends events to a client. Disconnects the client if its queue is full.
     pub(super) fn deliver_events(&mut self, now: Now, client: ClientId, events: Vec<WatchEvent>) {
         let Some(outbound) = self.clients.get_mut(&client) else { return };
-        let delivered = self.wakes.deliver(client, outbound, events);
+        let delivered = self.wakes.deliver(client, outbound, self.event_lists.share(events));
         self.check_delivered(now, client, delivered);
     }
 

@@ -6,6 +6,7 @@
 //! is woken at once.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::node::{Outbound, Undeliverable};
@@ -39,14 +40,14 @@ impl DelayedWakes {
         &mut self,
         client: ClientId,
         outbound: &mut Outbound,
-        events: Vec<WatchEvent>,
+        events: Arc<Vec<WatchEvent>>,
     ) -> Result<(), Undeliverable> {
         if self.woken >= BATCH && self.waiting.insert(client) {
             self.order.push_back(client);
             return outbound.queue_events(events);
         }
         self.woken += 1;
-        outbound.deliver_events(events)
+        outbound.queue_events(events).inspect(|()| outbound.wake())
     }
 
     /// Wakes the next batch if the previous one has run. The driver calls this once per turn.
@@ -112,7 +113,7 @@ mod tests {
             let event =
                 WatchEvent { zxid: Zxid::ZERO, kind: WatchEventKind::DataChanged, path: ZnodePath::root() };
             for (client, outbound) in &mut self.clients {
-                self.wakes.deliver(*client, outbound, vec![event.clone()]).unwrap();
+                self.wakes.deliver(*client, outbound, vec![event.clone()].into()).unwrap();
             }
         }
 
