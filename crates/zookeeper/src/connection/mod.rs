@@ -33,6 +33,10 @@ pub use options::ConnectionOptions;
 /// The largest first frame in bytes: a [`ConnectRequest`] has 45.
 const MAX_CONNECT_FRAME: usize = 1 << 10;
 
+/// How many bytes of memory a decoded request needs for each of its strings, in addition to their text. This includes the operation
+/// of a multi that the string belongs to.
+const STRING_OVERHEAD: usize = 128;
+
 /// The state "connected" in a watch event. This server sends no other state.
 const SYNC_CONNECTED: i32 = 3;
 
@@ -79,7 +83,7 @@ pub struct ClientConnection {
     phase: ConnectionPhase,
     /// In the order of the client's requests. Replies are sent in the same order, except those to pings.
     outstanding: VecDeque<OutstandingRequest>,
-    /// The total length of the outstanding requests in bytes.
+    /// The memory of the outstanding requests, in bytes.
     outstanding_len: usize,
     next_tag: u64,
     events: VecDeque<ConnectionEvent>,
@@ -281,7 +285,7 @@ impl ClientConnection {
         self.outstanding.len()
     }
 
-    /// Returns the total length of the requests that are not answered yet, in bytes.
+    /// Returns about how many bytes of memory the requests that are not answered yet take.
     #[must_use]
     pub fn outstanding_len(&self) -> usize {
         self.outstanding_len
@@ -322,7 +326,7 @@ impl ClientConnection {
 
     fn process_frame(&mut self, now: Time, frame: Bytes) {
         self.activity.received += 1;
-        let len = frame.len();
+        let frame_len = frame.len();
         let mut input = Decoder::new(frame);
         if self.phase == ConnectionPhase::New {
             return match ConnectRequest::decode(&mut input) {
@@ -333,6 +337,7 @@ impl ClientConnection {
         let Ok(header) = RequestHeader::decode(&mut input) else { return self.drain() };
         let body = RequestBody::decode(header.op, &mut input);
         self.decoded_strings += input.strings();
+        let len = frame_len + input.strings() * STRING_OVERHEAD;
         let (node_requests, is_last) = match body {
             Ok(body) => node_requests(body, &self.identities, &self.options),
             Err(RequestBodyError::Unknown(_)) => (vec![NodeRequest::refuse(ErrorCode::Unimplemented)], true),

@@ -13,6 +13,7 @@ pub struct ConnectionOptions {
     /// `serve` lowers it if necessary.
     pub outstanding: usize,
     /// How many bytes of requests may be outstanding before no more are read. A single request is always accepted, whatever its length.
+    /// A request counts with its size in memory, which for a multi of small operations is several times its length.
     pub outstanding_len: usize,
     /// How many bytes of output may be unsent before no more requests are read or processed. Requests that the node has already received
     /// are still answered.

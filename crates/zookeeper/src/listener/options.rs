@@ -21,7 +21,7 @@ pub struct ServeOptions {
     /// descriptors of the process: its storage and the connections to other servers need some too.
     pub connections: usize,
     /// How many bytes of requests may be outstanding on all connections together. At the limit, the server reads only from clients that
-    /// have no outstanding request.
+    /// have no outstanding request. Requests count as for [`ConnectionOptions::outstanding_len`].
     pub outstanding_len: usize,
     /// How long a ZooKeeper client may take to get a session. The TLS handshake comes before that, and has a limit of the same length.
     /// For quorate's own clients, this limits only the first bytes; the rest of their greeting has a fixed limit.

@@ -422,6 +422,16 @@ fn total_length_of_outstanding_requests_is_limited() {
 }
 
 #[test]
+fn multi_of_small_operations_counts_with_its_size_in_memory() {
+    let check = MultiOp::Check(VersionedRequest { path: "/".into(), version: -1 });
+    let multi = RequestBody::Multi(MultiRequest { ops: vec![check; 1_000] });
+    let mut host = Host::open();
+    host.is_silent = true;
+    host.feed(&request_frame(1, &multi));
+    assert!(host.connection.outstanding_len() > 1_000 * size_of::<quorate::types::Write>());
+}
+
+#[test]
 fn requests_before_an_invalid_frame_are_still_answered() {
     let mut host = Host::open();
     host.is_silent = true;
