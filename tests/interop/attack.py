@@ -477,7 +477,7 @@ ATTACKS = {
     "flood": (flood, 600, 1, 60, "maxClientCnxns=0\n"),
     "restart": (restart, 600, 1, 0, "maxClientCnxns=0\n"),
     "hung": (hung, 0, 1, 0, ""),
-    "nodes": (nodes, 30, 1, 4, "maxClientCnxns=0\n"),
+    "nodes": (nodes, 30, 1, 4, "maxClientCnxns=0\nextendedTypesEnabled=true\n"),
 }
 
 

@@ -12,8 +12,10 @@ OPEN = [(31, "world", "anyone")]
 # Below jute.maxbuffer, which counts the header too.
 FRAME = (1 << 20) - 100
 CLOSE = -11
-# The largest number of operations that `Limits::request_work` allows.
+# The largest numbers of operations that `Limits::request_work` allows in a multi: sets, creates, and changes of quotas.
 MOST = 3_300
+MOST_CREATES = 3_000
+MOST_QUOTAS = 2_200
 LONG_ACL = [(1, "digest", f"{number}:x") for number in range(1_023)] + [(31, "world", "anyone")]
 
 
@@ -22,12 +24,24 @@ def request(name, *arguments):
     return struct.pack(">ii", 1, number) + write(*arguments)
 
 
+def execute(session, operations):
+    """Executes a multi, and fails if it is refused."""
+    reply = session.call("multi", operations)
+    assert reply.error == 0 and reply.body[0][0][0] > 0, (operations[0][:2], reply.error or [r for r in reply.body[0] if r[1]][:1])
+
+
+def accepted(session, *multis):
+    """Returns the requests for these multis, after it has executed each once. A refused multi would cost the servers much less."""
+    for operations in multis:
+        execute(session, operations)
+    return [request("multi", operations) for operations in multis]
+
+
 def fill(session, path, first, last, flags=0):
     """Creates children of `path`."""
-    for begin in range(first, last, 3_000):
-        made = [("create", f"{path}/{number:010}", b"", OPEN, flags) for number in range(begin, min(begin + 3_000, last))]
-        reply = session.call("multi", made)
-        assert reply.error == 0 and reply.body[0][0][0] > 0, (path, first, begin, [r for r in reply.body[0] if r[1]][:1])
+    for begin in range(first, last, MOST_CREATES):
+        numbers = range(begin, min(begin + MOST_CREATES, last))
+        execute(session, [("create", f"{path}/{number:010}", b"", OPEN, flags) for number in numbers])
 
 
 def own(session, number, data=b""):
@@ -64,20 +78,18 @@ def quotas(session, number):
     limits = top + "/zookeeper_limits"
     for path in (top, limits, top + "/zookeeper_stats"):
         session.call("create", path, b"", OPEN, 0)
-    again = [("delete", limits, -1), ("create", limits, b"count=9000000,bytes=-1", OPEN, 0)] * (MOST // 2 - 300)
-    return [request("multi", again), request("get", top + "/zookeeper_stats", False)]
+    again = [("delete", limits, -1), ("create", limits, b"count=9000000,bytes=-1", OPEN, 0)] * (MOST_QUOTAS // 2)
+    return accepted(session, again) + [request("get", top + "/zookeeper_stats", False)]
 
 
 def creates(session, number):
     path = own(session, number)
-    return [
-        request("multi", [("create", f"{path}/{child}", b"", OPEN, 0) for child in range(MOST)]),
-        request("multi", [("delete", f"{path}/{child}", -1) for child in range(MOST)]),
-    ]
+    paths = [f"{path}/new-{child}" for child in range(MOST_CREATES)]
+    return accepted(session, [("create", new, b"", OPEN, 0) for new in paths], [("delete", new, -1) for new in paths])
 
 
 def sets(session, number):
-    return [request("multi", [("set", own(session, number), b"x", -1)] * MOST)]
+    return accepted(session, [("set", own(session, number), b"x", -1)] * MOST)
 
 
 def set_others(_session, number):
@@ -87,12 +99,12 @@ def set_others(_session, number):
 
 def sequences(session, number):
     path = own(session, number)
-    return [request("multi", [("create", f"{path}/", b"", OPEN, 3)] * MOST)]
+    return accepted(session, [("create", f"{path}/s", b"", OPEN, 3)] * MOST_CREATES)
 
 
 def fails_last(session, number):
     path = own(session, number)
-    made = [("create", f"{path}/{child}", b"", OPEN, 0) for child in range(MOST - 1)]
+    made = [("create", f"{path}/{child}", b"", OPEN, 0) for child in range(MOST_CREATES - 1)]
     return [request("multi", made + [("delete", "/not-there", -1)])]
 
 
@@ -115,11 +127,11 @@ def large_data(session, number):
 
 def long_acls(session, number):
     path = own(session, number)
-    other = [(31, "digest", f"{number}:x")] + LONG_ACL
+    other = [(31, "digest", f"{number}:x")] + LONG_ACL[1:]
     made = [("create", f"{path}/{child}", b"", LONG_ACL, 0) for child in range(25)]
     return [
         request("multi", made),
-        request("set_acl", path + "/1", other[:1_024], -1),
+        request("set_acl", path + "/1", other, -1),
         request("get_acl", path + "/1"),
         request("multi", [("delete", f"{path}/{child}", -1) for child in range(25)]),
     ]
@@ -127,7 +139,7 @@ def long_acls(session, number):
 
 def depths(session, number):
     path = deep(session, number, 1_500)
-    return [request("multi", [("set", path, b"x", -1)] * 5), request("exists", path, True)]
+    return accepted(session, [("set", path, b"x", -1)] * 5) + [request("exists", path, True)]
 
 
 def lists(_session, _number):
@@ -304,7 +316,7 @@ def close_with(ephemerals, session, number):
 
 def containers(session, number):
     path = own(session, number)
-    made = [("create_ttl", f"{path}/{child}", b"", OPEN, 5, 1) for child in range(MOST // 2)]
+    made = [("create_ttl", f"{path}/t", b"", OPEN, 6, 1)] * MOST_CREATES
     boxes = [
         operation
         for child in range(MOST // 4)
@@ -314,7 +326,7 @@ def containers(session, number):
             ("delete", f"{path}/c{child}/x", -1),
         ]
     ]
-    return [request("multi", made), request("multi", boxes)]
+    return accepted(session, made) + [request("multi", boxes)]
 
 
 def credentials(_session, number):
