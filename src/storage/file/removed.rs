@@ -11,9 +11,6 @@ use super::index::read_ranges;
 
 /// How many files of removed entries are kept. The oldest ones are removed first.
 const MAX_FILES: usize = 8;
-/// Copying stops once the file has this many bytes of records. With the default limits, a leader never has more
-/// uncommitted data in flight.
-const MAX_LEN: usize = 64 << 20;
 /// How many bytes are copied at a time.
 const PIECE_LEN: usize = 1 << 20;
 
@@ -36,13 +33,15 @@ impl Log {
         let name = removed_entries_file_name(after, self.tip);
         let to_error = io_error(|| format!("saving removed entries in {}", self.fs.display(&name)));
         let names = self.fs.list().map_err(&to_error)?;
-        let mut older: Vec<&String> = names.iter().filter(|other| other.starts_with(PREFIX)).collect();
+        let mut older: Vec<&String> =
+            names.iter().filter(|other| other.starts_with(PREFIX) && **other != name).collect();
         older.sort_unstable();
         let too_many = (older.len() + 1).saturating_sub(MAX_FILES);
         for old in older.iter().take(too_many) {
+            tracing::warn!(file = %self.fs.display(old), "deleting the oldest file of removed entries; {MAX_FILES} are kept");
             self.remove(old)?;
         }
-        if older.iter().skip(too_many).any(|old| **old == name) {
+        if names.contains(&name) {
             // The file is left from an earlier attempt: the power failed before these entries were removed from the
             // log.
             self.remove(&name)?;
@@ -54,8 +53,8 @@ impl Log {
         file.write_at(0, &header.encode()).map_err(&to_error)?;
         let ranges = self.index.lock().ranges(after);
         let seed = segment_seed(cluster, server, 0);
-        let (mut from, mut chain, mut at, mut len) = (after, 0, SEGMENT_HEADER_LEN, 0);
-        while from < self.tip && len < MAX_LEN {
+        let (mut from, mut chain, mut at) = (after, 0, SEGMENT_HEADER_LEN);
+        while from < self.tip {
             let entries = match read_ranges(&ranges, from, PIECE_LEN, &self.options) {
                 // Entries that cannot be read are already lost.
                 Err(StorageError::Damaged { .. }) => break,
@@ -69,7 +68,6 @@ impl Log {
             }
             file.write_at(at, &buffer).map_err(&to_error)?;
             at += buffer.len() as u64;
-            len += buffer.len();
             from = last;
         }
         file.sync_data().map_err(&to_error)?;

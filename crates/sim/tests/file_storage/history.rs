@@ -61,9 +61,24 @@ fn removed_entries_are_kept_in_a_file() {
     }
     let kept = disk.files().iter().filter(|name| name.starts_with("removed-")).count();
     assert_eq!(kept, 8, "the oldest are removed");
+    storage.write(vec![LogOp::BackUpAfter(zxid(12, 3))]).unwrap();
+    let before = disk.files();
+    storage.write(vec![LogOp::BackUpAfter(zxid(12, 3))]).unwrap();
+    assert_eq!(disk.files(), before, "a second attempt replaces only its own file");
     drop(storage);
     assert_eq!(Driver::open(&disk).1.tip(), zxid(12, 4));
     assert_eq!(disk.files().iter().filter(|name| name.starts_with("removed-")).count(), 8);
+}
+
+#[test]
+fn removed_entries_are_kept_however_many_there_are() {
+    let disk = SimDisk::new();
+    let (storage, _) =
+        Driver::open_with(&disk, FileStorageOptions { segment_len: 8 << 20, ..options() }).unwrap();
+    storage.append(entries(1, 1..=70, 1 << 20)).unwrap();
+    storage.write(vec![LogOp::TruncateAfter(zxid(1, 1))]).unwrap();
+    let kept = disk.contents(&removed_entries_file_name(zxid(1, 1), zxid(1, 70))).unwrap();
+    assert!(kept.len() > 69 << 20, "{} bytes", kept.len());
 }
 
 /// `dataLogDir` was restored from an older copy than the snapshots.
