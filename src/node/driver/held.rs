@@ -71,11 +71,12 @@ impl HeldRequests {
 
     /// Removes and returns the next write for which the peer has capacity now.
     pub(super) fn pop_write(&mut self, peer: &Peer) -> Option<HeldRequest> {
-        let index = self.expensive.iter().position(|(client, ..)| peer.accepts_expensive_write(*client));
-        if let Some(write) = index.and_then(|index| self.expensive.remove(index)) {
-            return Some(write);
+        // Under overload, this saves a search through hundreds of writes in each turn.
+        if !peer.accepts_writes() {
+            return None;
         }
-        if peer.accepts_writes() { self.cheap.pop_front() } else { None }
+        let index = self.expensive.iter().position(|(client, ..)| peer.accepts_expensive_write(*client));
+        index.and_then(|index| self.expensive.remove(index)).or_else(|| self.cheap.pop_front())
     }
 
     /// Removes the request of a client that has disconnected.
