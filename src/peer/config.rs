@@ -108,7 +108,7 @@ pub struct Limits {
     /// How many watches one client may have.
     pub watches_per_client: usize,
     /// How many bytes of paths all clients of one server may watch together. Above this, only clients that watch less
-    /// than 64 KiB of paths can register watches. Others are refused with `Throttled`.
+    /// than 64 KiB of paths can register watches. Others are refused with `TooManyWatches`.
     pub watched_len: usize,
     /// How many watch events one transaction may cause on this server. An event counts once for each watch that it
     /// matches. Above this, the clients with the most events are disconnected as `Overloaded`. They keep their sessions,

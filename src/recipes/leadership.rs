@@ -76,7 +76,9 @@ impl Leadership {
             let guard = match self.lock.acquire().await {
                 // Another client has deleted the candidate's node.
                 Err(RecipeError::Removed(_)) => continue,
-                Err(RecipeError::Client(error)) if error.is(ErrorCode::Throttled) => {
+                Err(RecipeError::Client(error))
+                    if error.is(ErrorCode::Throttled) || error.is(ErrorCode::TooManyWatches) =>
+                {
                     client.clock().sleep_until(client.clock().now().time + RETRY_DELAY).await;
                     continue;
                 }

@@ -286,7 +286,9 @@ fn is_temporary(error: &RecipeError) -> bool {
         RecipeError::Client(SessionExpired | OtherHistory | Closed | Stopped | ServersStopped | TimedOut) => {
             true
         }
-        RecipeError::Client(error) => error.is(ErrorCode::Throttled) || error.is(ErrorCode::DiskFull),
+        RecipeError::Client(error) => [ErrorCode::Throttled, ErrorCode::TooManyWatches, ErrorCode::DiskFull]
+            .into_iter()
+            .any(|code| error.is(code)),
         _ => false,
     }
 }

@@ -88,6 +88,19 @@ pub enum ErrorCode {
     /// The servers' disks are full. Clients that use ZooKeeper's protocol receive `QuotaExceeded`.
     #[error("the disks of the servers are full; delete nodes or free disk space")]
     DiskFull = -1_003,
+    /// The client has too many watches, or all clients of its server watch too many bytes of paths. Clients that use
+    /// ZooKeeper's protocol receive `Throttled`.
+    #[error(
+        "there are too many watches; remove some, or raise `maxClientWatches` or `maxWatchedPathsInKb` in the server's zoo.cfg \
+         (`Limits::watches_per_client`, `Limits::watched_len`)"
+    )]
+    TooManyWatches = -1_004,
+    /// The client has too many identities. Clients that use ZooKeeper's protocol receive `AuthFailed`.
+    #[error(
+        "the client has too many identities; use fewer, or raise `maxClientIdentities` in the server's zoo.cfg \
+         (`Limits::identities_per_client`)"
+    )]
+    TooManyIdentities = -1_005,
 }
 
 impl ErrorCode {
@@ -98,6 +111,8 @@ impl ErrorCode {
             // ZooKeeper's clients fail on numbers that they do not know.
             Self::TooExpensive => Self::BadArguments as i32,
             Self::DiskFull => Self::QuotaExceeded as i32,
+            Self::TooManyWatches => Self::Throttled as i32,
+            Self::TooManyIdentities => Self::AuthFailed as i32,
             code => code as i32,
         }
     }

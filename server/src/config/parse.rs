@@ -146,6 +146,9 @@ fn clients(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>) -> 
             .unwrap_or(DEFAULT_MAX_BUFFER),
         request_work: settings.count("maxRequestWork", "steps of work", 1_000..=u32::MAX),
         watch_events: settings.count("maxWatchEvents", "events", 1_000..=u32::MAX),
+        watches: settings.count("maxClientWatches", "watches", 1..=u32::MAX),
+        watched_kib: settings.count("maxWatchedPathsInKb", "KiB", 1..=u32::MAX),
+        identities: settings.count("maxClientIdentities", "identities", 1..=1_024),
     }
 }
 

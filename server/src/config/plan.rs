@@ -207,6 +207,10 @@ fn node(cfg: &ZooCfg, cluster: ClusterId, server: ServerId, seed: [u8; 32]) -> N
     limits.data_len = usize_of(cfg.clients.max_buffer);
     limits.request_work = cfg.clients.request_work.map_or(limits.request_work, u64::from);
     limits.events_per_transaction = cfg.clients.watch_events.map_or(limits.events_per_transaction, usize_of);
+    limits.watches_per_client = cfg.clients.watches.map_or(limits.watches_per_client, usize_of);
+    limits.watched_len =
+        cfg.clients.watched_kib.map_or(limits.watched_len, |kib| usize_of(kib).saturating_mul(1024));
+    limits.identities_per_client = cfg.clients.identities.map_or(limits.identities_per_client, usize_of);
     limits.snapshot_every = cfg.storage.snapshot_every.into();
     match cfg.storage.snapshot_kib {
         Some(0) => limits.snapshot_len = u64::MAX,

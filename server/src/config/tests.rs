@@ -233,7 +233,8 @@ fn plan_has_the_settings_of_the_file() {
     let text = format!(
         "{THREE}snapCount=500\nsnapSizeLimitInKb=3\nmaxCnxns=9\njute.maxbuffer=4096\nautopurge.snapRetainCount=4\npreAllocSize=64\n\
          server.4=127.0.0.1:2884:3884:observer\nweight.1=3\ncommitLogCount=77\ndataLogDir=/log\nclusterId=42\n\
-         znode.container.checkIntervalMs=500\nmaxRequestWork=5000\nmaxWatchEvents=7000\n"
+         znode.container.checkIntervalMs=500\nmaxRequestWork=5000\nmaxWatchEvents=7000\n\
+         maxClientWatches=8\nmaxWatchedPathsInKb=2\nmaxClientIdentities=6\n"
     );
     let plan = plan(&text, Some("4")).unwrap();
     let peer = &plan.node.peer;
@@ -247,6 +248,8 @@ fn plan_has_the_settings_of_the_file() {
     assert_eq!(peer.timing.container_grace, Duration::from_millis(500));
     assert_eq!(peer.limits.snapshot_len, 3 << 10);
     assert_eq!((peer.limits.request_work, peer.limits.events_per_transaction), (5_000, 7_000));
+    assert_eq!((peer.limits.watches_per_client, peer.limits.watched_len), (8, 2 << 10));
+    assert_eq!(peer.limits.identities_per_client, 6);
     assert_eq!((peer.limits.snapshot_every, peer.limits.data_len, peer.limits.log_window), (500, 4096, 77));
     assert_eq!(plan.node.connections, 11);
     assert_eq!((plan.storage.snapshots_kept, plan.storage.preallocate), (4, 65_536));

@@ -117,6 +117,12 @@ pub struct Clients {
     pub request_work: Option<u32>,
     /// `maxWatchEvents`: how many watch events one write may cause, if set. Only quorate has this key.
     pub watch_events: Option<u32>,
+    /// `maxClientWatches`: how many watches one client may have, if set. Only quorate has this key.
+    pub watches: Option<u32>,
+    /// `maxWatchedPathsInKb`: how many KiB of paths all clients may watch together, if set. Only quorate has this key.
+    pub watched_kib: Option<u32>,
+    /// `maxClientIdentities`: how many identities one client may have, if set. Only quorate has this key.
+    pub identities: Option<u32>,
 }
 
 /// An address to listen at.

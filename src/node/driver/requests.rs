@@ -103,10 +103,11 @@ impl Driver {
     /// Sends a delivery to a client. Disconnects the client if its queue is full.
     pub(super) fn deliver(&mut self, now: Now, client: ClientId, delivery: Delivery) {
         let Some(outbound) = self.clients.get_mut(&client) else { return };
-        if let Delivery::Reply(Reply {
-            result: Err(Refusal { code: code @ ErrorCode::TooExpensive, .. }),
-            ..
-        }) = &delivery
+        if let Delivery::Reply(Reply { result: Err(Refusal { code, .. }), .. }) = &delivery
+            && matches!(
+                code,
+                ErrorCode::TooExpensive | ErrorCode::TooManyWatches | ErrorCode::TooManyIdentities
+            )
         {
             // ZooKeeper's clients receive only an error number, which does not name the limit.
             tracing::warn!(server = %self.server, ?client, "a client is refused: {code}");

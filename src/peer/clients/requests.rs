@@ -283,7 +283,7 @@ fn add_identity(limits: &Limits, client: &mut Client, identity: Identity) -> Res
     let identities = &mut Arc::make_mut(&mut client.caller).identities;
     if !identities.contains(&identity) {
         if identities.len() >= limits.identities_per_client {
-            return Err(ErrorCode::Throttled.into());
+            return Err(ErrorCode::TooManyIdentities.into());
         }
         client.identity_keys.push(IdentityKey::of(&identity));
         identities.push(identity);

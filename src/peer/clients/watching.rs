@@ -114,7 +114,7 @@ impl Clients {
         let is_few = watches.count_of(client).saturating_add(more) <= limits.watches_per_client;
         let fits = watches.path_len().saturating_add(len) <= limits.watched_len
             || watches.path_len_of(client).saturating_add(len) <= MIN_WATCHED_LEN;
-        if is_few && fits { Ok(()) } else { Err(ErrorCode::Throttled) }
+        if is_few && fits { Ok(()) } else { Err(ErrorCode::TooManyWatches) }
     }
 
     fn resume_watch(

@@ -89,7 +89,7 @@ fn identities_per_client_are_limited() {
     for number in [1, 2, 3, 2] {
         assert_eq!(cluster.ask(client, identity(number)), Ok(Answer::Done));
     }
-    assert_eq!(code(cluster.ask(client, identity(4))), Some(ErrorCode::Throttled));
+    assert_eq!(code(cluster.ask(client, identity(4))), Some(ErrorCode::TooManyIdentities));
     let Ok(Answer::Identities(known)) = cluster.ask(client, Request::WhoAmI) else { panic!() };
     assert_eq!(known.len(), 3);
 }
@@ -386,9 +386,9 @@ fn long_watched_paths_of_one_client_do_not_block_others() {
     for number in 1..=3 {
         assert_eq!(watch(&mut cluster, greedy, number), Some(ErrorCode::NoNode));
     }
-    assert_eq!(watch(&mut cluster, greedy, 4), Some(ErrorCode::Throttled));
+    assert_eq!(watch(&mut cluster, greedy, 4), Some(ErrorCode::TooManyWatches));
     assert_eq!(watch(&mut cluster, modest, 5), Some(ErrorCode::NoNode), "a little is always allowed");
-    assert_eq!(watch(&mut cluster, modest, 6), Some(ErrorCode::Throttled));
+    assert_eq!(watch(&mut cluster, modest, 6), Some(ErrorCode::TooManyWatches));
     cluster.input(sid(1), Input::Disconnect(greedy));
     assert_eq!(watch(&mut cluster, modest, 6), Some(ErrorCode::NoNode));
 }

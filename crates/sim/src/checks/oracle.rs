@@ -407,10 +407,11 @@ const fn asks_for_latest(request: &Request) -> bool {
 }
 
 /// The error codes of refusals that come from the server itself, not from the tree.
-const SERVER_REFUSALS: [quorate::types::ErrorCode; 5] = [
+const SERVER_REFUSALS: [quorate::types::ErrorCode; 6] = [
     quorate::types::ErrorCode::SessionExpired,
     quorate::types::ErrorCode::SessionMoved,
     quorate::types::ErrorCode::Throttled,
+    quorate::types::ErrorCode::TooManyWatches,
     quorate::types::ErrorCode::DiskFull,
     quorate::types::ErrorCode::NotReadOnly,
 ];

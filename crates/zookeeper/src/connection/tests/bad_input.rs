@@ -275,7 +275,7 @@ fn only_the_configured_password_makes_a_superuser() {
 #[test]
 fn authentication_fails_if_the_node_accepts_no_more_identities() {
     let mut host = Host::open();
-    host.refusal = Some(ErrorCode::Throttled.into());
+    host.refusal = Some(ErrorCode::TooManyIdentities.into());
     let packet = AuthPacket { kind: 0, scheme: "digest".into(), auth: Some(Bytes::from_static(b"ann:pw")) };
     host.call(xid::AUTH, &RequestBody::Auth(packet));
     assert_eq!(host.headers(), [(xid::AUTH, AUTH_FAILED)]);
