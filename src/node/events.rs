@@ -82,6 +82,9 @@ pub(super) fn trace(server: ServerId, event: &PeerEvent) {
         PeerEvent::RoleChanged { role, leader, reason } => {
             info!(%server, ?role, ?leader, %reason, "the server changed its role");
         }
+        PeerEvent::DiskHangs => {
+            warn!(%server, "the disk hangs, so this server does not serve until it responds; check the disk");
+        }
         PeerEvent::Elected { leader, round } => info!(%server, %leader, round, "a leader was elected"),
         PeerEvent::Serving { epoch } => info!(%server, %epoch, "the server serves clients"),
         PeerEvent::NotServing => info!(%server, "the server no longer serves clients"),

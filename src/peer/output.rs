@@ -283,6 +283,8 @@ pub enum PeerEvent {
         /// Why the role changed.
         reason: String,
     },
+    /// The server gives up its role, because its disk hangs.
+    DiskHangs,
     /// The leader started to synchronise a learner.
     LearnerSync {
         /// The learner.

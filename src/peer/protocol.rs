@@ -278,6 +278,9 @@ impl Peer {
                 self.appoint(successor);
             }
             ZabOutput::SteppedDown { reason } => {
+                if reason == StepDownReason::DiskHangs {
+                    self.core.event(PeerEvent::DiskHangs);
+                }
                 self.finish_serving();
                 // The next election starts once the log is durable. That can take long if the disk hangs.
                 self.election.stop();

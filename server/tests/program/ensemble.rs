@@ -82,12 +82,56 @@ async fn server_without_its_data_does_not_vote_until_it_has_recovered() {
     // One server with the data is no quorum, because the empty server does not vote.
     servers[0].run();
     servers[0].until_get("/health/live", 200, "live\n").await;
-    servers[0].until_get("/health/ready", 503, "there is no quorum in reach\n").await;
+    servers[0].until_get("/health/ready", 503, "there is no quorum in reach, or the disk hangs\n").await;
     servers[1].run();
     assert_eq!(servers[2].mode().await, "follower");
     let mut client = Client::connect(servers[2].client).await;
     assert_eq!(client.sync().await, Some(0));
     assert_eq!(client.get("/kept").await, Some(Ok(b"x".to_vec())));
+}
+
+/// Only `myid` is left in the directories, so the servers look like those of a new ensemble.
+#[tokio::test]
+async fn data_survives_a_start_of_all_servers_without_their_volumes() {
+    let dir = TempDir::new();
+    let mut servers = TestServer::three(&dir, "");
+    let write_and_stop = async |servers: &mut [TestServer], path| {
+        servers.iter_mut().for_each(TestServer::run);
+        for (number, server) in servers.iter().enumerate() {
+            let mut client = Client::connect(server.client).await;
+            assert_eq!(client.create(&format!("{path}-{number}"), b"x").await, Some(0));
+        }
+        for server in servers {
+            assert_eq!(server.terminate().await, Some(0));
+        }
+    };
+    let move_data = |server: &TestServer, from: &str, to: &str| {
+        std::fs::create_dir_all(server.data.join(to)).unwrap();
+        for name in ["quorate", "quorate.had-data"] {
+            std::fs::rename(server.data.join(from).join(name), server.data.join(to).join(name)).unwrap();
+        }
+    };
+    write_and_stop(&mut servers, "/old").await;
+    servers.iter().for_each(|server| move_data(server, ".", "volume"));
+    write_and_stop(&mut servers, "/new").await;
+
+    // The volumes are mounted one by one, while the other servers run.
+    servers.iter_mut().for_each(TestServer::run);
+    for (server, message) in
+        servers.iter_mut().zip(["different ensembles", "serves clients", "serves clients"])
+    {
+        server.kill().await;
+        move_data(server, ".", "hidden");
+        move_data(server, "volume", ".");
+        let start = server.log().len();
+        server.run();
+        let is_logged = || async { server.log().split_off(start).contains(message).then_some(()) };
+        wait_until(&format!("the log contains `{message}`"), is_logged).await;
+    }
+    for server in &servers {
+        let mut client = Client::connect(server.client).await;
+        assert_eq!(client.get("/old-2").await, Some(Ok(b"x".to_vec())), "{}", server.log());
+    }
 }
 
 #[tokio::test]
@@ -129,7 +173,7 @@ async fn observer_serves_reads_and_forwards_writes_but_does_not_vote() {
     })
     .await;
     servers[1].kill().await;
-    servers[3].until_get("/health/ready", 503, "there is no quorum in reach\n").await;
+    servers[3].until_get("/health/ready", 503, "there is no quorum in reach, or the disk hangs\n").await;
 }
 
 #[tokio::test]
@@ -137,7 +181,7 @@ async fn server_without_a_quorum_is_live_but_not_ready() {
     let dir = TempDir::new();
     let mut servers = TestServer::three(&dir, "");
     servers[0].run();
-    servers[0].until_get("/health/ready", 503, "there is no quorum in reach\n").await;
+    servers[0].until_get("/health/ready", 503, "there is no quorum in reach, or the disk hangs\n").await;
     servers[0].until_get("/health/live", 200, "live\n").await;
     let (code, body) = servers[0].get("/commands/monitor").await;
     assert_eq!(code, 503);

@@ -47,6 +47,7 @@ fn leader_with_a_hung_disk_steps_down_until_the_disk_recovers() {
     cluster.run_until("another leads", |c| c.leader().is_some_and(|leader| leader != old));
     write_anywhere(&mut cluster, "/next");
     assert!(cluster.now.since(began) < IN_TIME, "{:?}", cluster.now.since(began));
+    assert!(cluster.events.contains(&(old, PeerEvent::DiskHangs)));
     cluster.events.clear();
     cluster.run_for(Duration::from_secs(600));
     assert_eq!(cluster.role(old), Role::Looking);

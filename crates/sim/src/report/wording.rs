@@ -165,6 +165,7 @@ pub(crate) fn describe_event(event: &PeerEvent) -> String {
             let leader = leader.map_or(String::new(), |leader| format!(", leader S{leader}"));
             format!("RoleChanged is {role:?} now{leader}: {reason}")
         }
+        PeerEvent::DiskHangs => "DiskHangs gives up its role, because its disk hangs".to_owned(),
         PeerEvent::LearnerSync { learner, mode } => format!("LearnerSync synchronises S{learner}: {mode}"),
         PeerEvent::RolledBack { to, from } => {
             format!("RolledBack removes entries that its leader does not have: from {from} back to {to}")

@@ -316,7 +316,7 @@ function drawMarks() {
     const y = target.y - target.band / 2 - 14;
     const name = data.kinds[kind];
     c.fillStyle = ['Down', 'Ended', 'Unopened', 'WriteFailed', 'PeerMisbehaved', 'RolledBack'].includes(name) ? colours.bad
-      : ['LinkReset', 'NotServing', 'SnapshotNotSaved'].includes(name) ? colours.fault
+      : ['DiskHangs', 'LinkReset', 'NotServing', 'SnapshotNotSaved'].includes(name) ? colours.fault
         : ['ElectionStarted', 'VoteChanged', 'Elected', 'RoleChanged'].includes(name) ? colours.votes : colours.text;
     c.beginPath();
     c.arc(px, y, 3, 0, 7);

@@ -49,7 +49,7 @@ for (const fault of data.faults) {
 const failure = data.failure;
 const failedAt = failure && failure.at >= T0 && failure.at <= T1 ? failure.at : null;
 
-const STORY_KINDS = new Set(['Elected', 'RoleChanged', 'Serving', 'NotServing', 'LearnerSync', 'RolledBack', 'SnapshotSaved',
+const STORY_KINDS = new Set(['Elected', 'DiskHangs', 'RoleChanged', 'Serving', 'NotServing', 'LearnerSync', 'RolledBack', 'SnapshotSaved',
   'SnapshotNotSaved', 'SessionExpired', 'PeerMisbehaved', 'LinkReset', 'Started', 'Down', 'Ended', 'Unopened', 'Healed', 'WriteFailed', 'Recovered',
   'Conflict', 'StatesDiffer', 'ApplyFailed', 'NewVoters', 'FeatureLevelRaised', 'BecameStandalone', 'OtherEnsemble',
   'TooManyEvents']);
