@@ -5,6 +5,7 @@
 
 mod administration;
 mod faults;
+mod greedy;
 mod load;
 mod sessions;
 
@@ -19,7 +20,9 @@ use serde::{Deserialize, Serialize};
 use strum::{EnumString, VariantArray};
 
 use quorate::client::{Client, ClientOptions};
-use quorate::types::{Epoch, SeededRng, ServerId};
+use quorate::node::{Connection, Delivery};
+use quorate::peer::{Connected, SessionRequest};
+use quorate::types::{Epoch, Password, SeededRng, ServerId, SessionId, Zxid};
 
 use crate::machine::disk::SimDisk;
 use crate::{CoveragePoint, Failure, Latency, LinkFaults, SimServer, World, WorldConfig};
@@ -79,6 +82,8 @@ pub enum Stress {
     LargeCounters,
     /// The counter of the zxid is exhausted again and again. Clients stay connected.
     ExhaustedEpochs,
+    /// Clients watch very long paths, request long lists, and never read. The server limits the memory for them.
+    GreedyClients,
 }
 
 /// How long a new ensemble may take to serve, even with slow disks.
@@ -124,6 +129,7 @@ impl Stress {
             Self::IdleSession => limits.snapshot_every = 100,
             Self::ChangedTick => timing.tick = Duration::from_millis(2_500 + rng.below(1_500)),
             Self::ExhaustedEpochs => limits.last_counter = 50 << rng.below(3),
+            Self::GreedyClients => limits.watched_len = 100_000 << rng.below(3),
             _ => {}
         }
     }
@@ -177,6 +183,7 @@ impl Stress {
             Self::ForeignServer => trial.foreign_server().await,
             Self::LargeCounters => trial.large_counters().await,
             Self::ExhaustedEpochs => trial.exhausted_epochs().await,
+            Self::GreedyClients => trial.greedy_clients().await,
         }
     }
 }
@@ -302,6 +309,25 @@ async fn wait_until(world: &World, what: &str, limit: Duration, is_done: impl Fn
         world.sleep(Duration::from_millis(10)).await;
     }
     Ok(())
+}
+
+/// Opens a connection that does not reconnect, for a new session or for the one in `resume`.
+async fn connect(
+    server: &SimServer,
+    resume: Option<(SessionId, Password)>,
+) -> Outcome<(Connection, Connected)> {
+    let request = SessionRequest {
+        resume,
+        timeout_millis: 30_000,
+        last_seen: Zxid::ZERO,
+        identities: Vec::new(),
+        accepts_read_only: false,
+    };
+    let mut connection = server.node().ok_or("the server does not run")?.open(request)?;
+    match connection.next().await {
+        Some(Delivery::Connected(connected)) => Ok((connection, connected)),
+        other => Err(format!("a new connection received {other:?}").into()),
+    }
 }
 
 fn demand(holds: bool, otherwise: impl FnOnce() -> String) -> Outcome {

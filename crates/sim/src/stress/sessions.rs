@@ -6,11 +6,11 @@ use std::time::Duration;
 use futures::future::try_join_all;
 
 use quorate::client::{Client, ClientOptions, Multi, SessionState, WatchItem};
-use quorate::node::{Connection, Delivery};
-use quorate::peer::{CloseReason, Connected, Request, SessionRequest};
-use quorate::types::{CreateMode, Password, SessionId, Zxid};
+use quorate::node::Delivery;
+use quorate::peer::{CloseReason, Connected, Request};
+use quorate::types::CreateMode;
 
-use super::{ELECTION_TIME, Outcome, RETURN_TIME, Trial, demand};
+use super::{ELECTION_TIME, Outcome, RETURN_TIME, Trial, connect, demand};
 use crate::{Fault, Process, SimServer};
 
 /// A session timeout that is shorter than the sync timeout of these worlds, as with a usual `zoo.cfg`.
@@ -117,24 +117,5 @@ impl Trial<'_> {
         let holder = process.client_of(&servers, options);
         holder.create("/lock", "").ephemeral().await?;
         Ok((process, holder))
-    }
-}
-
-/// Opens a connection that does not reconnect, for a new session or for the one in `resume`.
-async fn connect(
-    server: &SimServer,
-    resume: Option<(SessionId, Password)>,
-) -> Outcome<(Connection, Connected)> {
-    let request = SessionRequest {
-        resume,
-        timeout_millis: 30_000,
-        last_seen: Zxid::ZERO,
-        identities: Vec::new(),
-        accepts_read_only: false,
-    };
-    let mut connection = server.node().ok_or("the server does not run")?.open(request)?;
-    match connection.next().await {
-        Some(Delivery::Connected(connected)) => Ok((connection, connected)),
-        other => Err(format!("a new connection received {other:?}").into()),
     }
 }

@@ -1,0 +1,71 @@
+//! The stress of clients that try to fill the memory of a server.
+
+use std::time::Duration;
+
+use futures::future::try_join_all;
+
+use quorate::node::{Connection, Delivery};
+use quorate::peer::{ReadLevel, Reply, Request, WatchRequest};
+use quorate::types::{ErrorCode, Read, WatchMode};
+
+use super::{Outcome, SMALL_WRITE_TIME, Trial, connect, demand};
+
+/// How many requests a server may take from a client that never reads, if each answer has at least 20 kB: 53 until a
+/// megabyte waits, 64 more in the same turn, and 64 in the queue of the connection.
+const MAX_UNREAD: u64 = 181;
+
+impl Trial<'_> {
+    pub(super) async fn greedy_clients(&mut self) -> Outcome {
+        let (server, count, len) = (self.any_server(), self.between(1, 4), self.between(10_000, 20_000));
+        let (client, name) = (self.client_of(server.id()), &"n".repeat(len));
+        for child in 0..2 {
+            client.create(format!("/long/{name}{child}"), "").with_parents().await?;
+        }
+        let greedy = (0..count).map(|_| async {
+            let (mut connection, _) = connect(&server, None).await?;
+            self.watch_until_refused(&mut connection, name).await?;
+            self.list_without_reading(&mut connection).await
+        });
+        self.run_with_bystanders(SMALL_WRITE_TIME, async { try_join_all(greedy).await.map(drop) }).await
+    }
+
+    async fn watch_until_refused(&self, connection: &mut Connection, name: &str) -> Outcome {
+        let limit = self.world.inner().config.limits.watched_len;
+        for tag in 0..=(limit / name.len()) as u64 {
+            let (path, mode) = (format!("/{name}{tag}").into(), WatchMode::Persistent);
+            connection.send(tag, Request::Watch(WatchRequest::Add { path, mode })).await?;
+            if let Err(refusal) = next_reply(connection).await?.result {
+                return demand(refusal.code == ErrorCode::TooManyWatches, || refusal.to_string());
+            }
+        }
+        Err(format!("a client watches more than {limit} bytes of paths").into())
+    }
+
+    /// Requests lists until the server takes no more requests. Checks that all are answered once the client reads again.
+    async fn list_without_reading(&self, connection: &mut Connection) -> Outcome {
+        let read = Read::Children { path: "/long".into() };
+        let list = Request::Read { read, level: ReadLevel::Session, watch: false };
+        let (first, mut sent) = (1_000, 0);
+        let patience = Duration::from_secs(3);
+        while let Some(result) =
+            self.world.timeout(patience, connection.send(first + sent, list.clone())).await
+        {
+            result?;
+            sent += 1;
+            demand(sent <= MAX_UNREAD, || {
+                format!("a server took {sent} requests of a client that never reads")
+            })?;
+        }
+        for _ in 0..sent {
+            self.with_timeout(SMALL_WRITE_TIME, "a waiting answer", next_reply(connection)).await??.result?;
+        }
+        Ok(())
+    }
+}
+
+async fn next_reply(connection: &mut Connection) -> Outcome<Reply> {
+    match connection.next().await {
+        Some(Delivery::Reply(reply)) => Ok(reply),
+        other => Err(format!("a greedy client received {other:?}").into()),
+    }
+}
