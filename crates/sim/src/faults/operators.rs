@@ -1,6 +1,6 @@
 //! Tests in which operators mishandle the directories of servers: they leave them unmounted, empty them or restore older copies, on any number
 //! of servers and in any order. No quorum tolerates all of that. The tests check that an acknowledged write that is still on any disk stays
-//! on a disk, whatever the servers do.
+//! on a disk, whatever the servers do, and that it is served or kept for the operator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -140,6 +140,9 @@ fn run(seed: u64) {
                 lost.first(),
                 operators.done.join("\n"),
             );
+            operators.world.accept_disk_contents();
+            let served_or_kept = operators.world.check_writes_served_or_kept().await;
+            assert_eq!(served_or_kept, Ok(()), "seed {seed}:\n{}", operators.done.join("\n"));
         }
     });
     world.end();

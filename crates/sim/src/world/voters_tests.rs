@@ -120,10 +120,15 @@ const ORDERS: [[u64; 3]; 6] = [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1
 
 #[test]
 fn three_servers_become_five_in_any_order_of_restarts() {
-    for (seed, order) in (100..).zip(ORDERS) {
+    // All orders of the old servers, each with all places of the new ones.
+    let places = (0..4).flat_map(|fourth| (fourth + 1..5).map(move |fifth| (fourth, fifth)));
+    let orders = places.flat_map(|places| ORDERS.map(|order| (order, places)));
+    for (seed, (order, (fourth, fifth))) in (100..).zip(orders) {
         run(&three_of_five(seed), async |world| {
             world.leader().await;
-            let order = [&[4, 5], &order[..]].concat();
+            let mut order = order.to_vec();
+            order.insert(fourth, 4);
+            order.insert(fifth, 5);
             let count = restart_one_by_one(world, &order, &voters(&[1, 2, 3, 4, 5])).await;
             assert!(count > 60, "{order:?}: {count} writes");
         });
