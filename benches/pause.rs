@@ -61,14 +61,23 @@ fn main() {
         println!("{nodes} nodes of {what}: {:?} in total, {} chunks", cpu_time() - started, chunks.len());
         println!("turns without a snapshot: {before}");
         println!("turns with a snapshot chunk: {during}");
+        let started = cpu_time();
         drop(server.peer);
+        println!("freeing the state: {:?}", cpu_time() - started);
         let started = cpu_time();
         let mut restore = StateRestore::new(&server.config);
+        let mut steps = Pauses::default();
         for chunk in &chunks {
-            restore.feed(chunk).expect("the chunk is valid");
+            steps.measure(|| restore.feed(chunk)).expect("the chunk is valid");
         }
+        let fed = cpu_time();
         let restored = restore.finish().expect("the snapshot is complete");
-        println!("restored: {:?}", cpu_time() - started);
+        println!(
+            "restored: {:?}, of which {:?} after the last chunk",
+            cpu_time() - started,
+            cpu_time() - fed
+        );
+        println!("restoring a chunk: {steps}");
         drop(restored);
     }
 }

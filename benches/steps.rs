@@ -10,11 +10,24 @@ mod demands;
 #[path = "trio/pauses.rs"]
 mod pauses;
 
+use alone::{SingleServer, Step};
+
 fn main() {
     // `cargo test` runs this only to check that it works.
     let nodes = if std::env::args().any(|argument| argument == "--bench") { 1_000_000 } else { 10_000 };
     println!("| what | work | ms |\n|---|---:|---:|");
-    demands::all(nodes, |what, step| {
+    let report = |what: &str, step: Step| {
         println!("| {what} | {} | {:.1} |", step.work, step.time.as_secs_f64() * 1_000.0);
-    });
+    };
+    demands::all(nodes, report);
+
+    let mut server = SingleServer::with_log();
+    let sessions = nodes / 10;
+    for _ in 0..sessions {
+        server.connect();
+    }
+    report(
+        &format!("a server applies its log and becomes the leader of {sessions} sessions"),
+        server.restart().take_largest(),
+    );
 }

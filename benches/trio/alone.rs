@@ -7,8 +7,8 @@ use quorate::peer::{
     Answer, ClientRequest, Ensemble, Input, Output, Peer, PeerConfig, ReadLevel, Request, SessionRequest,
 };
 use quorate::types::{
-    ClientId, ClusterId, DiskState, Epoch, Now, Read, Recovered, Refusal, ServerId, Time, WallTime, Write,
-    Zxid,
+    ClientId, ClusterId, DiskState, Epoch, LogOp, Now, Read, Recovered, Refusal, ServerId, Time, WallTime,
+    Write, Zxid,
 };
 
 use super::pauses::cpu_time;
@@ -26,6 +26,8 @@ pub struct Step {
 pub struct SingleServer {
     peer: Peer,
     now: Now,
+    /// What the disk holds, if the server can be [restarted](Self::restart).
+    disk: Option<Recovered>,
     /// The inputs with which the disk reports finished work. The server has not received them yet.
     finished: VecDeque<Input>,
     answers: BTreeMap<(ClientId, u64), Result<Answer, Refusal>>,
@@ -39,24 +41,29 @@ pub struct SingleServer {
 
 impl SingleServer {
     pub fn new() -> Self {
+        Self::start(empty_disk(), None)
+    }
+
+    /// Creates a server that keeps its whole log in memory, so that it can be [restarted](Self::restart).
+    #[allow(dead_code, reason = "not every bench uses it")]
+    pub fn with_log() -> Self {
+        Self::start(empty_disk(), Some(empty_disk()))
+    }
+
+    /// Starts the server again from its log, and runs until it leads.
+    #[allow(dead_code, reason = "not every bench uses it")]
+    pub fn restart(self) -> Self {
+        Self::start(self.disk.expect("the server has kept its log"), None)
+    }
+
+    fn start(recovered: Recovered, disk: Option<Recovered>) -> Self {
         let now = Now { time: Time::from_millis(1), wall: WallTime::from_millis(1_700_000_000_000) };
         let id = ServerId::new(1);
         let config = PeerConfig::new(ClusterId::new(1), id, Ensemble::majority([id]), [7; 32]);
-        let recovered = Recovered {
-            accepted_epoch: Epoch::ZERO,
-            current_epoch: Epoch::ZERO,
-            snapshot: None,
-            log_start: Zxid::ZERO,
-            log: Vec::new(),
-            disk_state: DiskState::Intact,
-            membership: Default::default(),
-            epoch_ends: Vec::new(),
-            committed: Zxid::ZERO,
-        };
         let peer = Peer::new(config, recovered, None, now).expect("the configuration is valid");
         let (finished, answers, largest) = (VecDeque::new(), BTreeMap::new(), Step::default());
         let mut server =
-            Self { peer, now, finished, answers, last_client: 0, tag: 0, largest, is_timed: true };
+            Self { peer, now, disk, finished, answers, last_client: 0, tag: 0, largest, is_timed: true };
         server.step(Peer::handle_timeout);
         server.advance(Duration::from_secs(1));
         assert!(server.peer.status(server.now).serving);
@@ -163,7 +170,12 @@ impl SingleServer {
         self.largest.time = self.largest.time.max(step.time);
         for output in outputs {
             match output {
-                Output::Persist { id, .. } => self.finished.push_back(Input::Persisted(id)),
+                Output::Persist { id, batch } => {
+                    if let Some(disk) = &mut self.disk {
+                        batch.ops.into_iter().for_each(|op| persist(disk, op));
+                    }
+                    self.finished.push_back(Input::Persisted(id));
+                }
                 Output::SaveSnapshot(chunk) => {
                     self.finished.push_back(Input::SnapshotSaved { zxid: chunk.zxid, offset: chunk.offset });
                 }
@@ -174,5 +186,29 @@ impl SingleServer {
                 _ => {}
             }
         }
+    }
+}
+
+fn empty_disk() -> Recovered {
+    Recovered {
+        accepted_epoch: Epoch::ZERO,
+        current_epoch: Epoch::ZERO,
+        snapshot: None,
+        log_start: Zxid::ZERO,
+        log: Vec::new(),
+        disk_state: DiskState::Intact,
+        membership: Default::default(),
+        epoch_ends: Vec::new(),
+        committed: Zxid::ZERO,
+    }
+}
+
+fn persist(disk: &mut Recovered, op: LogOp) {
+    match op {
+        LogOp::Append(entries) => disk.log.extend(entries),
+        LogOp::AcceptedEpoch(epoch) => disk.accepted_epoch = epoch,
+        LogOp::CurrentEpoch(epoch) => disk.current_epoch = epoch,
+        LogOp::Membership(membership) => disk.membership = membership,
+        _ => {}
     }
 }
