@@ -1,4 +1,4 @@
-use std::io::{self, BufReader};
+use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::{fmt, fs};
 
@@ -63,6 +63,7 @@ impl BackupFile {
         self.len += bytes.len() as u64;
         if self.len - self.synced >= SYNC_DISTANCE {
             self.file.sync_data().map_err(self.to_error())?;
+            self.file.evict(self.synced);
             self.synced = self.len;
         }
         Ok(())
@@ -77,7 +78,7 @@ impl BackupFile {
     /// refers to the new backup, but may refer to the older one again after a power cut.
     pub fn finish(self) -> Result<BackupFacts, BackupError> {
         self.file.sync_data().map_err(self.to_error())?;
-        let facts = check(self.path.with_file_name(&self.part))?;
+        let facts = read_to_end(RecordReader::new(BufReader::new(ReadBack { file: &*self.file, at: 0 }))?)?;
         self.dir.rename(&self.part, &self.name).map_err(self.to_error())?;
         self.dir.sync_dir().map_err(self.to_error())?;
         Ok(facts)
@@ -101,13 +102,34 @@ impl fmt::Debug for BackupFile {
     }
 }
 
+/// Reads a file that was just written, and evicts it from the page cache as it goes.
+struct ReadBack<'a> {
+    file: &'a dyn File,
+    at: u64,
+}
+
+impl Read for ReadBack<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let len = self.file.read_at(self.at, buffer)?;
+        let end = self.at + len as u64;
+        if end / SYNC_DISTANCE > self.at / SYNC_DISTANCE {
+            self.file.evict(end);
+        }
+        self.at = end;
+        Ok(len)
+    }
+}
+
 /// Reads a whole backup and returns the facts about it.
 ///
 /// # Errors
 ///
 /// Returns an error if the file cannot be read, is not a backup, is incomplete or damaged, or has a newer format.
 pub fn check(file: impl AsRef<Path>) -> Result<BackupFacts, BackupError> {
-    let mut records = open(file.as_ref())?;
+    read_to_end(open(file.as_ref())?)
+}
+
+fn read_to_end(mut records: RecordReader<impl Read>) -> Result<BackupFacts, BackupError> {
     while records.next()?.is_some() {}
     Ok(records.facts().clone())
 }
