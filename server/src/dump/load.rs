@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use quorate::types::Write;
 use quorate::{Client, CreateMode, ErrorCode};
+use thiserror::Error;
 
 use super::line::Line;
 use super::{PARALLEL, ServerOptions, report};
@@ -18,6 +19,27 @@ pub struct LoadOptions {
     server: ServerOptions,
     /// The file to read; standard input by default
     file: Option<PathBuf>,
+}
+
+/// The numbers of nodes that were loaded.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Loaded {
+    /// The nodes that did not exist before.
+    pub created: u64,
+    /// The nodes whose data and ACLs were replaced.
+    pub replaced: u64,
+    /// The ephemeral nodes. They are not loaded, because they belong to their sessions.
+    pub ignored: u64,
+}
+
+/// A line of a dump that could not be loaded. Lines are sent in batches, so some later ones may have been loaded.
+#[derive(Clone, PartialEq, Eq, Debug, Error)]
+#[error("line {line}: {reason}. The lines before it were loaded")]
+pub struct LoadError {
+    /// The number of the line, from 1.
+    pub line: u64,
+    /// Why the line is invalid, or why its node was refused.
+    pub reason: String,
 }
 
 /// Creates the nodes of a dump, and replaces the data and the ACLs of those that exist.
@@ -41,25 +63,33 @@ async fn store_all(options: &LoadOptions) -> Result<String, Box<dyn Error>> {
         None => Box::new(io::stdin().lock()),
     };
     let client = options.server.connect().await?;
-    let stores = stream::iter(input.lines().zip(1_u64..)).map(|(line, number)| {
-        let client = client.clone();
-        async move {
-            let stored = match line {
-                Ok(line) => store(&client, &line).await,
-                Err(error) => Err(error.to_string()),
-            };
-            stored.map_err(|error| format!("line {number}: {error}. The lines before it were loaded"))
-        }
-    });
-    let count = |mut counts: [u64; 3], stored| async move {
-        if let Some(count) = counts.get_mut(stored as usize) {
-            *count += 1;
-        }
-        Ok(counts)
-    };
-    let [created, replaced, ignored] = stores.buffered(PARALLEL).try_fold([0; 3], count).await?;
+    let Loaded { created, replaced, ignored } = load_from(&client, input).await?;
     drop(client.close().await);
     Ok(format!("{created} nodes were created, {replaced} replaced, and {ignored} ephemeral ones ignored"))
+}
+
+/// Creates the nodes of the dump in `input`, and replaces the data and the ACLs of those that exist.
+///
+/// # Errors
+///
+/// Returns an error for the first line that cannot be read or stored.
+pub async fn load_from(client: &Client, input: impl BufRead) -> Result<Loaded, LoadError> {
+    let stores = stream::iter(input.lines().zip(1..)).map(|(text, line)| async move {
+        let stored = match text {
+            Ok(text) => store(client, &text).await,
+            Err(error) => Err(error.to_string()),
+        };
+        stored.map_err(|reason| LoadError { line, reason })
+    });
+    let count = |mut loaded: Loaded, stored| async move {
+        match stored {
+            Stored::Created => loaded.created += 1,
+            Stored::Replaced => loaded.replaced += 1,
+            Stored::Ignored => loaded.ignored += 1,
+        }
+        Ok(loaded)
+    };
+    stores.buffered(PARALLEL).try_fold(Loaded::default(), count).await
 }
 
 async fn store(client: &Client, line: &str) -> Result<Stored, String> {

@@ -2,6 +2,8 @@
 //!
 //! They are for people and scripts: to compare, edit and copy data. They use an ordinary client, so the nodes are read one after the
 //! other, and only if the client may read them. A [backup](crate::backup) contains everything at one moment.
+//!
+//! [`dump_to`] and [`load_from`] do the same with any [`Client`], also an embedded one.
 
 mod line;
 mod load;
@@ -15,8 +17,8 @@ use std::time::Duration;
 use quorate::Client;
 use tokio::time::timeout;
 
-pub use load::{LoadOptions, load};
-pub use write::{DumpOptions, dump};
+pub use load::{LoadError, LoadOptions, Loaded, load, load_from};
+pub use write::{DumpError, DumpOptions, Dumped, dump, dump_to};
 
 /// How long the commands wait for a server.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,11 +1,12 @@
 use std::error::Error;
-use std::io::{self, BufWriter, Write as _};
+use std::io::{self, BufWriter, Write};
 use std::process::ExitCode;
 
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use quorate::client::ClientError;
 use quorate::{Client, ErrorCode, ZnodePath};
+use thiserror::Error;
 
 use super::line::Line;
 use super::{PARALLEL, ServerOptions, report};
@@ -20,36 +21,36 @@ pub struct DumpOptions {
     path: String,
 }
 
+/// The numbers of nodes that a dump has found.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Dumped {
+    /// The nodes that were written.
+    pub written: u64,
+    /// The nodes that the client may not read. They were skipped, and so were their subtrees.
+    pub hidden: u64,
+}
+
+/// Why a dump ended early. Its output is incomplete, and the tree is unchanged.
+#[derive(Debug, Error)]
+pub enum DumpError {
+    /// A node could not be read.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The output could not be written.
+    #[error("cannot write the dump: {0}")]
+    Output(#[from] io::Error),
+}
+
 /// Writes a node and everything below it to the standard output, parents first.
 pub async fn dump(options: DumpOptions) -> ExitCode {
     report(write(&options).await)
 }
 
 async fn write(options: &DumpOptions) -> Result<String, Box<dyn Error>> {
-    ZnodePath::parse(&options.path).map_err(|error| format!("{}: {error}", options.path))?;
+    let top = ZnodePath::parse(&options.path).map_err(|error| format!("{}: {error}", options.path))?;
     let client = options.server.connect().await?;
-    let mut out = BufWriter::new(io::stdout().lock());
-    let (mut written, mut hidden) = (0_u64, 0_u64);
-    // The nodes that are not written yet: a stream for each level.
-    let mut levels = vec![stream::once(read(client.clone(), options.path.clone())).boxed()];
-    while let Some(level) = levels.last_mut() {
-        match level.next().await {
-            None => drop(levels.pop()),
-            Some(Ok(Some((line, has_children)))) => {
-                serde_json::to_writer(&mut out, &line)?;
-                out.write_all(b"\n")?;
-                written += 1;
-                if has_children {
-                    levels.push(children(&client, &line.path, options.server.has_chroot()).await?);
-                }
-            }
-            // It was deleted in the meantime.
-            Some(Ok(None)) => {}
-            Some(Err(error)) if error.is(ErrorCode::NoAuth) => hidden += 1,
-            Some(Err(error)) => return Err(error.into()),
-        }
-    }
-    out.flush()?;
+    let out = BufWriter::new(io::stdout());
+    let Dumped { written, hidden } = dump_to(&client, &top, options.server.has_chroot(), out).await?;
     drop(client.close().await);
     if hidden > 0 {
         return Err(format!(
@@ -58,6 +59,42 @@ async fn write(options: &DumpOptions) -> Result<String, Box<dyn Error>> {
         .into());
     }
     Ok(format!("{written} nodes were written"))
+}
+
+/// Writes the node `top` and everything below it to `out`, parents first. A dump of `/` leaves out `/zookeeper`, unless
+/// `has_chroot` is set: for a client with a root of its own, that is an ordinary node.
+///
+/// # Errors
+///
+/// Returns an error if a read fails for a reason other than an ACL, or if `out` fails.
+pub async fn dump_to(
+    client: &Client,
+    top: &ZnodePath,
+    has_chroot: bool,
+    mut out: impl Write,
+) -> Result<Dumped, DumpError> {
+    let mut dumped = Dumped::default();
+    // The nodes that are not written yet: a stream for each level.
+    let mut levels = vec![stream::once(read(client.clone(), top.to_string())).boxed()];
+    while let Some(level) = levels.last_mut() {
+        match level.next().await {
+            None => drop(levels.pop()),
+            Some(Ok(Some((line, has_children)))) => {
+                serde_json::to_writer(&mut out, &line).map_err(io::Error::from)?;
+                out.write_all(b"\n")?;
+                dumped.written += 1;
+                if has_children {
+                    levels.push(children(client, &line.path, has_chroot).await?);
+                }
+            }
+            // It was deleted in the meantime.
+            Some(Ok(None)) => {}
+            Some(Err(error)) if error.is(ErrorCode::NoAuth) => dumped.hidden += 1,
+            Some(Err(error)) => return Err(error.into()),
+        }
+    }
+    out.flush()?;
+    Ok(dumped)
 }
 
 type Node = Result<Option<(Line, bool)>, ClientError>;

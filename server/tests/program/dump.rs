@@ -1,6 +1,8 @@
 use std::fs;
 use std::process::Output;
 
+use quorate::{LocalEnsemble, ZnodePath};
+use quorate_server::dump::{Dumped, Loaded, dump_to, load_from};
 use tokio::process::Command;
 
 use super::client::Client;
@@ -10,6 +12,18 @@ async fn run(server: &TestServer, args: &[&str]) -> Output {
     let address = format!("127.0.0.1:{}", server.client);
     let (command, rest) = args.split_first().unwrap();
     Command::new(PROGRAM).args([command, "--server", &address]).args(rest).output().await.unwrap()
+}
+
+#[tokio::test]
+async fn library_calls_work_with_an_embedded_client() {
+    let ensemble = LocalEnsemble::start(1).unwrap();
+    let client = ensemble.client().unwrap();
+    let tree = "{\"path\":\"/a\",\"data\":\"1\"}\n{\"path\":\"/a/b\"}\n";
+    assert_eq!(load_from(&client, tree.as_bytes()).await, Ok(Loaded { created: 2, replaced: 0, ignored: 0 }));
+    let mut out = Vec::new();
+    let dumped = dump_to(&client, &ZnodePath::parse("/a").unwrap(), false, &mut out).await.unwrap();
+    assert_eq!((dumped, &*out), (Dumped { written: 2, hidden: 0 }, tree.as_bytes()));
+    assert_eq!(load_from(&client, &b"{\"path\":\"/c\"}\nno JSON\n"[..]).await.unwrap_err().line, 2);
 }
 
 #[tokio::test]
