@@ -4,7 +4,8 @@
     tests/interop/reconfigure.py [--program target/release/quorate]
 
 One server becomes three, then five, then three again. Then one that was removed replaces a killed one, and all servers move to new addresses.
-Meanwhile a client writes at each server. After each step it prints the longest time without a write at a server that the step did not stop. At the end every
+Meanwhile a client writes at each server. After each step it prints the longest time without a write at a server that the step did not stop, and for a
+client that continues at another server when its own is lost. At the end every
 acknowledged write must exist, and every ephemeral of a session that lasted through all steps. Needs only Python.
 """
 
@@ -30,6 +31,7 @@ class Ephemerals(threading.Thread):
         self.addresses = itertools.cycle(f"127.0.0.1:{port}" for port in ports)
         self.session, self.done, self.stops = Session(next(self.addresses)), [], False
         self.resume = (self.session.id, self.session.password)
+        self.last, self.longest = time.monotonic(), 0.0
         self.start()
 
     def run(self):
@@ -38,9 +40,14 @@ class Ephemerals(threading.Thread):
                 self.session = self.session or Session(next(self.addresses), resume=self.resume)
                 if self.session.call("create", f"/e-{number}", b"", OPEN, EPHEMERAL).error == 0:
                     self.done.append(f"e-{number}")
+                    self.last, self.longest = time.monotonic(), self.pause()
             except (OSError, Closed):
                 self.session = None
             time.sleep(0.005)
+
+    def pause(self):
+        """Returns the longest time without a write since `longest` was reset."""
+        return max(self.longest, time.monotonic() - self.last)
 
     def check(self):
         """Stops. The session must still exist, and so must every acknowledged ephemeral."""
@@ -57,7 +64,7 @@ class Ephemerals(threading.Thread):
 class Ensemble(Servers):
     def __init__(self, program):
         super().__init__(program)
-        self.writers = {}
+        self.writers, self.ephemerals = {}, None
 
     def line(self, server):
         return "server.{}=127.0.0.1:{}:{}".format(server, *self.quorum[server])
@@ -79,15 +86,19 @@ class Ensemble(Servers):
         raise SystemExit(f"{name} {' '.join(arguments)} failed: {done.stderr}; the logs are in {self.dir}")
 
     def step(self, what, change, at):
-        """Makes a change, and prints the longest time without a write at the servers `at`."""
-        for server in at:
-            self.writers[server].longest = 0.0
+        """Makes a change, and prints the longest time without a write at the servers `at`, and of the client that changes servers."""
+        for writer in [self.ephemerals, *map(self.writers.get, at)]:
+            writer.longest = 0.0
         began = time.monotonic()
         change()
         took = time.monotonic() - began
         time.sleep(1)
         longest = max(self.writers[server].pause() for server in at)
-        print(f"{what}: took {took:.1f} s, longest time without a write {longest * 1000:.0f} ms", flush=True)
+        print(
+            f"{what}: took {took:.1f} s, longest time without a write {longest * 1000:.0f} ms; "
+            f"{self.ephemerals.pause() * 1000:.0f} ms for the client that changes servers",
+            flush=True,
+        )
 
 
 def main():
@@ -97,7 +108,7 @@ def main():
 
     ensemble.run("1", members="1")
     ensemble.wait("1", 30)
-    ephemerals = Ephemerals(ensemble.clients.values())
+    ensemble.ephemerals = Ephemerals(ensemble.clients.values())
     ensemble.run("2", "3", members="123")
     ensemble.step("one server becomes three", lambda: ensemble.command("1", "join", ensemble.line("2"), ensemble.line("3")), "1")
     ensemble.run("4", "5", members="12345")
@@ -121,7 +132,7 @@ def main():
 
         ensemble.step(f"server {server} moves to another address", move, others)
     print(ensemble.command("2", "members").strip())
-    ephemerals.check()
+    ensemble.ephemerals.check()
     check_writes(ensemble, list(ensemble.writers.values()), "2")
 
 

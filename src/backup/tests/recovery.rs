@@ -11,15 +11,17 @@ fn one_of_three_servers_continues_with_everything_and_refuses_the_old_members() 
     let (dir, servers, all) = (TempDir::new(), Servers::new(), [1, 2, 3]);
     FileStorage::format(dir.path("1"), &options(1)).unwrap();
     let first = servers.start(1, &all, open(dir.path("1"), 1));
-    let lost = MemoryStorage::new();
-    let second = servers.start(2, &all, lost.clone());
+    let lost = [MemoryStorage::new(), MemoryStorage::new()];
+    let [second, third] = [2, 3].map(|server| servers.start(server, &all, lost[server as usize - 2].clone()));
     let client = servers.client(&first);
     block_on(async {
         for number in 0..20 {
             client.create(format!("/{number}"), "x").await.unwrap();
         }
-        second.stop().await;
-        first.stop().await;
+        third.until(|status| status.serving).await.unwrap();
+        for server in [third, second, first] {
+            server.stop().await;
+        }
     });
 
     let before = contents(&dir.path("1"));
@@ -36,12 +38,18 @@ fn one_of_three_servers_continues_with_everything_and_refuses_the_old_members() 
             assert_eq!(client.get(format!("/{number}")).await.unwrap().bytes(), "x");
         }
         let mut events = first.events();
-        let second = servers.start(2, &all, lost);
+        let second = servers.start(2, &all, lost[0].clone());
         while !matches!(events.next().await, Some(PeerEvent::OtherEnsemble { .. })) {}
         client.create("/after", "").await.unwrap();
         assert!(!second.status().await.unwrap().serving);
-        second.stop().await;
-        first.stop().await;
+        // Two old members are a quorum of the old ensemble, but they cannot change the new one.
+        let third = servers.start(3, &all, lost[1].clone());
+        servers.client(&third).create("/old", "").await.unwrap();
+        assert!(client.exists("/old").linearizable().await.unwrap().is_none());
+        assert!(client.exists("/after").await.unwrap().is_some());
+        for server in [third, second, first] {
+            server.stop().await;
+        }
     });
 }
 

@@ -33,23 +33,25 @@ fn file_formats_are_unchanged() {
 }
 
 #[test]
-fn file_of_a_newer_release_is_refused_and_nothing_is_changed() {
+fn file_of_an_incompatible_release_is_refused_and_nothing_is_changed() {
     let control_slots = [0, 4096, 8192, 12_288].map(|at| ("control", at));
-    for (name, at) in
-        [("log-0000000000000001", 0), ("snapshot-0000000200000002", 0)].into_iter().chain(control_slots)
+    let starts =
+        [("log-0000000000000001", 0), ("snapshot-0000000200000002", 0)].into_iter().chain(control_slots);
+    let releases = [(4, "was written by a newer release"), (2, "was written by an older release")];
+    for ((name, at), (version, message)) in starts.flat_map(|start| releases.map(|release| (start, release)))
     {
         let disk = written();
         let mut bytes = disk.contents(name).unwrap();
         let start = &mut bytes[at..at + 12];
-        start[7] += 1;
+        start[7] = version;
         let sum = crc32c::crc32c(&start[..8]);
         start[8..].copy_from_slice(&sum.to_be_bytes());
         disk.put_file(name, &bytes);
         let before: Vec<_> = disk.files().into_iter().map(|name| disk.contents(&name)).collect();
         let Err(error) = Driver::open_with(&disk, options()) else { panic!("{name} was accepted") };
-        let StorageError::Version { found: 4, readable, .. } = &error else { panic!("{error}") };
-        assert_eq!(*readable, VersionRange::new(3, 3));
-        assert!(error.to_string().contains("was written by a newer release"), "{error}");
+        let StorageError::Version { found, readable, .. } = &error else { panic!("{error}") };
+        assert_eq!((*found, *readable), (version.into(), VersionRange::new(3, 3)));
+        assert!(error.to_string().contains(message), "{error}");
         let after: Vec<_> = disk.files().into_iter().map(|name| disk.contents(&name)).collect();
         assert!(before == after, "{name}, byte {at}: a file was changed");
     }
