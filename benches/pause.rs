@@ -139,7 +139,7 @@ impl Server {
     fn create(&mut self, path: String, data: &Bytes) {
         let (path, data, acl) = (path.into(), Some(data.clone()), Acl::open());
         self.request(Write::Create { path, data, acl, mode: CreateMode::PERSISTENT });
-        if self.unanswered >= 1_000 {
+        if self.unanswered >= 500 {
             self.turn();
         }
     }
