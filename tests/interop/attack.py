@@ -308,16 +308,18 @@ def trouble(ensemble):
 
 
 def flood(ensemble, victim, options):
-    def few():
-        """Measures the rate of 12 clients, under the same conditions: disks get slower after a while, and snapshots take their share."""
+    def few(when):
+        """Measures the rate of 12 clients."""
         load = Load(ensemble.clients, 12, options.connections, LARGE, 8)
         time.sleep(5)
         rate = load.rate(options.seconds / 2)
         load.stop()
-        print(f"12 clients: {rate:.0f} writes of 100 kB a second; {trouble(ensemble)}", flush=True)
+        print(f"12 clients, {when}: {rate:.0f} writes of 100 kB a second; {trouble(ensemble)}", flush=True)
         return rate
 
-    before = few()
+    # New servers have no old log to delete yet. No load can keep that rate on a disk for which deleting is work.
+    new = few("new servers")
+    before = few("before the flood")
     load = Load(ensemble.clients, options.connections, options.connections, LARGE, 40)
     watching = Bystanders(ensemble)
     began, most = time.monotonic(), [0] * 3
@@ -332,7 +334,8 @@ def flood(ensemble, victim, options):
     )
     load.stop()
     watching.report("flood")
-    print(f"that is {done / ((before + few()) / 2):.0%} of the rate of 12 clients", flush=True)
+    after = few("after the flood")
+    print(f"that is {done / ((before + after) / 2):.0%} of the rate of 12 clients, and {done / new:.0%} of that with new servers", flush=True)
 
 
 class Greedy:
