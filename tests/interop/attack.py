@@ -21,6 +21,7 @@ import glob
 import http.client
 import multiprocessing
 import os
+import random
 import resource
 import selectors
 import shutil
@@ -37,16 +38,21 @@ from load import OPEN, Load
 from wire import Closed, Session, Writer
 
 LARGE = 100_000
+# The system uses higher ports for outgoing connections, so it could take such a port before its server has started.
+PORTS = iter(random.sample(range(10_000, 32_768), 1_000))
+
+
+def is_free(port):
+    with socket.socket() as probe:
+        try:
+            probe.bind(("", port))
+        except OSError:
+            return False
+    return True
 
 
 def free_ports(count):
-    held = [socket.socket() for _ in range(count)]
-    for each in held:
-        each.bind(("127.0.0.1", 0))
-    ports = [each.getsockname()[1] for each in held]
-    for each in held:
-        each.close()
-    return ports
+    return [next(filter(is_free, PORTS)) for _ in range(count)]
 
 
 class Ensemble:
