@@ -33,7 +33,8 @@ fn main() {
     // `cargo test` runs this only to check that it works.
     let usual = if std::env::args().any(|argument| argument == "--bench") { NODES } else { 10_000 };
     for (what, nodes, len) in [("100 bytes", usual, 100), ("no data", usual, 0)] {
-        let mut server = Server::new(nodes + DIRECTORIES + 100_000);
+        // The server draws a limit of at least half of this.
+        let mut server = Server::new(2 * (nodes + DIRECTORIES + 1_000));
         let data = Bytes::from(vec![7; len]);
         for node in 0..DIRECTORIES {
             server.create(format!("/d{node}"), &data);
@@ -42,6 +43,7 @@ fn main() {
             server.create(path_of(node), &data);
         }
         server.turn();
+        assert!(server.snapshot.is_empty(), "the snapshot must have all nodes");
         let (mut before, mut during) = (Pauses::default(), Pauses::default());
         let mut node = 0;
         let started = cpu_time();
@@ -107,6 +109,7 @@ impl Server {
         let mut config = PeerConfig::new(ClusterId::new(1), id, Ensemble::majority([id]), [7; 32]);
         config.limits.requests_per_client = 1_024;
         config.limits.snapshot_every = snapshot_every;
+        config.limits.snapshot_len = u64::MAX;
         let recovered = Recovered {
             accepted_epoch: Epoch::ZERO,
             current_epoch: Epoch::ZERO,
