@@ -197,7 +197,13 @@ impl Learner {
                 self.reset(core, "the leader reset the link");
                 Ok(())
             }
-            (Body::NotLeading, false) if self.had_leader => return Err(StepDownReason::LeaderNotLeading),
+            // A server that has just been elected may not know it yet. One that still does not lead after the sync
+            // timeout has given up.
+            (Body::NotLeading, false)
+                if self.had_leader || self.heard + core.config.sync_timeout <= core.now =>
+            {
+                return Err(StepDownReason::LeaderNotLeading);
+            }
             (Body::NotLeading, false) => {
                 self.link = None;
                 Ok(())

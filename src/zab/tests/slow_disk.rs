@@ -21,10 +21,12 @@ fn after_a_slow_write() -> (Net, Duration) {
 
 #[test]
 fn learner_gives_up_a_server_that_does_not_lead() {
-    let (mut net, timeout) = after_a_slow_write();
+    let (mut net, _) = after_a_slow_write();
     net.follow(2, 1);
-    net.run(timeout);
-    assert_eq!(net.server(2).ended, [StepDownReason::LeaderSilent]);
+    net.run(Duration::from_millis(990));
+    assert_eq!(net.server(2).ended, [], "it waits for the sync timeout");
+    net.run(Duration::from_millis(900));
+    assert_eq!(net.server(2).ended, [StepDownReason::LeaderNotLeading], "but not for the init timeout");
 }
 
 #[test]

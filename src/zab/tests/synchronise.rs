@@ -301,7 +301,7 @@ fn learner_waits_for_a_leader_that_starts_later() {
     net.lead(1);
     net.until("the learner is synced", |net| net.zab(2).is_synced());
     net.follow(3, 2);
-    net.until("it gives up", |net| net.server(3).ended == [StepDownReason::LeaderSilent]);
+    net.until("it gives up", |net| net.server(3).ended == [StepDownReason::LeaderNotLeading]);
 }
 
 #[test]
