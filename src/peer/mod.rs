@@ -97,7 +97,7 @@ pub struct Peer {
     role: Role,
     /// When this server last lost its leader, or started.
     looking_since: Time,
-    /// Whether to start an election as soon as no write to the log is in progress.
+    /// Whether to start an election as soon as no write or read of the log is in progress.
     wants_election: bool,
     halted: bool,
     /// When the next tick is due. `None` while this server does not serve clients.

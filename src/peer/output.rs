@@ -38,6 +38,7 @@ pub enum Output {
         message: Message,
     },
     /// Read log entries for a learner that is far behind. Answer with [`Input::LogRead`](super::Input::LogRead).
+    /// Until then, this server takes part in no election.
     ReadLog {
         /// Read the entries after this zxid.
         after: Zxid,

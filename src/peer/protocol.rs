@@ -155,8 +155,10 @@ impl Peer {
 
     /// Starts a pending election once the whole log is durable, because the server's vote contains its last zxid. Returns
     /// whether an election was started.
+    ///
+    /// Reads of the log must be complete, too. Otherwise a leader that failed because a read hangs would win again.
     pub(super) fn begin_election(&mut self) -> bool {
-        if !self.wants_election || !self.core.zab.is_settled() {
+        if !self.wants_election || !self.core.zab.is_settled() || self.core.zab.is_reading_log() {
             return false;
         }
         self.wants_election = false;
@@ -282,7 +284,7 @@ impl Peer {
                     self.core.event(PeerEvent::DiskHangs);
                 }
                 self.finish_serving();
-                // The next election starts once the log is durable. That can take long if the disk hangs.
+                // The next election starts once the disk is idle. That can take long if the disk hangs.
                 self.election.stop();
                 self.wants_election = true;
                 self.set_role(Role::Looking, None, &reason.to_string());

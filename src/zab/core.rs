@@ -41,6 +41,8 @@ pub(super) struct Core {
     pub(super) quorum: Quorum,
     /// The leader that `accepted` was promised to, if the promise was made since the process started.
     pub(super) promised: Option<(ServerId, LeadershipId)>,
+    /// The server that the last leader named in a hand-over, until this server starts its next role.
+    pub(super) successor: Option<ServerId>,
     /// The last commit point that was sent to the storage.
     pub(super) persisted_commit: Zxid,
     /// Whether acknowledged data may be lost.
@@ -122,6 +124,7 @@ impl Core {
             outputs: VecDeque::new(),
             dirty: false,
             promised: None,
+            successor: None,
             persisted_commit: Zxid::ZERO,
             saving: None,
             received_lineage: None,

@@ -89,6 +89,9 @@ impl Zab {
     }
 
     /// Ends the current role and follows `leader`. A server without a vote observes it.
+    ///
+    /// The role ends if `leader` answers that it does not lead, so call this only after `leader` has started its bid. The
+    /// successor of a [hand-over](Self::hand_over) is the exception: it has the sync timeout to start.
     pub fn follow(&mut self, now: Time, leader: ServerId) {
         self.end_role(now);
         self.role = RoleState::Learner(Box::new(Learner::new(&mut self.core, leader)));
@@ -493,6 +496,12 @@ impl Zab {
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.core.is_settled()
+    }
+
+    /// Returns whether a [read of the log](ZabOutput::ReadLog) is not answered yet.
+    #[must_use]
+    pub fn is_reading_log(&self) -> bool {
+        !self.core.reads.is_empty()
     }
 
     /// Returns what this server may claim in an election: its current epoch and its last entry. `None` while it

@@ -147,7 +147,7 @@ pub enum StepDownReason {
     /// The leader's process no longer runs.
     #[error("the leader's process no longer runs")]
     LeaderProcessEnded,
-    /// The leader no longer leads.
+    /// The leader no longer leads, or has given up its bid.
     #[error("the leader no longer leads")]
     LeaderNotLeading,
     /// The leader has ended its leadership, and the given server leads next.

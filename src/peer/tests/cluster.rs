@@ -56,6 +56,8 @@ pub(super) struct Cluster {
     pub(super) disk_latency: Duration,
     /// Servers whose disks hang, with the writes that are not durable yet.
     hung: BTreeMap<ServerId, Vec<PersistId>>,
+    /// The server whose reads of the log are never answered.
+    pub(super) hung_reader: Option<ServerId>,
     seed: u64,
     /// The server that is expected to halt.
     pub(super) may_halt: Option<ServerId>,
@@ -115,6 +117,7 @@ impl Cluster {
             last_seen: Zxid::ZERO,
             disk_latency: DISK,
             hung: BTreeMap::new(),
+            hung_reader: None,
             seed: 1,
             may_halt: None,
             halted: None,
@@ -434,6 +437,7 @@ impl Cluster {
                     let message = Box::new(message);
                     self.schedule_after(LATENCY, ScheduledEvent::Arrival { from: server, to, message });
                 }
+                Output::ReadLog { .. } if self.hung_reader == Some(server) => {}
                 Output::ReadLog { after, limit } => {
                     let entries = block_on(disk.read_log(after, limit)).unwrap_or_default();
                     let input = Box::new(Input::LogRead { after, entries });

@@ -111,6 +111,27 @@ fn follower_with_a_hung_disk_disconnects_its_clients() {
     assert!(cluster.exists(client, "/b"));
 }
 
+#[test]
+fn leader_that_cannot_read_its_log_is_not_elected_again() {
+    let mut cluster = Cluster::new(3).tuned(|config| config.limits.log_window = 5).run();
+    cluster.stop(sid(1));
+    let client = cluster.connect(sid(3));
+    for number in 0..20 {
+        cluster.create(client, &format!("/{number}"), CreateMode::PERSISTENT);
+    }
+    assert_eq!(cluster.leader(), Some(sid(3)));
+    // Server 3 needs server 1 for a quorum, but cannot read the entries that server 1 lacks.
+    cluster.hung_reader = Some(sid(3));
+    cluster.start(sid(1));
+    cluster.run_until("server 1 joins", |c| c.role(sid(1)) == Role::Following);
+    cluster.run_for(Duration::from_millis(100));
+    cluster.cut(sid(2), sid(3));
+    cluster.run_until("it gives up", |c| c.role(sid(3)) == Role::Looking);
+    cluster.heal();
+    cluster.await_serving_of(&[1, 2]);
+    assert_eq!((cluster.leader(), cluster.role(sid(3))), (Some(sid(2)), Role::Looking));
+}
+
 /// Writes five times a second for half a minute. Returns the number of elections and of completed writes.
 fn under_load(cluster: &mut Cluster) -> (usize, usize) {
     let client = cluster.connect(cluster.leader().unwrap());

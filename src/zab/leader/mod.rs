@@ -81,6 +81,7 @@ enum LeaderStage {
 
 impl Leader {
     pub(super) fn new(core: &mut Core) -> Self {
+        core.successor = None;
         Self {
             stage: LeaderStage::Discovering,
             serves: false,
@@ -298,6 +299,7 @@ impl Leader {
             .filter(can_lead)
             .max_by_key(|(server, learner)| (learner.acked, **server))?;
         let successor = *successor;
+        core.successor = Some(successor);
         for (server, mut learner) in std::mem::take(&mut self.learners) {
             learner.send(core, server, Body::HandOver { successor });
         }

@@ -77,7 +77,7 @@ impl Learner {
         } else {
             Promise::AlreadyGiven
         };
-        self.had_leader = true;
+        self.awaits_successor = false;
         self.epoch = epoch;
         if !is_next {
             self.leader_committed = core.history.committed();

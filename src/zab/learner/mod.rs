@@ -36,8 +36,8 @@ pub(super) struct Learner {
     /// When to open the next link, while the learner joins.
     retry_at: Time,
     attempts: u32,
-    /// Whether the leader ever announced its epoch.
-    had_leader: bool,
+    /// Whether the leader was named in a hand-over, and has not announced its epoch since. It may not know yet that it leads.
+    awaits_successor: bool,
     pub(super) needs_snapshot: bool,
     /// After a conflict: the last entry that this server shares with the leader, if known.
     common: Option<Zxid>,
@@ -96,7 +96,7 @@ impl Learner {
             joining_since: core.now,
             retry_at: core.now,
             attempts: 0,
-            had_leader: false,
+            awaits_successor: core.successor.take() == Some(leader),
             needs_snapshot: false,
             common: None,
             epoch: Epoch::ZERO,
@@ -162,7 +162,10 @@ impl Learner {
             (Body::Commit { zxid }, true) => self.handle_commit(core, zxid),
             (Body::NewLeader { epoch, tip }, true) => self.handle_new_leader(core, epoch, tip),
             (Body::UpToDate { committed }, true) => self.handle_up_to_date(core, committed),
-            (Body::HandOver { successor }, true) => return Err(StepDownReason::HandedOver(successor)),
+            (Body::HandOver { successor }, true) => {
+                core.successor = Some(successor);
+                return Err(StepDownReason::HandedOver(successor));
+            }
             (Body::Reply { payloads }, true) => {
                 self.replies.extend(payloads.into_iter().map(|payload| (self.leader_committed, payload)));
                 Ok(())
@@ -197,10 +200,9 @@ impl Learner {
                 self.reset(core, "the leader reset the link");
                 Ok(())
             }
-            // A server that has just been elected may not know it yet. One that still does not lead after the sync
-            // timeout has given up.
+            // A successor that still does not lead after the sync timeout has given up.
             (Body::NotLeading, false)
-                if self.had_leader || self.heard + core.config.sync_timeout <= core.now =>
+                if !self.awaits_successor || self.heard + core.config.sync_timeout <= core.now =>
             {
                 return Err(StepDownReason::LeaderNotLeading);
             }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::zab::StepDownReason;
 
-use super::net::Net;
+use super::net::{Net, sid};
 
 /// Returns three servers without roles, whose last write took 20 to 40 s. Also returns twice their configured init timeout.
 fn after_a_slow_write() -> (Net, Duration) {
@@ -23,10 +23,21 @@ fn after_a_slow_write() -> (Net, Duration) {
 fn learner_gives_up_a_server_that_does_not_lead() {
     let (mut net, _) = after_a_slow_write();
     net.follow(2, 1);
+    net.run(Duration::from_millis(50));
+    assert_eq!(net.server(2).ended, [StepDownReason::LeaderNotLeading]);
+}
+
+#[test]
+fn learner_waits_for_the_successor_of_a_hand_over_until_the_sync_timeout() {
+    let mut net = Net::new(2, 0, 1);
+    net.form(1, &[2]);
+    let now = net.now;
+    assert_eq!(net.zab(1).hand_over(now), Some(sid(2)));
+    net.follow(1, 2);
     net.run(Duration::from_millis(990));
-    assert_eq!(net.server(2).ended, [], "it waits for the sync timeout");
+    assert_eq!(net.server(1).ended, [], "the successor may not know yet");
     net.run(Duration::from_millis(900));
-    assert_eq!(net.server(2).ended, [StepDownReason::LeaderNotLeading], "but not for the init timeout");
+    assert_eq!(net.server(1).ended, [StepDownReason::LeaderNotLeading]);
 }
 
 #[test]

@@ -294,13 +294,18 @@ fn follower_of_a_newer_epoch_refuses_a_replaced_leader() {
 }
 
 #[test]
-fn learner_waits_for_a_leader_that_starts_later() {
+fn learner_waits_for_a_successor_that_starts_later() {
     let mut net = Net::new(3, 0, 13);
-    net.follow(2, 1);
+    net.form(3, &[1, 2]);
+    let now = net.now;
+    assert_eq!(net.zab(3).hand_over(now), Some(sid(2)));
+    net.drain(3);
+    net.until("it is notified", |net| net.server(1).ended == [StepDownReason::HandedOver(sid(2))]);
+    net.follow(1, 2);
     net.run(Duration::from_millis(700));
-    net.lead(1);
-    net.until("the learner is synced", |net| net.zab(2).is_synced());
-    net.follow(3, 2);
+    net.lead(2);
+    net.until("the learner is synced", |net| net.zab(1).is_synced());
+    net.follow(3, 1);
     net.until("it gives up", |net| net.server(3).ended == [StepDownReason::LeaderNotLeading]);
 }
 
