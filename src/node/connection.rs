@@ -96,7 +96,7 @@ impl Connection {
             },
             deliveries: Deliveries {
                 queue: Some(delivery_receiver),
-                events: Vec::new().into_iter(),
+                events: None,
                 unsent: Arc::clone(&unsent),
                 unsent_len: 0,
                 reason: Arc::clone(&reason),
@@ -213,8 +213,8 @@ pub struct Disconnected;
 #[derive(Debug)]
 pub struct Deliveries {
     queue: Option<Receiver<(usize, Queued)>>,
-    /// The events that were taken from the queue together, and not returned yet.
-    events: std::vec::IntoIter<WatchEvent>,
+    /// Events that were taken from the queue together, and how many of them were returned.
+    events: Option<(Arc<[WatchEvent]>, usize)>,
     unsent: Arc<Unsent>,
     /// How many bytes of `unsent` were taken from the queue and not sent to the client yet.
     unsent_len: usize,
@@ -240,6 +240,16 @@ impl Deliveries {
     pub fn poll_cut_off(&self, context: &mut Context<'_>) -> Poll<()> {
         self.unsent.poll_cut_off(context)
     }
+
+    fn next_event(&mut self) -> Option<WatchEvent> {
+        let (events, returned) = self.events.as_mut()?;
+        let event = events.get(*returned).cloned();
+        *returned += 1;
+        if *returned >= events.len() {
+            self.events = None;
+        }
+        event
+    }
 }
 
 /// The client takes no more deliveries. The waiting ones no longer count towards the memory limits, and no longer keep
@@ -256,15 +266,13 @@ impl Stream for Deliveries {
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Delivery>> {
         let this = &mut *self;
         loop {
-            let Some(queue) = &mut this.queue else { return Poll::Ready(None) };
-            let next = if this.unsent.is_cut_off() {
-                None
-            } else if let Some(event) = this.events.next() {
+            let is_cut_off = this.unsent.is_cut_off();
+            if !is_cut_off && let Some(event) = this.next_event() {
                 this.unsent.remove(event_size(&event));
                 return Poll::Ready(Some(Delivery::Watch(event)));
-            } else {
-                ready!(queue.poll_next(context))
-            };
+            }
+            let Some(queue) = &mut this.queue else { return Poll::Ready(None) };
+            let next = if is_cut_off { None } else { ready!(queue.poll_next(context)) };
             let Some((size, queued)) = next else {
                 this.queue = None;
                 // Without a reason, the node has stopped. The client then tries another server.
@@ -276,7 +284,7 @@ impl Stream for Deliveries {
                     this.unsent.remove(size);
                     return Poll::Ready(Some(delivery));
                 }
-                Queued::Events(events) => this.events = Arc::unwrap_or_clone(events).into_iter(),
+                Queued::Events(events) => this.events = Some((events, 0)),
             }
         }
     }
@@ -288,7 +296,7 @@ enum Queued {
     Delivery(Delivery),
     /// Several events at once: one transaction can fire thousands of watches, and an entry in the queue costs more than an event.
     /// The queues of other clients may share the list.
-    Events(Arc<Vec<WatchEvent>>),
+    Events(Arc<[WatchEvent]>),
 }
 
 /// The server's end of a [`Connection`].
@@ -363,12 +371,12 @@ impl Outbound {
     /// # Errors
     ///
     /// Returns an error if the queue is full or the client is gone. Close the connection then.
-    pub fn deliver_events(&mut self, events: Vec<WatchEvent>) -> Result<(), Undeliverable> {
-        self.queue_events(Arc::new(events)).inspect(|()| self.wake())
+    pub fn deliver_events(&mut self, events: Arc<[WatchEvent]>) -> Result<(), Undeliverable> {
+        self.queue_events(events).inspect(|()| self.wake())
     }
 
     /// Like [`deliver_events`](Self::deliver_events), without waking the client.
-    pub(super) fn queue_events(&mut self, events: Arc<Vec<WatchEvent>>) -> Result<(), Undeliverable> {
+    pub(super) fn queue_events(&mut self, events: Arc<[WatchEvent]>) -> Result<(), Undeliverable> {
         let size = events.iter().map(event_size).sum();
         if events.is_empty() { Ok(()) } else { self.enqueue(size, Queued::Events(events), Sender::try_queue) }
     }

@@ -1,5 +1,4 @@
 mod backups;
-mod event_lists;
 mod held;
 mod inbounds;
 mod requests;
@@ -20,7 +19,6 @@ use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, FuturesUnordered};
 
 use backups::Backups;
-use event_lists::EventLists;
 use held::HeldRequests;
 use inbounds::Inbounds;
 use wakes::DelayedWakes;
@@ -92,7 +90,6 @@ pub(super) struct Driver {
     gone: BoxStream<'static, ServerId>,
     requests: Inbounds,
     clients: BTreeMap<ClientId, Outbound>,
-    event_lists: EventLists,
     wakes: DelayedWakes,
     held: HeldRequests,
     /// When the driver last passed `Input::KeepAlive` to the peer for the clients whose requests it holds back.
@@ -177,7 +174,6 @@ impl Driver {
             gone: gone.boxed(),
             requests: Inbounds::default(),
             clients: BTreeMap::new(),
-            event_lists: EventLists::default(),
             wakes: DelayedWakes::default(),
             held: HeldRequests::default(),
             held_reported_at: Time::ZERO,

@@ -109,8 +109,8 @@ pub(super) fn trace(server: ServerId, event: &PeerEvent) {
         ),
         PeerEvent::TooManyEvents { limit, disconnected } => warn!(
             %server, limit, disconnected,
-            "a write caused too many watch events, so the clients with the most were disconnected; split the \
-             write, spread the watchers over more servers, or raise `maxWatchEvents` \
+            "writes caused too many watch events, so the clients with the most were disconnected; write less \
+             at once, spread the watchers over more servers, or raise `maxWatchEvents` \
              (`Limits::events_per_transaction`)",
         ),
         PeerEvent::ApplyFailed { zxid } => {

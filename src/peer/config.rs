@@ -114,6 +114,9 @@ pub struct Limits {
     /// matches. Above this, the clients with the most events are disconnected as `Overloaded`. They keep their sessions,
     /// and restore their watches as after any other disconnection. So the persistent watches of ZooKeeper's clients miss
     /// these events. The writer, and clients with at most four events, stay connected.
+    ///
+    /// The limit also applies to a backlog of transactions that has kept the server busy for 50 ms. Above it, the server
+    /// estimates how many events the backlog has for each client. Those with more than 2,048 are disconnected, except one.
     pub events_per_transaction: usize,
     /// How many recent changes are kept for clients that resume a watch. Fewer are kept if their paths or ACLs are long.
     pub remembered_changes: usize,

@@ -71,8 +71,9 @@ pub enum Output {
     WatchEvents {
         /// The client that registered the watches.
         client: ClientId,
-        /// The events of one transaction, or the events that the client missed, in order.
-        events: Vec<WatchEvent>,
+        /// The events of one transaction, or the events that the client missed, in order. Clients with the same
+        /// events may share the list.
+        events: Arc<[WatchEvent]>,
     },
     /// A client was detached, or could not be attached. There are no more outputs for it.
     Closed {
@@ -219,7 +220,7 @@ pub enum CloseReason {
     /// The client closed its session.
     ClosedByClient,
     /// The client violated the protocol, has too many requests waiting, or reads its replies and events too slowly. Or
-    /// a transaction caused [too many events](PeerEvent::TooManyEvents).
+    /// transactions caused [too many events](PeerEvent::TooManyEvents).
     Overloaded,
 }
 
@@ -334,8 +335,8 @@ pub enum PeerEvent {
         /// The session.
         session: SessionId,
     },
-    /// A transaction caused too many watch events, so the clients with the most were disconnected. They keep their
-    /// sessions.
+    /// One transaction or a backlog of them caused too many watch events, so the clients with the most were
+    /// disconnected. They keep their sessions.
     TooManyEvents {
         /// The value of [`Limits::events_per_transaction`](super::Limits::events_per_transaction).
         limit: usize,

@@ -100,6 +100,11 @@ impl Acl {
         is_allowed || caller.iter().any(Identity::is_super)
     }
 
+    /// Returns whether both ACLs share their entries. Unlike `==`, this takes no longer for long ACLs.
+    pub(crate) fn is_clone_of(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     /// Builds the index now, so that no later check has to pay for it.
     pub(crate) fn build_index(&self) {
         self.index();
@@ -125,7 +130,7 @@ impl fmt::Debug for Acl {
 
 impl PartialEq for Acl {
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0) || self.entries() == other.entries()
+        self.is_clone_of(other) || self.entries() == other.entries()
     }
 }
 

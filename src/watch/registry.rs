@@ -47,6 +47,35 @@ struct WatchSize {
     len: usize,
 }
 
+/// The result of the last check of an ACL. The changes of a multi often have the same ACL and the same watchers.
+#[derive(Default)]
+struct Readers {
+    acl: Option<Acl>,
+    checked: Vec<ClientId>,
+    permitted: Vec<ClientId>,
+}
+
+impl Readers {
+    /// Returns those of `clients` that may read a node with this ACL.
+    fn filter_permitted(
+        &mut self,
+        clients: &[ClientId],
+        acl: &Acl,
+        permits: &mut dyn FnMut(ClientId, &Acl) -> bool,
+    ) -> &[ClientId] {
+        if clients.is_empty() {
+            return &[];
+        }
+        if self.checked != clients || !self.acl.as_ref().is_some_and(|last| last.is_clone_of(acl)) {
+            self.acl = Some(acl.clone());
+            clients.clone_into(&mut self.checked);
+            self.permitted.clear();
+            self.permitted.extend(clients.iter().filter(|client| permits(**client, acl)));
+        }
+        &self.permitted
+    }
+}
+
 impl Watches {
     /// Creates a registry without watches.
     #[must_use]
@@ -139,8 +168,8 @@ impl Watches {
         !self.gone.is_empty()
     }
 
-    /// Appends to `events` what the clients receive for these changes of applied transactions, in order. One-shot
-    /// watches that match are removed.
+    /// Calls `notify` for each event of these changes of applied transactions, in order. It gets the sorted clients that
+    /// receive the event. One-shot watches that match are removed. Returns the number of watchers, summed over all events.
     ///
     /// `permits` returns whether a client may READ a node with this ACL. Without that permission, a client receives no
     /// event, but its one-shot watch is removed all the same, as in ZooKeeper.
@@ -148,17 +177,18 @@ impl Watches {
         &mut self,
         changes: &[Change],
         permits: &mut dyn FnMut(ClientId, &Acl) -> bool,
-        events: &mut Vec<(ClientId, WatchEvent)>,
-    ) {
+        notify: &mut dyn FnMut(&[ClientId], WatchEvent),
+    ) -> usize {
         if self.size.count == 0 {
-            return;
+            return 0;
         }
+        let (mut readers, mut watchers) = (Readers::default(), 0);
         for change in changes {
             let mut notify = |recipients: &[ClientId], kind, path: &ZnodePath, acl: &Acl| {
-                for client in recipients {
-                    if permits(*client, acl) {
-                        events.push((*client, WatchEvent { zxid: change.zxid, kind, path: path.clone() }));
-                    }
+                watchers += recipients.len();
+                let readers = readers.filter_permitted(recipients, acl, permits);
+                if !readers.is_empty() {
+                    notify(readers, WatchEvent { zxid: change.zxid, kind, path: path.clone() });
                 }
             };
             let path = &change.path;
@@ -184,6 +214,7 @@ impl Watches {
         }
         self.recipients.clear();
         self.previous_recipients.clear();
+        watchers
     }
 
     /// Returns whether the client has a watch at `path` whose kind matches `target`.

@@ -1,6 +1,8 @@
 use proptest::prelude::*;
 
-use crate::watch::tests::{ANN, BOB, Model, Watch, created, data_set, deleted, fire, lines, path, register};
+use crate::watch::tests::{
+    ANN, BOB, Model, Watch, created, data_set, deleted, fire, fire_for, lines, path, register,
+};
 
 use super::*;
 
@@ -183,9 +185,24 @@ fn permission_is_checked_for_each_client() {
     let mut watches = Watches::new();
     register(&mut watches, ANN, "/a", Watch::Data);
     register(&mut watches, BOB, "/a", Watch::Data);
-    let mut events = Vec::new();
-    watches.fire(&[data_set(1, "/a")], &mut |client, _| client == BOB, &mut events);
+    let events = fire_for(&mut watches, &[data_set(1, "/a")], |client, _| client == BOB);
     assert_eq!(lines(&events), ["bob DataChanged /a @1"]);
+}
+
+#[test]
+fn acl_is_checked_again_only_for_other_watchers() {
+    let mut watches = Watches::new();
+    register(&mut watches, ANN, "/", Watch::Recursive);
+    register(&mut watches, BOB, "/b", Watch::Persistent);
+    let acl = Acl::open();
+    let changes = ["/a", "/a", "/b"].map(|text| Change { acl: acl.clone(), ..data_set(1, text) });
+    let mut checked = Vec::new();
+    let events = fire_for(&mut watches, &changes, |client, _| {
+        checked.push(client);
+        client == BOB
+    });
+    assert_eq!(lines(&events), ["bob DataChanged /b @1"]);
+    assert_eq!(checked, [ANN, ANN, BOB]);
 }
 
 #[test]

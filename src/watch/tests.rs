@@ -48,8 +48,19 @@ pub(super) fn data_set(at: u64, text: &str) -> Change {
 }
 
 pub(super) fn fire(watches: &mut Watches, changes: &[Change]) -> Vec<(ClientId, WatchEvent)> {
+    fire_for(watches, changes, |_, acl| permits(acl))
+}
+
+/// Like [`fire`], with permissions that depend on the client.
+pub(super) fn fire_for(
+    watches: &mut Watches,
+    changes: &[Change],
+    mut permits: impl FnMut(ClientId, &Acl) -> bool,
+) -> Vec<(ClientId, WatchEvent)> {
     let mut events = Vec::new();
-    watches.fire(changes, &mut |_, acl| permits(acl), &mut events);
+    watches.fire(changes, &mut permits, &mut |clients, event| {
+        events.extend(clients.iter().map(|client| (*client, event.clone())));
+    });
     events
 }
 

@@ -92,6 +92,15 @@ def sets(session, number):
     return accepted(session, [("set", own(session, number), b"x", -1)] * MOST)
 
 
+def small_sets(session, number):
+    return [request("set", own(session, number), b"x", -1)]
+
+
+def small_multis(session, number):
+    """Multis that are too small to count as expensive."""
+    return accepted(session, [("set", own(session, number), b"x", -1)] * 20)
+
+
 def set_others(_session, number):
     first = number * MOST
     return [request("multi", [("set", f"/wide/{child:010}", b"x", -1) for child in range(first, first + MOST)])]
@@ -200,6 +209,18 @@ def smaller_events(session, number):
     """The same with multis of which several are in flight at once."""
     session.call("add_watch", "/", 1)
     return [] if number % 10 else [request("multi", [("set", own(session, number), b"x", -1)] * 200)]
+
+
+def events_at_one_server(session, number):
+    """Only the clients of the first server watch, so the other two execute the writes of their clients much faster."""
+    paths = ["/own-0", "/own-1"]
+    if number % 3:
+        own(session, number % 2)
+        return [request("multi", [("set", path, b"x", -1) for path in paths])]
+    # Neighbours watch different nodes, so that they cannot share a list of events.
+    for index, watcher in enumerate([session, *more_sessions(session)]):
+        watcher.call("add_watch", paths[index % 2], 1)
+    return []
 
 
 def watched_ancestors(session, number):
@@ -336,8 +357,8 @@ def credentials(_session, number):
 
 
 KINDS = [
-    nothing, quotas, creates, sets, set_others, sequences, fails_last, too_expensive, checks, large_data, long_acls, depths, lists, counts,
-    multi_reads, large_reads, ephemerals, many_watches, short_watches, long_watches, deep_watches, events, hidden_events,
-    hidden_by_turns, hidden_deletes, long_names, long_ephemerals, long_networks, closings, one_closing, containers, credentials,
-    smaller_events, watched_ancestors, crowd, crowd_on_nodes,
+    nothing, quotas, creates, sets, small_sets, small_multis, set_others, sequences, fails_last, too_expensive, checks, large_data,
+    long_acls, depths, lists, counts, multi_reads, large_reads, ephemerals, many_watches, short_watches, long_watches, deep_watches,
+    events, hidden_events, hidden_by_turns, hidden_deletes, long_names, long_ephemerals, long_networks, closings, one_closing,
+    containers, credentials, smaller_events, events_at_one_server, watched_ancestors, crowd, crowd_on_nodes,
 ]  # fmt: skip

@@ -115,7 +115,8 @@ pub struct Clients {
     pub max_buffer: u32,
     /// `maxRequestWork`: how much work one request may cause, if set. Only quorate has this key.
     pub request_work: Option<u32>,
-    /// `maxWatchEvents`: how many watch events one write may cause, if set. Only quorate has this key.
+    /// `maxWatchEvents`: how many watch events one write or a backlog of writes may cause, if set. Only quorate has
+    /// this key.
     pub watch_events: Option<u32>,
     /// `maxClientWatches`: how many watches one client may have, if set. Only quorate has this key.
     pub watches: Option<u32>,

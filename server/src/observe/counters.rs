@@ -154,7 +154,7 @@ impl Monitor for Counters {
             Output::Closed { client, .. } => drop(state.pending.remove(client)),
             Output::WatchEvents { events, .. } => {
                 let totals = &mut state.totals;
-                for event in events {
+                for event in events.iter() {
                     *match event.kind {
                         WatchEventKind::Created => &mut totals.created_events,
                         WatchEventKind::Deleted => &mut totals.deleted_events,

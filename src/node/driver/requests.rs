@@ -1,5 +1,6 @@
 //! Processes the requests of clients in turn. Holds back expensive reads, and writes for which the peer has no capacity.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::Context;
 use std::time::Duration;
@@ -117,9 +118,9 @@ impl Driver {
     }
 
     /// Sends events to a client. Disconnects the client if its queue is full.
-    pub(super) fn deliver_events(&mut self, now: Now, client: ClientId, events: Vec<WatchEvent>) {
+    pub(super) fn deliver_events(&mut self, now: Now, client: ClientId, events: Arc<[WatchEvent]>) {
         let Some(outbound) = self.clients.get_mut(&client) else { return };
-        let delivered = self.wakes.deliver(client, outbound, self.event_lists.share(events));
+        let delivered = self.wakes.deliver(client, outbound, events);
         self.check_delivered(now, client, delivered);
     }
 

@@ -40,7 +40,7 @@ impl DelayedWakes {
         &mut self,
         client: ClientId,
         outbound: &mut Outbound,
-        events: Arc<Vec<WatchEvent>>,
+        events: Arc<[WatchEvent]>,
     ) -> Result<(), Undeliverable> {
         if self.woken >= BATCH && self.waiting.insert(client) {
             self.order.push_back(client);

@@ -1,12 +1,14 @@
 //! The clients that are attached to this server: their requests, watches and heartbeats.
 
 mod backlog;
+mod event_lists;
 mod expensive_in_flight;
 mod heartbeats;
 mod overload;
 mod read_index;
 mod requests;
 mod table;
+mod watch_load;
 mod watching;
 
 use crate::types::{ClientId, Origin, SessionId, Time, Transaction, Txn};
@@ -24,6 +26,7 @@ use heartbeats::Heartbeats;
 use overload::PendingEvents;
 use read_index::ReadIndexes;
 use table::{ClientTable, Connecting, PendingBody};
+use watch_load::WatchLoad;
 
 /// The clients of this server, and everything that the server keeps for them.
 #[derive(Debug)]
@@ -32,6 +35,7 @@ pub(super) struct Clients {
     watches: Watches,
     recent: RecentChanges,
     pending_events: Option<Box<PendingEvents>>,
+    watch_load: WatchLoad,
     backlog: Backlog,
     expensive: ExpensiveInFlight,
     heartbeats: Heartbeats,
@@ -48,6 +52,7 @@ impl Clients {
             watches: Watches::new(),
             recent,
             pending_events: None,
+            watch_load: WatchLoad::default(),
             backlog: Backlog::new(core.now.time, limits.answer_work),
             expensive: ExpensiveInFlight::default(),
             heartbeats: Heartbeats::default(),
@@ -116,6 +121,7 @@ impl Clients {
     pub(super) fn close_all(&mut self, core: &mut Core) {
         self.backlog.forget_clients();
         self.expensive = ExpensiveInFlight::default();
+        self.watch_load = WatchLoad::default();
         self.heartbeats.clear();
         self.read_indexes.clear();
         if let Some(mut pending) = self.pending_events.take() {

@@ -39,6 +39,9 @@ impl Clients {
     ) {
         // If the writer lost its reply, it might repeat the write again and again.
         let spared = local_origin(core, transaction).map(|origin| origin.client);
+        if self.watches.count() > 0 {
+            self.limit_watch_load(core, spared);
+        }
         let limit = core.config.limits.events_per_transaction;
         if self.watches.count() > 0
             && let Some(limiter) = self.watches.event_limiter(changes, limit, spared)

@@ -1,15 +1,12 @@
 //! Registers watches, notifies their clients of changes, and returns missed events.
 
-use std::collections::BTreeMap;
-
-use crate::types::{
-    Acl, Change, ClientId, ErrorCode, Permissions, RequestPath, WatchEvent, WatchMode, ZnodePath, Zxid,
-};
+use crate::types::{Acl, Change, ClientId, ErrorCode, Permissions, RequestPath, WatchMode, ZnodePath, Zxid};
 use crate::watch::{Compacted, WatchesToRestore};
 
 use super::super::core::Core;
 use super::super::{Answer, Limits, Output, WatchRequest};
 use super::Clients;
+use super::event_lists::EventLists;
 use super::table::ClientTable;
 
 /// The number of changes for which the buffer keeps its memory after a transaction.
@@ -36,16 +33,22 @@ impl Clients {
     }
 
     fn notify_watchers(&mut self, core: &mut Core, changes: &[Change]) {
-        let mut events = Vec::new();
-        let table = &self.table;
+        let (mut lists, applied) = (EventLists::default(), core.state.applied);
         let mut permits = |client, acl: &Acl| {
-            let is_permitted = may_read(table, client, acl);
-            // The other checks are counted with their events.
-            core.work_done += u64::from(!is_permitted);
+            let is_permitted = may_read(&self.table, client, acl);
+            if !is_permitted {
+                // The check costs as much as an event.
+                self.watch_load.count(applied, client, 1);
+            }
             is_permitted
         };
-        self.watches.fire(changes, &mut permits, &mut events);
-        emit_watch_events(core, events);
+        let watchers =
+            self.watches.fire(changes, &mut permits, &mut |clients, event| lists.push(clients, event));
+        core.work_done += watchers as u64;
+        lists.finish(|client, events| {
+            self.watch_load.count(applied, client, events.len());
+            core.outputs.push_back(Output::WatchEvents { client, events });
+        });
     }
 
     /// Forgets the recent changes, because the state now comes from a snapshot.
@@ -157,20 +160,12 @@ impl Clients {
             &mut |client, acl| may_read(table, client, acl),
             &mut events,
         );
-        emit_watch_events(core, events);
+        if !events.is_empty() {
+            core.work_done += events.len() as u64;
+            let events = events.into_iter().map(|(_, event)| event).collect();
+            core.outputs.push_back(Output::WatchEvents { client, events });
+        }
         Ok(Answer::Done)
-    }
-}
-
-/// Emits one output for each client.
-fn emit_watch_events(core: &mut Core, events: Vec<(ClientId, WatchEvent)>) {
-    core.work_done += events.len() as u64;
-    let mut by_client = BTreeMap::<ClientId, Vec<WatchEvent>>::new();
-    for (client, event) in events {
-        by_client.entry(client).or_default().push(event);
-    }
-    for (client, events) in by_client {
-        core.outputs.push_back(Output::WatchEvents { client, events });
     }
 }
 

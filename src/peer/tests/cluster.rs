@@ -468,7 +468,7 @@ impl Cluster {
                 }
                 Output::WatchEvents { client, events } => {
                     let received = &mut self.clients.entry(client).or_default().received;
-                    received.extend(events.into_iter().map(Received::Event));
+                    received.extend(events.iter().cloned().map(Received::Event));
                 }
                 Output::Closed { client, reason } => {
                     self.clients.entry(client).or_default().closed = Some(reason);

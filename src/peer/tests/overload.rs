@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::cluster::{Cluster, Received, create, sid, write};
+use super::cluster::{Cluster, Received, create, set, sid, write};
 use crate::peer::{Answer, CloseReason, PeerConfig, PeerEvent, ReadLevel, Request, WatchRequest};
 use crate::types::{ClientId, CreateMode, Read, WatchMode, Write};
 
@@ -117,4 +117,45 @@ fn server_that_loses_its_link_keeps_pending_events_for_clients_that_resume() {
     let resume = WatchRequest::Resume { path: "/".into(), mode: WatchMode::PersistentRecursive, since };
     let resumed = cluster.ask(again, Request::Watch(resume));
     assert!(matches!(resumed, Ok(Answer::Resumed { missed }) if missed.len() == 2 * NODES));
+}
+
+/// Commits `bursts` times 1,000 writes to a node that 30 clients of server 2 watch. The disks are slow, and one step of
+/// server 2 takes `slow_step`. Returns how many of these clients were disconnected.
+fn disconnected_watchers(bursts: usize, slow_step: Duration) -> usize {
+    let mut cluster = Cluster::new(3).tuned(|config| config.limits.events_per_transaction = 600).run();
+    let writers: Vec<_> = (0..bursts).map(|_| cluster.connect(sid(3))).collect();
+    let mut watch = |path: &str| {
+        let watcher = cluster.connect(sid(2));
+        let watch = WatchRequest::Add { path: path.into(), mode: WatchMode::Persistent };
+        cluster.ask(watcher, Request::Watch(watch)).unwrap();
+        watcher
+    };
+    let (quiet, busy) = (watch("/quiet"), ["/busy"; 30].map(watch));
+    cluster.create(writers[0], "/busy", CreateMode::PERSISTENT);
+    let before = cluster.status(sid(3)).applied.counter();
+    cluster.disk_latency = Duration::from_millis(100);
+    cluster.send(writers[0], write(create("/quiet", CreateMode::PERSISTENT)));
+    for writer in writers {
+        for _ in 0..1_000 {
+            cluster.send(writer, write(set("/busy", "x")));
+        }
+    }
+    cluster.run_until("server 2 applies the bursts", |c| c.status(sid(2)).applied.counter() > before + 100);
+    cluster.now += slow_step;
+    cluster.run_for(Duration::from_millis(500));
+
+    assert_eq!(cluster.status(sid(2)).applied, cluster.status(sid(3)).logged);
+    assert_eq!(cluster.clients[&quiet].closed, None);
+    busy.iter().filter(|watcher| cluster.clients[watcher].closed == Some(CloseReason::Overloaded)).count()
+}
+
+#[test]
+fn watchers_that_make_their_server_fall_behind_are_disconnected() {
+    assert_eq!(disconnected_watchers(3, Duration::from_millis(60)), 29);
+}
+
+#[test]
+fn neither_a_slow_disk_nor_a_short_burst_disconnects_watchers() {
+    assert_eq!(disconnected_watchers(3, Duration::ZERO), 0);
+    assert_eq!(disconnected_watchers(1, Duration::from_millis(60)), 0);
 }

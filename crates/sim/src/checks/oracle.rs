@@ -163,7 +163,7 @@ impl Oracle {
         match output {
             Output::Reply(Reply { zxid, .. }) => checker.handle_event(at, server, &ServerEvent::Shown(*zxid)),
             Output::WatchEvents { events, .. } => {
-                for WatchEvent { zxid, .. } in events {
+                for WatchEvent { zxid, .. } in events.iter() {
                     checker.handle_event(at, server, &ServerEvent::Shown(*zxid));
                 }
             }
@@ -183,7 +183,7 @@ impl Oracle {
                     return replica.check_reply(server, reply, reference, cluster, counters);
                 }
                 Output::WatchEvents { client, events } => {
-                    for event in events {
+                    for event in events.iter() {
                         counters.events += 1;
                         replica.check_event(server, *client, event, reference, cluster)?;
                     }

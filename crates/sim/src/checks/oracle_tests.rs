@@ -113,7 +113,7 @@ impl Script {
 
     fn notifies(&self, counter: u32, kind: WatchEventKind, path: &str) {
         let event = WatchEvent { zxid: at(counter), kind, path: path.parse().unwrap() };
-        self.output(&Output::WatchEvents { client: CLIENT, events: vec![event] });
+        self.output(&Output::WatchEvents { client: CLIENT, events: [event].into() });
     }
 
     fn output(&self, output: &Output) {
@@ -466,7 +466,7 @@ fn watch_event_for_an_unknown_client_is_found() {
     let script = Script::new();
     script.commits(3, set("/a", 1));
     let event = WatchEvent { zxid: at(3), kind: WatchEventKind::DataChanged, path: "/a".parse().unwrap() };
-    script.output(&Output::WatchEvents { client: ClientId::new(2), events: vec![event] });
+    script.output(&Output::WatchEvents { client: ClientId::new(2), events: [event].into() });
     script.expect_violation("WatchHasCause");
 }
 

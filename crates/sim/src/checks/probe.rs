@@ -71,7 +71,7 @@ impl Monitor for Probe {
                 self.note("reply", &numbers, || format!("{reply:?}"));
             }
             Output::WatchEvents { client, events } => {
-                for event in events {
+                for event in events.iter() {
                     self.note("watch", &[client.number(), event.zxid.as_u64()], || {
                         format!("{client:?} {event:?}")
                     });

@@ -1,0 +1,91 @@
+//! Disconnects the clients with the most watch events if their events make the server fall behind.
+//!
+//! The leader does not know the watches of other servers. It can commit transactions much faster than a server with many
+//! watchers applies them, and all clients of that server would then wait longer and longer. So each server picks the last
+//! transaction in its log, and counts the events for which this transaction has to wait.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::types::{ClientId, Time, Zxid};
+
+use super::super::core::Core;
+use super::super::{CloseReason, PeerEvent};
+use super::Clients;
+
+/// The server disconnects nobody until it has applied transactions for this long while one waits.
+const GRACE: Duration = Duration::from_millis(50);
+
+/// A client is *busy* if it is expected to get more events than this until the server has caught up. That is twice the
+/// default for the writes that one client may have in flight.
+const MAX_QUIET_EVENTS: u64 = 2_048;
+
+/// The smallest number of events from which the next ones of a client are estimated.
+const MIN_SAMPLE: u64 = 100;
+
+/// The events for which one transaction has waited so far.
+#[derive(Debug, Default)]
+pub(super) struct WatchLoad {
+    /// The transaction that waits.
+    waiting: Zxid,
+    /// How many transactions were applied meanwhile.
+    transactions: u64,
+    /// How long that took. Waiting for the disk or the quorum does not count.
+    took: Duration,
+    /// When the last transaction was applied, if the next one was ready then.
+    busy_at: Option<Time>,
+    by_client: BTreeMap<ClientId, u64>,
+    /// The events of all clients since the last search for busy ones.
+    total: usize,
+}
+
+impl WatchLoad {
+    /// Counts events that the transaction `applied` has caused for a client.
+    pub(super) fn count(&mut self, applied: Zxid, client: ClientId, events: usize) {
+        if applied < self.waiting {
+            *self.by_client.entry(client).or_default() += events as u64;
+            self.total += events;
+        }
+    }
+
+    /// Returns the busy clients, the least busy first. Expects `left` more transactions like the ones so far.
+    fn busy_clients(&self, left: u64) -> Vec<ClientId> {
+        let is_busy = |events: u64| {
+            let expected = events + events.saturating_mul(left) / self.transactions.max(1);
+            events >= MIN_SAMPLE && expected > MAX_QUIET_EVENTS
+        };
+        let mut busy: Vec<_> = self.by_client.iter().filter(|(_, events)| is_busy(**events)).collect();
+        busy.sort_by_key(|(_, events)| **events);
+        busy.into_iter().map(|(client, _)| *client).collect()
+    }
+}
+
+impl Clients {
+    /// Disconnects the busy clients if a transaction has waited too long, and for too many events. Call this for each
+    /// applied transaction, before its events. `spared` stays connected.
+    pub(super) fn limit_watch_load(&mut self, core: &mut Core, spared: Option<ClientId>) {
+        let (load, applied, tip) = (&mut self.watch_load, core.state.applied, core.zab.tip());
+        if applied > load.waiting {
+            *load = WatchLoad { waiting: tip, ..WatchLoad::default() };
+        }
+        load.transactions += 1;
+        load.took += load.busy_at.map_or(Duration::ZERO, |last| core.now.time.since(last));
+        load.busy_at = (core.zab.committed().min(core.zab.durable_tip()) > applied).then_some(core.now.time);
+        let limit = core.config.limits.events_per_transaction;
+        if load.total <= limit || load.took < GRACE {
+            return;
+        }
+        load.total = 0;
+        load.by_client.retain(|client, _| self.table.get(*client).is_some() && Some(*client) != spared);
+        let left = tip.counter() - if applied.epoch() == tip.epoch() { applied.counter() } else { 0 };
+        // One busy client stays. Its events cost less than the transactions themselves.
+        if let [_, busiest @ ..] = &load.busy_clients(left.into())[..]
+            && !busiest.is_empty()
+        {
+            core.event(PeerEvent::TooManyEvents { limit, disconnected: busiest.len() });
+            for client in busiest {
+                self.close(core, *client, CloseReason::Overloaded);
+            }
+        }
+    }
+}
