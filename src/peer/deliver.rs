@@ -77,7 +77,7 @@ impl Peer {
     /// Holds a transaction, in order. If too many are held, disconnects the client that they wait for.
     fn hold(&mut self, held: HeldTransaction) {
         if let Some(leader) = &mut self.leader {
-            leader.handle_held(held.zxid);
+            leader.handle_held(self.core.now.time, held.zxid);
         }
         self.replica.apply_queue.hold(held);
         while self.replica.apply_queue.exceeds_limits(&self.core.config.limits)

@@ -58,7 +58,7 @@ impl ZabConfig {
         self.chunk.saturating_mul(4)
     }
 
-    /// Returns how many bytes of entries, or of requests, may be in flight on one link.
+    /// Returns how many bytes of entries may be in flight on one link. Fewer bytes of requests may be.
     pub(super) fn max_in_flight(&self) -> usize {
         self.chunk.saturating_mul(16).max(1 << 20)
     }

@@ -343,6 +343,12 @@ impl Zab {
                 return Some(output);
             }
             if !std::mem::take(&mut self.core.dirty) {
+                if let RoleState::Leader(leader) = &mut self.role
+                    && leader.has_overdue_requests(&self.core)
+                {
+                    leader.process_requests(&mut self.core);
+                    continue;
+                }
                 // Deliveries come last and one by one, so that no other output waits for them. The caller may take
                 // seconds to apply them all, and heartbeats must be answered meanwhile.
                 if delivers && let Some(delivery) = self.core.next_delivery() {
@@ -434,7 +440,7 @@ impl Zab {
     #[must_use]
     pub fn can_forward(&self) -> bool {
         match &self.role {
-            RoleState::Learner(learner) => learner.can_forward(&self.core),
+            RoleState::Learner(learner) => learner.can_forward(),
             RoleState::Leader(_) | RoleState::Idle => true,
         }
     }

@@ -11,6 +11,8 @@ pub(super) struct HeldRequests {
     /// Cheap writes. They overtake the expensive ones while too many of those are in progress.
     cheap: VecDeque<HeldRequest>,
     expensive: VecDeque<HeldRequest>,
+    /// Whether the last write was an expensive one. The next is then a cheap one, so that neither kind starves the other.
+    was_expensive: bool,
     /// Expensive reads, and watch requests with long paths. Between two of them, the server does all its other work.
     reads: VecDeque<HeldRequest>,
     /// Whether a read was processed in this turn.
@@ -75,7 +77,16 @@ impl HeldRequests {
         if !peer.accepts_writes() {
             return None;
         }
-        let index = self.expensive.iter().position(|(client, ..)| peer.accepts_expensive_write(*client));
+        self.pop_write_if(|client| peer.accepts_expensive_write(client))
+    }
+
+    /// Removes and returns the next write. An expensive one is returned only if `accepts` allows it for its client.
+    fn pop_write_if(&mut self, accepts: impl Fn(ClientId) -> bool) -> Option<HeldRequest> {
+        if std::mem::take(&mut self.was_expensive) && !self.cheap.is_empty() {
+            return self.cheap.pop_front();
+        }
+        let index = self.expensive.iter().position(|(client, ..)| accepts(*client));
+        self.was_expensive = index.is_some();
         index.and_then(|index| self.expensive.remove(index)).or_else(|| self.cheap.pop_front())
     }
 
@@ -97,6 +108,16 @@ mod tests {
     use crate::types::Read;
 
     use super::*;
+
+    #[test]
+    fn cheap_and_expensive_writes_take_turns() {
+        let mut held = HeldRequests::default();
+        held.expensive.extend((0..3).map(|tag| (ClientId::new(tag), tag, Request::Ping)));
+        held.cheap.extend((10..12).map(|tag| (ClientId::new(tag), tag, Request::Ping)));
+        let order: Vec<_> =
+            std::iter::from_fn(|| held.pop_write_if(|_| true)).map(|(_, tag, _)| tag).collect();
+        assert_eq!(order, [0, 10, 1, 11, 2]);
+    }
 
     #[test]
     fn expensive_reads_leave_time_for_other_work() {

@@ -2,7 +2,7 @@
 //!
 //! All servers execute all writes, one after the other, so a small write waits for an expensive one before it. Each
 //! server keeps only about one expensive write of its clients [in flight](super::super::clients::expensive_in_flight).
-//! The leader receives the expensive writes of all servers, and proposes them one after the other. Meanwhile, small
+//! The leader receives the expensive writes of all servers, and proposes one or two at a time. Meanwhile, small
 //! writes of other clients overtake the expensive ones that wait.
 //!
 //! A multi can cost a follower more than the leader, because of the watches of its clients. Several multis could then
@@ -19,16 +19,23 @@ use crate::zab::Zab;
 use super::super::Limits;
 use super::super::leader_messages::{ForwardedWrite, LeaderRequest};
 use super::super::size::{MIN_EXPENSIVE, check_write_size, expensive_cost};
+use super::proposals::Load;
 
 /// How long the leader waits for the slowest follower to acknowledge a multi. There is no timer, so the wait may last
 /// until the next heartbeat after that.
 const FOLLOWER_WAIT: Duration = Duration::from_millis(100);
 
+/// While expensive writes are applied within this time after their proposal, twice as many may be in flight. That keeps
+/// disks and links busy, and others still wait only briefly. A multi ends this, because it keeps the processors busy.
+const QUICK_COMMIT: Duration = Duration::from_millis(30);
+
 #[derive(Debug, Default)]
 pub(super) struct ExpensiveQueue {
-    /// Expensive writes that are proposed but not applied, and their costs.
-    proposed: VecDeque<(Zxid, u64)>,
+    /// Expensive writes that are proposed but not applied, with the times of their proposals and their costs.
+    proposed: VecDeque<(Zxid, Time, u64)>,
     cost: u64,
+    /// Whether the last expensive write was applied within [`QUICK_COMMIT`], and no multi was proposed since.
+    is_quick: bool,
     /// Expensive multis that some follower has not acknowledged, with the times of their proposals and their costs.
     unacknowledged: VecDeque<(Zxid, Time, u64)>,
     unacknowledged_cost: u64,
@@ -51,7 +58,9 @@ struct WaitingRequest {
 
 impl ExpensiveQueue {
     fn has_capacity(&self, limits: &Limits) -> bool {
-        self.cost.max(self.unacknowledged_cost) < (limits.request_work / 2).max(1)
+        let limit = (limits.request_work / 2).max(1);
+        let factor = if self.is_quick { 2 } else { 1 };
+        self.cost < limit.saturating_mul(factor) && self.unacknowledged_cost < limit
     }
 
     /// Returns the request if it can be handled now. Otherwise queues it: because it is expensive and others are in
@@ -99,9 +108,10 @@ impl ExpensiveQueue {
         if cost < MIN_EXPENSIVE {
             return;
         }
-        self.proposed.push_back((zxid, cost));
+        self.proposed.push_back((zxid, now, cost));
         self.cost += cost;
         if matches!(write, Write::Multi(_)) {
+            self.is_quick = false;
             self.unacknowledged.push_back((zxid, now, cost));
             self.unacknowledged_cost += cost;
         }
@@ -120,14 +130,15 @@ impl ExpensiveQueue {
 
     /// Removes the writes up to `applied`. Each of them is applied, or is committed and held back only for a client of
     /// this server.
-    pub(super) fn applied(&mut self, applied: Zxid) {
-        while let Some((_, cost)) = pop_front_if(&mut self.proposed, |(zxid, _)| *zxid <= applied) {
+    pub(super) fn applied(&mut self, now: Time, applied: Zxid) {
+        while let Some((_, since, cost)) = pop_front_if(&mut self.proposed, |(zxid, ..)| *zxid <= applied) {
             self.cost -= cost;
+            self.is_quick = now < since + QUICK_COMMIT;
         }
     }
 
-    /// Returns the number of waiting requests, and their total size in bytes.
-    pub(super) fn waiting(&self) -> (usize, usize) {
-        (self.waiting.len(), self.size)
+    /// Returns the load of the waiting requests.
+    pub(super) fn waiting(&self) -> Load {
+        Load { writes: self.waiting.len(), bytes: self.size }
     }
 }

@@ -7,6 +7,7 @@ mod expensive_queue;
 mod feature_level;
 mod members;
 mod numbered_writes;
+mod proposals;
 mod reaping;
 mod session_tracker;
 mod sessions;
@@ -29,23 +30,16 @@ use comparison::Comparison;
 use expensive_queue::ExpensiveQueue;
 use members::MemberChanges;
 use numbered_writes::NumberedWrites;
+use proposals::{Load, Proposals};
 use reaping::TrustedClock;
 use session_tracker::SessionTracker;
-
-/// The length of a turn in microseconds. Writes of this server's own clients have priority in every other turn, and
-/// writes from other servers in the turns between.
-const TURN_MICROS: u64 = 10_000;
 
 /// State that a server keeps only while it leads.
 #[derive(Debug)]
 pub(super) struct Leader {
     /// What the tree will be once all proposals are committed.
     outstanding: OutstandingChanges,
-    /// Proposals that are not applied yet, in order, with their sizes. Kept so that the leader need not decode what it
-    /// encoded itself.
-    proposed: VecDeque<(Zxid, Transaction, usize)>,
-    /// The total encoded size of the proposals that are not applied yet, in bytes.
-    proposed_len: usize,
+    proposed: Proposals,
     /// Encodes log entries, which stay in memory for long.
     entry_encoder: Encoder,
     sessions: SessionTracker,
@@ -80,8 +74,7 @@ impl Leader {
     pub(super) fn new(core: &Core) -> Self {
         Self {
             outstanding: OutstandingChanges::new(),
-            proposed: VecDeque::new(),
-            proposed_len: 0,
+            proposed: Proposals::new(core.config.server),
             entry_encoder: Encoder::new(),
             sessions: SessionTracker::new(core),
             numbered: NumberedWrites::default(),
@@ -188,21 +181,19 @@ impl Leader {
 
     /// Removes and returns the transaction proposed at `zxid`, if this leader proposed it.
     pub(super) fn take_proposed(&mut self, zxid: Zxid) -> Option<Transaction> {
-        let (_, transaction, len) = pop_front_if(&mut self.proposed, |(front, ..)| *front == zxid)?;
-        self.proposed_len -= len;
-        Some(transaction)
+        self.proposed.take(zxid)
     }
 
     /// Records that the transactions up to `zxid` wait only for a client of this server. The expensive writes of other
     /// clients need not wait for this client.
-    pub(super) fn handle_held(&mut self, zxid: Zxid) {
-        self.expensive.applied(zxid);
+    pub(super) fn handle_held(&mut self, now: Time, zxid: Zxid) {
+        self.expensive.applied(now, zxid);
     }
 
     /// Records an applied transaction.
     pub(super) fn handle_applied(&mut self, now: Time, zxid: Zxid, transaction: &Transaction) {
         self.outstanding.retire(zxid);
-        self.expensive.applied(zxid);
+        self.expensive.applied(now, zxid);
         self.numbered.applied(transaction);
         match &transaction.txn {
             Txn::CreateSession { timeout_millis, .. } => {
@@ -228,22 +219,21 @@ impl Leader {
     ///
     /// Writes may use an eighth of the limit for outstanding proposals. With more, no write would be executed sooner,
     /// and a client with a single write would wait behind all others. The other seven eighths are for new sessions, and
-    /// for requests in flight. Once half of the writes' share is in use, this server's clients and the other servers
-    /// take turns, so that neither starves the other.
+    /// for requests in flight. This server's clients and the other servers may each use half of the writes' share
+    /// even if the other side has used all of it, so that neither starves the other. Together they stay below twice the
+    /// share.
     ///
     /// While a follower catches up, the share is much smaller. That leaves the disks time for the follower.
     pub(super) fn has_capacity(&self, core: &Core, own: bool) -> bool {
         let limits = &core.config.limits;
-        let fills = |(requests, bytes): (usize, usize), share: usize| {
-            requests >= (limits.outstanding / share).max(1)
-                || bytes >= (limits.outstanding_len / share).max(1)
+        let fills = |load: Load, share: usize| {
+            load.writes >= (limits.outstanding / share).max(1)
+                || load.bytes >= (limits.outstanding_len / share).max(1)
         };
-        let proposed = (self.proposed.len(), self.proposed_len);
-        let is_its_turn = (core.now.time.as_micros() / TURN_MICROS).is_multiple_of(2) == own;
-        let share = if core.zab.has_follower_behind() { 128 } else { 8 };
-        !fills(self.expensive.waiting(), 8)
-            && !fills(proposed, share)
-            && (is_its_turn || !fills(proposed, 2 * share))
+        let share = if core.zab.has_follower_behind() { 192 } else { 8 };
+        let (all, side) = (self.proposed.load(), self.proposed.load_of(own));
+        let may_exceed = !fills(side, 2 * share) && !fills(all, share / 2);
+        !fills(self.expensive.waiting(), 8) && (may_exceed || !fills(all, share))
     }
 
     /// Returns whether the epoch has zxids left, and no request waits for the next one.
@@ -253,10 +243,7 @@ impl Leader {
 
     /// Returns the zxid of the next proposal, unless too many are outstanding or the next epoch is starting.
     fn available_zxid(&self, core: &Core) -> Option<Zxid> {
-        let limits = &core.config.limits;
-        let is_full =
-            self.proposed.len() >= limits.outstanding || self.proposed_len >= limits.outstanding_len;
-        if is_full { None } else { core.zab.next_zxid() }
+        if self.proposed.is_full(&core.config.limits, 0) { None } else { core.zab.next_zxid() }
     }
 
     fn propose(
@@ -275,8 +262,7 @@ impl Leader {
         let proposed = core.zab.propose(payload).ok();
         debug_assert_eq!(proposed, Some(zxid), "the caller has just taken this zxid");
         self.numbered.proposed(&transaction);
-        self.proposed.push_back((zxid, transaction, len));
-        self.proposed_len += len;
+        self.proposed.push(zxid, transaction, len);
     }
 
     fn deny_request(&mut self, core: &Core, to: ServerId, client: ClientId, number: u64, code: ErrorCode) {

@@ -20,8 +20,10 @@ const EXPIRY_PAUSE: Duration = Duration::from_millis(5);
 impl Leader {
     /// Opens a session. Returns whether that was possible.
     pub(super) fn open_session(&mut self, core: &mut Core, origin: Origin, timeout_millis: u32) -> bool {
-        let Some(zxid) = self.available_zxid(core) else { return false };
-        if self.sessions.len(&core.state) >= core.config.limits.sessions {
+        let Some(zxid) = core.zab.next_zxid() else { return false };
+        let limits = &core.config.limits;
+        // One more proposal is allowed than for writes, so that writes cannot keep new clients out.
+        if self.proposed.is_full(limits, 1) || self.sessions.len(&core.state) >= limits.sessions {
             return false;
         }
         let timing = &core.config.timing;

@@ -1,4 +1,4 @@
-//! Which requests are expensive, and expensive writes from clients of several servers.
+//! Which requests are expensive, and how the clients of several servers share the capacity of the leader.
 
 use std::time::Duration;
 
@@ -95,4 +95,65 @@ fn requests_behind_a_waiting_write_keep_their_order() {
             cluster.clients[&client].replies.keys().map(|tag| place(&cluster, client, *tag)).collect();
         assert!(places.is_sorted(), "{places:?}");
     }
+}
+
+#[test]
+fn more_large_writes_are_in_flight_while_they_commit_quickly() {
+    for (sync_millis, expected) in [(1, 2), (100, 1)] {
+        let mut cluster = cluster();
+        let clients = [1, 2, 3].map(|server| cluster.connect(sid(server)));
+        let leader = cluster.leader().unwrap();
+        let large = || {
+            let data = Some(vec![0; 40_000].into());
+            write(Write::SetData { path: "/a".into(), data, expected: ExpectedVersion::Any })
+        };
+        cluster.create(clients[0], "/a", CreateMode::PERSISTENT);
+        cluster.disk_latency = Duration::from_millis(sync_millis);
+        cluster.ask(clients[2], large()).unwrap();
+        cluster.run_for(Duration::from_millis(200));
+
+        let before = cluster.status(leader).committed.counter();
+        // The leader can commit without its own disk, but applies nothing. So it proposes no more than its limit.
+        cluster.hang_disk(leader);
+        for client in clients {
+            cluster.send(client, large());
+        }
+        cluster.run_for(Duration::from_millis(500));
+        assert_eq!(
+            cluster.status(leader).committed.counter() - before,
+            expected,
+            "syncs of {sync_millis} ms"
+        );
+    }
+}
+
+#[test]
+fn clients_of_a_follower_leave_capacity_for_those_of_the_leader() {
+    // Writes may use 100 outstanding proposals, and each side may always use 50.
+    let mut cluster = Cluster::new(3).tuned(|config| config.limits.outstanding = 800).run();
+    let leader = cluster.leader().unwrap();
+    let (own, other) = (cluster.connect(leader), cluster.connect(sid(1)));
+    cluster.create(own, "/a", CreateMode::PERSISTENT);
+    cluster.hang_disk(leader);
+    let ten_writes = || write(Write::Multi(vec![set("/a", "x"); 10]));
+    for _ in 0..14 {
+        cluster.send(other, ten_writes());
+    }
+    cluster.run_for(Duration::from_millis(50));
+    for _ in 0..5 {
+        assert!(cluster.peer(leader).accepts_writes());
+        cluster.send(own, ten_writes());
+    }
+    assert!(!cluster.peer(leader).accepts_writes());
+}
+
+#[test]
+fn writes_that_fill_the_leader_leave_room_for_a_new_session() {
+    let mut cluster = Cluster::new(3).tuned(|config| config.limits.outstanding = 1).run();
+    let writer = cluster.connect(cluster.leader().unwrap());
+    cluster.disk_latency = Duration::from_millis(100);
+    cluster.send(writer, write(set("/", "x")));
+    let new = cluster.begin_connect(sid(1), None);
+    cluster.run_for(Duration::from_millis(300));
+    assert!(cluster.clients[&new].connected.is_some());
 }

@@ -15,7 +15,10 @@ use super::learner_link::{LearnerLink, SyncPhase};
 use super::{Leader, LeaderStage};
 
 /// How many bytes of requests are processed for each learner per step.
-const REQUESTS_PER_STEP: usize = 256 << 10;
+const REQUESTS_PER_STEP: usize = 64 << 10;
+
+/// How long deliveries may keep the leader from processing requests.
+const MAX_REQUEST_PAUSE: Duration = Duration::from_millis(10);
 
 /// How many init timeouts a live learner may go without an acknowledgement.
 const STALLED_TIMEOUTS: u32 = 5;
@@ -60,6 +63,13 @@ impl Leader {
         for (server, learner) in &mut self.learners {
             learner.process_requests(core, *server, self.round, REQUESTS_PER_STEP);
         }
+    }
+
+    /// Returns whether requests must come before further deliveries. A leader that is busy with its own clients always
+    /// has entries to deliver.
+    pub(in super::super) fn has_overdue_requests(&self, core: &Core) -> bool {
+        self.requests_processed_at.is_some_and(|last| last + MAX_REQUEST_PAUSE <= core.now)
+            && self.requests_due(core).is_some()
     }
 
     /// Returns when to process the next requests, if some wait.

@@ -7,7 +7,7 @@ use crate::types::{DiskId, Epoch, Lineage, Membership, ServerId, Time, VersionRa
 use super::super::conflict::Conflict;
 use super::super::core::Core;
 use super::super::link::LinkEnd;
-use super::super::message::{Body, Join, Timeouts, request_size};
+use super::super::message::{Body, Join, REQUEST_WINDOW, Timeouts, request_size};
 use super::super::output::ZabOutput;
 
 /// A leader's view of one learner: the link to it, its progress, and what is in flight to it.
@@ -252,7 +252,7 @@ impl LearnerLink {
         self.waiting_bytes -= processed;
         self.processed += processed as u64;
         // Report this before the next regular heartbeat, so that the learner does not stall.
-        if self.processed - self.reported >= core.config.max_in_flight() as u64 / 4 {
+        if self.processed - self.reported >= REQUEST_WINDOW / 4 {
             self.ping(core, from, round);
         }
     }

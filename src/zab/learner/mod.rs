@@ -13,7 +13,9 @@ use crate::types::{Epoch, ServerId, SnapshotChunk, Time, Zxid, pop_front_if};
 use super::core::Core;
 use super::leader::kind;
 use super::link::{Admission, LinkEnd};
-use super::message::{AckEpoch, Body, JoinRefusal, Promise, Timeouts, ZabMessage, request_size};
+use super::message::{
+    AckEpoch, Body, JoinRefusal, Promise, REQUEST_WINDOW, Timeouts, ZabMessage, request_size,
+};
 use super::output::{ForwardError, StepDownReason, Ticket, ZabEvent, ZabOutput};
 
 /// How many epochs of its history a learner reports. If the leader's history diverged before them, the learner gets a
@@ -305,9 +307,8 @@ impl Learner {
             core.outputs.push_back(ZabOutput::Synced { epoch });
         }
         deliver_replies_before(&mut self.replies, core, Zxid::MAX);
-        let max_in_flight = core.config.max_in_flight() as u64;
         let mut requests = Vec::new();
-        while self.sent_bytes - self.processed_bytes < max_in_flight
+        while self.sent_bytes - self.processed_bytes < REQUEST_WINDOW
             && let Some(payload) = self.requests.pop_front()
         {
             self.requests_size -= request_size(&payload);
@@ -350,9 +351,8 @@ impl Learner {
     }
 
     /// Returns whether another request would be sent at once.
-    pub(super) fn can_forward(&self, core: &Core) -> bool {
-        self.sent_bytes - self.processed_bytes + (self.requests_size as u64)
-            < core.config.max_in_flight() as u64
+    pub(super) fn can_forward(&self) -> bool {
+        self.sent_bytes - self.processed_bytes + (self.requests_size as u64) < REQUEST_WINDOW
     }
 
     /// Sends a request ahead of all others. Returns `false` if this server is not synced with a leader.

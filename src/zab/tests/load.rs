@@ -192,7 +192,7 @@ fn requests_wait_on_their_server_while_the_leader_holds_them() {
         Body::Forward { payloads } => payloads.len(),
         _ => 0,
     });
-    assert!((10..12).contains(&sent.sum::<usize>()), "a mebibyte is in flight, and the rest waits");
+    assert!((3..5).contains(&sent.sum::<usize>()), "256 KiB are in flight, and the rest waits");
     net.zab(3).forward(request(200)).unwrap();
     net.drain(3);
     net.run(Duration::from_secs(1));
@@ -202,6 +202,31 @@ fn requests_wait_on_their_server_while_the_leader_holds_them() {
     assert!(of_two.map(|(_, payload)| payload[0]).eq(0..100), "in their order");
     net.until("S2 can forward again", |net| net.zab(2).can_forward());
     assert_eq!((net.server(2).links_lost, net.server(3).links_lost), (0, 0));
+}
+
+#[test]
+fn leader_with_a_backlog_of_deliveries_still_processes_requests() {
+    let mut net = Net::new(2, 0, 1);
+    net.form(1, &[2]);
+    let (leadership, payload) = (LeadershipId::new(1), Bytes::from(vec![0; 300_000]));
+    // The clock stands still, so the leader can deliver only one entry.
+    for _ in 0..5 {
+        let zxid = net.zab(1).propose(payload.clone()).unwrap();
+        net.record_proposed(&LogEntry { zxid, leadership, payload: payload.clone() });
+        net.drain(1);
+        commit_at_once(&mut net);
+    }
+    net.zab(2).forward(Bytes::from_static(b"request")).unwrap();
+    net.drain(2);
+    pass_messages(&mut net, 2, 1);
+    let later = net.now + Duration::from_millis(20);
+    let leader = net.zab(1);
+    leader.handle_timeout(later);
+    let mut outputs = std::iter::from_fn(|| leader.poll_output());
+    let first =
+        outputs.find(|output| matches!(output, ZabOutput::Deliver { .. } | ZabOutput::Forwarded { .. }));
+    assert!(matches!(first, Some(ZabOutput::Forwarded { .. })));
+    assert!(outputs.any(|output| matches!(output, ZabOutput::Deliver { .. })));
 }
 
 #[test]

@@ -1,0 +1,79 @@
+//! The leader's proposals that are not applied yet, and how much of its capacity they use.
+
+use std::collections::VecDeque;
+
+use crate::types::{ServerId, Transaction, Txn, Zxid, pop_front_if};
+
+use super::super::Limits;
+
+/// A multi counts as one write for each operation, up to this many. Larger multis are expensive, and have a queue of their own.
+const MAX_COUNTED_OPERATIONS: usize = 40;
+
+/// Outstanding proposals. They are kept so that the leader need not decode what it encoded itself.
+#[derive(Debug)]
+pub(super) struct Proposals {
+    leader: ServerId,
+    /// In order, with their encoded sizes.
+    queue: VecDeque<(Zxid, Transaction, usize)>,
+    /// The load of the leader and its clients.
+    own: Load,
+    /// The load of the other servers.
+    forwarded: Load,
+}
+
+/// A number of writes, and their size.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Load {
+    pub(super) writes: usize,
+    pub(super) bytes: usize,
+}
+
+impl Proposals {
+    pub(super) fn new(leader: ServerId) -> Self {
+        Self { leader, queue: VecDeque::new(), own: Load::default(), forwarded: Load::default() }
+    }
+
+    pub(super) fn push(&mut self, zxid: Zxid, transaction: Transaction, len: usize) {
+        let side = self.side_mut(&transaction);
+        side.writes += writes_in(&transaction);
+        side.bytes += len;
+        self.queue.push_back((zxid, transaction, len));
+    }
+
+    /// Removes and returns the first proposal if it has this zxid.
+    pub(super) fn take(&mut self, zxid: Zxid) -> Option<Transaction> {
+        let (_, transaction, len) = pop_front_if(&mut self.queue, |(first, ..)| *first == zxid)?;
+        let side = self.side_mut(&transaction);
+        side.writes -= writes_in(&transaction);
+        side.bytes -= len;
+        Some(transaction)
+    }
+
+    /// Returns the load of all proposals.
+    pub(super) const fn load(&self) -> Load {
+        Load { writes: self.own.writes + self.forwarded.writes, bytes: self.own.bytes + self.forwarded.bytes }
+    }
+
+    /// Like [`load`](Self::load), for the leader and its clients (`own`), or for the other servers.
+    pub(super) const fn load_of(&self, own: bool) -> Load {
+        if own { self.own } else { self.forwarded }
+    }
+
+    /// Returns whether further proposals must be refused, even if `extra` more than the limit are allowed.
+    pub(super) fn is_full(&self, limits: &Limits, extra: usize) -> bool {
+        self.queue.len() >= limits.outstanding.saturating_add(extra)
+            || self.load().bytes >= limits.outstanding_len
+    }
+
+    fn side_mut(&mut self, transaction: &Transaction) -> &mut Load {
+        let is_forwarded = transaction.origin.is_some_and(|origin| origin.server != self.leader);
+        if is_forwarded { &mut self.forwarded } else { &mut self.own }
+    }
+}
+
+fn writes_in(transaction: &Transaction) -> usize {
+    match &transaction.txn {
+        Txn::Multi(operations) => operations.len().clamp(1, MAX_COUNTED_OPERATIONS),
+        _ => 1,
+    }
+}
