@@ -5,7 +5,7 @@ use quorate::peer::Timing;
 use quorate::types::{Epoch, ErrorCode, ServerId, Zxid};
 
 use crate::world::STORAGE_TIMEOUT;
-use crate::{Actor, CoveragePoint, Failure, Fault, JoinHandle, LinkFaults, Process, World};
+use crate::{Actor, CoveragePoint, Failure, Fault, JoinHandle, LinkFaults, Process, World, WorldConfig};
 
 /// The maximum number of periods in which the servers may catch up. They get another period only if the server that is
 /// furthest behind has advanced in the last one.
@@ -27,6 +27,14 @@ const IDLE_MESSAGES_PER_SECOND: u64 = 60;
 fn next_write_timeout(timing: &Timing, session_timeout: Duration) -> Duration {
     let election = timing.notification_max + timing.tick * timing.init_limit;
     timing.sync_timeout() + election + session_timeout * 2
+}
+
+/// Returns how much longer the next write may take because tiny limits allow only about one write or entry for each access to the disk. The write
+/// may wait behind a full window of its own client, or for a learner that lacks as many entries.
+fn backlog_time(config: &WorldConfig) -> Duration {
+    let is_tiny = config.limits.outstanding <= 8 || config.limits.snapshot_chunk <= 64;
+    let access = config.disk_latency.min + config.disk_latency.spread / 2;
+    if is_tiny { access * 256 } else { Duration::ZERO }
 }
 
 /// Liveness checks for an ensemble without new faults.
@@ -191,7 +199,8 @@ impl World {
         clients: u64,
         session_timeout: Duration,
     ) -> Result<(), Failure> {
-        let mut limit = next_write_timeout(&self.inner().config.timing, session_timeout);
+        let config = &self.inner().config;
+        let mut limit = next_write_timeout(&config.timing, session_timeout) + backlog_time(config);
         let leader = self.current_leader().map(|leader| leader.id());
         if leader.and_then(|leader| self.with_machine(leader, |machine| machine.disk.is_hung())) == Some(true)
         {

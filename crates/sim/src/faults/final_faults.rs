@@ -84,6 +84,12 @@ impl Default for FinalFaults {
 }
 
 impl FinalFaults {
+    /// Returns the longest delay of a server with slow links, or zero if there is none.
+    pub(crate) fn longest_delay(&self) -> Duration {
+        let delay = |outage| if let Outage::Slow(delay) = outage { delay } else { Duration::ZERO };
+        self.outages.iter().map(|(_, outage)| delay(*outage)).max().unwrap_or_default()
+    }
+
     /// Creates a fully connected core. No fault is added to the other servers.
     #[must_use]
     pub const fn healed(core: Vec<ServerId>) -> Self {

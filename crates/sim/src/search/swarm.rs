@@ -290,7 +290,9 @@ impl Case {
             world.demand_progress(&final_faults.core, self.recovery_limit).await?;
         }
         final_faults.apply_to(world);
-        world.demand_next_writes(self.clients, self.workload.session_timeout).await?;
+        // A server with slow links may lead. A heartbeat then crosses them four times, so a very short session cannot survive.
+        let session_timeout = self.workload.session_timeout.max(final_faults.longest_delay() * 8);
+        world.demand_next_writes(self.clients, session_timeout).await?;
         world.demand_liveness(&final_faults.core, working, self.recovery_limit).await
     }
 }

@@ -161,12 +161,13 @@ impl Trial<'_> {
         // The load is up to 640 writes or 4 MB a second, and the server misses more than 300 of them.
         let slow = LinkFaults { bytes_per_milli: self.between(2_400, 2_800) as u64, ..LinkFaults::default() };
         let (client, down) = (self.client_of(leader.id()), Duration::from_millis(650 + self.rng.below(100)));
-        // The leader slows down only for a follower, and only until the last 1 MiB of the log is in flight to it.
+        // The leader slows down only for a follower, and only until the last 1 MiB of the log is in flight to it. That is 160
+        // writes of this load, and the small writes of the other clients between them.
         let is_close = || {
             let both = leader.status().zip(learner.status());
             !is_follower
                 || both
-                    .is_some_and(|(leader, learner)| leader.logged.as_u64() <= learner.logged.as_u64() + 220)
+                    .is_some_and(|(leader, learner)| leader.logged.as_u64() <= learner.logged.as_u64() + 260)
         };
         let restart = async {
             learner.crash();
