@@ -128,7 +128,7 @@ pub struct Limits {
     /// than 16 MiB of data, a server also waits for its turn, until it has reached four times the limit.
     pub snapshot_every: u64,
     /// The largest number of bytes of transactions between two snapshots. A server draws a random limit and waits for
-    /// its turn as for `snapshot_every`, so it may reach four times this value. If the state is larger than this value,
+    /// its turn as for `snapshot_every`, but only until twice this value. If the state is larger than this value,
     /// the size of the state is used instead. This bounds the log that a server reads when it starts.
     pub snapshot_len: u64,
     /// The size of a snapshot chunk in bytes. At most 4 MiB.

@@ -36,6 +36,8 @@ pub(super) struct ExpensiveQueue {
     cost: u64,
     /// Whether the last expensive write was applied within [`QUICK_COMMIT`], and no multi was proposed since.
     is_quick: bool,
+    /// Whether a follower catches up. Only one expensive write is in flight then, which leaves the disks time for it.
+    has_follower_behind: bool,
     /// Expensive multis that some follower has not acknowledged, with the times of their proposals and their costs.
     unacknowledged: VecDeque<(Zxid, Time, u64)>,
     unacknowledged_cost: u64,
@@ -60,7 +62,8 @@ impl ExpensiveQueue {
     fn has_capacity(&self, limits: &Limits) -> bool {
         let limit = (limits.request_work / 2).max(1);
         let factor = if self.is_quick { 2 } else { 1 };
-        self.cost < limit.saturating_mul(factor) && self.unacknowledged_cost < limit
+        let proposed_limit = if self.has_follower_behind { 1 } else { limit.saturating_mul(factor) };
+        self.cost < proposed_limit && self.unacknowledged_cost < limit
     }
 
     /// Returns the request if it can be handled now. Otherwise queues it: because it is expensive and others are in
@@ -118,7 +121,9 @@ impl ExpensiveQueue {
     }
 
     /// Stops waiting for the multis that all followers have acknowledged, and for those that have waited long enough.
+    /// Records whether a follower catches up.
     pub(super) fn check_followers(&mut self, now: Time, zab: &Zab) {
+        self.has_follower_behind = zab.has_follower_behind();
         let is_done = |&(zxid, since, _): &(Zxid, Time, u64)| {
             let mut followers = zab.learners().filter(|learner| learner.voting && learner.synced);
             since + FOLLOWER_WAIT <= now || followers.all(|follower| follower.acknowledged >= zxid)

@@ -233,7 +233,7 @@ impl Leader {
         let share = if core.zab.has_follower_behind() { 192 } else { 8 };
         let (all, side) = (self.proposed.load(), self.proposed.load_of(own));
         let may_exceed = !fills(side, 2 * share) && !fills(all, share / 2);
-        !fills(self.expensive.waiting(), 8) && (may_exceed || !fills(all, share))
+        !fills(self.expensive.waiting(), share) && (may_exceed || !fills(all, share))
     }
 
     /// Returns whether the epoch has zxids left, and no request waits for the next one.

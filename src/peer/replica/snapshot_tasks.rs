@@ -21,8 +21,12 @@ const NODES_PER_INTERVAL: u64 = 400_000;
 /// From this size of the state, in bytes, a snapshot delays the syncs of the log. So the servers take turns.
 const LARGE_STATE: u64 = 16 << 20;
 
-/// A server stops waiting for its turn when its log has reached this multiple of the limits.
+/// A server stops waiting for its turn when its log has reached this multiple of the limit for transactions.
 const OVERDUE: u64 = 4;
+
+/// The same for the limit in bytes. It is lower because a server has to read that much when it starts, while it misses
+/// further writes.
+const OVERDUE_LEN: u64 = 2;
 
 /// Snapshots in progress. At most one chunk is in flight to the storage at a time.
 #[derive(Debug)]
@@ -83,13 +87,17 @@ impl SnapshotTasks {
     /// that snapshots add the same cost to a write for every size of the tree.
     fn is_due(&self, limits: &Limits, nodes: usize, state_len: u64, has_turn: impl FnOnce() -> bool) -> bool {
         let transactions = limits.snapshot_every.saturating_mul((nodes as u64 / NODES_PER_INTERVAL).max(1));
-        let has_reached = |share: u64| {
-            let part = |limit: u64| (u128::from(limit) * u128::from(share)).div_ceil(u128::from(FULL_SHARE));
-            u128::from(self.applied) >= part(transactions)
-                || u128::from(self.applied_len) >= part(limits.snapshot_len.max(state_len))
+        let has_reached = |share: u64, share_of_len: u64| {
+            let part = |limit: u64, share: u64| {
+                (u128::from(limit) * u128::from(share)).div_ceil(u128::from(FULL_SHARE))
+            };
+            u128::from(self.applied) >= part(transactions, share)
+                || u128::from(self.applied_len) >= part(limits.snapshot_len.max(state_len), share_of_len)
         };
-        has_reached(self.share)
-            && (state_len < LARGE_STATE || has_turn() || has_reached(OVERDUE * FULL_SHARE))
+        has_reached(self.share, self.share)
+            && (state_len < LARGE_STATE
+                || has_turn()
+                || has_reached(OVERDUE * FULL_SHARE, OVERDUE_LEN * FULL_SHARE))
     }
 
     /// Removes and returns the chunk in flight if it is this one.
