@@ -150,10 +150,11 @@ fn clients_of_a_follower_leave_capacity_for_those_of_the_leader() {
 #[test]
 fn writes_that_fill_the_leader_leave_room_for_a_new_session() {
     let mut cluster = Cluster::new(3).tuned(|config| config.limits.outstanding = 1).run();
-    let writer = cluster.connect(cluster.leader().unwrap());
+    let leader = cluster.leader().unwrap();
+    let writer = cluster.connect(leader);
     cluster.disk_latency = Duration::from_millis(100);
     cluster.send(writer, write(set("/", "x")));
-    let new = cluster.begin_connect(sid(1), None);
+    let new = cluster.begin_connect(leader, None);
     cluster.run_for(Duration::from_millis(300));
     assert!(cluster.clients[&new].connected.is_some());
 }
