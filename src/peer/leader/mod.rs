@@ -218,8 +218,8 @@ impl Leader {
     /// servers.
     ///
     /// Writes may use an eighth of the limit for outstanding proposals. With more, no write would be executed sooner,
-    /// and a client with a single write would wait behind all others. The other seven eighths are for new sessions, and
-    /// for requests in flight. This server's clients and the other servers may each use half of the writes' share
+    /// and a client with a single write would wait behind all others. The other seven eighths are for
+    /// requests in flight. This server's clients and the other servers may each use half of the writes' share
     /// even if the other side has used all of it, so that neither starves the other. Together they stay below twice the
     /// share.
     ///
@@ -243,7 +243,7 @@ impl Leader {
 
     /// Returns the zxid of the next proposal, unless too many are outstanding or the next epoch is starting.
     fn available_zxid(&self, core: &Core) -> Option<Zxid> {
-        if self.proposed.is_full(&core.config.limits, 0) { None } else { core.zab.next_zxid() }
+        if self.proposed.is_full(&core.config.limits) { None } else { core.zab.next_zxid() }
     }
 
     fn propose(

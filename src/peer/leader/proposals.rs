@@ -9,6 +9,9 @@ use super::super::Limits;
 /// A multi counts as one write for each operation, up to this many. Larger multis are expensive, and have a queue of their own.
 const MAX_COUNTED_OPERATIONS: usize = 40;
 
+/// How many proposals may always be outstanding that open or close sessions, however small `Limits::outstanding` is.
+const MIN_SESSION_CHANGES: usize = 64;
+
 /// Outstanding proposals. They are kept so that the leader need not decode what it encoded itself.
 #[derive(Debug)]
 pub(super) struct Proposals {
@@ -19,6 +22,9 @@ pub(super) struct Proposals {
     own: Load,
     /// The load of the other servers.
     forwarded: Load,
+    /// How many proposals open or close a session. They have their own limit, so that writes cannot keep new clients out,
+    /// and clients that reconnect cannot delay writes.
+    session_changes: usize,
 }
 
 /// A number of writes, and their size.
@@ -30,13 +36,20 @@ pub(super) struct Load {
 
 impl Proposals {
     pub(super) fn new(leader: ServerId) -> Self {
-        Self { leader, queue: VecDeque::new(), own: Load::default(), forwarded: Load::default() }
+        Self {
+            leader,
+            queue: VecDeque::new(),
+            own: Load::default(),
+            forwarded: Load::default(),
+            session_changes: 0,
+        }
     }
 
     pub(super) fn push(&mut self, zxid: Zxid, transaction: Transaction, len: usize) {
         let side = self.side_mut(&transaction);
         side.writes += writes_in(&transaction);
         side.bytes += len;
+        self.session_changes += usize::from(is_session_change(&transaction));
         self.queue.push_back((zxid, transaction, len));
     }
 
@@ -46,6 +59,7 @@ impl Proposals {
         let side = self.side_mut(&transaction);
         side.writes -= writes_in(&transaction);
         side.bytes -= len;
+        self.session_changes -= usize::from(is_session_change(&transaction));
         Some(transaction)
     }
 
@@ -59,10 +73,15 @@ impl Proposals {
         if own { self.own } else { self.forwarded }
     }
 
-    /// Returns whether further proposals must be refused, even if `extra` more than the limit are allowed.
-    pub(super) fn is_full(&self, limits: &Limits, extra: usize) -> bool {
-        self.queue.len() >= limits.outstanding.saturating_add(extra)
+    /// Returns whether further writes must be refused.
+    pub(super) fn is_full(&self, limits: &Limits) -> bool {
+        self.queue.len() - self.session_changes >= limits.outstanding
             || self.load().bytes >= limits.outstanding_len
+    }
+
+    /// Returns whether another session may be opened or closed.
+    pub(super) fn has_room_for_session(&self, limits: &Limits) -> bool {
+        self.session_changes < limits.outstanding.max(MIN_SESSION_CHANGES)
     }
 
     fn side_mut(&mut self, transaction: &Transaction) -> &mut Load {
@@ -74,6 +93,10 @@ impl Proposals {
 fn writes_in(transaction: &Transaction) -> usize {
     match &transaction.txn {
         Txn::Multi(operations) => operations.len().clamp(1, MAX_COUNTED_OPERATIONS),
-        _ => 1,
+        _ => usize::from(!is_session_change(transaction)),
     }
+}
+
+fn is_session_change(transaction: &Transaction) -> bool {
+    matches!(transaction.txn, Txn::CreateSession { .. } | Txn::CloseSession { .. })
 }

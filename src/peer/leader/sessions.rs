@@ -22,8 +22,7 @@ impl Leader {
     pub(super) fn open_session(&mut self, core: &mut Core, origin: Origin, timeout_millis: u32) -> bool {
         let Some(zxid) = core.zab.next_zxid() else { return false };
         let limits = &core.config.limits;
-        // One more proposal is allowed than for writes, so that writes cannot keep new clients out.
-        if self.proposed.is_full(limits, 1) || self.sessions.len(&core.state) >= limits.sessions {
+        if !self.proposed.has_room_for_session(limits) || self.sessions.len(&core.state) >= limits.sessions {
             return false;
         }
         let timing = &core.config.timing;
@@ -176,7 +175,9 @@ impl Leader {
     }
 
     fn has_capacity_to_close(&self, core: &Core) -> bool {
-        self.has_epoch(core) && self.available_zxid(core).is_some()
+        self.has_epoch(core)
+            && self.available_zxid(core).is_some()
+            && self.proposed.has_room_for_session(&core.config.limits)
     }
 
     /// Proposes the end of a closing session (SCN-54). If the session has more than `limit` ephemerals, proposes only
