@@ -232,7 +232,7 @@ impl Peer {
             }
             Input::KeepAlive(client) => self.clients.keep_alive(client),
             Input::Stop => self.step_down(),
-            Input::Disconnect(client) => self.clients.handle_disconnect(now.time, client),
+            Input::Disconnect(client) => self.clients.handle_disconnect(&mut self.core, client),
         }
     }
 

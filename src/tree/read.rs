@@ -7,6 +7,7 @@ use super::acl_rules;
 use super::node::{Node, NodeId};
 use super::prepare::permission_cost;
 use super::quota::{self, Usage};
+use super::slab::TEXT_PER_VISIT;
 use super::tree::Tree;
 
 impl Tree {
@@ -302,9 +303,6 @@ const SORTED_PATH_VISITS: usize = 4;
 /// How many path elements can be looked up in the time of one visit. A visit reads a node that is not in the
 /// processor's cache.
 const LOOKUPS_PER_VISIT: usize = 4;
-
-/// How many bytes of text can be copied in the time of one visit.
-const TEXT_PER_VISIT: usize = 256;
 
 /// How many bytes the results of reads may still have, and how many nodes the reads have visited.
 struct ReadBudget {

@@ -5,6 +5,9 @@ use super::node::{Node, NodeId};
 /// Nodes per piece. The slab grows by whole pieces, so growing never moves a node.
 const PIECE: usize = 1 << 10;
 
+/// How many bytes of text can be copied in the time of one visit.
+pub(super) const TEXT_PER_VISIT: usize = 256;
+
 /// Stores all nodes by id. The ids of removed nodes are reused.
 #[derive(Debug, Default)]
 pub(super) struct Slab {
@@ -77,6 +80,11 @@ impl Slab {
     /// Returns how often a slot was accessed, which is the measure of work.
     pub(super) fn visits(&self) -> u64 {
         self.visits.get()
+    }
+
+    /// Counts the work of reading or copying a path of `len` bytes as visits.
+    pub(super) fn visit_text(&self, len: usize) {
+        self.visits.set(self.visits.get() + (len / TEXT_PER_VISIT) as u64);
     }
 
     /// Returns the number of nodes.

@@ -66,8 +66,8 @@ impl Tree {
         self.slab.len()
     }
 
-    /// Returns how often a node was accessed since the tree was created. This measures work independently of the
-    /// machine.
+    /// Returns how often a node was accessed since the tree was created. Every 256 bytes of a path count as another
+    /// access. This measures work independently of the machine.
     #[must_use]
     pub fn visits(&self) -> u64 {
         self.slab.visits()
@@ -204,6 +204,7 @@ impl Tree {
         if rest.is_empty() {
             return Some(self.root);
         }
+        self.slab.visit_text(path.len());
         // Names are short, so a plain loop finds their ends faster than `str::split` does.
         let mut names = rest.as_bytes().split(|byte| *byte == b'/');
         names.try_fold(self.root, |parent, name| self.names.find(&self.slab, parent, name))
@@ -226,6 +227,7 @@ impl Tree {
             path.push('/');
             path.push_str(name);
         }
+        self.slab.visit_text(path.len());
         ZnodePath::parse(path).expect("a path of valid names")
     }
 

@@ -104,10 +104,17 @@ impl Clients {
     }
 
     /// Removes the watches of a disconnected client. If there are many, the rest is removed in later steps.
-    pub(super) fn forget_watches(&mut self, now: Time, client: ClientId) {
-        self.backlog.renew_budget(now);
+    pub(super) fn forget_watches(&mut self, core: &mut Core, client: ClientId) {
+        self.backlog.renew_budget(core.now.time);
         self.watches.forget_client_lazily(client);
-        self.backlog.cleanups_left = self.watches.clean_up(self.backlog.cleanups_left);
+        self.backlog.cleanups_left = self.clean_up_watches(core, self.backlog.cleanups_left);
+    }
+
+    /// Removes the watches of disconnected clients at up to `paths` paths. Returns how much of this budget is left.
+    fn clean_up_watches(&mut self, core: &mut Core, paths: usize) -> usize {
+        let left = self.watches.clean_up(paths);
+        core.work_done += (paths - left) as u64;
+        left
     }
 
     /// Continues deferred work if it is due.
@@ -130,7 +137,7 @@ impl Clients {
             }
         }
         while !self.backlog.is_spent() && self.watches.needs_clean_up() {
-            self.watches.clean_up(CLEANUP_BATCH);
+            self.clean_up_watches(core, CLEANUP_BATCH);
             self.backlog.spend(CLEANUP_BATCH as u64 * RESTORE_COST);
         }
     }

@@ -11,7 +11,7 @@ mod table;
 mod watch_load;
 mod watching;
 
-use crate::types::{ClientId, Origin, SessionId, Time, Transaction, Txn};
+use crate::types::{ClientId, Origin, SessionId, Transaction, Txn};
 use crate::watch::{RecentChanges, Watches};
 
 use super::core::Core;
@@ -104,7 +104,7 @@ impl Clients {
     pub(super) fn attach(&mut self, core: &mut Core, connected: Connected) {
         let Some(previous) = self.table.attach(connected.client, connected.session) else { return };
         if let Some(previous) = previous {
-            self.forget_watches(core.now.time, previous);
+            self.forget_watches(core, previous);
             core.emit(Output::Closed { client: previous, reason: CloseReason::Moved });
         }
         core.emit(Output::Connected(connected));
@@ -112,7 +112,7 @@ impl Clients {
 
     pub(super) fn close(&mut self, core: &mut Core, client: ClientId, reason: CloseReason) {
         if self.table.detach(client) {
-            self.forget_watches(core.now.time, client);
+            self.forget_watches(core, client);
             core.emit(Output::Closed { client, reason });
         }
     }
@@ -128,14 +128,14 @@ impl Clients {
             self.recent.record(&mut pending.changes);
         }
         for client in self.table.detach_all() {
-            self.forget_watches(core.now.time, client);
+            self.forget_watches(core, client);
             core.emit(Output::Closed { client, reason: CloseReason::NotServing });
         }
     }
 
-    pub(super) fn handle_disconnect(&mut self, now: Time, client: ClientId) {
+    pub(super) fn handle_disconnect(&mut self, core: &mut Core, client: ClientId) {
         if !self.table.cancel_connect(client) && self.table.detach(client) {
-            self.forget_watches(now, client);
+            self.forget_watches(core, client);
         }
     }
 
