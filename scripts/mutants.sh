@@ -123,7 +123,7 @@ unbroken() {
     local flags
     build || { cat "$work/build.log" >&2; exit 1; }
     while read -r flags; do
-        # One seed in 26 draws a given kind of stress.
+        # One seed in 42 draws a given kind of stress.
         if [[ $flags == --stress* ]]; then hunt "$flags" "$((baseline * 10))" 10; else hunt "$flags" "$baseline" 10; fi
         if [[ -n $found ]]; then
             echo "the unchanged sources fail with $flags, seed $tried: $found" >&2

@@ -14,10 +14,11 @@ use crate::zab::Zab;
 pub use crate::remote::connector::{Attempts, Dial, RemoteConnector};
 #[cfg(feature = "tokio")]
 pub use crate::transport::tcp::link::Stream;
+pub use crate::tree::MemoryFault;
 
 /// Flips a bit in the server's memory, as a hardware fault could.
-pub fn flip_bit(node: &Node) {
-    node.flip_bit();
+pub fn flip_bit(node: &Node, fault: MemoryFault) {
+    node.flip_bit(fault);
 }
 
 /// Returns the part of a log file's contents that consists of complete records.

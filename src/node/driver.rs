@@ -34,6 +34,7 @@ use crate::codec;
 use crate::peer::{Detail, Input, Inspection, ListCursor, Message, Output, Peer, SessionRequest, Status};
 use crate::storage::{Storage, StorageError};
 use crate::transport::Transport;
+use crate::tree::MemoryFault;
 use crate::types::{ClientId, Lane, Now, PersistId, ServerId, Time};
 
 /// How many inputs a turn takes from one source before it carries out the peer's outputs.
@@ -70,7 +71,7 @@ pub(super) enum Command {
     Backup(oneshot::Sender<Option<StoredState>>),
     /// Asks for the next part of a backup.
     ReadState(StateReader, oneshot::Sender<StateRead>),
-    FlipBit,
+    FlipBit(MemoryFault),
     Shutdown,
 }
 
@@ -316,7 +317,7 @@ impl Driver {
                 }
                 Poll::Ready(Some(Command::Backup(answer))) => drop(answer.send(self.stored_state(now))),
                 Poll::Ready(Some(Command::ReadState(reader, answer))) => self.read_state(now, reader, answer),
-                Poll::Ready(Some(Command::FlipBit)) => self.peer.flip_bit(),
+                Poll::Ready(Some(Command::FlipBit(fault))) => self.peer.flip_bit(&fault),
                 Poll::Ready(Some(Command::Shutdown) | None) => {
                     tracing::info!(server = %self.server, "the server is shutting down");
                     self.stopping = true;

@@ -58,6 +58,7 @@ use unsent::Budget;
 use crate::peer::{ConfigError, Detail, Ensemble, Inspection, Limits, SessionRequest, Status};
 use crate::storage::Storage;
 use crate::transport::Transport;
+use crate::tree::MemoryFault;
 use crate::types::{ClientId, ClusterId, SeededRng, ServerId};
 
 /// A handle to a running server. Cheap to clone.
@@ -247,9 +248,9 @@ impl Node {
     }
 
     /// Flips a bit in the server's memory.
-    pub(crate) fn flip_bit(&self) {
+    pub(crate) fn flip_bit(&self, fault: MemoryFault) {
         // Has no effect if the server has stopped.
-        let _stopped = self.command(Command::FlipBit);
+        let _stopped = self.command(Command::FlipBit(fault));
     }
 
     /// Returns the contents of the server, such as its sessions and watches. Waits until the storage is recovered.

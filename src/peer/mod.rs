@@ -53,6 +53,7 @@ use std::sync::Arc;
 use thiserror::Error;
 
 use crate::election::Election;
+use crate::tree::MemoryFault;
 use crate::types::{
     EnsembleId, LogEntry, LogOp, Now, Recovered, SeededRng, ServerId, Time, WriteBatch, Zxid,
 };
@@ -353,9 +354,9 @@ impl Peer {
         self.core.zab.newest_snapshot()
     }
 
-    /// Flips a bit in the digest of the tree, as faulty memory could.
-    pub(crate) fn flip_bit(&mut self) {
-        self.core.state.tree.flip_digest_bit();
+    /// Flips a bit in the tree, as faulty memory could.
+    pub(crate) fn flip_bit(&mut self, fault: &MemoryFault) {
+        self.core.state.tree.flip_bit(fault);
     }
 
     fn halt_on_error(&mut self, result: Result<(), Halt>) {

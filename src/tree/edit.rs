@@ -165,7 +165,7 @@ impl Tree {
 
     /// Changes a node. `change` gets the node and its key, and must keep its name and parent. `hash` must cover all
     /// fields that change.
-    fn edit(
+    pub(super) fn edit(
         &mut self,
         id: NodeId,
         hash: impl Fn(&Node, u64, u64) -> u64,

@@ -1,29 +1,36 @@
 //! Memory faults, for tests.
 
-#[cfg(test)]
-use super::node::NodeId;
+use super::digest;
 use super::tree::Tree;
 
-impl Tree {
-    /// Flips a bit of the digest. Clients see no difference.
-    pub(crate) fn flip_digest_bit(&mut self) {
-        self.digest ^= 1 << 20;
-    }
+/// Where a bit flips in the memory of a server.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum MemoryFault {
+    /// In the digest of the tree. Clients see no difference.
+    Digest,
+    /// In the data of the node at this path. The digest no longer matches the tree.
+    Data(String),
+    /// In the transaction that wrote the data of the node at this path. The digest matches the wrong data, so only a
+    /// comparison with other servers shows the fault.
+    Transaction(String),
+}
 
-    /// Flips a bit in the data of a node, without updating the digest. `pick` selects the node. Returns `false` if no
-    /// node has data.
-    #[cfg(test)]
-    pub(crate) fn flip_data_bit(&mut self, pick: usize) -> bool {
-        let has_data =
-            |id: &NodeId| self.slab.peek(*id).is_some_and(|node| !node.below_quota && node.data_len() > 0);
-        let nodes: Vec<NodeId> = (0..self.slab.slots()).map(NodeId).filter(has_data).collect();
-        let Some(id) = nodes.get(pick % nodes.len().max(1)) else { return false };
-        let node = self.slab.get_mut(*id);
-        let mut data = node.data().unwrap_or_default().to_vec();
-        if let Some(byte) = data.first_mut() {
-            *byte ^= 1;
+impl Tree {
+    /// Flips a bit. Does nothing if the node does not exist or has no data.
+    pub(crate) fn flip_bit(&mut self, fault: &MemoryFault) {
+        let (MemoryFault::Data(path) | MemoryFault::Transaction(path)) = fault else {
+            self.digest ^= 1 << 20;
+            return;
+        };
+        let Some(id) = self.find(path) else { return };
+        let node = self.slab.get_mut(id);
+        let (mut data, revision) = (node.data().unwrap_or_default().to_vec(), node.revision());
+        let Some(byte) = data.first_mut() else { return };
+        *byte ^= 1;
+        if matches!(fault, MemoryFault::Data(_)) {
+            node.set_data(Some(&data), revision);
+        } else {
+            self.edit(id, digest::node_hash, |node, _| node.set_data(Some(&data), revision));
         }
-        node.set_data(Some(&data), node.revision());
-        true
     }
 }

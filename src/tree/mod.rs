@@ -48,6 +48,8 @@ mod tree;
 mod tests;
 
 pub use limits::TreeLimits;
+#[doc(hidden)]
+pub use memory_faults::MemoryFault;
 pub use outstanding::OutstandingChanges;
 pub(crate) use prepare::cost_of;
 pub(crate) use restore::TreeRestore;

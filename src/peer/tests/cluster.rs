@@ -12,6 +12,7 @@ use crate::peer::{
     PeerEvent, ReadLevel, Request, Role, SessionRequest, StateRestore, Status,
 };
 use crate::storage::{MemoryStorage, Storage};
+use crate::tree::MemoryFault;
 use crate::types::{
     Acl, ClientId, ClusterId, CreateMode, DiskState, ExpectedVersion, Identity, Lifetime, Now, Password,
     PersistId, Read, ReadResult, Refusal, ServerId, SessionId, Time, Txn, WallTime, WatchEvent, Write,
@@ -223,8 +224,8 @@ impl Cluster {
     }
 
     /// Flips a bit of a node's data in the memory of a server.
-    pub(super) fn flip_data_bit(&mut self, server: ServerId) {
-        assert!(self.peers.get_mut(&server).unwrap().core.state.tree.flip_data_bit(0));
+    pub(super) fn flip_data_bit(&mut self, server: ServerId, path: &str) {
+        self.peers.get_mut(&server).unwrap().flip_bit(&MemoryFault::Data(path.to_owned()));
     }
 
     /// Sends a request to the leader that it cannot decode.

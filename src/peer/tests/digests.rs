@@ -33,7 +33,7 @@ fn with_flipped_bit(tune: fn(&mut PeerConfig), leads: bool) -> (Cluster, ServerI
     let client = cluster.connect(leader);
     cluster.create(client, "/config", CreateMode::PERSISTENT);
     cluster.run_for(Duration::from_millis(500));
-    cluster.flip_data_bit(wrong);
+    cluster.flip_data_bit(wrong, "/config");
     (cluster, wrong)
 }
 

@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use quorate::hooks::MemoryFault;
 use quorate::peer::{Ensemble, MemberChange};
 use quorate::types::ServerId;
 
@@ -171,16 +172,7 @@ impl World {
             Fault::BitFlip(server) => {
                 return self.damage(server, |machine| machine.flip_bit(&mut rng)) == Some(true);
             }
-            Fault::MemoryFlip(server) => {
-                let node = self.with_machine(server, |machine| {
-                    machine.memory_damaged = machine.node.is_some();
-                    machine.node.clone()
-                });
-                let Some(node) = node.flatten() else { return false };
-                self.inner().checker().handle_event(self.now(), server, &ServerEvent::Flipped);
-                quorate::hooks::flip_bit(&node);
-                return true;
-            }
+            Fault::MemoryFlip(server) => return self.flip_memory(server, MemoryFault::Digest),
             Fault::WipeDisk(server) => {
                 self.stop(server);
                 return self.damage(server, Machine::wipe).is_some();
@@ -205,6 +197,18 @@ impl World {
             _ => {}
         }
         false
+    }
+
+    /// Flips a bit in a server's memory. Returns whether the server runs.
+    pub(crate) fn flip_memory(&self, server: ServerId, fault: MemoryFault) -> bool {
+        let node = self.with_machine(server, |machine| {
+            machine.memory_damaged = machine.node.is_some();
+            machine.node.clone()
+        });
+        let Some(node) = node.flatten() else { return false };
+        self.inner().checker().handle_event(self.now(), server, &ServerEvent::Flipped);
+        quorate::hooks::flip_bit(&node, fault);
+        true
     }
 
     /// Makes a server's disk hang, or respond again. Returns whether the server exists.

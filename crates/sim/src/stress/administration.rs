@@ -4,15 +4,16 @@ use std::future::IntoFuture as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::peer::{NodeCopy, StateBuilder, Timing};
+use quorate::peer::{Detail, NodeCopy, StateBuilder, Timing};
 use quorate::storage::Storage;
 use quorate::types::{
-    Acl, EnsembleId, EntryId, Epoch, LeadershipId, Lifetime, LogOp, Membership, SessionId, WallTime,
-    WriteBatch, ZnodePath, Zxid,
+    Acl, AclEntry, EnsembleId, EntryId, Epoch, Identity, LeadershipId, Lifetime, LogOp, Membership,
+    Permissions, SessionId, WallTime, WriteBatch, ZnodePath, Zxid,
 };
 
 use super::{
-    Outcome, RETURN_TIME, SMALL_WRITE_TIME, START_TIME, Trial, demand, epoch_of, is_serving, wait_until,
+    ELECTION_TIME, Outcome, RETURN_TIME, SMALL_WRITE_TIME, START_TIME, Trial, demand, epoch_of, is_serving,
+    wait_until,
 };
 use crate::{CoveragePoint, Fault, SimServer};
 
@@ -35,6 +36,45 @@ impl Trial<'_> {
             demand(again == 0, || format!("learners had to join their leader again, {again} times"))?;
         }
         Ok(())
+    }
+
+    pub(super) async fn stopped_leader(&mut self) -> Outcome {
+        let client = self.client_of(self.learner.id());
+        client.connected().await?;
+        self.leader.node().ok_or("the leader does not run")?.stop().await;
+        self.with_timeout(ELECTION_TIME, "the next write", client.set("/", "").into_future()).await??;
+        Ok(())
+    }
+
+    pub(super) async fn empty_disks(&mut self) -> Outcome {
+        // The invariants do not hold if a quorum loses acknowledged writes.
+        self.world.inner().checker().disable();
+        let (servers, voters) = (self.world.servers(), self.world.inner().config.voters);
+        servers.iter().for_each(SimServer::wipe_disk);
+        for server in &servers {
+            self.world.sleep(Duration::from_millis(self.rng.below(1_000))).await;
+            server.restart();
+        }
+        let explains = |server: &SimServer| {
+            let missing = server.status().and_then(|status| status.missing);
+            missing.is_some_and(|missing| missing.without_data.len() as u64 == voters)
+        };
+        let all_explain = || servers.iter().filter(|server| server.id().number() <= voters).all(explains);
+        wait_until(self.world, "all voters to report that none has data", RETURN_TIME, all_explain).await
+    }
+
+    pub(super) async fn private_names(&mut self) -> Outcome {
+        let (server, parent) = (self.any_server(), "/closed".repeat(self.between(1, 3)));
+        let (client, secret) = (self.client_of(server.id()), format!("{parent}/secret"));
+        client.create(&secret, "").ephemeral().with_parents().await?;
+        let _watch = client.watch(&secret).await?;
+        let entry =
+            AclEntry { permissions: Permissions::ALL, identity: Identity::new("digest", "owner:hash") };
+        client.set_acl("/closed", Acl::new([entry])).await?;
+        let lists = server.node().ok_or("the server does not run")?.inspect(Detail::PublicLists).await?;
+        let ephemerals = lists.sessions.iter().flat_map(|session| &session.ephemerals);
+        let mut paths = ephemerals.chain(lists.watches.iter().flat_map(|client| &client.paths));
+        demand(paths.all(|path| path.as_str() != secret), || format!("a public list shows {secret}"))
     }
 
     pub(super) async fn older_directory(&mut self) -> Outcome {
@@ -82,6 +122,13 @@ impl Trial<'_> {
             ..Membership::default()
         };
         self.client_of(self.leader.id()).create("/own", "").await?;
+        if self.rng.chance(1, 2) {
+            // The ensemble has newer members than the stranger, who must not adopt them.
+            let others =
+                self.world.servers().into_iter().map(|server| server.id()).filter(|id| *id != stranger.id());
+            self.world.apply(Fault::ChangeMembers(others.map(|id| 1 << id.number()).sum()));
+            self.world.sleep(RETURN_TIME).await;
+        }
         let storage = self.replace_data(&stranger, epoch, []).await?;
         storage.write(WriteBatch { ops: vec![LogOp::Membership(membership)] }).await?;
         drop(storage);
@@ -90,6 +137,10 @@ impl Trial<'_> {
         self.with_timeout(START_TIME, "a write", self.world.client().set("/own", "").into_future()).await??;
         self.world.sleep(RETURN_TIME).await;
         demand(self.world.servers().iter().all(SimServer::is_running), || "a server has stopped".to_owned())?;
+        let members = stranger.node().ok_or("the stranger has stopped")?.members().await?;
+        demand(members.voters() == self.world.inner().ensemble.voters(), || {
+            "a server has adopted the members of another ensemble".to_owned()
+        })?;
         demand(!is_serving(&stranger), || "a server of another ensemble serves clients".to_owned())
     }
 

@@ -4,9 +4,11 @@ use std::future::IntoFuture as _;
 use std::time::Duration;
 
 use quorate::client::ClientOptions;
+use quorate::hooks::MemoryFault;
+use quorate::peer::Role;
 use quorate::types::ErrorCode;
 
-use super::{ELECTION_TIME, Outcome, RETURN_TIME, Trial, demand, is_serving, wait_until};
+use super::{ELECTION_TIME, Outcome, RETURN_TIME, Trial, demand, has_role, is_serving, pick, wait_until};
 use crate::{Fault, SimServer};
 
 impl Trial<'_> {
@@ -44,6 +46,50 @@ impl Trial<'_> {
         self.await_caught_up(&hung).await
     }
 
+    pub(super) async fn hung_read(&mut self) -> Outcome {
+        let (leader, config) = (&self.leader.clone(), &self.world.inner().config);
+        let mut followers = self.world.servers();
+        followers.retain(|server| has_role(server, Role::Following));
+        // Without the first half of its followers, the leader needs all of the second, which lack entries.
+        let (current, behind) = followers.split_at(followers.len() / 2);
+        behind.iter().for_each(SimServer::crash);
+        let client = self.client_of(leader.id());
+        for _ in 0..self.between(10, 50) {
+            client.set("/", "").await?;
+        }
+        // No write may be in progress, because that alone would keep the leader from being elected.
+        self.world.sleep(RETURN_TIME * 2).await;
+        leader.hang_disk();
+        behind.iter().for_each(SimServer::restart);
+        self.world.sleep(Duration::from_millis(100 + self.rng.below(200))).await;
+        current.iter().for_each(|follower| leader.partition(follower));
+        let limit = config.timing.tick * config.timing.init_limit * 2;
+        wait_until(self.world, "the leader to give up", limit, || !is_serving(leader)).await?;
+        leader.rejoin();
+        let has_leader = || followers.iter().all(is_serving);
+        wait_until(self.world, "another leader", config.timing.notification_max + ELECTION_TIME, has_leader)
+            .await
+    }
+
+    pub(super) async fn interrupted_election(&mut self) -> Outcome {
+        let servers = self.world.servers();
+        self.leader.bounce();
+        let is_elected = |server: &&SimServer| has_role(server, Role::Leading) && !is_serving(server);
+        let deadline = self.world.now() + RETURN_TIME;
+        let winner = loop {
+            self.world.sleep(Duration::from_micros(100)).await;
+            demand(self.world.now() < deadline, || "no server was elected".to_owned())?;
+            if let Some(winner) = servers.iter().find(is_elected) {
+                break winner;
+            }
+        };
+        self.world.sleep(Duration::from_micros(self.rng.below(5_000))).await;
+        winner.bounce();
+        let has_leader =
+            || servers.iter().any(|server| has_role(server, Role::Leading) && is_serving(server));
+        wait_until(self.world, "the next leader", ELECTION_TIME, has_leader).await
+    }
+
     pub(super) async fn full_disks(&mut self) -> Outcome {
         let (server, len) = (self.any_server().id(), self.between(500, 4_000));
         let client = self.client_of(server);
@@ -66,10 +112,15 @@ impl Trial<'_> {
 
     pub(super) async fn flipped_bit(&mut self) -> Outcome {
         let (damaged, client) = (self.any_server(), self.world.client());
-        client.connected().await?;
-        self.world.apply(Fault::MemoryFlip(damaged.id()));
-        // States are compared only after a change. `NodeRuns` fails if another server stops.
-        self.with_timeout(RETURN_TIME, "a write", client.create("/after", "").into_future()).await??;
+        let path = client.create("/victim", "data").await?.path.to_string();
+        self.await_caught_up(&damaged).await?;
+        let faults = [MemoryFault::Digest, MemoryFault::Data(path.clone()), MemoryFault::Transaction(path)];
+        self.world.flip_memory(damaged.id(), pick(&mut self.rng, &faults).ok_or("there is no fault")?);
+        // States are compared only after a change, and wrong data is found only by a snapshot. `NodeRuns` fails if another
+        // server stops, and `ReplicaEquality` if the fault survives the restart.
+        for _ in 0..2 * self.world.inner().config.limits.snapshot_every {
+            self.with_timeout(RETURN_TIME, "a write", client.set("/", "").into_future()).await??;
+        }
         wait_until(self.world, "the damaged server to stop", RETURN_TIME, || !damaged.is_running()).await?;
         damaged.restart();
         self.await_caught_up(&damaged).await

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 
-use quorate::node::{Connection, Delivery};
-use quorate::peer::{ReadLevel, Reply, Request, WatchRequest};
-use quorate::types::{ErrorCode, Read, WatchMode};
+use quorate::node::Connection;
+use quorate::peer::{Request, WatchRequest};
+use quorate::types::{Acl, CreateMode, ErrorCode, NumberedRequest, Read, RequestId, WatchMode, Write};
 
-use super::{Outcome, SMALL_WRITE_TIME, Trial, connect, demand};
+use super::{Outcome, SMALL_WRITE_TIME, Trial, ask, connect, demand, next_reply, read_request};
 
 /// How many requests a server may take from a client that never reads, if each answer has at least 20 kB: 53 until a
 /// megabyte waits, 64 more in the same turn, and 64 in the queue of the connection.
@@ -29,6 +29,25 @@ impl Trial<'_> {
         self.run_with_bystanders(SMALL_WRITE_TIME, async { try_join_all(greedy).await.map(drop) }).await
     }
 
+    pub(super) async fn unacknowledged_answers(&mut self) -> Outcome {
+        let (server, len) = (self.any_server(), self.between(200, 2_000));
+        let (mut connection, _) = connect(&server, None).await?;
+        let limit = self.world.inner().config.limits.answers_len;
+        let (path, mode) =
+            (format!("/{}", "n".repeat(len)), CreateMode { sequential: true, ..CreateMode::PERSISTENT });
+        // Each answer contains the path.
+        let write = Write::Create { path: path.into(), data: None, acl: Acl::open(), mode };
+        for id in (1..=limit / len + 2).map(|number| RequestId::new(number as u64)) {
+            let number = Some(NumberedRequest { id, acknowledged_below: RequestId::new(1) });
+            if let Err(refusal) =
+                ask(&mut connection, Request::Write { write: write.clone(), number }).await?.result
+            {
+                return demand(refusal.code == ErrorCode::Throttled, || refusal.to_string());
+            }
+        }
+        Err(format!("the servers keep more than {limit} bytes of answers for one client").into())
+    }
+
     async fn watch_until_refused(&self, connection: &mut Connection, name: &str) -> Outcome {
         let limit = self.world.inner().config.limits.watched_len;
         for tag in 0..=(limit / name.len()) as u64 {
@@ -43,8 +62,7 @@ impl Trial<'_> {
 
     /// Requests lists until the server takes no more requests. Checks that all are answered once the client reads again.
     async fn list_without_reading(&self, connection: &mut Connection) -> Outcome {
-        let read = Read::Children { path: "/long".into() };
-        let list = Request::Read { read, level: ReadLevel::Session, watch: false };
+        let list = read_request(Read::Children { path: "/long".into() });
         let (first, mut sent) = (1_000, 0);
         let patience = Duration::from_secs(3);
         while let Some(result) =
@@ -60,12 +78,5 @@ impl Trial<'_> {
             self.with_timeout(SMALL_WRITE_TIME, "a waiting answer", next_reply(connection)).await??.result?;
         }
         Ok(())
-    }
-}
-
-async fn next_reply(connection: &mut Connection) -> Outcome<Reply> {
-    match connection.next().await {
-        Some(Delivery::Reply(reply)) => Ok(reply),
-        other => Err(format!("a greedy client received {other:?}").into()),
     }
 }

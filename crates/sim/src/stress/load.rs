@@ -3,13 +3,16 @@
 use std::future::IntoFuture as _;
 use std::time::Duration;
 
-use futures::future::{Either, join, select, try_join, try_join_all};
+use futures::future::{join, try_join, try_join_all};
 
-use quorate::client::Client;
+use quorate::client::{Client, ClientOptions};
 use quorate::peer::Role;
 use quorate::types::{Acl, CreateMode, Epoch, ErrorCode, ExpectedVersion, Lifetime, Write};
 
-use super::{Outcome, RETURN_TIME, SMALL_WRITE_TIME, Trial, demand, epoch_of, is_serving, wait_until};
+use super::{
+    Outcome, RETURN_TIME, SMALL_WRITE_TIME, Trial, demand, epoch_of, first_of, has_role, is_serving,
+    wait_until,
+};
 use crate::{CoveragePoint, Fault, LinkFaults};
 
 /// How many bytes may wait for one link under overload: the window of 1 MiB, and the messages that exceed it. A real
@@ -50,9 +53,12 @@ impl Trial<'_> {
     }
 
     pub(super) async fn expensive_requests(&mut self) -> Outcome {
-        let server = self.any_server().id();
-        let (client, multi_len, multis) =
-            (self.client_of(server), self.between(100, 2_000), self.between(10, 150));
+        let (process, session_timeout) = (self.world.process(), Duration::from_secs(2));
+        let options = ClientOptions { session_timeout, ..self.world.client_options() };
+        let client = process.client_of(&[self.any_server().id()], options);
+        let (multi_len, multis) = (self.between(100, 2_000), self.between(10, 150));
+        // Otherwise the session expires.
+        let is_closed = self.rng.chance(1, 2);
         let ephemerals = |count| {
             let (acl, mode) = (Acl::open(), CreateMode { lifetime: Lifetime::Ephemeral, sequential: true });
             Write::Multi(vec![Write::Create { path: "/many/".into(), data: None, acl, mode }; count])
@@ -72,7 +78,12 @@ impl Trial<'_> {
                     _ => {}
                 }
             }
-            Ok(client.close().await?)
+            if is_closed {
+                return Ok(client.close().await?);
+            }
+            process.kill();
+            self.world.sleep(session_timeout * 2).await;
+            Ok(())
         })
         .await
     }
@@ -157,7 +168,7 @@ impl Trial<'_> {
 
     pub(super) async fn returning_server(&mut self) -> Outcome {
         let (leader, learner) = (self.leader.clone(), self.learner.clone());
-        let is_follower = learner.status().is_some_and(|status| status.role == Role::Following);
+        let is_follower = has_role(&learner, Role::Following);
         // The load is up to 640 writes or 4 MB a second, and the server misses more than 300 of them.
         let slow = LinkFaults { bytes_per_milli: self.between(2_400, 2_800) as u64, ..LinkFaults::default() };
         let (client, down) = (self.client_of(leader.id()), Duration::from_millis(650 + self.rng.below(100)));
@@ -178,9 +189,7 @@ impl Trial<'_> {
             let serves = wait_until(self.world, "the server to serve", RETURN_TIME, || is_serving(&learner));
             try_join(catches_up, serves).await.map(drop)
         };
-        let (Either::Left((done, _)) | Either::Right((done, _))) =
-            select(Box::pin(restart), Box::pin(overwrite(&client, 6_400, 64, usize::MAX))).await;
-        done?;
+        first_of(restart, overwrite(&client, 6_400, 64, usize::MAX)).await?;
         self.check_leader_stays()
     }
 }

@@ -4,10 +4,13 @@
 //! the limits can be tight. The seed draws its size, its time and the server that it hits.
 
 mod administration;
+mod capacity;
 mod faults;
 mod greedy;
 mod load;
+mod long_texts;
 mod sessions;
+mod watchers;
 
 use std::cell::Cell;
 use std::error::Error;
@@ -15,14 +18,14 @@ use std::future::{Future, IntoFuture as _};
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::{try_join, try_join_all};
+use futures::future::{Either, select, try_join, try_join_all};
 use serde::{Deserialize, Serialize};
 use strum::{EnumString, VariantArray};
 
 use quorate::client::{Client, ClientOptions};
 use quorate::node::{Connection, Delivery};
-use quorate::peer::{Connected, SessionRequest};
-use quorate::types::{Epoch, Password, SeededRng, ServerId, SessionId, Zxid};
+use quorate::peer::{Connected, ReadLevel, Reply, Request, Role, SessionRequest};
+use quorate::types::{Epoch, Password, Read, SeededRng, ServerId, SessionId, Zxid};
 
 use crate::machine::disk::SimDisk;
 use crate::{CoveragePoint, Failure, Latency, LinkFaults, SimServer, World, WorldConfig};
@@ -36,7 +39,7 @@ pub enum Stress {
     LargeWrite,
     /// Clients send more than the links carry. They are slowed down, and none is refused.
     Overload,
-    /// A client sends huge multis and closes a session with many ephemerals. Other writes wait only briefly.
+    /// A client sends huge multis, and its session with many ephemerals ends. Other writes wait only briefly.
     ExpensiveRequests,
     /// A client overwrites a large value again and again. The directories stay small.
     LargeValues,
@@ -84,6 +87,38 @@ pub enum Stress {
     ExhaustedEpochs,
     /// Clients watch very long paths, request long lists, and never read. The server limits the memory for them.
     GreedyClients,
+    /// A client reads, and lists, nodes with very long paths. Other writes wait only briefly.
+    LongPaths,
+    /// Clients list a few children with very long names. Their answers share one copy of the names.
+    LongNames,
+    /// A client creates and deletes nodes with long ACLs. The servers do not keep all of these.
+    LongAcls,
+    /// A client sends writes that cost far more than their size suggests. They are refused.
+    HiddenCosts,
+    /// Hundreds of clients of one server watch a large multi, or many small ones. Other writes wait only briefly.
+    ManyEvents,
+    /// Clients with many watches disconnect together. Other writes wait only briefly.
+    LeavingWatchers,
+    /// Clients of the leader keep it busy without pause. The clients of all servers still get their turn.
+    BusyLeader,
+    /// Clients of the leader send small multis without pause. Other writes wait only briefly.
+    SmallMultis,
+    /// Writes use all proposals that may be outstanding. New sessions and repeated writes are not refused.
+    FullLeader,
+    /// Clients open sessions without pause, more than proposals may be outstanding. Writes are neither refused nor delayed.
+    ManyConnects,
+    /// The winner of an election fails before it has started its epoch. The others do not wait for it.
+    InterruptedElection,
+    /// The leader's disk hangs while it reads its log for a follower. After it has given up, it is not elected again.
+    HungRead,
+    /// The leader is shut down in an orderly way. The others do not wait for a timeout.
+    StoppedLeader,
+    /// All servers lose their data. Each reports why there is no leader.
+    EmptyDisks,
+    /// A client writes without acknowledging any answer. It is refused before the servers keep too many.
+    UnacknowledgedAnswers,
+    /// An onlooker lists the sessions and watches of a server. It sees no name that an ACL hides.
+    PrivateNames,
 }
 
 /// How long a new ensemble may take to serve, even with slow disks.
@@ -130,6 +165,24 @@ impl Stress {
             Self::ChangedTick => timing.tick = Duration::from_millis(2_500 + rng.below(1_500)),
             Self::ExhaustedEpochs => limits.last_counter = 50 << rng.below(3),
             Self::GreedyClients => limits.watched_len = 100_000 << rng.below(3),
+            Self::LongPaths => (limits.request_work, *work_time) = (2_000, Duration::from_micros(10)),
+            Self::ManyEvents => {
+                (limits.events_per_transaction, *work_time) = (8_000, Duration::from_micros(3))
+            }
+            Self::LeavingWatchers => *work_time = Duration::from_micros(20 + rng.below(10)),
+            Self::BusyLeader => (limits.outstanding, *work_time) = (6_000, Duration::from_nanos(600)),
+            Self::SmallMultis => (limits.outstanding, *work_time) = (1_024, Duration::from_micros(6)),
+            Self::FullLeader | Self::ManyConnects => {
+                limits.outstanding = 1 << rng.below(3);
+                *disk_latency = Latency::fixed(Duration::from_millis(10));
+            }
+            Self::FlippedBit => limits.snapshot_every = 1 << rng.below(4),
+            Self::UnacknowledgedAnswers => limits.answers_len = 4_096 << rng.below(4),
+            Self::InterruptedElection | Self::StoppedLeader => {
+                (timing.sync_limit, timing.init_limit) = (25, 50);
+                *disk_latency = Latency::fixed(Duration::from_millis(10));
+            }
+            Self::HungRead => (limits.log_window, timing.init_limit) = (4, 50),
             _ => {}
         }
     }
@@ -184,6 +237,22 @@ impl Stress {
             Self::LargeCounters => trial.large_counters().await,
             Self::ExhaustedEpochs => trial.exhausted_epochs().await,
             Self::GreedyClients => trial.greedy_clients().await,
+            Self::LongPaths => trial.long_paths().await,
+            Self::LongNames => trial.long_names().await,
+            Self::LongAcls => trial.long_acls().await,
+            Self::HiddenCosts => trial.hidden_costs().await,
+            Self::ManyEvents => trial.many_events().await,
+            Self::LeavingWatchers => trial.leaving_watchers().await,
+            Self::BusyLeader => trial.busy_leader().await,
+            Self::SmallMultis => trial.small_multis().await,
+            Self::FullLeader => trial.full_leader().await,
+            Self::ManyConnects => trial.many_connects().await,
+            Self::InterruptedElection => trial.interrupted_election().await,
+            Self::HungRead => trial.hung_read().await,
+            Self::StoppedLeader => trial.stopped_leader().await,
+            Self::EmptyDisks => trial.empty_disks().await,
+            Self::UnacknowledgedAnswers => trial.unacknowledged_answers().await,
+            Self::PrivateNames => trial.private_names().await,
         }
     }
 }
@@ -330,12 +399,40 @@ async fn connect(
     }
 }
 
+/// Sends a request, and returns the next delivery, which must be a reply.
+async fn ask(connection: &mut Connection, request: Request) -> Outcome<Reply> {
+    connection.send(0, request).await?;
+    next_reply(connection).await
+}
+
+async fn next_reply(connection: &mut Connection) -> Outcome<Reply> {
+    match connection.next().await {
+        Some(Delivery::Reply(reply)) => Ok(reply),
+        other => Err(format!("a client received {other:?} instead of a reply").into()),
+    }
+}
+
+/// Returns a request for a read without a watch.
+fn read_request(read: Read) -> Request {
+    Request::Read { read, level: ReadLevel::Session, watch: false }
+}
+
+/// Runs `work` while `load` runs, which ends only if it fails.
+async fn first_of(work: impl Future<Output = Outcome>, load: impl Future<Output = Outcome>) -> Outcome {
+    let (Either::Left((done, _)) | Either::Right((done, _))) = select(Box::pin(work), Box::pin(load)).await;
+    done
+}
+
 fn demand(holds: bool, otherwise: impl FnOnce() -> String) -> Outcome {
     if holds { Ok(()) } else { Err(otherwise().into()) }
 }
 
 fn is_serving(server: &SimServer) -> bool {
     server.status().is_some_and(|status| status.serving)
+}
+
+fn has_role(server: &SimServer, role: Role) -> bool {
+    server.status().is_some_and(|status| status.role == role)
 }
 
 fn epoch_of(server: &SimServer) -> Option<Epoch> {

@@ -1,0 +1,141 @@
+//! The kinds of stress in which some clients try to use all capacity of the leader.
+
+use std::future::IntoFuture as _;
+
+use futures::future::try_join_all;
+
+use quorate::client::Client;
+use quorate::peer::Request;
+use quorate::types::{
+    Acl, AclEntry, CreateMode, ErrorCode, ExpectedVersion, Identity, NumberedRequest, Permissions, RequestId,
+    RequestPath, Write,
+};
+
+use super::{ELECTION_TIME, Outcome, SMALL_WRITE_TIME, Trial, ask, connect, demand, first_of, next_reply};
+
+impl Trial<'_> {
+    pub(super) async fn busy_leader(&mut self) -> Outcome {
+        // A write visits all ancestors of its node.
+        let depth = self.between(85, 90);
+        self.flood_leader(depth, 1, 400).await
+    }
+
+    pub(super) async fn small_multis(&mut self) -> Outcome {
+        let operations = self.between(15, 18);
+        self.flood_leader(3, operations, 100).await
+    }
+
+    pub(super) async fn hidden_costs(&mut self) -> Outcome {
+        let (server, pairs) = (self.any_server().id(), self.between(700, 900));
+        // To find recursive watches, each server would hash all ancestors of this path: more than 100 MB.
+        let deep = format!("/{}", "n".repeat(self.between(50, 100))).repeat(self.between(2_000, 4_000));
+        // Each of these deletes would look at the changes of all operations before it.
+        let paths = (0..pairs).map(|number| RequestPath::from(format!("/{number}")));
+        let creates = paths.clone().map(|path| create(path, Acl::open()));
+        let scans = creates.chain(paths.map(|path| Write::DeleteTree { path, limit: 1 })).collect();
+        // Each check of this ACL would read all the zeros.
+        let network = format!("10.0.0.0/{}8", "0".repeat(self.between(100, 100_000)));
+        let entry = AclEntry { permissions: Permissions::ALL, identity: Identity::new("ip", &network) };
+        let client = self.client_of(server);
+        self.run_with_bystanders(SMALL_WRITE_TIME, async {
+            for (what, write, code) in [
+                ("a long and deep path", create(deep.into(), Acl::open()), ErrorCode::TooExpensive),
+                ("a multi of many recursive deletes", Write::Multi(scans), ErrorCode::TooExpensive),
+                (
+                    "a network with a long prefix",
+                    create("/net".into(), Acl::new([entry])),
+                    ErrorCode::InvalidAcl,
+                ),
+            ] {
+                let is_refused = client.write(write).await.is_err_and(|error| error.is(code));
+                demand(is_refused, || format!("{what} was not refused with {code:?}"))?;
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    pub(super) async fn full_leader(&mut self) -> Outcome {
+        let (writer, count) = (self.client_of(self.learner.id()), self.between(2, 10));
+        let servers: Vec<_> = (0..count).map(|_| self.any_server()).collect();
+        self.repeat_behind_other_writes().await?;
+        let writes = (0..100).map(|_| async {
+            loop {
+                match writer.set("/", "").await {
+                    Err(error) if !error.is(ErrorCode::Throttled) => return Err(error.into()),
+                    _ => {}
+                }
+            }
+        });
+        let writes = async { try_join_all(writes).await.map(|_: Vec<()>| ()) };
+        let sessions = async {
+            self.world.sleep(SMALL_WRITE_TIME).await;
+            let opens = try_join_all(servers.iter().map(|server| connect(server, None)));
+            self.with_timeout(ELECTION_TIME, "opening the sessions", opens).await?.map(drop)
+        };
+        first_of(sessions, writes).await?;
+        self.check_leader_stays()
+    }
+
+    pub(super) async fn many_connects(&mut self) -> Outcome {
+        let servers: Vec<_> = (0..self.between(10, 30)).map(|_| self.any_server()).collect();
+        let client = self.client_of(self.leader.id());
+        client.connected().await?;
+        let connects = servers.iter().map(|server| async {
+            loop {
+                connect(server, None).await?;
+            }
+        });
+        let connects = async { try_join_all(connects).await.map(|_: Vec<()>| ()) };
+        let write = async {
+            self.world.sleep(SMALL_WRITE_TIME).await;
+            self.with_timeout(ELECTION_TIME, "a write", client.set("/", "").into_future()).await??;
+            Ok(())
+        };
+        first_of(write, connects).await
+    }
+
+    /// Checks that a write that is sent again gets its first answer, although the leader refuses the writes before it.
+    async fn repeat_behind_other_writes(&mut self) -> Outcome {
+        let ((mut connection, _), others) =
+            (connect(&self.learner, None).await?, self.between(10, 50) as u64);
+        let (write, id) = (create("/once".into(), Acl::open()), RequestId::new(1));
+        let once = Request::Write {
+            write: write.clone(),
+            number: Some(NumberedRequest { id, acknowledged_below: id }),
+        };
+        // The random clients may fill the leader already.
+        let Ok(first) = ask(&mut connection, once.clone()).await?.result else { return Ok(()) };
+        for tag in 0..others {
+            connection.send(tag, Request::Write { write: write.clone(), number: None }).await?;
+        }
+        connection.send(others, once).await?;
+        for _ in 0..others {
+            next_reply(&mut connection).await?;
+        }
+        let second = next_reply(&mut connection).await?.result;
+        demand(second == Ok(first), || format!("a write that was executed is answered with {second:?}"))
+    }
+
+    /// Lets a few clients of the leader keep `lanes` multis each in flight, which are just too small to count as expensive.
+    async fn flood_leader(&mut self, depth: usize, operations: usize, lanes: usize) -> Outcome {
+        let clients: Vec<_> = (0..self.between(3, 4)).map(|_| self.client_of(self.leader.id())).collect();
+        let path =
+            &self.client_of(self.leader.id()).create("/d".repeat(depth), "").with_parents().await?.path;
+        let until = self.world.now() + SMALL_WRITE_TIME * 2;
+        let lane = async |client: &Client| {
+            while self.world.now() < until {
+                (0..operations)
+                    .fold(client.multi(), |multi, _| multi.set(path, "", ExpectedVersion::Any))
+                    .await?;
+            }
+            Ok(())
+        };
+        let lanes = clients.iter().flat_map(|client| (0..lanes).map(|_| lane(client)));
+        self.run_with_bystanders(SMALL_WRITE_TIME, async { try_join_all(lanes).await.map(drop) }).await
+    }
+}
+
+fn create(path: RequestPath, acl: Acl) -> Write {
+    Write::Create { path, data: None, acl, mode: CreateMode::PERSISTENT }
+}
