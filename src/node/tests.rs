@@ -1,5 +1,7 @@
+mod log;
 mod monitor;
 mod overload;
+mod shutdown;
 
 use std::future::Future as _;
 use std::sync::atomic::Ordering;

@@ -90,6 +90,8 @@
 //! transport must verify the sender of each frame: with certificates, as the TCP transport does, or with the authentication
 //! that your connections already have.
 
+#[cfg(test)]
+pub(crate) mod captured_log;
 pub mod conformance;
 mod hub;
 mod inbox;

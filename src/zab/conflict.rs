@@ -42,3 +42,13 @@ impl fmt::Display for Conflict {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn help_warns_that_the_data_may_be_the_only_copy() {
+        assert!(CONFLICT_HELP.contains("do not delete it: it may be the only copy"));
+    }
+}

@@ -68,6 +68,8 @@ fn scn_62_only_the_corrupted_server_halts_and_a_restart_repairs_it() {
         let why = cluster.halted.take().unwrap();
         assert!(matches!(why, Halt::Diverged { .. }), "{why:?}");
         assert!(why.to_string().contains("Restart this server"), "{why}");
+        assert!(why.to_string().contains("Never restore more than a minority"), "{why}");
+        assert!(!why.to_string().contains("empty"), "the data on the disk is intact: {why}");
         cluster.stop(wrong);
         cluster.run_until("another leads", |c| c.leader().is_some());
         cluster.await_serving();

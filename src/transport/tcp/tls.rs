@@ -202,3 +202,46 @@ fn certificates(what: &'static str, pem: &Bytes) -> Result<Vec<CertificateDer<'s
 fn unusable<E: std::fmt::Display>(what: &'static str) -> impl FnOnce(E) -> TransportError {
     move |error| TransportError::Tls { what, reason: error.to_string() }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use parking_lot::Mutex;
+    use rustls::server::{ClientHello, ResolvesServerCert};
+    use rustls::sign::CertifiedKey;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Records the name of the thread that handles a peer's first message, and ends the handshake.
+    #[derive(Debug, Default)]
+    struct ThreadName(Mutex<Option<String>>);
+
+    impl ResolvesServerCert for ThreadName {
+        fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+            *self.0.lock() = thread::current().name().map(str::to_owned);
+            None
+        }
+    }
+
+    #[tokio::test]
+    async fn handshake_with_a_peer_does_not_run_on_the_thread_of_its_caller() {
+        let name = Arc::new(ThreadName::default());
+        let server = ServerConfig::builder().with_no_client_auth().with_cert_resolver(name.clone());
+        let client =
+            ClientConfig::builder().with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+        let current = RwLock::new(Certificates {
+            config: TlsConfig { authorities: Bytes::new(), chain: Bytes::new(), key: Bytes::new() },
+            connector: Arc::new(client).into(),
+            acceptor: Arc::new(server).into(),
+        });
+        let tls = Tls { cluster: ClusterId::new(1), current, threads: HandshakeThreads::start().unwrap() };
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (incoming, _) = listener.accept().await.unwrap();
+        let (_, accepted) = tokio::join!(tls.connect(stream, ServerId::new(1)), tls.accept(incoming));
+        assert!(accepted.is_err());
+        assert_eq!(name.0.lock().as_deref(), Some("quorate-tls"));
+    }
+}

@@ -362,6 +362,7 @@ fn scn_67_a_directory_of_another_server_is_refused_untouched() {
         let before: Vec<_> = disk.files().iter().map(|name| disk.contents(name)).collect();
         let error = Driver::open_with(disk, options_of(server)).err().unwrap();
         assert!(matches!(&error, StorageError::WrongOwner { .. }), "{error}");
+        assert!(error.to_string().contains(&format!("belongs to server {} of", 3 - server)), "{error}");
         let after: Vec<_> = disk.files().iter().map(|name| disk.contents(name)).collect();
         assert_eq!(before, after);
     }
@@ -383,7 +384,9 @@ fn scn_67_a_segment_of_another_server_is_refused() {
 fn a_directory_is_opened_once_at_a_time() {
     let dir = TempDir::new();
     let first = FileStorage::open(&dir.0, options()).unwrap();
-    assert!(matches!(FileStorage::open(&dir.0, options()), Err(StorageError::Locked(_))));
+    let error = FileStorage::open(&dir.0, options()).err().unwrap();
+    assert!(matches!(error, StorageError::Locked(_)), "{error}");
+    assert!(error.to_string().contains("in use by another server"), "{error}");
     drop(first);
     drop(FileStorage::open(&dir.0, options()).unwrap());
 }

@@ -4,6 +4,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::*;
+use crate::transport::captured_log::CapturedLog;
 use crate::transport::tcp::accept::explain;
 use crate::transport::tcp::greeting::{ANSWER_LEN, GREETING_LEN, Greeting};
 use crate::transport::tcp::hello::{Hello, PROTOCOL, encode_answer};
@@ -148,6 +149,46 @@ async fn refusing_server_explains_how_the_lists_differ() {
         explained(Hello { to: THREE, ..HELLO }, ConnectionRefusal::WrongServer),
         "server 2 expects server 3 at this address; correct its list of servers"
     );
+}
+
+#[tokio::test]
+async fn repeated_refusal_of_a_server_is_logged_once() {
+    let log = CapturedLog::start();
+    let ports = Ports::of([ONE, TWO]);
+    let one = ports.start(ONE);
+    let (unknown, misdirected) = (Hello { from: THREE, ..HELLO }, Hello { to: THREE, ..HELLO });
+    for (hello, count) in [unknown, unknown, unknown, misdirected].into_iter().zip(1..) {
+        let mut stream = connect(&one).await;
+        stream.write_all(&hello.encode()).await.unwrap();
+        read_until_closed(stream).await;
+        wait_until(|| one.refused() == count).await;
+    }
+    // Refusals are logged in order, so no line for the unknown server follows this one.
+    wait_until(|| log.warnings("server 2 expects server 3") > 0).await;
+    assert_eq!(log.warnings("server 3 is not in this server's list"), 1);
+}
+
+#[tokio::test]
+async fn refused_server_waits_the_longest_pause_even_with_frames_to_send() {
+    let ports = Ports::of([ONE, TWO, THREE]);
+    let mut config = ports.config(ONE, Security::LoopbackOnly);
+    config.peers.clear();
+    let one = ports.start_with(config);
+    let mut config = ports.config(TWO, Security::LoopbackOnly);
+    (config.limits.retry_min, config.limits.retry_max) = (Duration::from_millis(1), NEVER);
+    let two = ports.start_with(config);
+    wait_for_links(&two, ONE, |link| matches!(link.error, Some(LinkError::Refused(_)))).await;
+    wait_until(|| one.refused() >= 2).await;
+    two.send(ONE, Lane::Urgent, frame(1));
+
+    // Server 3 closes each connection without a refusal. The attempts to reach it take the place of a clock.
+    let three = ports.listener(THREE);
+    three.set_nonblocking(true).unwrap();
+    let three = TcpListener::from_std(three).unwrap();
+    for _ in 0..16 {
+        drop(three.accept().await.unwrap());
+    }
+    assert_eq!(one.refused(), 2, "one attempt for each lane");
 }
 
 #[tokio::test]

@@ -94,7 +94,11 @@ async fn next(transport: &TcpTransport) -> (ServerId, u64) {
 
 /// Waits until `condition` holds for both links to `peer`.
 async fn wait_for_links(transport: &TcpTransport, peer: ServerId, condition: impl Fn(&LinkStatus) -> bool) {
-    while !transport.links().iter().filter(|link| link.peer == peer).all(&condition) {
+    wait_until(|| transport.links().iter().filter(|link| link.peer == peer).all(&condition)).await;
+}
+
+async fn wait_until(condition: impl Fn() -> bool) {
+    while !condition() {
         tokio::task::yield_now().await;
     }
 }
