@@ -162,6 +162,9 @@ async fn admin_page_shows_only_nodes_that_everybody_may_read() {
     let mut client = Client::connect(server.client).await;
     assert_eq!(client.create("/open", b"<script>alert(1)</script>").await, Some(0));
     assert_eq!(client.create("/closed", b"secret").await, Some(0));
+    for path in ["/open/shown", "/closed/hidden"] {
+        assert_eq!(client.create_watched_ephemeral(path).await, Some(0));
+    }
     assert_eq!(client.restrict_access("/closed").await, Some(0));
 
     let open = json(&server, "/api/tree?path=/open").await;
@@ -174,6 +177,10 @@ async fn admin_page_shows_only_nodes_that_everybody_may_read() {
     assert_ne!(server.get("/api/tree?path=no//path").await.0, 200);
     let root = json(&server, "/api/tree").await;
     assert_eq!(root["children"], serde_json::json!(["closed", "open", "zookeeper"]));
+    for list in ["/api/facts", "/commands/dump", "/commands/watches", "/commands/watches_by_path"] {
+        let (_, body) = server.get(list).await;
+        assert!(body.contains("/open/shown") && !body.contains("/closed/hidden"), "{list}: {body}");
+    }
 
     let (code, page) = server.get("/").await;
     assert_eq!(code, 200);

@@ -66,6 +66,13 @@ impl Client {
         Some(self.call(&RequestBody::Create(request)).await?.0)
     }
 
+    /// Creates an ephemeral node, and registers a watch on it.
+    pub(crate) async fn create_watched_ephemeral(&mut self, path: &str) -> Option<i32> {
+        let request = CreateRequest { path: path.into(), data: None, acl: Acl::open(), flags: 1 };
+        self.call(&RequestBody::Create(request)).await?;
+        Some(self.call(&RequestBody::GetData(ReadRequest { path: path.into(), watch: true })).await?.0)
+    }
+
     pub(crate) async fn set(&mut self, path: &str, data: &'static [u8]) -> Option<i32> {
         let request = SetDataRequest { path: path.into(), data: Some(Bytes::from_static(data)), version: -1 };
         Some(self.call(&RequestBody::SetData(request)).await?.0)

@@ -59,6 +59,7 @@ async fn server_that_joins_without_data_records_that_it_has_had_data() {
     servers[2].run();
     servers[2].until_get("/health/live", 200, "live\n").await;
     assert!(!file.exists(), "it has no data yet");
+    assert!(servers[2].log().contains("has no data, and does not vote"), "{}", servers[2].log());
     servers[..2].iter_mut().for_each(TestServer::run);
     wait_until("the file exists", || async { file.exists().then_some(()) }).await;
 }

@@ -124,7 +124,12 @@ impl TestServer {
 
     /// Runs the server in the foreground.
     pub(crate) fn run(&mut self) {
-        self.spawn(Command::new(PROGRAM));
+        self.run_with(&[]);
+    }
+
+    /// Like `run`, with options of the command `server`.
+    pub(crate) fn run_with(&mut self, options: &[&str]) {
+        self.spawn(Command::new(PROGRAM), options);
     }
 
     /// Like `run`, with a limit on open files. `files` are arguments of `ulimit`: `-S -n 64` is a limit that the server can raise, `-n 64` one
@@ -132,12 +137,13 @@ impl TestServer {
     pub(crate) fn run_limited(&mut self, files: &str) {
         let mut command = Command::new("sh");
         command.args(["-c", &format!("ulimit {files}; exec \"$0\" \"$@\""), PROGRAM]);
-        self.spawn(command);
+        self.spawn(command, &[]);
     }
 
-    fn spawn(&mut self, mut command: Command) {
+    fn spawn(&mut self, mut command: Command, options: &[&str]) {
         let log = fs::OpenOptions::new().create(true).append(true).open(self.data.join("log")).unwrap();
-        command.arg("server").arg(&self.file).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
+        command.arg("server").args(options).arg(&self.file);
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         self.child = Some(command.kill_on_drop(true).spawn().unwrap());
     }
 
@@ -145,6 +151,13 @@ impl TestServer {
     pub(crate) fn add(&self, lines: &str) {
         let text = fs::read_to_string(&self.file).unwrap();
         fs::write(&self.file, format!("{text}{lines}")).unwrap();
+    }
+
+    /// Returns the quorum port of server 1.
+    pub(crate) fn first_quorum_port(&self) -> u16 {
+        let text = fs::read_to_string(&self.file).unwrap();
+        let ports = text.lines().find_map(|line| line.strip_prefix("server.1=127.0.0.1:")).unwrap();
+        ports.split(':').next().unwrap().parse().unwrap()
     }
 
     pub(crate) fn signal(&self, signal: rustix::process::Signal) {

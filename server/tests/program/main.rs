@@ -15,6 +15,7 @@ mod dump;
 mod ensemble;
 mod harness;
 mod holders;
+mod load;
 mod members;
 mod process;
 mod refusals;

@@ -105,6 +105,7 @@ async fn damaged_data_stops_the_server_and_names_the_file() {
         log.contains("quorate: the server stopped: the storage failed:") && log.contains("control"),
         "{log}"
     );
+    assert!(log.contains("keep the file quorate.had-data in dataDir, or write db.autocreate=false"), "{log}");
 }
 
 #[tokio::test]
@@ -123,9 +124,11 @@ async fn standalone_server_without_its_data_starts_empty_only_on_request() {
     assert!(text.contains("check whether its disk is mounted"), "{text}");
     fs::remove_dir_all(&data).unwrap();
     fs::rename(&unmounted, &data).unwrap();
+    fs::write(server.data.join("initialize"), "").unwrap();
     server.run();
     let mut client = Client::connect(server.client).await;
     assert_eq!(client.set("/n", b"y").await, Some(0));
+    assert!(server.log().contains("initialize had no effect and was removed"), "{}", server.log());
     server.kill().await;
     fs::remove_dir_all(&data).unwrap();
     fs::write(server.data.join("initialize"), "").unwrap();

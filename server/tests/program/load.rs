@@ -1,0 +1,62 @@
+//! What protects a server from load: the limit of the log, the thread of the quorum, and the allocator.
+
+use futures::executor::block_on;
+use quorate_server::run::{Server, load};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::process::Command;
+use tokio::time::Instant;
+
+use super::harness::{PROGRAM, TempDir, TestServer};
+
+#[tokio::test]
+async fn garbage_on_the_quorum_port_causes_a_limited_number_of_log_lines() {
+    check_log_limit("human").await;
+}
+
+#[tokio::test]
+async fn garbage_on_the_quorum_port_causes_a_limited_number_of_json_lines() {
+    check_log_limit("json").await;
+}
+
+async fn check_log_limit(format: &str) {
+    const LINES_PER_MINUTE: u64 = 60;
+    let dir = TempDir::new();
+    let mut server = TestServer::three(&dir, "").swap_remove(0);
+    let port = server.first_quorum_port();
+    let started = Instant::now();
+    server.run_with(&["--log-format", format]);
+    server.until_get("/health/live", 200, "live\n").await;
+    for _ in 0..5 * LINES_PER_MINUTE {
+        let mut stream = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+        // The server closes the connection, possibly with a reset.
+        let _ = stream.write_all(b"GET / HTTP/1.1\r\n\r\n").await;
+        let _ = stream.read_to_end(&mut Vec::new()).await;
+    }
+    assert_eq!(server.terminate().await, Some(0));
+    // A slow machine needs more minutes, and may write more lines.
+    let minutes = started.elapsed().as_secs() / 60 + 1;
+    let log = server.log();
+    let lines = log.matches("refused a connection").count() as u64;
+    assert!((1..=minutes * LINES_PER_MINUTE).contains(&lines), "{lines} lines in {minutes} min");
+    assert!(minutes > 1 || log.contains("further ones are omitted"), "{log}");
+}
+
+#[test]
+fn node_does_not_run_on_the_threads_that_serve_clients() {
+    let dir = TempDir::new();
+    let file = TestServer::three(&dir, "").swap_remove(0).file;
+    let clients = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let server = clients.block_on(Server::start(load(&file).unwrap())).unwrap();
+    // This ends all tasks of the runtime.
+    drop(clients);
+    assert!(block_on(server.node().status()).is_ok());
+}
+
+/// The time at which memory returns to the system is up to the allocator. So this checks only which allocator is there.
+#[tokio::test]
+async fn program_uses_the_allocator_that_returns_memory() {
+    let output = Command::new(PROGRAM).arg("--version").env("MIMALLOC_VERBOSE", "1").output().await.unwrap();
+    let text = String::from_utf8(output.stderr).unwrap();
+    assert!(text.contains("mimalloc: "), "{text}");
+}
