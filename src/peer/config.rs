@@ -87,8 +87,8 @@ pub struct Limits {
     /// write until the client acknowledges it. Above this, new writes are refused with `Throttled`. The last accepted
     /// write may exceed it.
     pub answers_len: usize,
-    /// How many requests may wait at a leader before it refuses more with `Throttled`. Opening and closing sessions is
-    /// counted separately, with the same limit, but at least 64.
+    /// How many requests may wait at a leader before it refuses more with `Throttled`. Requests for new sessions are
+    /// counted separately. Their limit is an eighth of this, but at least 64.
     pub outstanding: usize,
     /// How many bytes of requests may wait at a leader before it refuses more with `Throttled`. The same limit applies to
     /// the writes that a server holds back behind syncs and linearizable reads, for all its clients together. If they

@@ -9,8 +9,8 @@ use super::super::Limits;
 /// A multi counts as one write for each operation, up to this many. Larger multis are expensive, and have a queue of their own.
 const MAX_COUNTED_OPERATIONS: usize = 40;
 
-/// How many proposals may always be outstanding that open or close sessions, however small `Limits::outstanding` is.
-const MIN_SESSION_CHANGES: usize = 64;
+/// The lowest limit for outstanding proposals that open sessions.
+const MIN_OPEN_LIMIT: usize = 64;
 
 /// Outstanding proposals. They are kept so that the leader need not decode what it encoded itself.
 #[derive(Debug)]
@@ -22,8 +22,8 @@ pub(super) struct Proposals {
     own: Load,
     /// The load of the other servers.
     forwarded: Load,
-    /// How many proposals open or close a session. They have their own limit, so that writes cannot keep new clients out,
-    /// and clients that reconnect cannot delay writes.
+    /// How many proposals open or close a session. They have their own limit, so that they and the
+    /// writes cannot keep each other out.
     session_changes: usize,
 }
 
@@ -79,15 +79,24 @@ impl Proposals {
             || self.load().bytes >= limits.outstanding_len
     }
 
-    /// Returns whether another session may be opened or closed.
-    pub(super) fn has_room_for_session(&self, limits: &Limits) -> bool {
-        self.session_changes < limits.outstanding.max(MIN_SESSION_CHANGES)
+    /// Returns whether another session may be opened.
+    pub(super) fn has_room_to_open(&self, limits: &Limits) -> bool {
+        self.session_changes < open_limit(limits)
+    }
+
+    /// Returns whether another session may be closed. The limit is higher, so that new sessions cannot keep dead ones alive.
+    pub(super) fn has_room_to_close(&self, limits: &Limits) -> bool {
+        self.session_changes < 2 * open_limit(limits)
     }
 
     fn side_mut(&mut self, transaction: &Transaction) -> &mut Load {
         let is_forwarded = transaction.origin.is_some_and(|origin| origin.server != self.leader);
         if is_forwarded { &mut self.forwarded } else { &mut self.own }
     }
+}
+
+fn open_limit(limits: &Limits) -> usize {
+    (limits.outstanding / 8).max(MIN_OPEN_LIMIT)
 }
 
 fn writes_in(transaction: &Transaction) -> usize {

@@ -11,7 +11,7 @@ use super::super::{CloseReason, PeerEvent, read_only};
 use super::Leader;
 
 /// Sessions with at most this many ephemerals, and at most `Limits::deletions_per_step`, are closed as soon as their
-/// client asks for it. Others wait for the next batch.
+/// client asks for it, if there is capacity. Others wait for the next batch.
 const FEW_EPHEMERALS: usize = 16;
 
 /// The pause between two batches of expired sessions.
@@ -22,7 +22,7 @@ impl Leader {
     pub(super) fn open_session(&mut self, core: &mut Core, origin: Origin, timeout_millis: u32) -> bool {
         let Some(zxid) = core.zab.next_zxid() else { return false };
         let limits = &core.config.limits;
-        if !self.proposed.has_room_for_session(limits) || self.sessions.len(&core.state) >= limits.sessions {
+        if !self.proposed.has_room_to_open(limits) || self.sessions.len(&core.state) >= limits.sessions {
             return false;
         }
         let timing = &core.config.timing;
@@ -110,7 +110,7 @@ impl Leader {
         }
         self.sessions.close(session);
         let few = FEW_EPHEMERALS.min(core.config.limits.deletions_per_step);
-        if core.state.tree.has_at_most_ephemerals(session, few) {
+        if core.state.tree.has_at_most_ephemerals(session, few) && self.has_capacity_to_close(core) {
             self.close_session(core, session, Some(origin), few);
         } else {
             self.sessions.close_later(core.now.time, session, Some(origin));
@@ -175,9 +175,7 @@ impl Leader {
     }
 
     fn has_capacity_to_close(&self, core: &Core) -> bool {
-        self.has_epoch(core)
-            && self.available_zxid(core).is_some()
-            && self.proposed.has_room_for_session(&core.config.limits)
+        self.has_epoch(core) && self.proposed.has_room_to_close(&core.config.limits)
     }
 
     /// Proposes the end of a closing session (SCN-54). If the session has more than `limit` ephemerals, proposes only

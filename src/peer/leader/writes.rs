@@ -5,7 +5,7 @@ use crate::types::{ErrorCode, Origin, ServerId, Txn};
 
 use super::super::core::Core;
 use super::super::leader_messages::ForwardedWrite;
-use super::super::size::check_write_size;
+use super::super::size::{MIN_EXPENSIVE, check_write_size};
 use super::Leader;
 use super::members::check_protected;
 
@@ -46,13 +46,17 @@ impl Leader {
             Txn::Repeated
         } else {
             let (tree, visits) = (&core.state.tree, core.state.tree.visits());
-            let cost = cost_of(&write).min(core.config.limits.request_work);
+            let estimate = cost_of(&write);
+            let cost = estimate.min(core.config.limits.request_work);
             core.work_done += cost;
             // The client's server has already checked the size, unless it is faulty.
             let prepared = check_write_size(&write, &caller.identities)
                 .and_then(|_| check_protected(core, &caller, &write))
                 .and_then(|()| tree.prepare(&mut self.outstanding, &caller, zxid, core.now.wall, &write));
-            self.expensive.proposed(core.now.time, zxid, &write, cost.max(tree.visits() - visits));
+            // A write that bypasses the queue must not use its capacity. Otherwise the writes in the queue could wait forever.
+            if estimate >= MIN_EXPENSIVE {
+                self.expensive.proposed(core.now.time, zxid, &write, cost.max(tree.visits() - visits));
+            }
             prepared.unwrap_or_else(Txn::Refused)
         };
         self.propose(core, zxid, session, Some(Origin { server: from, client, number }), request, txn);

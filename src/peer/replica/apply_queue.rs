@@ -40,7 +40,7 @@ impl ApplyQueue {
         !self.held.is_empty()
     }
 
-    /// Returns whether more is held than a leader would accept as outstanding.
+    /// Returns whether more is held than the limits for outstanding writes allow.
     pub(in super::super) fn exceeds_limits(&self, limits: &Limits) -> bool {
         self.held.len() > limits.outstanding || self.held_len > limits.outstanding_len
     }

@@ -148,6 +148,43 @@ fn clients_of_a_follower_leave_capacity_for_those_of_the_leader() {
 }
 
 #[test]
+fn new_sessions_have_their_own_limit_and_leave_room_to_write_and_to_close() {
+    let mut cluster = Cluster::new(3).tuned(|config| config.limits.outstanding = 1).run();
+    let leader = cluster.leader().unwrap();
+    let (writer, closer) = (cluster.connect(leader), cluster.connect(leader));
+    cluster.disk_latency = Duration::from_millis(100);
+    let new: Vec<_> = (0..70).map(|_| cluster.begin_connect(leader, None)).collect();
+    let logged = |cluster: &Cluster| cluster.peer(leader).core.zab.tip().counter();
+    let before = logged(&cluster);
+    assert!(cluster.peer(leader).accepts_writes());
+    cluster.send(writer, write(set("/", "x")));
+    cluster.send(closer, Request::CloseSession);
+    assert_eq!(logged(&cluster), before + 2);
+    cluster.run_for(Duration::from_millis(300));
+    assert_eq!(new.iter().filter(|client| cluster.clients[client].connected.is_some()).count(), 64);
+}
+
+#[test]
+fn cheap_writes_that_visit_many_nodes_do_not_hold_back_an_expensive_one() {
+    let mut cluster = cluster();
+    let leader = cluster.leader().unwrap();
+    let (busy, other) = (cluster.connect(leader), cluster.connect(leader));
+    let parents: Vec<_> = (0..10).map(|number| format!("/{}{number}", "p".repeat(30_000))).collect();
+    for parent in &parents {
+        cluster.create(busy, parent, CreateMode::PERSISTENT);
+    }
+    cluster.disk_latency = Duration::from_millis(100);
+    // The leader reads each long path twice: to find the parent, and to find the child.
+    for parent in &parents {
+        let (path, mode) = (format!("{parent}/child").into(), CreateMode::PERSISTENT);
+        cluster.send(busy, write(Write::Create { path, data: None, acl: Acl::open(), mode }));
+    }
+    let before = cluster.peer(leader).core.zab.tip();
+    cluster.send(other, write(Write::Multi(vec![set("/", "x"); 80])));
+    assert!(cluster.peer(leader).core.zab.tip() > before);
+}
+
+#[test]
 fn writes_that_fill_the_leader_leave_room_for_a_new_session() {
     let mut cluster = Cluster::new(3).tuned(|config| config.limits.outstanding = 1).run();
     let leader = cluster.leader().unwrap();
