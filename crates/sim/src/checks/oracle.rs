@@ -4,7 +4,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use quorate::peer::{Answer, Input, Limits, Output, ReadLevel, Reply, Request, Status, WatchRequest};
-use quorate::types::{Caller, ClientId, ServerId, SessionId, Time, WatchEvent, Write, WriteResult, Zxid};
+use quorate::types::{
+    Caller, ClientId, ErrorCode, ReadResult, ServerId, SessionId, Time, WatchEvent, Write, WriteResult, Zxid,
+};
 
 use crate::Failure;
 use crate::checks::coverage::Coverage;
@@ -329,6 +331,10 @@ impl Replica {
                 let same = match (&reply.result, &found) {
                     (Ok(Answer::Found(shown)), Ok(found)) => shown == found,
                     (Err(refusal), Err(code)) => refusal.code == *code,
+                    (Err(refusal), Ok(ReadResult::Ephemerals(paths))) => {
+                        let len: usize = paths.iter().map(|path| path.as_str().len()).sum();
+                        refusal.code == ErrorCode::TooExpensive && len > LONG_LIST
+                    }
                     _ => false,
                 };
                 if !same {
@@ -406,14 +412,17 @@ const fn asks_for_latest(request: &Request) -> bool {
     matches!(request, Request::Sync | Request::Read { level: ReadLevel::Linearizable, .. })
 }
 
+/// A server may refuse a list of ephemerals whose paths have more bytes than this, depending on its limits.
+const LONG_LIST: usize = 1 << 20;
+
 /// The error codes of refusals that come from the server itself, not from the tree.
-const SERVER_REFUSALS: [quorate::types::ErrorCode; 6] = [
-    quorate::types::ErrorCode::SessionExpired,
-    quorate::types::ErrorCode::SessionMoved,
-    quorate::types::ErrorCode::Throttled,
-    quorate::types::ErrorCode::TooManyWatches,
-    quorate::types::ErrorCode::DiskFull,
-    quorate::types::ErrorCode::NotReadOnly,
+const SERVER_REFUSALS: [ErrorCode; 6] = [
+    ErrorCode::SessionExpired,
+    ErrorCode::SessionMoved,
+    ErrorCode::Throttled,
+    ErrorCode::TooManyWatches,
+    ErrorCode::DiskFull,
+    ErrorCode::NotReadOnly,
 ];
 
 /// Checks that an acknowledged write is committed at its zxid, for this session, and with the result that the client
@@ -445,7 +454,7 @@ fn check_write(
             );
             Err(("WritesHistory", what))
         }
-        (Err(received), _) if received.code == quorate::types::ErrorCode::AnswerForgotten => Err((
+        (Err(received), _) if received.code == ErrorCode::AnswerForgotten => Err((
             "AnswerKept",
             format!(
                 "the answer to {write:?} of session {session} was forgotten before its client received it"

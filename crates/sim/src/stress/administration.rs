@@ -4,7 +4,7 @@ use std::future::IntoFuture as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::peer::{Detail, NodeCopy, StateBuilder, Timing};
+use quorate::peer::{Detail, NodeCopy, Role, StateBuilder, Timing};
 use quorate::storage::Storage;
 use quorate::types::{
     Acl, AclEntry, EnsembleId, EntryId, Epoch, Identity, LeadershipId, Lifetime, LogOp, Membership,
@@ -12,8 +12,8 @@ use quorate::types::{
 };
 
 use super::{
-    ELECTION_TIME, Outcome, RETURN_TIME, SMALL_WRITE_TIME, START_TIME, Trial, demand, epoch_of, is_serving,
-    wait_until,
+    ELECTION_TIME, Outcome, RETURN_TIME, SMALL_WRITE_TIME, START_TIME, Trial, demand, epoch_of, has_role,
+    is_serving, wait_until,
 };
 use crate::{CoveragePoint, Fault, SimServer};
 
@@ -67,14 +67,18 @@ impl Trial<'_> {
         let (server, parent) = (self.any_server(), "/closed".repeat(self.between(1, 3)));
         let (client, secret) = (self.client_of(server.id()), format!("{parent}/secret"));
         client.create(&secret, "").ephemeral().with_parents().await?;
+        client.create("/open", "").ephemeral().await?;
         let _watch = client.watch(&secret).await?;
         let entry =
             AclEntry { permissions: Permissions::ALL, identity: Identity::new("digest", "owner:hash") };
         client.set_acl("/closed", Acl::new([entry])).await?;
         let lists = server.node().ok_or("the server does not run")?.inspect(Detail::PublicLists).await?;
         let ephemerals = lists.sessions.iter().flat_map(|session| &session.ephemerals);
-        let mut paths = ephemerals.chain(lists.watches.iter().flat_map(|client| &client.paths));
-        demand(paths.all(|path| path.as_str() != secret), || format!("a public list shows {secret}"))
+        let watched = lists.watches.iter().flat_map(|client| &client.paths);
+        let paths: Vec<_> = ephemerals.chain(watched).map(ZnodePath::as_str).collect();
+        demand(paths.contains(&"/open") && !paths.contains(&&*secret), || {
+            format!("the public lists show {paths:?}")
+        })
     }
 
     pub(super) async fn older_directory(&mut self) -> Outcome {
@@ -123,11 +127,13 @@ impl Trial<'_> {
         };
         self.client_of(self.leader.id()).create("/own", "").await?;
         if self.rng.chance(1, 2) {
-            // The ensemble has newer members than the stranger, who must not adopt them.
+            // The ensemble has newer members than the stranger, which must not adopt them.
             let others =
                 self.world.servers().into_iter().map(|server| server.id()).filter(|id| *id != stranger.id());
             self.world.apply(Fault::ChangeMembers(others.map(|id| 1 << id.number()).sum()));
+            let observes = || has_role(&stranger, Role::Observing) && is_serving(&stranger);
             self.world.sleep(RETURN_TIME).await;
+            wait_until(self.world, "the members to change", RETURN_TIME, observes).await?;
         }
         let storage = self.replace_data(&stranger, epoch, []).await?;
         storage.write(WriteBatch { ops: vec![LogOp::Membership(membership)] }).await?;

@@ -104,8 +104,11 @@ impl Trial<'_> {
             write: write.clone(),
             number: Some(NumberedRequest { id, acknowledged_below: id }),
         };
-        // The random clients may fill the leader already.
-        let Ok(first) = ask(&mut connection, once.clone()).await?.result else { return Ok(()) };
+        let first = match ask(&mut connection, once.clone()).await?.result {
+            // The random clients fill the leader already.
+            Err(refusal) if refusal.code == ErrorCode::Throttled => return Ok(()),
+            first => first?,
+        };
         for tag in 0..others {
             connection.send(tag, Request::Write { write: write.clone(), number: None }).await?;
         }

@@ -115,10 +115,14 @@ impl Trial<'_> {
         let path = client.create("/victim", "data").await?.path.to_string();
         self.await_caught_up(&damaged).await?;
         let faults = [MemoryFault::Digest, MemoryFault::Data(path.clone()), MemoryFault::Transaction(path)];
-        self.world.flip_memory(damaged.id(), pick(&mut self.rng, &faults).ok_or("there is no fault")?);
+        let (fault, writes) = match self.world.inner().config.limits.snapshot_every {
+            every @ ..100 => (pick(&mut self.rng, &faults).ok_or("there is no fault")?, 2 * every),
+            _ => (MemoryFault::Digest, 1),
+        };
+        self.world.flip_memory(damaged.id(), fault);
         // States are compared only after a change, and wrong data is found only by a snapshot. `NodeRuns` fails if another
         // server stops, and `ReplicaEquality` if the fault survives the restart.
-        for _ in 0..2 * self.world.inner().config.limits.snapshot_every {
+        for _ in 0..writes {
             self.with_timeout(RETURN_TIME, "a write", client.set("/", "").into_future()).await??;
         }
         wait_until(self.world, "the damaged server to stop", RETURN_TIME, || !damaged.is_running()).await?;

@@ -42,7 +42,9 @@ impl Trial<'_> {
             if let Err(refusal) =
                 ask(&mut connection, Request::Write { write: write.clone(), number }).await?.result
             {
-                return demand(refusal.code == ErrorCode::Throttled, || refusal.to_string());
+                let is_due =
+                    refusal.code == ErrorCode::Throttled && 2 * len as u64 * id.number() >= limit as u64;
+                return demand(is_due, || format!("write {} was refused: {refusal}", id.number()));
             }
         }
         Err(format!("the servers keep more than {limit} bytes of answers for one client").into())

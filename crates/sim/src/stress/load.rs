@@ -82,8 +82,9 @@ impl Trial<'_> {
                 return Ok(client.close().await?);
             }
             process.kill();
-            self.world.sleep(session_timeout * 2).await;
-            Ok(())
+            self.world.sleep(session_timeout + RETURN_TIME).await;
+            let left = self.world.client().exists("/many").await?.map_or(0, |stat| stat.num_children);
+            demand(left == 0, || format!("{left} ephemerals of a dead client are left"))
         })
         .await
     }

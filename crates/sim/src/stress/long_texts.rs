@@ -20,7 +20,7 @@ impl Trial<'_> {
         }
         let exists = read_request(Read::Exists { path: RequestPath::from(parent) });
         self.run_with_bystanders(SMALL_WRITE_TIME, async {
-            match client.read(Read::Ephemerals { prefix: "/other".into() }).await {
+            match client.read(Read::Ephemerals { prefix: "/".into() }).await {
                 Err(error) if !error.is(ErrorCode::TooExpensive) => return Err(error.into()),
                 _ => {}
             }

@@ -105,7 +105,7 @@ pub enum Stress {
     SmallMultis,
     /// Writes use all proposals that may be outstanding. New sessions and repeated writes are not refused.
     FullLeader,
-    /// Clients open sessions without pause, more than proposals may be outstanding. Writes are neither refused nor delayed.
+    /// Clients open sessions without pause, more than proposals may be outstanding. A write still succeeds.
     ManyConnects,
     /// The winner of an election fails before it has started its epoch. The others do not wait for it.
     InterruptedElection,
@@ -117,7 +117,7 @@ pub enum Stress {
     EmptyDisks,
     /// A client writes without acknowledging any answer. It is refused before the servers keep too many.
     UnacknowledgedAnswers,
-    /// An onlooker lists the sessions and watches of a server. It sees no name that an ACL hides.
+    /// The sessions and watches of a server are listed for the public. The lists show no name that an ACL hides.
     PrivateNames,
 }
 
@@ -176,7 +176,7 @@ impl Stress {
                 limits.outstanding = 1 << rng.below(3);
                 *disk_latency = Latency::fixed(Duration::from_millis(10));
             }
-            Self::FlippedBit => limits.snapshot_every = 1 << rng.below(4),
+            Self::FlippedBit if rng.chance(2, 3) => limits.snapshot_every = 1 << rng.below(4),
             Self::UnacknowledgedAnswers => limits.answers_len = 4_096 << rng.below(4),
             Self::InterruptedElection | Self::StoppedLeader => {
                 (timing.sync_limit, timing.init_limit) = (25, 50);

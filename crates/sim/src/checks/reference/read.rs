@@ -7,12 +7,9 @@ use quorate::types::{
 
 use super::tree::{ReferenceNode, ReferenceTree};
 
-/// A server may refuse to list ephemerals whose paths have more bytes than this, depending on its limits.
-const LONG_LIST: usize = 1 << 20;
-
 impl ReferenceTree {
     /// Returns what a server whose last transaction is `zxid` must show to `caller`. `None` for the usage of quotas,
-    /// which every server counts by itself, and for a [`LONG_LIST`].
+    /// which every server counts by itself.
     pub(super) fn read(
         &self,
         caller: &Caller,
@@ -56,11 +53,8 @@ impl ReferenceTree {
                 })
             }
             Read::Ephemerals { prefix } => {
-                let paths = self.ephemerals_at(caller.session, zxid);
-                if paths.iter().map(|path| path.len()).sum::<usize>() > LONG_LIST {
-                    return None;
-                }
-                let paths = paths.into_iter().filter(|path| path.starts_with(prefix.as_str()));
+                let paths = self.ephemerals_at(caller.session, zxid).into_iter();
+                let paths = paths.filter(|path| path.starts_with(prefix.as_str()));
                 Ok(ReadResult::Ephemerals(paths.filter_map(|path| path.parse().ok()).collect()))
             }
             Read::CountDescendants { path } => self
