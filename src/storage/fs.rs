@@ -77,6 +77,9 @@ pub trait File: Send + Sync {
     /// Logs and snapshots would otherwise fill the page cache at the speed of the disk. They would displace the files of
     /// other programs, and count as used memory in a container. By default this does nothing.
     fn evict(&self, _len: u64) {}
+
+    /// Hints that the whole file will be read soon. A cache can start to load it. By default this does nothing.
+    fn prefetch(&self) {}
 }
 
 /// The lock of a directory. Dropping it unlocks the directory.
@@ -224,6 +227,21 @@ impl File for OsFile {
             && let Err(error) = rustix::fs::fadvise(&self.0, 0, Some(len), rustix::fs::Advice::DontNeed)
         {
             tracing::debug!(%error, "a file stays in the page cache");
+        }
+    }
+
+    #[cfg(target_os = "linux")]
+    fn prefetch(&self) {
+        // Linux loads at most the device's read-ahead for each call, which is usually this many bytes.
+        const PIECE_LEN: u32 = 128 << 10;
+        let advise = |offset| {
+            let len = std::num::NonZeroU64::new(PIECE_LEN.into());
+            Ok(rustix::fs::fadvise(&self.0, offset, len, rustix::fs::Advice::WillNeed)?)
+        };
+        if let Err(error) =
+            self.len().and_then(|len| (0..len).step_by(PIECE_LEN as usize).try_for_each(advise))
+        {
+            tracing::debug!(%error, "a file is not loaded ahead of its use");
         }
     }
 }

@@ -442,6 +442,8 @@ def restart(ensemble, _victim, options):
     others = [port for n, port in enumerate(ensemble.clients) if n != victim]
     for what, clients, size, window in [("100 B", 30, 100, 256), ("100 kB", options.connections, LARGE, 40)]:
         load = Load(others, clients, clients, size, window)
+        # By then the log has its full length, and all of it is read at a start.
+        time.sleep(20)
         before = load.rate(10)
         ensemble.stop(victim)
         ensemble.start(victim)

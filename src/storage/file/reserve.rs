@@ -183,6 +183,10 @@ impl File for ReservedFile {
     fn evict(&self, len: u64) {
         self.file.evict(len);
     }
+
+    fn prefetch(&self) {
+        self.file.prefetch();
+    }
 }
 
 fn is_snapshot(name: &str) -> bool {

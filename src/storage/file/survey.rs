@@ -75,6 +75,10 @@ pub(super) fn survey(
         let name = segment_name(*number);
         let to_error = io_error(|| format!("reading {}", fs.display(&name)));
         let file: Arc<dyn File> = fs.open(&name).map_err(&to_error)?.into();
+        // The disk loads the next segment while this one is checked. If it cannot be opened, the next iteration fails.
+        if let Some(Ok(next)) = numbers.get(index + 1).map(|next| fs.open(&segment_name(*next))) {
+            next.prefetch();
+        }
         let mut header = [0; SEGMENT_HEADER_LEN as usize];
         file.read_at(0, &mut header).map_err(&to_error)?;
         let header = SegmentHeader::decode(&header);

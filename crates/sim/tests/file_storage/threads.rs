@@ -122,6 +122,8 @@ struct HangingDisk {
     read: Arc<AtomicU64>,
     /// The longest part of a file that was evicted from the cache, in bytes.
     evicted: Arc<AtomicU64>,
+    /// How many files were prefetched.
+    prefetched: Arc<AtomicUsize>,
 }
 
 impl HangingDisk {
@@ -134,6 +136,7 @@ impl HangingDisk {
             shrunk: Arc::default(),
             read: Arc::default(),
             evicted: Arc::default(),
+            prefetched: Arc::default(),
         }
     }
 
@@ -220,6 +223,21 @@ impl File for HangingFile {
     fn evict(&self, len: u64) {
         self.1.evicted.fetch_max(len, Ordering::Relaxed);
     }
+
+    fn prefetch(&self) {
+        self.1.prefetched.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+#[test]
+fn recovery_prefetches_every_segment_after_the_first() {
+    let disk = HangingDisk::new();
+    disk.storage(options()).append(entries(1, 1..=30, 500)).unwrap();
+    let segments = disk.disk.files().iter().filter(|name| name.starts_with("log-")).count();
+    assert!(segments > 2, "{segments}");
+    let storage = FileStorage::open_on(Arc::new(disk.clone()), options()).unwrap();
+    block_on(storage.recover()).unwrap();
+    assert_eq!(disk.prefetched.load(Ordering::Relaxed), segments - 1);
 }
 
 #[test]
