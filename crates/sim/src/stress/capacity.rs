@@ -15,8 +15,8 @@ use super::{ELECTION_TIME, Outcome, SMALL_WRITE_TIME, Trial, ask, connect, deman
 
 impl Trial<'_> {
     pub(super) async fn busy_leader(&mut self) -> Outcome {
-        // A write visits all ancestors of its node.
-        let depth = self.between(85, 90);
+        // A write visits all ancestors of its node. At these depths, the leader never runs out of entries to apply.
+        let depth = self.between(50, 60);
         self.flood_leader(depth, 1, 400).await
     }
 

@@ -3,6 +3,7 @@
 use std::future::IntoFuture as _;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::future::{join, try_join, try_join_all};
 
 use quorate::client::{Client, ClientOptions};
@@ -151,19 +152,18 @@ impl Trial<'_> {
     }
 
     pub(super) async fn broken_connection(&mut self) -> Outcome {
-        let (count, process) = (self.between(10, 300), self.world.process());
-        let pauses: Vec<_> = (0..5).map(|_| Duration::from_micros(self.rng.below(20_000))).collect();
+        let process = self.world.process();
         let client = process.client();
-        client.create("/many", "").await?;
-        let creates = (0..count).map(|number| client.create(format!("/many/{number}"), "").into_future());
-        let breaks = async {
-            for pause in pauses {
-                self.world.sleep(pause).await;
-                process.disconnect();
-            }
-        };
-        // A create that was executed twice would fail, because its node exists.
-        self.with_timeout(RETURN_TIME, "the writes", join(try_join_all(creates), breaks)).await?.0?;
+        for round in 0..10 {
+            let parent = client.create(format!("/{round}"), "").await?.path;
+            let creates = (0..self.between(10, 100))
+                .map(|number| client.create(format!("{parent}/{number}"), "").into_future());
+            // The answers are in flight only briefly, and the latencies differ widely between worlds.
+            let pause = Duration::from_micros(self.rng.below(20_000) >> self.rng.below(5));
+            let breaks = self.world.sleep(pause).map(|()| process.disconnect());
+            // A create that was executed twice would fail, because its node exists.
+            self.with_timeout(RETURN_TIME, "the writes", join(try_join_all(creates), breaks)).await?.0?;
+        }
         Ok(())
     }
 

@@ -170,7 +170,7 @@ impl Stress {
                 (limits.events_per_transaction, *work_time) = (8_000, Duration::from_micros(3))
             }
             Self::LeavingWatchers => *work_time = Duration::from_micros(20 + rng.below(10)),
-            Self::BusyLeader => (limits.outstanding, *work_time) = (6_000, Duration::from_nanos(600)),
+            Self::BusyLeader => (limits.outstanding, *work_time) = (8_000, Duration::from_nanos(800)),
             Self::SmallMultis => (limits.outstanding, *work_time) = (1_024, Duration::from_micros(6)),
             Self::FullLeader | Self::ManyConnects => {
                 limits.outstanding = 1 << rng.below(3);
