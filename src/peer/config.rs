@@ -145,7 +145,7 @@ impl Default for Limits {
             request_work: 30_000,
             requests_per_client: 1024,
             answers_len: 1 << 20,
-            outstanding: 100_000,
+            outstanding: 32_768,
             outstanding_len: 64 << 20,
             sessions: 1_000_000,
             answer_work: 4_000,

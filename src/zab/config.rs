@@ -68,3 +68,9 @@ impl ZabConfig {
         self.max_in_flight().saturating_mul(16)
     }
 }
+
+/// Returns whether a server that lags by these entries keeps its clients waiting noticeably. Long entries take longer to
+/// apply, so fewer of them suffice.
+pub(super) const fn is_long_lag(entries: usize, bytes: usize) -> bool {
+    entries > 2_048 || (entries > 256 && bytes > 1 << 20)
+}

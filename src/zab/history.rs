@@ -235,6 +235,11 @@ impl History {
         self.delivered < self.deliverable
     }
 
+    /// Returns how many entries are ready to be delivered.
+    pub(super) const fn deliverable_count(&self) -> usize {
+        self.deliverable.saturating_sub(self.delivered)
+    }
+
     /// Returns the size of the entries that are not delivered yet, in bytes.
     pub(super) const fn undelivered_size(&self) -> usize {
         self.size - self.delivered_size

@@ -221,9 +221,9 @@ pub(super) fn request_size(payload: &Bytes) -> usize {
     payload.len() + 32
 }
 
-/// How many bytes of a learner's requests may wait for the leader. That is about 2,500 small writes. With more, none
+/// How many bytes of a learner's requests may wait for the leader. That is about 1,300 small writes. With more, none
 /// would be executed sooner, and a client with a single write would wait behind all of them.
-pub(super) const REQUEST_WINDOW: u64 = 256 << 10;
+pub(super) const REQUEST_WINDOW: u64 = 128 << 10;
 
 /// How long a server waits for others. Leader and learner report these timeouts to each other. A learner uses the
 /// longer ones; a leader uses the longer `init`, and its own `sync`. So a slow disk does not break their link.

@@ -445,9 +445,9 @@ impl Zab {
         }
     }
 
-    /// Returns whether a returning follower still lacks entries that were not sent to it. It catches up sooner if less
-    /// is proposed in the meantime. Under full load it may never catch up, unless its disk is faster than those of the
-    /// others. Leader only.
+    /// Returns whether a follower lags far behind the commits, or has returned and still lacks entries that were not sent
+    /// to it. It catches up sooner if less is proposed in the meantime. Under full load it may never catch up, unless it
+    /// is faster than the others. Leader only.
     #[must_use]
     pub fn has_follower_behind(&self) -> bool {
         match &self.role {

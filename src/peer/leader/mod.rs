@@ -223,7 +223,7 @@ impl Leader {
     /// even if the other side has used all of it, so that neither starves the other. Together they stay below twice the
     /// share.
     ///
-    /// While a follower catches up, the share is much smaller. That leaves the disks time for the follower.
+    /// While a follower is behind, the share is much smaller. That gives it time to catch up.
     pub(super) fn has_capacity(&self, core: &Core, own: bool) -> bool {
         let limits = &core.config.limits;
         let fills = |load: Load, share: usize| {

@@ -1,14 +1,19 @@
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use crate::types::{DiskId, Epoch, Lineage, Membership, ServerId, Time, VersionRange, Zxid, pop_front_if};
 
+use super::super::config::is_long_lag;
 use super::super::conflict::Conflict;
 use super::super::core::Core;
 use super::super::link::LinkEnd;
 use super::super::message::{Body, Join, REQUEST_WINDOW, Timeouts, request_size};
 use super::super::output::ZabOutput;
+
+/// How long a learner that lags may make no progress before the leader stops slowing down for it.
+const MAX_LAG_PAUSE: Duration = Duration::from_millis(500);
 
 /// A leader's view of one learner: the link to it, its progress, and what is in flight to it.
 #[derive(Clone, Hash, Debug)]
@@ -280,6 +285,16 @@ impl LearnerLink {
     /// Returns whether more may be sent before an acknowledgement arrives.
     pub(super) const fn can_send(&self, limit: usize) -> bool {
         self.in_flight_bytes < limit
+    }
+
+    /// Returns whether the learner is synced, but has not acknowledged many committed entries. A
+    /// learner that makes no progress does not count, because slowing down would not help it.
+    pub(super) fn lags(&self, core: &Core) -> bool {
+        let committed = core.history.committed();
+        let acked = if self.acked.epoch() < committed.epoch() { 0 } else { self.acked.counter() };
+        self.up_to_date
+            && core.now < self.progress + MAX_LAG_PAUSE
+            && is_long_lag(committed.counter().saturating_sub(acked) as usize, self.in_flight_bytes)
     }
 
     /// Returns whether the learner owes an answer: it has not acknowledged everything that was sent to it.

@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use crate::types::{Epoch, ServerId, SnapshotChunk, Time, Zxid, pop_front_if};
 
+use super::config::is_long_lag;
 use super::core::Core;
 use super::leader::kind;
 use super::link::{Admission, LinkEnd};
@@ -285,12 +286,13 @@ impl Learner {
     /// Processes all inputs since the last call, and produces the outputs that follow.
     pub(super) fn flush(&mut self, core: &mut Core) {
         self.save_next_chunk(core);
+        let may_acknowledge = self.may_acknowledge(core);
         let Some(link) = &mut self.link else { return };
         let streaming = matches!(
             self.phase,
             LearnerPhase::CatchingUp | LearnerPhase::Entering { .. } | LearnerPhase::Entered
         );
-        if streaming && core.history.durable() > self.acked && !has_long_backlog(core) {
+        if streaming && may_acknowledge {
             self.acked = core.history.durable();
             let message = link.numbered(core.now, Body::Ack { zxid: self.acked });
             core.send(self.leader, message);
@@ -327,7 +329,16 @@ impl Learner {
         let reply = self.replies.front().map(|(barrier, _)| *barrier);
         let up_to_date = self.up_to_date.map(|(_, committed)| committed);
         [reply, up_to_date].into_iter().flatten().any(|zxid| zxid <= core.history.delivered())
-            || core.history.durable() > self.acked && !has_long_backlog(core)
+            || self.may_acknowledge(core)
+    }
+
+    /// Returns whether there are entries to acknowledge now. A learner that applies entries more slowly than they arrive
+    /// waits, so that the leader slows down. Otherwise the entries would fill its memory, and its clients would wait ever
+    /// longer.
+    fn may_acknowledge(&self, core: &Core) -> bool {
+        let (entries, bytes) = (core.history.deliverable_count(), core.history.undelivered_size());
+        let is_full = entries > 0 && bytes > core.config.max_backlog();
+        core.history.durable() > self.acked && !is_full && !(self.synced && is_long_lag(entries, bytes))
     }
 
     /// Notifies the leader that this server leaves.
@@ -440,12 +451,6 @@ pub(super) const MAX_WAITING_BYTES: usize = 64 << 20;
 
 /// A violation of the protocol by the leader.
 struct ProtocolError(String);
-
-/// Returns whether the caller applies entries much more slowly than they arrive. The learner then acknowledges nothing, so
-/// that the leader stops sending. Otherwise the entries would fill its memory.
-fn has_long_backlog(core: &Core) -> bool {
-    core.history.has_deliverable() && core.history.undelivered_size() > core.config.max_backlog()
-}
 
 /// Delivers the replies that were made before `end` was committed. A reply comes after everything that was committed
 /// before it, and before everything that was committed later.

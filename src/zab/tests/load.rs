@@ -47,6 +47,44 @@ fn learner_that_applies_slowly_makes_its_leader_wait() {
     net.commit(1, 1, &[1, 2]);
 }
 
+/// Proposes `count` entries of 5 kB at leader 1.
+fn propose_pages(net: &mut Net, count: usize) {
+    let (leadership, payload) = (LeadershipId::new(1), Bytes::from(vec![0; 5_000]));
+    for _ in 0..count {
+        let zxid = net.zab(1).propose(payload.clone()).unwrap();
+        net.record_proposed(&LogEntry { zxid, leadership, payload: payload.clone() });
+    }
+    net.drain(1);
+}
+
+#[test]
+fn follower_with_many_entries_to_apply_delays_its_acknowledgements() {
+    let mut net = Net::with(2, 0, 1, |config| config.chunk = 1 << 20);
+    net.form(1, &[2]);
+    // The clock stands still, so the follower can deliver only the entries of one step.
+    for _ in 0..25 {
+        propose_pages(&mut net, 20);
+        commit_at_once(&mut net);
+    }
+    let waiting = net.zab(1).committed().counter() - net.zab(2).delivered().counter();
+    assert!((257..300).contains(&waiting), "{waiting}");
+    net.commit(1, 1, &[1, 2]);
+}
+
+#[test]
+fn follower_that_lags_counts_as_behind_while_it_makes_progress() {
+    let mut net = Net::with(3, 0, 1, |config| config.chunk = 1 << 20);
+    net.form(1, &[2, 3]);
+    net.isolate(3);
+    for (count, is_behind) in [(250, false), (10, true)] {
+        propose_pages(&mut net, count);
+        net.commit(1, 1, &[1, 2]);
+        assert_eq!(net.zab(1).has_follower_behind(), is_behind);
+    }
+    net.run(Duration::from_millis(750));
+    assert!(net.counts(1, 3) && !net.zab(1).has_follower_behind());
+}
+
 #[test]
 fn learner_steps_down_without_waiting_for_its_backlog() {
     let mut net = Net::new(2, 0, 1);
@@ -192,7 +230,7 @@ fn requests_wait_on_their_server_while_the_leader_holds_them() {
         Body::Forward { payloads } => payloads.len(),
         _ => 0,
     });
-    assert!((3..5).contains(&sent.sum::<usize>()), "256 KiB are in flight, and the rest waits");
+    assert!((2..4).contains(&sent.sum::<usize>()), "128 KiB are in flight, and the rest waits");
     net.zab(3).forward(request(200)).unwrap();
     net.drain(3);
     net.run(Duration::from_secs(1));
