@@ -4,7 +4,7 @@
     tests/interop/attack.py tls      [--connections 12000] [--rounds 5]     TLS handshakes, all at once
     tests/interop/attack.py silent   [--connections 5000] [--files 1024]    connections that send nothing
     tests/interop/attack.py greedy   [--connections 60] [--seconds 15]      clients that request long lists and read nothing
-    tests/interop/attack.py flood    [--connections 600] [--seconds 60]     more large writes than the servers can execute
+    tests/interop/attack.py flood    [--rounds 3] [--seconds 60]            more large writes than the servers can execute
     tests/interop/attack.py restart  [--connections 600]                    restarts a follower under the maximum load of writes
     tests/interop/attack.py hung                                            stops the thread that writes the log, as a hung disk would
     tests/interop/attack.py nodes    [--nodes 1000000] [--only KIND,…]      the worst requests, with very many nodes
@@ -28,6 +28,7 @@ import shutil
 import signal
 import socket
 import ssl
+import statistics
 import struct
 import subprocess
 import tempfile
@@ -323,25 +324,37 @@ def flood(ensemble, victim, options):
         print(f"12 clients, {when}: {rate:.0f} writes of 100 kB a second; {trouble(ensemble)}", flush=True)
         return rate
 
+    def many():
+        """Measures the rate of the flood."""
+        load = Load(ensemble.clients, options.connections, options.connections, LARGE, 40)
+        watching = Bystanders(ensemble)
+        began, most = time.monotonic(), [0] * 3
+        while time.monotonic() < began + options.seconds:
+            time.sleep(0.5)
+            most = [max(most[n], ensemble.resident(n)) for n in range(3)]
+        rate = load.done / (time.monotonic() - began)
+        print(
+            f"{options.connections} clients: {rate:.0f} a second, {load.refused} refused, {load.lost} clients lost, "
+            f"the longest wait for an answer was {load.silence:.1f} s; up to {most} MiB resident; {trouble(ensemble)}",
+            flush=True,
+        )
+        load.stop()
+        watching.report("flood")
+        return rate
+
     # New servers have no old log to delete yet. No load can keep that rate on a disk for which deleting is work.
     new = few("new servers")
-    before = few("before the flood")
-    load = Load(ensemble.clients, options.connections, options.connections, LARGE, 40)
-    watching = Bystanders(ensemble)
-    began, most = time.monotonic(), [0] * 3
-    while time.monotonic() < began + options.seconds:
-        time.sleep(0.5)
-        most = [max(most[n], ensemble.resident(n)) for n in range(3)]
-    done = load.done / (time.monotonic() - began)
+    # The rate of a disk can drift by a fifth within minutes, so the two loads take turns.
+    calm, flooded = [few("before the flood")], []
+    for _ in range(options.rounds):
+        flooded.append(many())
+        calm.append(few("after the flood"))
+    done = statistics.mean(flooded)
     print(
-        f"{options.connections} clients: {done:.0f} a second, {load.refused} refused, {load.lost} clients lost, "
-        f"the longest wait for an answer was {load.silence:.1f} s; up to {most} MiB resident; {trouble(ensemble)}",
+        f"that is {done / statistics.mean(calm):.0%} of the mean rate of 12 clients, {done / max(calm):.0%} of their highest, "
+        f"and {done / new:.0%} of that with new servers",
         flush=True,
     )
-    load.stop()
-    watching.report("flood")
-    after = few("after the flood")
-    print(f"that is {done / ((before + after) / 2):.0%} of the rate of 12 clients, and {done / new:.0%} of that with new servers", flush=True)
 
 
 class Greedy:
@@ -485,7 +498,7 @@ ATTACKS = {
     "tls": (tls, 12_000, 5, 0, ""),
     "silent": (silent, 5_000, 1, 20, "snapCount=500\n"),
     "greedy": (greedy, 60, 2, 15, "maxClientCnxns=0\n"),
-    "flood": (flood, 600, 1, 60, "maxClientCnxns=0\n"),
+    "flood": (flood, 600, 3, 60, "maxClientCnxns=0\n"),
     "restart": (restart, 600, 1, 0, "maxClientCnxns=0\n"),
     "hung": (hung, 0, 1, 0, ""),
     "nodes": (nodes, 30, 1, 4, "maxClientCnxns=0\nextendedTypesEnabled=true\n"),
