@@ -69,8 +69,8 @@ impl ZabConfig {
     }
 }
 
-/// Returns whether a server that lags by these entries keeps its clients waiting noticeably. Long entries take longer to
-/// apply, so fewer of them suffice.
+/// Returns whether a server's clients wait noticeably while it applies this many entries of this total size. Long
+/// entries take longer to apply, so fewer of them suffice.
 pub(super) const fn is_long_lag(entries: usize, bytes: usize) -> bool {
     entries > 2_048 || (entries > 256 && bytes > 1 << 20)
 }

@@ -36,7 +36,7 @@ pub(super) struct ExpensiveQueue {
     cost: u64,
     /// Whether the last expensive write was applied within [`QUICK_COMMIT`], and no multi was proposed since.
     is_quick: bool,
-    /// Whether a follower catches up. Only one expensive write is in flight then, which leaves the disks time for it.
+    /// Whether a follower is behind. Only one expensive write is in flight then, which leaves the disks time for it.
     has_follower_behind: bool,
     /// Expensive multis that some follower has not acknowledged, with the times of their proposals and their costs.
     unacknowledged: VecDeque<(Zxid, Time, u64)>,
@@ -121,7 +121,7 @@ impl ExpensiveQueue {
     }
 
     /// Stops waiting for the multis that all followers have acknowledged, and for those that have waited long enough.
-    /// Records whether a follower catches up.
+    /// Records whether a follower is behind.
     pub(super) fn check_followers(&mut self, now: Time, zab: &Zab) {
         self.has_follower_behind = zab.has_follower_behind();
         let is_done = |&(zxid, since, _): &(Zxid, Time, u64)| {

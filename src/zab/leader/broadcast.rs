@@ -164,9 +164,9 @@ impl Leader {
     /// Returns whether a synced follower lags, or a returning one still lacks entries that were not sent to it. The disk of
     /// the returning one may be too slow to ever catch up, so it counts only until the init timeout.
     pub(in super::super) fn has_follower_behind(&self, core: &Core) -> bool {
-        let is_behind = |learner: &LearnerLink| {
-            learner.behind_since.is_some_and(|since| core.now < since + core.timeouts().init)
-                || learner.lags(core)
+        let is_behind = |learner: &LearnerLink| match learner.behind_since {
+            Some(since) => core.now < since + core.timeouts().init,
+            None => learner.lags(core),
         };
         self.learners.values().any(|learner| !learner.observer && is_behind(learner))
     }
