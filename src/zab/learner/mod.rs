@@ -333,7 +333,7 @@ impl Learner {
     }
 
     /// Returns whether there are entries to acknowledge now. A learner that applies entries more slowly than they arrive
-    /// waits, so that the entries do not fill its memory. For a follower, the leader then also slows down its clients.
+    /// waits, so that the entries do not fill its memory. If it is a follower, the leader then also proposes less.
     fn may_acknowledge(&self, core: &Core) -> bool {
         let (entries, bytes) = (core.history.deliverable_count(), core.history.undelivered_size());
         let is_full = entries > 0 && bytes > core.config.max_backlog();
