@@ -117,7 +117,8 @@ impl Plan {
         // A standalone server has no peers, so it cannot wait to be synchronised.
         let if_empty = if cfg.standalone { IfEmpty::Refuse } else { IfEmpty::SyncBeforeVoting };
         let mut storage = FileStorageOptions::new(cluster, server, if_empty);
-        storage.snapshots_kept = usize_of(cfg.storage.snapshots_kept);
+        // `snapRetainCount` includes the newest snapshot, as in ZooKeeper.
+        storage.snapshots_kept = usize_of(cfg.storage.snapshots_kept.saturating_sub(1));
         if let Some(kib) = cfg.storage.preallocate_kib {
             storage.preallocate = u64::from(kib).saturating_mul(1024);
         }

@@ -252,7 +252,7 @@ fn plan_has_the_settings_of_the_file() {
     assert_eq!(peer.limits.identities_per_client, 6);
     assert_eq!((peer.limits.snapshot_every, peer.limits.data_len, peer.limits.log_window), (500, 4096, 77));
     assert_eq!(plan.node.connections, 11);
-    assert_eq!((plan.storage.snapshots_kept, plan.storage.preallocate), (4, 65_536));
+    assert_eq!((plan.storage.snapshots_kept, plan.storage.preallocate), (3, 65_536));
     let members: Vec<_> = peer.ensemble.members().map(|(id, m)| (id.number(), m.voting, m.weight)).collect();
     assert_eq!(members, [(1, true, 3), (2, true, 1), (3, true, 1), (4, false, 0)]);
     assert_eq!(plan.directories.snapshots, std::path::Path::new("/data/quorate"));

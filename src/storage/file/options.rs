@@ -20,14 +20,16 @@ pub struct FileStorageOptions {
     /// reserve: the ensemble refuses writes that add data, and deleting nodes frees space. With 0, a server stops
     /// when its disk is full.
     pub reserve: u64,
-    /// How many snapshots a purge keeps, at least 1. The log after the oldest of them is kept too. A purge verifies the
-    /// newest snapshot, and each older one only once.
+    /// How many snapshots a purge keeps at or before its zxid, at least 1. The log after the oldest of them is kept too. A
+    /// purge verifies the newest of them, and each older one only once.
+    ///
+    /// A server purges up to its second newest snapshot, so its directory contains one more.
     pub snapshots_kept: usize,
 }
 
 impl FileStorageOptions {
     /// Returns the default settings: strict recovery, segments of 64 MiB, a reserve of 16 MiB, and two snapshots
-    /// kept.
+    /// kept by a purge.
     #[must_use]
     pub const fn new(cluster: ClusterId, server: ServerId, if_empty: IfEmpty) -> Self {
         Self {
