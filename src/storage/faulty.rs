@@ -16,6 +16,8 @@ pub(crate) struct FaultyStorage {
     pub(crate) broken: Arc<AtomicBool>,
     /// No write finishes while this is set.
     pub(crate) hung: Arc<AtomicBool>,
+    /// No snapshot can be saved while this is set.
+    pub(crate) lacks_descriptors: Arc<AtomicBool>,
 }
 
 /// Returns the error of the failing writes.
@@ -41,6 +43,9 @@ impl Storage for FaultyStorage {
     }
 
     async fn save_snapshot(&self, chunk: SnapshotChunk) -> Result<(), StorageError> {
+        if self.lacks_descriptors.load(Ordering::Relaxed) {
+            return Err(StorageError::TooManyFiles { operation: "saving a snapshot".to_owned() });
+        }
         self.store.save_snapshot(chunk).await
     }
 

@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use serde_json::Value;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -10,6 +11,19 @@ use super::harness::{TempDir, TestServer, get, wait_until};
 async fn json(server: &TestServer, path: &str) -> Value {
     let (_, body) = server.get(path).await;
     serde_json::from_str(&body).unwrap_or_else(|error| panic!("{path}: {error}: {body}"))
+}
+
+#[tokio::test]
+async fn envi_has_the_host_name() {
+    let dir = TempDir::new();
+    let mut server = TestServer::standalone(&dir, "4lw.commands.whitelist=envi\n");
+    server.run();
+    Client::connect(server.client).await;
+    let (mut stream, mut reply) =
+        (TcpStream::connect(("127.0.0.1", server.client)).await.unwrap(), String::new());
+    stream.write_all(b"envi").await.unwrap();
+    stream.read_to_string(&mut reply).await.unwrap();
+    assert!(reply.contains("\nhost.name="), "{reply}");
 }
 
 #[tokio::test]

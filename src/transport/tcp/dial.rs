@@ -316,7 +316,28 @@ async fn resolve(
 mod tests {
     use std::future::ready;
 
+    use super::super::{Security, TcpConfig, TcpTransport};
     use super::*;
+    use crate::types::ClusterId;
+
+    #[tokio::test]
+    async fn address_of_the_last_connection_is_remembered() {
+        let servers = [1, 2].map(ServerId::new);
+        let [own, peer] = servers.map(|server| {
+            let peers = servers.map(|server| (server, "127.0.0.1:1".to_owned())).into();
+            let listen = "127.0.0.1:0".parse().unwrap();
+            let mut config = TcpConfig::new(ClusterId::new(1), server, listen, peers, Security::LoopbackOnly);
+            (config.limits.connect, config.limits.handshake) =
+                (Duration::from_secs(3_600), Duration::from_secs(3_600));
+            TcpTransport::bind(config).unwrap()
+        });
+        let name = peer.local_addr().to_string();
+        let outbox = Arc::new(Outbox::new(Lane::Bulk, own.shared.limits.bulk));
+        let (_sender, address) = watch::channel(name.clone());
+        let mut dialler = Dialler::new(Arc::clone(&own.shared), outbox, servers[1], Lane::Bulk, address);
+        dialler.connect().await.unwrap();
+        assert_eq!(dialler.last_address, Some((name, peer.local_addr())));
+    }
 
     #[test]
     fn last_address_is_used_while_the_name_cannot_be_resolved() {
