@@ -59,6 +59,7 @@ impl Trial<'_> {
         let (writer, count) = (self.client_of(self.learner.id()), self.between(2, 10));
         let servers: Vec<_> = (0..count).map(|_| self.any_server()).collect();
         self.repeat_behind_other_writes().await?;
+        self.repeat_refused_write().await?;
         let writes = (0..100).map(|_| async {
             loop {
                 match writer.set("/", "").await {
@@ -118,6 +119,28 @@ impl Trial<'_> {
         }
         let second = next_reply(&mut connection).await?.result;
         demand(second == Ok(first), || format!("a write that was executed is answered with {second:?}"))
+    }
+
+    /// Checks that a refused write gets the same refusal when it is sent again after a later write was executed.
+    async fn repeat_refused_write(&mut self) -> Outcome {
+        let ((mut connection, _), count) = (connect(&self.learner, None).await?, self.between(10, 50) as u64);
+        let numbered = |id| Request::Write {
+            write: Write::Multi(Vec::new()),
+            number: Some(NumberedRequest { id: RequestId::new(id), acknowledged_below: RequestId::new(1) }),
+        };
+        for id in 1..=count {
+            connection.send(id, numbered(id)).await?;
+        }
+        let mut refused = None;
+        for id in 1..=count {
+            refused =
+                next_reply(&mut connection).await?.result.err().map(|refusal| (id, refusal)).or(refused);
+        }
+        // The random clients may fill the leader.
+        let is_passed = ask(&mut connection, numbered(count + 1)).await?.result.is_ok();
+        let Some((id, first)) = refused.filter(|_| is_passed) else { return Ok(()) };
+        let second = ask(&mut connection, numbered(id)).await?.result;
+        demand(second.as_ref() == Err(&first), || format!("a write that got {first:?} then gets {second:?}"))
     }
 
     /// Lets a few clients of the leader keep `lanes` multis each in flight, which are just too small to count as expensive.

@@ -3,6 +3,9 @@
 use std::future::IntoFuture as _;
 use std::time::Duration;
 
+use futures::FutureExt as _;
+use futures::future::{join, try_join_all};
+
 use quorate::client::ClientOptions;
 use quorate::hooks::MemoryFault;
 use quorate::peer::Role;
@@ -119,15 +122,34 @@ impl Trial<'_> {
             every @ ..100 => (pick(&mut self.rng, &faults).ok_or("there is no fault")?, 2 * every),
             _ => (MemoryFault::Digest, 1),
         };
+        // Without these followers, no quorum has the same state. When they return, they may need a snapshot.
+        let mut absent = self.world.servers();
+        absent.retain(|server| server.id() != damaged.id() && has_role(server, Role::Following));
+        let tolerated = usize::try_from((self.world.inner().config.voters - 1) / 2)?;
+        absent.truncate(if self.rng.chance(1, 2) { tolerated } else { 0 });
+        absent.iter().for_each(SimServer::crash);
+        let absence = Duration::from_millis(self.rng.below(1_000));
+        // States are compared only after a change, and wrong data is found only by a snapshot.
+        let write = async || -> Outcome {
+            for _ in 0..writes {
+                self.with_timeout(RETURN_TIME, "a write", client.set("/", "").into_future()).await??;
+            }
+            Ok(())
+        };
+        write().await?;
+        // `NodeRuns` fails if another server stops, and `ReplicaEquality` if the fault survives the restart.
         self.world.flip_memory(damaged.id(), fault);
-        // States are compared only after a change, and wrong data is found only by a snapshot. `NodeRuns` fails if another
-        // server stops, and `ReplicaEquality` if the fault survives the restart.
-        for _ in 0..writes {
-            self.with_timeout(RETURN_TIME, "a write", client.set("/", "").into_future()).await??;
-        }
+        let returns = self.world.sleep(absence).map(|()| absent.iter().for_each(SimServer::restart));
+        join(write(), returns).await.0?;
+        try_join_all(absent.iter().map(|server| self.await_caught_up(server))).await?;
+        write().await?;
         wait_until(self.world, "the damaged server to stop", RETURN_TIME, || !damaged.is_running()).await?;
         damaged.restart();
-        self.await_caught_up(&damaged).await
+        self.await_caught_up(&damaged).await?;
+        let servers = self.world.servers();
+        servers.iter().for_each(SimServer::bounce);
+        write().await?;
+        try_join_all(servers.iter().map(|server| self.await_caught_up(server))).await.map(drop)
     }
 
     pub(super) async fn damaged_snapshots(&mut self) -> Outcome {

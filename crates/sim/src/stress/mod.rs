@@ -53,7 +53,7 @@ pub enum Stress {
     HungDisk,
     /// All disks become full. Writes that add data are refused, and deletes are executed.
     FullDisks,
-    /// A bit flips in the memory of one server. It stops alone, and recovers with a restart.
+    /// A bit flips in the memory of one server, possibly while others are down. It stops alone, and recovers with a restart.
     FlippedBit,
     /// The leader's snapshots are damaged when a follower needs one. The follower still catches up.
     DamagedSnapshots,
@@ -63,7 +63,7 @@ pub enum Stress {
     LongBacklog,
     /// Clients write steadily. The servers take their snapshots at different times.
     ManySnapshots,
-    /// The leader is cut off for longer than a session timeout. It cannot end a session, which continues elsewhere.
+    /// The leader is cut off, and later all servers are down, each time for longer than a session timeout. The session continues.
     CutOffLeader,
     /// The server of a lock's holder is cut off. The holder notices it before the lock is released.
     CutOffHolder,
@@ -71,7 +71,7 @@ pub enum Stress {
     SecondConnection,
     /// A disconnected watcher misses equal events of one transaction. It receives all of them later.
     MissedEvents,
-    /// A client is idle after a burst of writes. The servers do not keep the answers.
+    /// A client is idle after a burst of writes and dropped watches. The servers keep neither the answers nor the watches.
     IdleSession,
     /// The leader's wall clock jumps forward. TTL nodes and empty containers are not deleted at once.
     WallClockJump,
@@ -176,7 +176,9 @@ impl Stress {
                 limits.outstanding = 1 << rng.below(3);
                 *disk_latency = Latency::fixed(Duration::from_millis(10));
             }
-            Self::FlippedBit if rng.chance(2, 3) => limits.snapshot_every = 1 << rng.below(4),
+            Self::FlippedBit if rng.chance(2, 3) => {
+                (limits.snapshot_every, limits.log_window) = (1 << rng.below(4), 4)
+            }
             Self::UnacknowledgedAnswers => limits.answers_len = 4_096 << rng.below(4),
             Self::InterruptedElection | Self::StoppedLeader => {
                 (timing.sync_limit, timing.init_limit) = (25, 50);

@@ -25,7 +25,13 @@ impl Trial<'_> {
         self.world.sleep(SHORT_SESSION + Duration::from_millis(300 + self.rng.below(500))).await;
         process.reconnect();
         let limit = self.world.inner().config.timing.sync_timeout() + ELECTION_TIME;
-        self.with_timeout(limit, "the holder's write", holder.set("/lock", "").into_future()).await??;
+        let write = || holder.set("/lock", "").into_future();
+        self.with_timeout(limit, "the holder's write", write()).await??;
+        self.leader.rejoin();
+        self.world.servers().iter().for_each(SimServer::crash);
+        self.world.sleep(SHORT_SESSION * 2 + Duration::from_millis(self.rng.below(5_000))).await;
+        self.world.servers().iter().for_each(SimServer::restart);
+        self.with_timeout(RETURN_TIME, "the holder's write after an outage", write()).await??;
         Ok(())
     }
 
@@ -77,13 +83,20 @@ impl Trial<'_> {
     }
 
     pub(super) async fn idle_session(&mut self) -> Outcome {
-        let (server, count) = (self.any_server().id(), self.between(100, 250));
-        let (idle, other) = (self.client_of(server), self.client_of(self.leader.id()));
+        let (server, count) = (self.any_server(), self.between(100, 250));
+        let (idle, other) = (self.client_of(server.id()), self.client_of(self.leader.id()));
+        try_join_all((0..count).map(|number| idle.exists(format!("/{number}")).watch().into_future()))
+            .await?;
         idle.create("/many", "").await?;
         try_join_all((0..count).map(|_| idle.create("/many/burst-", "").sequential().into_future())).await?;
         // Now the names exist only in the answers that the servers remember.
         other.delete_tree("/many").await?;
         self.world.sleep(Duration::from_secs(15)).await;
+        // The random clients have a few watches too.
+        let watches = server.status().ok_or("the server does not run")?.watches;
+        demand(watches < count as u64 / 2, || {
+            format!("{watches} watches are left after {count} were dropped")
+        })?;
         for _ in 0..=self.world.inner().config.limits.snapshot_every {
             other.set("/", "").await?;
         }
