@@ -2,7 +2,8 @@
 //!
 //! A client keeps one session with the quorum, through whichever of its servers it can reach. It guarantees:
 //!
-//! - Calls are executed and answered in the order in which they were issued.
+//! - Calls are executed and answered in the order in which they were issued. One exception: if a write is refused with
+//!   `Throttled` because too many requests are waiting, the writes issued after it may still be executed.
 //! - A broken connection never fails a call. Every write has a number in its session. After a reconnect the client
 //!   sends unanswered writes again under their old numbers, and the quorum executes each write once.
 //! - Watches survive reconnects. A one-shot watch also reports a change that happened while the client was
