@@ -131,7 +131,7 @@ fn main() -> Result {
         [] => run(1),
         ["--minutes", minutes] => run(minutes.parse()?),
         [number, dir, port] => {
-            // Each server ends with the process that has started it.
+            // Each server exits when its parent process does.
             thread::spawn(|| io::stdin().read_line(&mut String::new()).map(|_| process::exit(0)));
             serve(number.parse()?, dir.as_ref(), port.parse()?)
         }

@@ -21,7 +21,7 @@ type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
 /// The service, as it runs in each process.
 async fn run_service(client: Client, name: &str, dir: &Path) -> Result {
-    // The lock: one process prepares itself at a time.
+    // The lock: only one process at a time runs `prepare`.
     let guard = Lock::new(&client, "/service/lock")?.named(name).acquire().await?;
     prepare(dir)?;
     guard.release().await?;
@@ -31,7 +31,7 @@ async fn run_service(client: Client, name: &str, dir: &Path) -> Result {
     // Live configuration: the pause between two jobs in milliseconds, 50 until someone sets it.
     let (pause, changes) = Config::open(&client, "/service/pause", 50).await?;
     tokio::spawn(changes.for_each(|_| async {}));
-    // One active worker. If it is lost, another process continues.
+    // One active worker. If its process fails, another process takes over.
     let leadership = Leadership::new(&client, "/service/worker")?.named(name);
     leadership.lead(|_| work(name, group.members(), &pause)).await?
 }
@@ -51,13 +51,13 @@ async fn work(name: &str, mut members: Members, pause: &Config<u64>) -> Result {
     }
 }
 
-/// Runs one process of the service. Numbers 1 to 3 have a server of the quorum.
+/// Runs one process of the service. Processes 1 to 3 also embed a server of the quorum.
 #[tokio::main]
 async fn run_process(number: u16, dir: &Path, port: u16) -> Result {
     let addresses = |first| [0, 1, 2].map(|n| format!("127.0.0.1:{}", first + n));
     let (peers, clients) = (addresses(port), addresses(port + 3));
     let mut client = ClientOptions::new(entropy()?);
-    // A process that is killed counts as alive for this long.
+    // The session of a killed process expires after this time.
     client.session_timeout = Duration::from_secs(1);
     let name = number.to_string();
     if let Some(own) = clients.get(usize::from(number) - 1) {
@@ -125,7 +125,7 @@ async fn run() -> Result {
 fn main() -> Result {
     let args: Vec<String> = env::args().skip(1).collect();
     let [number, dir, port] = &args[..] else { return run() };
-    // Each process ends with the one that has started it.
+    // Each process exits when its parent does.
     thread::spawn(|| io::stdin().read_line(&mut String::new()).map(|_| process::exit(0)));
     let (number, port) = (number.parse()?, port.parse()?);
     run_process(number, dir.as_ref(), port).map_err(|error| {

@@ -1,8 +1,9 @@
 //! Three OS processes over TCP, killed with SIGKILL under load: no acknowledged write may be lost or executed twice.
 //!
-//! The program starts itself three times, as servers. Four writers run in them, as in a service that embeds a server. A write counts as
-//! acknowledged when its server's process has printed its line. It creates a sequential node, so a write that is executed twice leaves two
-//! nodes. At the end this process starts all three servers on their data, and compares them.
+//! The program starts itself three times, as servers. Four writers run in them, as in a service that embeds a server. A
+//! write counts as acknowledged once the server's process has printed a line for it. Each write creates a sequential
+//! node, so a write that is executed twice leaves two nodes. At the end this process starts all three servers on their
+//! data, and compares their states.
 #![expect(clippy::disallowed_methods, reason = "this program measures real time")]
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead as _, BufReader, Write as _};

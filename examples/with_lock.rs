@@ -36,7 +36,7 @@ async fn run(client: &Client, path: &str, command: &[String]) -> Result<ExitCode
             return Err(format!("the lock was lost ({loss:?}), so the command was killed").into());
         }
     };
-    // A command that was killed has no code.
+    // A command that was killed by a signal has no exit code.
     let code = status.code().and_then(|code| u8::try_from(code).ok());
     Ok(code.map_or(ExitCode::FAILURE, ExitCode::from))
 }

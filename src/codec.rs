@@ -117,7 +117,8 @@ pub(crate) fn encode_to<T: Serialize>(out: &mut BytesMut, record: &T) {
     bincode::serde::encode_into_writer(record, BufferWriter(out), config()).expect("the record is encoded");
 }
 
-/// Appends a record to a stream of records. `write` appends the record itself; its length comes before it.
+/// Appends a record to a stream of records. Each record is preceded by its length. `write` appends only the record's
+/// bytes.
 pub(crate) fn append_record(stream: &mut BytesMut, write: impl FnOnce(&mut BytesMut)) {
     let start = stream.len();
     stream.put_u32(0);
@@ -130,8 +131,8 @@ pub(crate) fn append_record(stream: &mut BytesMut, write: impl FnOnce(&mut Bytes
     }
 }
 
-/// Removes the first record from `stream`, which [`append_record`] wrote, and returns it, still encoded. Returns `None`
-/// if it has not arrived completely.
+/// Removes the first record from a stream that was written with [`append_record`], and returns the record, still
+/// encoded. Returns `None` if the record has not arrived completely.
 ///
 /// # Errors
 ///
@@ -180,7 +181,7 @@ fn encode_after<T: Serialize>(header: &[u8], record: &T) -> Result<BytesMut, Cod
     let to_error = |error: bincode::error::EncodeError| CodecError::Encode(error.to_string());
     let mut size = SizeWriter::default();
     bincode::serde::encode_into_writer(record, &mut size, config()).map_err(to_error)?;
-    // The limit in the configuration only applies to decoding.
+    // Check the length here, because bincode applies its configured limit only when it decodes.
     if size.bytes_written > MAX_BODY_LEN {
         return Err(CodecError::TooLong(size.bytes_written));
     }
@@ -201,8 +202,8 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     if used == bytes.len() { Ok(record) } else { Err(CodecError::Trailing(bytes.len() - used)) }
 }
 
-/// Like [`decode`], but byte fields of the record can share the memory of `bytes` instead of being copied. They keep
-/// all of it alive.
+/// Like [`decode`], but byte fields of the record can share the memory of `bytes` instead of being copied. Such a field
+/// keeps the whole buffer alive.
 ///
 /// # Errors
 ///
@@ -220,7 +221,7 @@ pub fn encode_frame<T: Serialize>(record: &T) -> Result<Bytes, CodecError> {
     let mut frame = encode_after(&[0; HEADER_LEN], record)?;
     let (mut header, body) = frame.split_at_mut(HEADER_LEN);
     header.put_slice(&MAGIC);
-    // This fits: a body has at most `MAX_BODY_LEN` bytes.
+    // The cast is lossless: a body has at most `MAX_BODY_LEN` bytes.
     header.put_u32(body.len() as u32);
     header.put_u32(crc32c::crc32c(body));
     Ok(frame.freeze())
@@ -267,8 +268,8 @@ pub fn decode_frame<T: DeserializeOwned>(frame: &[u8]) -> Result<T, CodecError> 
     decode(body)
 }
 
-/// Like [`decode_frame`], but long payloads share the memory of the frame instead of being copied. They keep all of it
-/// alive.
+/// Like [`decode_frame`], but long payloads share the memory of the frame instead of being copied. Such a payload keeps
+/// the whole frame alive.
 ///
 /// # Errors
 ///

@@ -1,4 +1,4 @@
-//! Layer 9: what the simulator and the model checker need from inside the core. Not part of the public API.
+//! Layer 9: access to internals of the core, for the simulator and the model checker. Not part of the public API.
 
 use bytes::Bytes;
 
@@ -27,7 +27,7 @@ pub fn complete_log_records(file: &[u8]) -> &[u8] {
     storage::complete_records(file)
 }
 
-/// Moves all times of an election from `now` to `to`. Elections that differ only in their times become equal.
+/// Shifts all times in an election so that `now` becomes `to`. Elections that differ only in their times become equal.
 pub fn shift_election_clock(election: &mut Election, now: Time, to: Time) {
     election.shift_clock(now, to);
 }

@@ -1,9 +1,9 @@
 //! A coordination quorum inside your own service: ZooKeeper's model, without a second cluster to operate.
 //!
-//! Three or five of your processes embed a [`Node`] each. Together they elect a leader and replicate one tree of znodes
-//! with ZAB. What they acknowledged survives the loss of any minority of them. Your code talks to the node in its own
-//! process through a [`Client`]. On top of it, [`recipes`] offers locks, leadership, membership and configuration.
-//! Other processes connect with `Client::connect`.
+//! Three or five of your processes each embed a [`Node`]. Together they elect a leader and replicate one tree of znodes
+//! with ZAB. An acknowledged write survives the loss of any minority of these processes. Your code talks to the node in
+//! its own process through a [`Client`]. On top of the client, [`recipes`] offers locks, leadership, membership and
+//! configuration. Other processes connect with `Client::connect`.
 //!
 //! # What you bring
 //!

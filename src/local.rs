@@ -17,7 +17,7 @@ use crate::types::{ClusterId, ServerId};
 
 /// Servers in this process that keep their data in memory, for first steps and tests.
 ///
-/// A thread of its own runs the servers and their clients, so calls can be awaited on any executor. Dropping the
+/// A dedicated thread runs the servers and their clients, so calls can be awaited on any executor. Dropping the
 /// ensemble stops everything: calls fail from then on, and the thread ends. Only a clone of a [`Node`] keeps its server
 /// running.
 ///
@@ -45,7 +45,7 @@ pub struct LocalEnsemble {
 }
 
 impl LocalEnsemble {
-    /// Starts this number of servers.
+    /// Starts an ensemble with the given number of servers.
     ///
     /// # Errors
     ///
@@ -75,8 +75,8 @@ impl LocalEnsemble {
         Ok(Self { nodes, clock, tasks })
     }
 
-    /// Starts a client of all servers, with a session of its own and the default options. For other options, pass the
-    /// [`nodes`](Self::nodes) to [`Client::new`].
+    /// Starts a client that can connect to any of the servers, with a new session and the default options. For other
+    /// options, pass the [`nodes`](Self::nodes) to [`Client::new`].
     ///
     /// # Errors
     ///

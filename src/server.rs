@@ -52,13 +52,14 @@ pub struct ServerOptions {
     pub server: ServerId,
     /// The address of each server, of the form `host:port`, at which the other servers reach it.
     pub peers: BTreeMap<ServerId, String>,
-    /// How the servers prove to each other who they are. By default they prove nothing, and must use loopback addresses.
+    /// How the servers authenticate each other. By default there is no authentication, and the servers must use
+    /// loopback addresses.
     pub security: Security,
     /// The address at which the server accepts clients in other processes; see [`Client::connect`]. `None` if it accepts none.
     pub clients: Option<String>,
-    /// The certificates for these clients. `None` if their connections are not encrypted.
+    /// The certificates for connections of remote clients. `None` if their connections are not encrypted.
     pub client_tls: Option<ClientTlsConfig>,
-    /// How many such clients may be connected, 500 by default; see [`RemoteClients::with_limit`].
+    /// How many remote clients may be connected, 500 by default; see [`RemoteClients::with_limit`].
     pub connections: usize,
     /// The id of the ensemble. Ensembles that could reach each other by mistake need different ones.
     pub cluster: ClusterId,
@@ -176,8 +177,9 @@ impl Server {
         Ok(client)
     }
 
-    /// Replaces the certificates that the servers show each other, while all of them run. So a certificate can be renewed before it expires; see
-    /// [`TcpTransport::replace_certificates`]. Does nothing if the server has stopped.
+    /// Replaces the certificates that this server uses for connections to other servers, without a restart. Use this to
+    /// renew a certificate before it expires; see [`TcpTransport::replace_certificates`]. Does nothing if the server
+    /// has stopped.
     ///
     /// # Errors
     ///
@@ -197,7 +199,8 @@ impl Server {
         tls.replace(certificates)
     }
 
-    /// Returns the handle to the server: its status, its events, and connections for your own protocols.
+    /// Returns the handle to the server. It gives access to the server's status and events, and opens connections for
+    /// your own protocols.
     #[must_use]
     pub fn node(&self) -> &Node {
         &self.node

@@ -29,13 +29,13 @@ pub struct Options {
     pub remote: bool,
     /// Whether a line is printed for every seed.
     pub verbose: bool,
-    /// Whether a page is written for every run.
+    /// Whether an HTML page is written for every run.
     pub trace: bool,
     /// Whether every event is printed.
     pub print: bool,
     /// Whether every seed is run twice.
     pub twice: bool,
-    /// Whether the run fails if a coverage point was not reached, unless it is very rare.
+    /// Whether the run fails if a coverage point was not reached. Very rare points are exempt.
     pub all_points: bool,
     /// The file of a case to run instead of seeds.
     pub plan: Option<PathBuf>,

@@ -107,7 +107,7 @@ enum Command {
     ///
     /// Run this for one server only, which must be stopped and have no data. The other servers get the data from it.
     Restore(RestoreOptions),
-    /// Start a new ensemble from what one server has, after most of the others were lost
+    /// Start a new ensemble from the data of one server, after most of the others were lost
     ///
     /// The server must be stopped. Its old data is kept beside the new. The old members cannot join the new ensemble.
     Recover(RecoverOptions),
@@ -128,9 +128,10 @@ enum Command {
     Import(ImportOptions),
     /// Follow a running ZooKeeper ensemble, and continue with its data when it stops
     ///
-    /// Receives what ZooKeeper sends to its observers. To switch, stop the other ZooKeeper servers first, and the leader last. Then this
-    /// command writes the data and ends. Start this server first; the others get the data from it. Clients keep their sessions, ephemeral
-    /// nodes and locks. On SIGINT or SIGTERM, the command writes what ZooKeeper has at that moment.
+    /// Receives the data from ZooKeeper's leader, as an observer does. To switch, stop the other ZooKeeper servers
+    /// first, and the leader last. Then this command writes the data and ends. Start this server first; the others get
+    /// the data from it. Clients keep their sessions, ephemeral nodes and locks. On SIGINT or SIGTERM, the command
+    /// writes ZooKeeper's data as of that moment.
     Mirror(MirrorOptions),
     /// Show which client holds a lock, and which ones wait for it
     ///
@@ -146,7 +147,7 @@ enum Command {
     /// Prints the connection string and the status of the servers, until Ctrl-C. Each server is a process of its own. To watch
     /// a failover, kill the leader by its process id; it starts again after 5 seconds.
     Up(up::Options),
-    /// Run one server of `quorate up`, which starts this itself
+    /// Run one server of `quorate up`; for internal use
     #[command(hide = true)]
     UpServer(ConfigFile),
 }

@@ -55,7 +55,7 @@ pub async fn main(contested: Contested, options: Options) -> ExitCode {
     };
     match std::io::stdout().write_all(text.as_bytes()) {
         Ok(()) => ExitCode::SUCCESS,
-        // The reader of the output, such as `head`, needs no more of it.
+        // Print no error: most likely the reader, such as `head`, has closed the pipe.
         Err(_) => ExitCode::FAILURE,
     }
 }
@@ -65,7 +65,7 @@ async fn read(options: &Options) -> Result<Vec<Contender>, Box<dyn Error>> {
     let reading = async {
         let client = Client::connect(&options.server).await?;
         let found = contenders(&client, &options.path).await?;
-        // If this fails, the session times out. The answer is complete already.
+        // Ignore a failure to close: the result is already complete, and the session will expire.
         drop(client.close().await);
         Ok(found)
     };
@@ -103,7 +103,8 @@ fn text(contested: Contested, path: &str, found: &[Contender], zone: &TimeZone) 
     text
 }
 
-/// Returns a name without characters that could control the terminal. Every client may choose its name.
+/// Returns a name without characters that could control the terminal. Clients choose their own names, so a name is
+/// untrusted input.
 fn printable(name: &str) -> String {
     if name.is_empty() { "-".to_owned() } else { name.replace(char::is_control, "\u{fffd}") }
 }

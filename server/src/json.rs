@@ -4,7 +4,7 @@ use quorate::recipes::Contender;
 use quorate::{Acl, Stat};
 use serde_json::{Value, json};
 
-/// Formats a zxid or a session id. Numbers of this size are not exact in every JSON parser.
+/// Formats a zxid or a session id as a hexadecimal string, because some JSON parsers round 64-bit numbers.
 pub(crate) fn hex(number: u64) -> String {
     format!("0x{number:x}")
 }

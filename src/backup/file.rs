@@ -7,8 +7,8 @@ use super::{BackupError, BackupFacts};
 
 use crate::storage::fs::{File, FileSystem as _, OsFileSystem};
 
-/// How many bytes are written between two syncs. The syncs of a server's log wait for those of a backup on the same
-/// disk, so each sync of the backup must be short.
+/// How many bytes are written between two syncs. If a server's log is on the same disk, its syncs wait for the syncs of
+/// the backup. So each sync of the backup must be short.
 const SYNC_DISTANCE: u64 = 256 << 10;
 
 /// A backup file that is being written, for example from the bytes of a [`Backup`](super::Backup).
@@ -27,7 +27,8 @@ pub struct BackupFile {
 }
 
 impl BackupFile {
-    /// Starts to write the backup `path`, in a file with `.part` after its name. Its directory must exist.
+    /// Starts to write a backup to `path`. Until the backup is complete, the file name has the suffix `.part`. The
+    /// directory must exist.
     ///
     /// # Errors
     ///
@@ -69,7 +70,8 @@ impl BackupFile {
         Ok(())
     }
 
-    /// Makes the file durable, reads it back, and gives it its name. An older file of this name is replaced.
+    /// Makes the file durable, reads it back to verify it, and renames it to its final name. An older file of this name
+    /// is replaced.
     ///
     /// # Errors
     ///
@@ -91,7 +93,7 @@ impl BackupFile {
 
 impl Drop for BackupFile {
     fn drop(&mut self) {
-        // After `finish`, there is no such file.
+        // After `finish`, the `.part` file no longer exists, so the error is ignored.
         let _missing = self.dir.remove(&self.part);
     }
 }

@@ -1,9 +1,10 @@
 //! Layer 7: backups of a running ensemble, and new ensembles made from old data.
 //!
-//! [`Node::backup`](crate::Node::backup) returns the state at one zxid as a stream of bytes. The server reads it from
-//! its storage and serves its clients meanwhile. [`restore`] puts it into an empty directory, as the first server of a
-//! new ensemble. [`Survivor`] does the same with the data of a server whose ensemble has lost its majority. The other
-//! servers of the new ensemble start without data, and get it from the first one.
+//! [`Node::backup`](crate::Node::backup) returns the state at one zxid as a stream of bytes. The server reads the state
+//! from its storage and keeps serving its clients. [`restore`] writes a backup into an empty directory, which becomes
+//! the data directory of the first server of a new ensemble. [`Survivor`] does the same with the data of a server whose
+//! ensemble has lost its majority. The other servers of the new ensemble start without data, and get it from the first
+//! one.
 //!
 //! A backup contains everything: all nodes with their ACLs, and the sessions with their passwords. Only its owner may
 //! read the file.

@@ -65,7 +65,7 @@ impl NewEnsemble {
     ///
     /// # Errors
     ///
-    /// Returns an error if the directory contains a server's data. It was not changed then.
+    /// Returns an error if the directory contains a server's data. In that case the directory is unchanged.
     pub fn begin(into: Arc<dyn FileSystem>, options: &FileStorageOptions) -> Result<Self, BackupError> {
         let location = into.display("");
         let options =
@@ -102,7 +102,7 @@ impl NewEnsemble {
     ///
     /// # Errors
     ///
-    /// Returns an error if the entries do not follow those before, or cannot be written.
+    /// Returns an error if the entries do not continue the history that was added so far, or cannot be written.
     pub fn add_entries(&mut self, entries: Vec<LogEntry>) -> Result<(), BackupError> {
         self.tip = entries.last().map_or(self.tip, |last| last.zxid);
         self.write(vec![LogOp::Append(entries)])
@@ -144,7 +144,8 @@ impl NewEnsemble {
     }
 }
 
-/// Returns a transaction that changes nothing. With it, the server's zxid is larger than any that a client has seen.
+/// Returns the first entry of the new epoch, a transaction that changes nothing. It raises the server's last zxid above
+/// any zxid that a client has seen.
 fn first_entry(epoch: Epoch, leadership: LeadershipId) -> Result<LogEntry, BackupError> {
     let transaction = Transaction {
         session: SessionId::NONE,
@@ -158,7 +159,8 @@ fn first_entry(epoch: Epoch, leadership: LeadershipId) -> Result<LogEntry, Backu
     Ok(LogEntry { zxid: Zxid::new(epoch, 1), leadership, payload })
 }
 
-/// Returns the result of a call to a storage without threads, which never waits.
+/// Returns the result of a storage call. The storage must have no threads, so that the future is ready at its first
+/// poll.
 pub(super) fn complete<T>(call: impl Future<Output = Result<T, StorageError>>) -> Result<T, StorageError> {
     call.now_or_never()
         .unwrap_or_else(|| Err(StorageError::Refused("the storage has not answered".to_owned())))

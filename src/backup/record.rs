@@ -64,7 +64,8 @@ pub(super) struct RecordReader<R> {
     input: R,
     offset: u64,
     facts: BackupFacts,
-    /// The position after the last snapshot chunk, while there may be more.
+    /// The zxid and the offset that the next snapshot chunk must have. `None` before the first chunk and after the
+    /// last.
     snapshot: Option<(Zxid, u64)>,
     /// The last transaction so far.
     tip: Zxid,

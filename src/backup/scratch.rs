@@ -17,7 +17,7 @@ pub(super) struct ScratchFileSystem {
 
 #[derive(Clone)]
 enum Entry {
-    /// A file of the real directory that was not opened yet, by its name there.
+    /// A file of the real directory that was not opened yet. Holds the file's name in the real directory.
     Real(String),
     Open(Arc<ScratchFile>),
 }

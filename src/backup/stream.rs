@@ -31,8 +31,9 @@ impl Node {
     /// Starts a backup of the ensemble: the state that this server has now. The server reads it from its storage, and
     /// continues to serve.
     ///
-    /// The backup contains all writes that this server has applied, which includes those of its own clients. If it must
-    /// also include those that other servers have just acknowledged, call [`Client::sync`](crate::Client::sync) first.
+    /// The backup contains all writes that this server has applied, which includes all writes that it has acknowledged
+    /// to its clients. If the backup must also include writes that other servers have just acknowledged, call
+    /// [`Client::sync`](crate::Client::sync) first.
     ///
     /// # Errors
     ///
@@ -62,8 +63,9 @@ impl Backup {
         &self.facts
     }
 
-    /// Saves the backup to a file that only its owner may read. A thread of its own writes the file. The file gets its
-    /// name, and replaces an older one, after it was read back without an error.
+    /// Saves the backup to a file that only its owner may read. A dedicated thread writes the file under a temporary
+    /// name, and reads it back to verify it. Only then does the file get its final name, replacing any older file of
+    /// that name.
     ///
     /// # Errors
     ///

@@ -23,8 +23,8 @@ pub struct Survivor {
 impl Survivor {
     /// Reads and checks the data in `dir`. `options` name the server.
     ///
-    /// If files are damaged, the intact part before the damage counts. A [conflict](StorageError::Conflict) between two
-    /// histories is ignored: by recovering this server, the caller chooses this server's history.
+    /// If files are damaged, only the intact data before the damage is used. A [conflict](StorageError::Conflict)
+    /// between two histories is ignored: by recovering this server, the caller chooses this server's history.
     ///
     /// # Errors
     ///
@@ -59,7 +59,7 @@ impl Survivor {
         self.found.tip()
     }
 
-    /// Returns the damage that was found, if there is any. Later transactions may have been lost by it.
+    /// Returns the damage that was found, if there is any. Transactions after the damage may have been lost.
     #[must_use]
     pub fn damage(&self) -> Option<&str> {
         match &self.found.disk_state {
@@ -74,8 +74,8 @@ impl Survivor {
     ///
     /// # Errors
     ///
-    /// Returns an error if `into` contains a server's data, which was not changed then, or if a file cannot be read or
-    /// written.
+    /// Returns an error if a file cannot be read or written, or if `into` already contains a server's data. That data
+    /// is left unchanged.
     pub fn recover(&self, into: Arc<dyn FileSystem>) -> Result<(), BackupError> {
         let mut ensemble = NewEnsemble::begin(into, &self.options)?;
         let mut reader = StateReader::new(self.found.snapshot, self.last(), None);

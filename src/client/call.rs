@@ -71,12 +71,13 @@ impl<T> Call<T> {
         }
     }
 
-    /// Makes a call of several requests, which the future returned by `make` issues one after the other.
+    /// Creates a call that consists of several requests. `make` returns the future that issues them one after the
+    /// other.
     pub(super) fn composed<F>(client: &Client, make: impl FnOnce(Client) -> F) -> Self
     where
         F: Future<Output = Result<T, ClientError>> + Send + 'static,
     {
-        // The timeout covers all of them together.
+        // The timeout applies to the whole call, not to each request.
         let composed = Some(Box::pin(make(client.without_timeout())) as Composed<T>);
         Self { state: CallState::Done, finish: None, composed, deadline: client.deadline() }
     }

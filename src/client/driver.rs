@@ -19,7 +19,8 @@ use crate::types::{SeededRng, Time};
 /// How many deliveries the driver handles before it sends requests again.
 const DELIVERIES_PER_TURN: usize = 256;
 
-/// How many turns the driver takes in one poll, before it yields to other tasks of the executor.
+/// How many turns (iterations of its loop) the driver runs in one poll, before it yields to other tasks of the
+/// executor.
 const TURNS_PER_POLL: usize = 16;
 
 /// The future that drives a [`Client`](super::Client): spawn it on any executor. It keeps the client connected to a
@@ -41,7 +42,8 @@ pub struct ClientDriver {
     server: usize,
     /// How many connections were refused or lost since a server last accepted the client.
     failures: u32,
-    /// How many servers in a row have refused the client because of their history.
+    /// How many servers in a row have refused the client because they lack transactions that it has seen, or belong to
+    /// another ensemble.
     other_histories: usize,
     /// When a server last sent a delivery that was not a refusal.
     last_delivery: Time,
@@ -248,8 +250,9 @@ impl ClientDriver {
             .then(|| self.last_delivery + self.session.timeout() * 4 / 3)
     }
 
-    /// Returns when the client leaves its server: because the server sends nothing, or because the session may have
-    /// expired. A server that is cut off from the leader still answers reads, but no heartbeats.
+    /// Returns the time at which the client disconnects from its server, either because the server sends nothing or
+    /// because the session may have expired. The second condition detects a server that is cut off from the leader:
+    /// such a server still answers reads, but no heartbeats.
     fn silence_deadline(&self) -> Time {
         let timeout = self.session.timeout();
         (self.last_delivery + timeout * 2 / 3).min(self.session.renewed_at() + timeout)
@@ -275,7 +278,8 @@ impl ClientDriver {
                 tracing::debug!(server = self.server, %error, "a server refused the connection");
                 if error == OpenError::PermanentlyStopped {
                     self.servers.remove(self.server);
-                    // The next server has taken this index, and `disconnect` adds one to it.
+                    // The removal has moved the next server to this index. Step back by one, because `disconnect`
+                    // advances the index.
                     self.server = (self.server + self.servers.len()).saturating_sub(1);
                 }
                 self.disconnect(now);
@@ -345,7 +349,7 @@ impl ClientDriver {
     fn send(&mut self, context: &mut Context<'_>) -> bool {
         let mut any = false;
         while let ConnectionState::Connected { requests, .. } = &mut self.connection {
-            // The connection knows how many requests its server accepts at a time. The window may be larger.
+            // Respect the server's limit of unanswered requests, which may be smaller than the client's window.
             if !self.session.has_request() || self.session.unanswered() >= requests.limit() {
                 break;
             }
@@ -373,7 +377,7 @@ impl ClientDriver {
         tracing::info!(session = ?self.session.id(), ?state, "the session has ended");
         let late = self.shared.end(state, error.clone());
         self.session.end(&error);
-        // The calls that the session has not received yet.
+        // Also fail the calls that were issued but have not reached the state machine yet.
         for call in late {
             drop(call.answer.send(Err(error.clone())));
         }

@@ -16,8 +16,8 @@ pub enum ClientError {
     /// executed before the end, and will never be executed after it. Open another client.
     #[error("the session has ended, and its ephemeral nodes and watches are gone; open another client")]
     SessionExpired,
-    /// All servers of the client lack transactions that it has seen, or belong to another ensemble. Acknowledged writes may
-    /// be lost. Open another client, which begins with what the servers have now.
+    /// All servers of the client lack transactions that it has seen, or belong to another ensemble. Acknowledged writes
+    /// may be lost. Open another client, which starts from the servers' current state.
     #[error(
         "the servers were restored to an older state, or belong to another ensemble; check their addresses, and open \
          another client"

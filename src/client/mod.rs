@@ -1,4 +1,4 @@
-//! Layer 7: [`Client`], what application code calls.
+//! Layer 7: [`Client`], the API for application code.
 //!
 //! A client keeps one session with the quorum, through whichever of its servers it can reach. It guarantees:
 //!
@@ -200,7 +200,8 @@ impl Client {
     }
 
     /// Waits until the session has ended, or may have ended because no server has confirmed it for a whole session
-    /// timeout. This needs no server: the client's own clock decides. Before there is a session, waits for one.
+    /// timeout. The timeout is measured on the client's clock, so this works even if no server can be reached. If there
+    /// is no session yet, first waits for one.
     ///
     /// A process or machine that was suspended notices the loss only after it continues. Only [fencing
     /// tokens](crate::recipes::Guard::token) protect against what it does until then.

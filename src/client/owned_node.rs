@@ -12,7 +12,7 @@ use crate::types::{Acl, CreateMode, ExpectedVersion, RequestPath, Write};
 /// An ephemeral node that is deleted when this value is dropped.
 ///
 /// The client's driver deletes the node, in the background and exactly once. If the client is disconnected, the driver
-/// continues after the next connection. The driver keeps trying as long as the session lives. The end of the session
+/// continues after it has reconnected. The driver keeps trying as long as the session lives. The end of the session
 /// deletes the node anyway.
 ///
 /// If a call that creates such a node is dropped before it has an answer, the node is deleted as well.

@@ -47,7 +47,7 @@ pub(super) struct DriverWork {
 #[derive(Clone, Debug)]
 struct StateListener {
     mailbox: Mailbox<SessionState>,
-    /// Whether it is also woken when `valid_until` becomes earlier.
+    /// Whether the reader is also woken when `valid_until` moves to an earlier time.
     follows_validity: bool,
 }
 
@@ -86,7 +86,8 @@ impl Shared {
     pub(super) fn withdraw(&self, number: u64) {
         let mut inner = self.0.lock();
         let call = inner.window.withdraw(number);
-        // This call may have been the last reason to keep an abandoned session open.
+        // Wake the driver: if all handles were dropped, this call may have been the last reason to keep the session
+        // open.
         let driver = if call.is_some() { inner.driver.take() } else { None };
         // Dropping the call wakes its task, which may call a method of `self`, so the lock must be free.
         drop(inner);

@@ -29,7 +29,7 @@ impl Subscription {
         self.since
     }
 
-    /// Returns the kind of watch that the server has for this one.
+    /// Returns the kind of server-side watch that implements this subscription.
     pub(super) fn target(&self) -> WatchTarget {
         match self.mode {
             WatchMode::Persistent => WatchTarget::Persistent,
@@ -80,7 +80,7 @@ impl Subscription {
         self.started(now);
     }
 
-    /// Handles the server's answer that the watch is registered. The stream needs no events up to `now`.
+    /// Handles the server's answer that the watch is registered. The stream needs only the events after `now`.
     pub(super) fn started(&mut self, now: Zxid) {
         self.since = self.since.max(now);
         self.newest.clear();

@@ -112,7 +112,7 @@ pub(super) enum OneShotKind {
 }
 
 impl OneShotKind {
-    /// Returns the kind of watch that the server has for this one.
+    /// Returns the kind of server-side watch that implements this kind of one-shot watch.
     pub(super) fn target(self) -> WatchTarget {
         match self {
             Self::Data | Self::Exist => WatchTarget::Data,

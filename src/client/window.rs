@@ -4,8 +4,8 @@ use super::queued_call::QueuedCall;
 
 /// Limits how many calls of a client are under way. Further calls wait for space.
 ///
-/// Calls enter the window in the order in which they were issued. The queue holds the calls themselves, so a call
-/// enters in its turn even if its task is busy with something else, and blocks no other call.
+/// Calls enter the window in the order in which they were issued. The queue holds the calls themselves, not their
+/// wakers. So a call enters even if its task is not polling it, and never blocks the calls behind it.
 #[derive(Debug)]
 pub(super) struct Window {
     limit: Load,

@@ -8,12 +8,12 @@ use serde::de::DeserializeOwned;
 
 use super::{decode, encode};
 
-/// A list of all kinds of some records, with the bytes of an example for each. A kind is a variant of an enum.
+/// A list of the variants ("kinds") of record enums, each with the encoded bytes of one example.
 #[derive(Default)]
 pub(crate) struct FormatList(String);
 
 impl FormatList {
-    /// Adds the kinds of `T`. `examples` has one example of each, in their order.
+    /// Adds the kinds of `T`. `examples` has one example of each kind, in the order of declaration.
     #[track_caller]
     pub(crate) fn add<T: Serialize + DeserializeOwned + Debug + PartialEq>(&mut self, examples: &[T]) {
         let name = std::any::type_name::<T>().rsplit("::").next().unwrap();

@@ -5,7 +5,8 @@ use crate::types::{ServerId, Time};
 
 use super::{ElectionConfig, Notification, ServerState, Vote};
 
-/// How many requests in a row a peer may leave unanswered before its last notification is forgotten.
+/// How many requests (notifications with `wants_answer`) in a row a peer may leave unanswered before its last
+/// notification is forgotten.
 const MAX_UNANSWERED: u32 = 3;
 
 /// What a server knows while it looks for a leader. Each election begins without any knowledge from earlier ones.
@@ -15,9 +16,9 @@ pub(super) struct Looking {
     pub(super) candidate: Option<Vote>,
     /// The candidate that this server would be as a voter, or `None` if it may have lost data.
     history: Option<Vote>,
-    /// When it entered its current round.
+    /// When this server entered its current round.
     pub(super) since: Time,
-    /// Whether it has links in both directions to a quorum of looking voters that could vote for it.
+    /// Whether this server has links in both directions to a quorum of looking voters that could vote for it.
     pub(super) reaches_quorum: bool,
     reports: BTreeMap<ServerId, PeerReport>,
     /// The interval between the next resend and the one after it.
@@ -26,7 +27,7 @@ pub(super) struct Looking {
     pub(super) resend_at: Time,
     /// When to lead, if a quorum still votes for this server.
     pub(super) lead_at: Option<Time>,
-    /// A leader that no quorum confirms, and when to join it anyway.
+    /// A leader that no quorum is known to follow, and when to join it anyway.
     pub(super) join_at: Option<(Vote, Time)>,
     /// When the next grace period of a candidate ends.
     pub(super) grace_ends_at: Option<Time>,
@@ -38,7 +39,7 @@ struct PeerReport {
     notification: Notification,
     /// When the peer began to report this state and round.
     since: Time,
-    /// How many requests it has left unanswered since this notification.
+    /// How many requests the peer has left unanswered since this notification.
     unanswered: u32,
 }
 
@@ -46,7 +47,7 @@ struct PeerReport {
 pub(super) struct JoinableLeader {
     pub(super) vote: Vote,
     pub(super) round: u64,
-    /// Whether a quorum or this server's own vote confirms it.
+    /// Whether a quorum follows this leader, or this server voted for it in the round that elected it.
     pub(super) confirmed: bool,
 }
 
@@ -153,7 +154,7 @@ impl Looking {
         let myself =
             (config.quorum.weight(config.server) > 0).then_some((self.reaches_quorum, self.since, own));
         let candidates: Vec<(bool, Time, Vote)> = others.chain(myself).collect();
-        // If none reaches a quorum, none is preferred: changing the vote back and forth would not help.
+        // If no candidate reaches a quorum, none is passed over: changing the vote back and forth would not help.
         let none_reaches_quorum = !candidates.iter().any(|(reaches_quorum, ..)| *reaches_quorum);
         let best = candidates
             .into_iter()
@@ -164,7 +165,7 @@ impl Looking {
         best.map(|(_, vote)| vote)
     }
 
-    /// Returns when the next grace period ends, among those of the candidates that seem to reach no quorum.
+    /// Returns the next time at which a grace period ends for a candidate that seems to reach no quorum.
     pub(super) fn next_grace_end(&self, config: &ElectionConfig, round: u64, now: Time) -> Option<Time> {
         let myself = self.candidate.map(|own| (self.reaches_quorum, self.since, own));
         let doubtful = self.candidates(round).chain(myself).filter(|(reaches_quorum, ..)| !reaches_quorum);
@@ -202,11 +203,12 @@ impl Looking {
         })
     }
 
-    /// Returns the leader to join at `now`, if there is one that reports that it leads and hears this server.
+    /// Returns the leader to join at `now`, if any. That leader must report that it leads and that it hears this
+    /// server.
     ///
     /// If a leader's epoch is older than this server's, that leader has been replaced or is about to start a new epoch.
-    /// So this server does not join it at first. If a quorum still follows it after the grace period, their history
-    /// conflicts with this server's. Then this server joins, so that the leader detects the conflict.
+    /// So this server does not join it at first. If a quorum still follows it after the grace period, that quorum's
+    /// history conflicts with this server's. Then this server joins, so that the leader detects the conflict.
     pub(super) fn joinable_leader(
         &self,
         config: &ElectionConfig,
@@ -255,8 +257,8 @@ impl Looking {
 }
 
 impl Notification {
-    /// Returns whether the sender supports `leader`: it voted for it in the round that elected it, or it is settled
-    /// with it in the same epoch.
+    /// Returns whether the sender supports `leader`: it voted for it in the round that elected it, or it is settled and
+    /// reports the same leader and epoch.
     ///
     /// For settled servers, rounds and zxids are not compared, because they differ between servers that joined at
     /// different times.

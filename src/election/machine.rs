@@ -106,9 +106,9 @@ impl Election {
     /// All earlier notifications are forgotten, so that a leader that has died is not elected again by old votes.
     ///
     /// `candidate` describes this server's durable history; its `sid` is always set to this server. Pass `None` if the
-    /// server may have lost data. It then looks for a leader, but votes for nobody and is never counted. An observer or
-    /// a voter of weight 0 does not vote either. But if it has a `candidate`, it starts to vote when a candidate with a
-    /// later epoch asks for its vote: it may have become a voter in that epoch.
+    /// server may have lost data. It then looks for a leader, but votes for nobody and never counts towards a quorum.
+    /// An observer or a voter of weight 0 does not vote either. But if it has a `candidate`, it starts to vote when a
+    /// candidate with a later epoch asks for its vote: it may have become a voter in that epoch.
     pub fn start(&mut self, now: Time, candidate: Option<Vote>) {
         let has_vote = self.config.quorum.weight(self.config.server) > 0;
         let history = candidate.map(|candidate| Vote { sid: self.config.server, ..candidate });
@@ -132,7 +132,7 @@ impl Election {
     }
 
     /// Makes the server in `vote` the leader without an election, because the previous leader has named it as its
-    /// successor. If it cannot lead, [`start`](Self::start) an election.
+    /// successor. If the successor cannot lead, [`start`](Self::start) an election.
     pub fn appoint(&mut self, vote: Vote) {
         self.round = self.round.saturating_add(1);
         self.pending.clear();
@@ -329,8 +329,8 @@ impl Election {
         self.try_lead(now);
     }
 
-    /// Joins a server that reports that it leads. Joins at once if a quorum or this server's own vote confirms that
-    /// leader, and otherwise after the finalise wait.
+    /// Joins a server that reports that it leads. Joins at once if a quorum follows that leader or this server voted
+    /// for it, and otherwise after the finalise wait.
     fn try_join(&mut self, now: Time) -> bool {
         let Some(looking) = &mut self.looking else { return false };
         let Some(found) = looking.joinable_leader(&self.config, self.round, self.vote, now) else {
@@ -386,11 +386,13 @@ impl Election {
         }
     }
 
-    /// Asks all voters for an answer, forgets those that have not answered for long, and doubles the interval.
+    /// Asks all voters for an answer, forgets those that have left too many requests unanswered, and doubles the resend
+    /// interval.
     fn ask_voters(&mut self, now: Time) {
         let Some(looking) = &mut self.looking else { return };
-        // Also ask every server that this server or a peer votes for. It may be a new voter that is unknown here. And
-        // its last notification can expire only if it leaves requests unanswered.
+        // Also ask every server that this server or a peer votes for. It may be a new voter that is unknown here. Also,
+        // a notification expires only after unanswered requests, so a server that is never asked would never be
+        // forgotten.
         let voted_for = looking.voted_for().chain(self.vote.map(|vote| vote.sid));
         let voters: BTreeSet<_> = self.config.quorum.voters().chain(voted_for).collect();
         for voter in voters {
@@ -467,8 +469,8 @@ impl Election {
     }
 }
 
-/// Returns `interval`, extended by a random time of up to half of it. So servers that failed at the same time do not
-/// always send at the same time.
+/// Returns `interval`, extended by a random time of up to half of it. This keeps servers that failed at the same time
+/// from always sending at the same time.
 fn with_jitter(rng: &mut SeededRng, interval: Duration) -> Duration {
     let half = u64::try_from(interval.as_micros() / 2).unwrap_or(u64::MAX);
     // The interval is at least a microsecond, so that a deadline is always later than now.

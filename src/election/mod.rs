@@ -2,12 +2,12 @@
 //!
 //! # How an election works
 //!
-//! A server without a leader is *looking*. It sends notifications to every voter. They contain its vote and how fresh
-//! its history is. At first it votes for itself, then for the best candidate that it knows, in the order of [`Vote`].
-//! The candidate that a quorum votes for in the same *round* becomes leader.
+//! A server without a leader is *looking*. It sends notifications to every voter. The notifications contain its vote
+//! and how fresh its history is. At first the server votes for itself, then for the best candidate that it knows, in
+//! the order of [`Vote`]. The candidate that a quorum votes for in the same *round* becomes leader.
 //!
-//! A server counts its elections in rounds, and votes count only in their round. A server that receives a larger round
-//! adopts it. It answers a notification with a smaller round, but does not count the vote.
+//! A server numbers its elections, and that number is the round. A vote is valid only in its round. A server that
+//! receives a larger round adopts it. It answers a notification with a smaller round, but does not count the vote.
 //!
 //! A server that follows a leader, or leads, is *settled*. It answers looking servers, so that they can join the
 //! leader, and does not take part in their election.

@@ -44,7 +44,8 @@ pub struct Notification {
 }
 
 impl Notification {
-    /// Returns whether a correct server `from` can have sent this notification. Otherwise all of it is dropped.
+    /// Returns whether a correct server `from` can have sent this notification. If not, the receiver drops the whole
+    /// notification.
     pub(super) fn is_sane(&self, from: ServerId) -> bool {
         let own_candidate = self.candidate.is_none_or(|candidate| candidate.sid == from);
         let vote_fits = match self.state {

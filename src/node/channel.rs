@@ -55,7 +55,8 @@ impl<T> Sender<T> {
         self.push(item).map(wake)
     }
 
-    /// Like [`try_send`](Self::try_send), but the receiver sleeps on until [`wake`](Self::wake) or the next item.
+    /// Like [`try_send`](Self::try_send), but does not wake the receiver. [`wake`](Self::wake) or the next `try_send`
+    /// wakes it.
     pub(super) fn try_queue(&mut self, item: T) -> Result<(), SendError> {
         self.push(item).map(drop)
     }

@@ -177,7 +177,8 @@ impl Future for Sleeper {
         });
         self.number = Some(number);
         let waker = table.sleepers.insert((self.deadline, number), context.waker().clone());
-        // A node polls its sleep in every turn. The thread needs to learn the deadline only once.
+        // A node polls its `Sleep` in every turn. Notify the timer thread only at the first poll, and only if this
+        // deadline is the earliest.
         if waker.is_none() && table.sleepers.keys().next() == Some(&(self.deadline, number)) {
             handle.timers.changed.notify_one();
         }

@@ -18,8 +18,9 @@ pub struct NodeConfig {
     /// How many deliveries may wait for one client. When there is one more, the client is disconnected as
     /// [`Overloaded`](crate::peer::CloseReason::Overloaded).
     ///
-    /// All deliveries of one step are queued before the client can take the first: the events of a multi, of the end of a session with many
-    /// ephemerals, or of restored watches. So the default is computed from the limits for these events. Unused capacity costs no memory.
+    /// All deliveries of one step are queued before the client can take the first. A multi, the end of a session with
+    /// many ephemerals, or restoring watches can each cause a large burst of events. So the default is large enough for
+    /// the bursts that the peer's limits allow. Unused capacity costs no memory.
     pub outbound: usize,
     /// How many bytes of memory all deliveries that wait for one client may use. If a further delivery exceeds this limit, the client is
     /// disconnected as well. An empty queue accepts a delivery of any length.
@@ -32,9 +33,9 @@ pub struct NodeConfig {
     pub unsent_len: usize,
     /// How many events may wait for one reader of [`events`](super::Node::events).
     pub events: usize,
-    /// How long one call of the storage may take, except for the recovery at the start. If a call takes longer, the disk counts as hung,
-    /// and the server stops with [`StorageError::Hung`](crate::storage::StorageError::Hung). The default leaves a storage network the time
-    /// to fail over.
+    /// How long one call of the storage may take, except for the recovery at the start. If a call takes longer, the
+    /// disk is considered hung, and the server stops with [`StorageError::Hung`](crate::storage::StorageError::Hung).
+    /// The default is long enough for networked storage to fail over.
     pub storage_timeout: Duration,
 }
 

@@ -36,7 +36,7 @@ pub trait Connector: Send + Sync {
 pub enum OpenError {
     /// The server has stopped: its future has ended or was dropped. The connector may lead to a restarted server later; see
     /// [`NodeConnector::set_node`](super::NodeConnector::set_node).
-    #[error("the server has stopped; attach to another, or start it again")]
+    #[error("the server has stopped; connect to another, or start it again")]
     Stopped,
     /// The server has stopped, and this connector can never lead to another node. A [`Client`](crate::client::Client) removes the
     /// connector, and ends when it has no other.
@@ -45,7 +45,7 @@ pub enum OpenError {
     )]
     PermanentlyStopped,
     /// The server has reached its limit of connections.
-    #[error("the server has reached its limit of connections; attach to another, or raise the limit")]
+    #[error("the server has reached its limit of connections; connect to another, or raise the limit")]
     Full,
 }
 
@@ -236,7 +236,8 @@ impl Deliveries {
         self.unsent_len = len;
     }
 
-    /// Waits until the server cuts the client off because too much waits for it. After that, nothing more may be sent to the client.
+    /// Waits until the server cuts the client off because its backlog of unsent bytes is too large. After that, nothing
+    /// more may be sent to the client.
     pub fn poll_cut_off(&self, context: &mut Context<'_>) -> Poll<()> {
         self.unsent.poll_cut_off(context)
     }
@@ -275,7 +276,7 @@ impl Stream for Deliveries {
             let next = if is_cut_off { None } else { ready!(queue.poll_next(context)) };
             let Some((size, queued)) = next else {
                 this.queue = None;
-                // Without a reason, the node has stopped. The client then tries another server.
+                // If no reason was set, the node has stopped. The client then tries another server.
                 let reason = this.reason.get().copied().unwrap_or(CloseReason::NotServing);
                 return Poll::Ready(Some(Delivery::Closed(reason)));
             };
@@ -428,7 +429,7 @@ impl Outbound {
         self.unsent.set_held(is_held);
     }
 
-    /// Returns how many bytes wait for the client.
+    /// Returns how many bytes wait to be sent to the client.
     pub(super) fn unsent(&self) -> usize {
         self.unsent.len()
     }

@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 use crate::peer::{Answer, CloseReason, Connected, Reply};
 use crate::types::{Acl, ErrorCode, Identity, ReadResult, WatchEvent, WriteResult, ZnodePath};
 
-/// What a connection delivers to its client.
+/// A message from a server to a client.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Delivery {
-    /// The client has its session.
+    /// The session was opened or resumed.
     Connected(Connected),
     /// The answer to a request.
     Reply(Reply),

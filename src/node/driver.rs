@@ -77,8 +77,9 @@ pub(super) enum Command {
 
 /// The main loop of a server, as a future.
 ///
-/// Each turn passes all that is ready to the peer, in a fixed order of sources, and then carries out the peer's outputs. So everything
-/// that arrives during a write becomes one batch.
+/// One iteration of the loop is called a *turn*. Each turn passes all ready inputs to the peer, in a fixed order of
+/// sources, and then carries out the peer's outputs. So everything that arrives during one write to the storage becomes
+/// one batch.
 pub(super) struct Driver {
     server: ServerId,
     peer: Peer,
@@ -113,7 +114,7 @@ pub(super) struct Driver {
     stopping: bool,
     /// The peer's total work at the last report to the monitor.
     work_done: u64,
-    /// Whether the final batch, which has the commit position, was passed to the storage.
+    /// Whether the final batch, which records the commit position, was passed to the storage.
     wrote_final_batch: bool,
     /// Whether the storage was asked to close.
     closing: bool,
@@ -124,7 +125,7 @@ pub(super) struct Driver {
     /// The commands of handles. Fields are dropped in order. Keep `commands` and `status_waiters` last: dropping them wakes
     /// the callers that wait for the server to stop, and the port and the storage must be free by then.
     commands: mpsc::Receiver<Command>,
-    /// Callers that wait for a change of the status, each with the status that it knows.
+    /// Callers that wait for a change of the status, each with the last status that it has seen.
     status_waiters: Vec<(Box<Status>, oneshot::Sender<Status>)>,
 }
 
@@ -251,7 +252,7 @@ impl Driver {
         Err(StorageError::Hung { operation, after: self.shared.config.storage_timeout })
     }
 
-    /// Passes all that is ready to the peer, up to a limit for each source. Returns whether there was anything.
+    /// Passes all ready inputs to the peer, up to a limit for each source. Returns whether there were any.
     fn process_inputs(&mut self, context: &mut Context<'_>, now: Now) -> Result<bool, NodeError> {
         self.wakes.begin_turn(now.time, &self.clients);
         let mut any = self.process_completions(context, now)?;
@@ -357,8 +358,8 @@ impl Driver {
         Ok(true)
     }
 
-    /// Informs the peer about a server whose process has ended. Runs after [`Self::process_frames`], because the messages that the server
-    /// sent before still count.
+    /// Informs the peer about a server whose process has ended. Runs after [`Self::process_frames`], so that the peer
+    /// first handles the last messages of that server.
     fn process_gone_peers(&mut self, context: &mut Context<'_>, now: Now) -> bool {
         let Poll::Ready(Some(peer)) = self.gone.poll_next_unpin(context) else { return false };
         tracing::info!(server = %self.server, %peer, "the process of a server has ended");
@@ -554,7 +555,8 @@ impl Future for Driver {
     }
 }
 
-/// Turns the errors for data that no longer exists, or cannot be opened now, into `None`. They must not stop the server.
+/// Returns `None` if a read failed because the data no longer exists or cannot be opened now. Such errors must not stop
+/// the server.
 fn none_if_not_found<T>(read: Result<T, StorageError>) -> Result<Option<T>, StorageError> {
     match read {
         Ok(found) => Ok(Some(found)),

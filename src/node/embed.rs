@@ -16,9 +16,9 @@ impl Node {
     /// Prepares a server with the usual choices: files in `dir`, TCP between all `peers`, majority quorums and the system clock. For
     /// anything else, call [`start`](Self::start), as this function does.
     ///
-    /// `options` name the ensemble and this server. The server listens at its own address in `peers` or, if that is a name, at every
-    /// address of the machine. The directory must have been [formatted](FileStorage::format) before, or `options` must say how to
-    /// treat an empty one.
+    /// `options` name the ensemble and this server. The server listens at its own address in `peers` or, if that is a
+    /// host name, at every address of the machine. Either the directory is already [formatted](FileStorage::format), or
+    /// `options` must specify how to treat an empty directory.
     ///
     /// Call this within a tokio runtime that has I/O and time enabled and lives as long as the server, because the connections run
     /// there. When that runtime ends, the server ends with [`TransportClosed`](super::NodeError::TransportClosed). The returned future

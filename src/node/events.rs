@@ -75,8 +75,8 @@ pub(super) fn channel(capacity: usize) -> (Events, EventSink) {
     (Events { queue: receiver, lost: Arc::clone(&lost) }, EventSink { queue: sender, lost })
 }
 
-/// Logs an event. The level is `info` for what operators want to know, `warn` or `error` for what should not happen, and `debug` for
-/// the rest.
+/// Logs an event. The level is `info` for events of interest to operators, `warn` or `error` for problems, and `debug`
+/// for the rest.
 pub(super) fn trace(server: ServerId, event: &PeerEvent) {
     match event {
         PeerEvent::RoleChanged { role, leader, reason } => {

@@ -141,8 +141,8 @@ impl Node {
         monitor: Option<Arc<dyn Monitor>>,
     ) -> Result<(Self, NodeDriver), ConfigError> {
         config.validate()?;
-        // Transactions from before a restart may still be in transit, and contain client ids of that time. The seed and
-        // the wall clock together make the new ids different.
+        // Transactions from before a restart may still be in transit, and contain client ids of the previous run.
+        // Derive the first id from the seed and the wall clock, so that the new ids do not collide with the old ones.
         let first_client =
             SeededRng::new(config.peer.seed).next_u64() ^ ((clock.now().wall.as_millis() as u64) << 20);
         let (commands, receiver) = queue(config.connections);
@@ -237,7 +237,7 @@ impl Node {
         Ok(status)
     }
 
-    /// Returns the members of the ensemble, as far as the server knows them. A [`Client`](crate::Client) can
+    /// Returns this server's view of the members of the ensemble. A [`Client`](crate::Client) can
     /// [change](crate::Client::change_members) them.
     ///
     /// # Errors
@@ -427,7 +427,7 @@ impl fmt::Debug for NodeDriver {
 
 impl Connector for Node {
     fn open(&self, request: SessionRequest) -> Result<Connection, OpenError> {
-        // A `Node` never leads to a restarted server, so a client need not try it again.
+        // A stopped `Node` stays stopped (a restart creates a new one), so a client need not try it again.
         Self::open(self, request)
             .map_err(|error| if error == OpenError::Stopped { OpenError::PermanentlyStopped } else { error })
     }
@@ -441,7 +441,8 @@ impl Connector for NodeConnector {
     }
 }
 
-/// The connector that a client holds. When there are no other clones, no one can point it to another node.
+/// The connector that a client holds. If it is the last clone, `set_node` can no longer be called, so it reports a
+/// stopped server as `PermanentlyStopped`.
 struct ClientConnector(NodeConnector);
 
 impl Connector for ClientConnector {

@@ -5,7 +5,8 @@ use crate::types::Now;
 ///
 /// It cannot change anything. The node's own future calls these methods, so a slow monitor slows the server down.
 ///
-/// The node works in turns: in each, it passes all that is ready to the peer, and then carries out the peer's outputs.
+/// A *turn* is one iteration of the node's main loop: it passes all ready inputs to the peer, and then carries out the
+/// peer's outputs.
 pub trait Monitor: Send + Sync {
     /// Called before the peer handles an input.
     fn input(&self, now: Now, input: &Input);
@@ -17,6 +18,7 @@ pub trait Monitor: Send + Sync {
     /// [`Peer::work_done`](crate::peer::Peer::work_done).
     fn worked(&self, _work: u64) {}
 
-    /// Called at the end of each turn in which anything happened, also if the peer halts in it. All outputs have been carried out or started.
+    /// Called at the end of each turn in which anything happened, even if the peer halted in that turn. All outputs
+    /// have been carried out or started.
     fn turn(&self, now: Now, status: &Status);
 }

@@ -3,9 +3,9 @@ use std::time::Duration;
 
 use crate::types::Time;
 
-/// How many checks fit into the time limit. A call counts as hung when the number of checks that found it running
-/// exceeds this. A jump of the clock, or a pause of the whole machine, adds only one check. So a running call still
-/// gets time to end.
+/// How many times the running calls are checked within one time limit. A call is considered hung when more than this
+/// many checks have found it running. Counting checks is safer than measuring time: a jump of the clock, or a pause of
+/// the whole machine, adds only one check, so the call still gets time to end.
 const CHECKS: u32 = 4;
 
 /// The running calls of the storage, and the limit on how long each may take.
@@ -20,7 +20,7 @@ pub(super) struct StorageCalls {
 #[derive(Debug)]
 struct StorageCall {
     operation: &'static str,
-    /// How many checks found it running.
+    /// How many checks have found this call running.
     checks: u32,
 }
 
@@ -58,7 +58,7 @@ impl StorageCalls {
         let mut hung = None;
         for call in self.running.values_mut() {
             call.checks += 1;
-            // The first check may come right after the call has started.
+            // Not `>=`: the first check may come right after the call has started.
             if call.checks > CHECKS {
                 hung = hung.or(Some(call.operation));
             }
@@ -73,7 +73,7 @@ mod tests {
 
     const LIMIT: Duration = Duration::from_secs(4);
 
-    /// Makes all checks that are due until `end`. Returns when a call was found hung.
+    /// Runs all checks that are due until `end`. Returns the time at which a hung call was detected, if any.
     fn check_until(calls: &mut StorageCalls, end: Time) -> Option<Time> {
         while let Some(check) = calls.next_check().filter(|check| *check <= end) {
             if calls.hung(check).is_some() {

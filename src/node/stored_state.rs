@@ -7,14 +7,14 @@ use crate::types::{EnsembleId, LogEntry, SnapshotChunk, WallTime, Zxid};
 /// How many bytes of a snapshot or of the log are read at a time.
 const PIECE_LEN: usize = 128 << 10;
 
-/// The state of a running server at one zxid, as its storage has it.
+/// The state of a running server at one zxid, to be read from its storage for a backup.
 #[derive(Debug)]
 pub(crate) struct StoredState {
     pub(crate) reader: StateReader,
     pub(crate) ensemble: EnsembleId,
-    /// The status of the server. The state is that of its last applied transaction.
+    /// The status of the server. `reader` returns the state at `status.applied`.
     pub(crate) status: Status,
-    /// When the server returned this.
+    /// When the state was captured.
     pub(crate) at: WallTime,
 }
 

@@ -303,7 +303,7 @@ fn client_receives_all_events_of_a_large_transaction_and_of_many_watches() {
     };
     world.send(&mut late, 1, Request::Watch(restore));
     let mut received = deliveries(&mut late);
-    // So many watches are restored in several steps, each at a later time.
+    // Restoring this many watches takes several steps, and the clock must advance between them.
     for _ in 0..10 {
         world.clock.advance(Duration::from_micros(1));
         world.pool.run_until_stalled();

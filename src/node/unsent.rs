@@ -1,4 +1,5 @@
-//! Counts the bytes that wait for clients, for each client and for all together, and decides when a client's requests wait.
+//! Counts the bytes that wait to be sent to clients, per client and in total, and decides when the server pauses
+//! reading a client's requests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -6,19 +7,20 @@ use std::task::{Context, Poll};
 
 use futures::task::AtomicWaker;
 
-/// The bytes that wait for all clients of a server together, and their limit.
+/// The total number of bytes that wait to be sent to a server's clients, and the limit for that total.
 #[derive(Debug)]
 pub(super) struct Budget {
     used: AtomicUsize,
     limit: usize,
 }
 
-/// The bytes that wait for one client. Both ends of its connection share this. They stop counting when both ends are dropped.
+/// The number of bytes that wait to be sent to one client. Both ends of its connection share this counter. When both
+/// are dropped, the bytes are subtracted from the `Budget`.
 #[derive(Debug)]
 pub(super) struct Unsent {
     budget: Arc<Budget>,
     len: AtomicUsize,
-    /// When this many bytes wait, the client's requests wait too.
+    /// At this many unsent bytes, the server pauses reading the client's requests.
     pause_at: usize,
     /// Whether the server holds back the client's last request, so that the next ones must wait.
     is_held: AtomicBool,
@@ -34,8 +36,8 @@ impl Budget {
         Arc::new(Self { used: AtomicUsize::new(0), limit })
     }
 
-    /// Returns how many bytes must be freed. This is 0 up to the limit. Beyond it, it is more than the excess, so that the limit is
-    /// not reached again at once.
+    /// Returns how many bytes must be freed: 0 if the total is within the limit. Otherwise returns the excess plus an
+    /// eighth of the limit, so that the limit is not reached again at once.
     pub(super) fn excess(&self) -> usize {
         let used = self.used.load(Ordering::Acquire);
         if used > self.limit { used - self.limit + self.limit / 8 } else { 0 }
@@ -102,7 +104,7 @@ impl Unsent {
             return Poll::Ready(());
         }
         self.resumed.register(context.waker());
-        // This may have changed before the waker was registered.
+        // Check again: the state may have changed before the waker was registered.
         if self.accepts_requests() { Poll::Ready(()) } else { Poll::Pending }
     }
 
@@ -111,7 +113,8 @@ impl Unsent {
         is_free || self.is_cut_off()
     }
 
-    /// Stops counting the waiting bytes, and wakes the client's end, which then drops its deliveries.
+    /// Cuts the client off: subtracts its unsent bytes from the budget, and wakes the client's end, which then drops
+    /// its deliveries.
     pub(super) fn cut_off(&self) {
         self.is_cut_off.store(true, Ordering::Release);
         self.remove(usize::MAX);
@@ -126,8 +129,8 @@ impl Unsent {
         }
     }
 
-    /// Returns whether the client was cut off while its last request was held back. Its later requests are then dropped, because they
-    /// must not overtake that one.
+    /// Returns whether the client was cut off while its last request was held back. Its later requests are then
+    /// dropped, because they must not overtake the held request.
     pub(super) fn is_cut_off_while_held(&self) -> bool {
         self.is_cut_off() && self.is_held.load(Ordering::Acquire)
     }

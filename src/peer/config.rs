@@ -7,8 +7,8 @@ use crate::types::{ClusterId, ServerId, VersionRange};
 
 use super::{Ensemble, EnsembleError};
 
-/// The upper limit for the data of a node, and for a chunk of a snapshot. A message that carries one still fits in a
-/// frame.
+/// The upper limit for the data of a node, and for a chunk of a snapshot. A message that carries this much still fits
+/// in a frame.
 const MAX_DATA_LEN: usize = 4 << 20;
 
 /// The feature levels that this version of the library supports.
@@ -40,8 +40,8 @@ pub struct Timing {
     /// How long a container stays after its last child was deleted. Deleting the container also discards its counter for
     /// sequential children.
     pub container_grace: Duration,
-    /// How long a server looks for a leader before it serves reads to clients that
-    /// [accept this](super::SessionRequest::accepts_read_only). With `None` it never does.
+    /// How long a server looks for a leader before it serves reads to clients that [accept
+    /// this](super::SessionRequest::accepts_read_only). `None` disables this read-only mode.
     pub read_only_after: Option<Duration>,
 }
 
@@ -97,7 +97,7 @@ pub struct Limits {
     /// How many sessions the whole ensemble may have. At this limit a leader opens no more, and closes the connection
     /// as [`NotServing`](super::CloseReason::NotServing). The configuration of the leader applies.
     pub sessions: usize,
-    /// How much work the answers to reads may cost before other inputs get their turn, in visited nodes. Further
+    /// How much work the answers to reads may cost before the server handles other inputs, in visited nodes. Further
     /// answers are deferred, so that heartbeats are handled in between. 10,000 nodes take about a millisecond, and so
     /// do 2,000 small answers.
     pub answer_work: u64,
@@ -116,17 +116,19 @@ pub struct Limits {
     /// and restore their watches as after any other disconnection. So the persistent watches of ZooKeeper's clients miss
     /// these events. The writer, and clients with at most four events, stay connected.
     ///
-    /// The limit also applies to a backlog of transactions that has kept the server busy for 50 ms. Above it, the server
-    /// estimates how many events the backlog has for each client. Those with more than 2,048 are disconnected, except one.
+    /// The limit also applies to a backlog of transactions that has kept the server busy for 50 ms. Above it, the
+    /// server estimates how many events the backlog has for each client. Clients with more than 2,048 are disconnected,
+    /// except the least busy of them.
     pub events_per_transaction: usize,
     /// How many recent changes are kept for clients that resume a watch. Fewer are kept if their paths or ACLs are long.
     pub remembered_changes: usize,
     /// How many log entries are kept in memory for learners that reconnect.
     pub log_window: usize,
     /// The largest number of transactions between two snapshots. For each snapshot a server draws a random limit
-    /// between half of this and all of it, so that the servers do not write their snapshots at the same time.
-    /// In a large tree the limit is multiplied by the number of nodes divided by 400,000, rounded down. With more
-    /// than 16 MiB of data, a server also waits for its turn, until it has reached four times the limit.
+    /// between half of this and all of it, so that the servers do not write their snapshots at the same time. In a
+    /// large tree the limit is multiplied by the number of nodes divided by 400,000, rounded down. With more than 16
+    /// MiB of data, the servers also take turns to write their snapshots. A server stops waiting for its turn once it
+    /// has reached four times the limit.
     pub snapshot_every: u64,
     /// The largest number of bytes of transactions between two snapshots. A server draws a random limit and waits for
     /// its turn as for `snapshot_every`, but only until twice this value. If the state is larger than this value,
@@ -173,10 +175,11 @@ pub struct PeerConfig {
     pub server: ServerId,
     /// The servers of a new ensemble. The same on every server.
     ///
-    /// An existing ensemble has a list of its own, which [`Request::ChangeMembers`](super::Request::ChangeMembers)
-    /// changes. You can also edit this field and restart the servers one by one. The ensemble adopts the edited list once a
-    /// quorum of the current voters and a quorum of the new voters are configured with it. A server's configured list is
-    /// ignored unless it was edited after the last change of the members.
+    /// An existing ensemble stores its list of members with its data.
+    /// [`Request::ChangeMembers`](super::Request::ChangeMembers) changes that list. You can also edit this field and
+    /// restart the servers one by one. The ensemble adopts the edited list once a quorum of the current voters and a
+    /// quorum of the new voters are configured with it. A server's configured list is ignored unless it was edited
+    /// after the last change of the members.
     pub ensemble: Ensemble,
     /// Whether this server runs alone. If its data belongs to a larger ensemble, it leaves that ensemble for good.
     pub standalone: bool,

@@ -12,7 +12,7 @@ use super::{Output, PeerConfig, PeerEvent, ReplicatedState};
 /// How long deferred work pauses before the next step: the resolution of [`Time`](crate::types::Time).
 pub(super) const PAUSE: Duration = Duration::from_micros(1);
 
-/// What all parts of a peer use.
+/// The state that all parts of a peer share.
 #[derive(Debug)]
 pub(super) struct Core {
     pub(super) config: PeerConfig,
@@ -21,8 +21,8 @@ pub(super) struct Core {
     pub(super) state: ReplicatedState,
     pub(super) members: Members,
     pub(super) rng: SeededRng,
-    /// Encodes messages, which are short-lived. Log entries have an encoder of their own, so that they do not share
-    /// memory with messages and keep it allocated.
+    /// Encodes messages, which are short-lived. Log entries use a separate encoder. Otherwise a long-lived entry would
+    /// share a buffer with messages, and keep that whole buffer allocated.
     pub(super) message_encoder: Encoder,
     pub(super) outputs: VecDeque<Output>,
     /// The work done so far, except for visits of nodes in the current tree. The tree has its own counter for those.

@@ -93,7 +93,8 @@ impl Peer {
     fn apply(&mut self, zxid: Zxid, transaction: &Transaction, len: usize) {
         let outcome = self.replica.apply(&mut self.core, zxid, transaction, len);
         if self.replica.changes.iter().any(|change| concerns_members(&change.path)) {
-            // After a restart, this server must know the addresses of all voters.
+            // Persist the commit point, so that a restart applies this change again. The restarted server needs the
+            // addresses of all voters.
             self.core.zab.persist_committed();
             // Do not refresh the members while this server catches up with a leader: an older list might not contain
             // that leader. The members are refreshed when the server starts to serve.

@@ -119,7 +119,7 @@ impl Ensemble {
         }
     }
 
-    /// Checks that the ensemble can decide, and that no two servers have the same address.
+    /// Checks that the voters can form a quorum, and that no two servers have the same address.
     pub(super) fn check(&self) -> Result<(), EnsembleError> {
         if !self.members.values().any(|member| member.voting && member.weight > 0) {
             return Err(EnsembleError::NoVoters);

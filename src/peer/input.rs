@@ -18,7 +18,7 @@ pub enum Input {
         message: Message,
     },
     /// The process of another server has ended, and all messages from it were passed in before. This is only a hint,
-    /// and harmless if it is wrong. With it, the servers replace a leader at once, without waiting for a timeout.
+    /// and harmless if it is wrong. With the hint, the servers replace a leader at once, without waiting for a timeout.
     PeerGone(ServerId),
     /// The batch with this number is durable, and so are all before it.
     Persisted(PersistId),
@@ -44,7 +44,7 @@ pub enum Input {
         /// The offset of the chunk.
         offset: u64,
     },
-    /// The storage could not save the chunk and has dropped the snapshot. Otherwise it still works.
+    /// The storage could not save the chunk and has dropped the snapshot. Apart from that, the storage still works.
     SnapshotNotSaved {
         /// The zxid of the snapshot.
         zxid: Zxid,
@@ -94,7 +94,7 @@ pub struct ClientRequest {
     /// The connection that the request came from.
     pub client: ClientId,
     /// The client's own number for the request, repeated in the reply. Replies are sent in the order of the requests.
-    /// Only those to [`Local`](ReadLevel::Local) reads and to heartbeats can come earlier.
+    /// Only replies to [`Local`](ReadLevel::Local) reads and to heartbeats can come earlier.
     pub tag: u64,
     /// The request.
     pub request: Request,

@@ -36,7 +36,7 @@ pub struct Inspection {
     pub watches: Vec<WatchReport>,
 }
 
-/// A session, as every server knows it.
+/// The details of one session.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SessionReport {
     /// The id of the session.

@@ -116,7 +116,7 @@ impl Peer {
         }
     }
 
-    /// Sends the replies of this server as the leader.
+    /// Sends the leader's queued replies, if this server leads.
     pub(super) fn send_replies(&mut self) {
         let Some(leader) = &mut self.leader else { return };
         for (server, reply) in leader.take_replies() {

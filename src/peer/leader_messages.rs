@@ -91,7 +91,7 @@ pub(super) struct HeartbeatAck {
 pub(super) enum LeaderReply {
     /// The client has resumed its session, with this timeout.
     Resumed { client: ClientId, session: SessionId, password: Password, timeout_millis: u32 },
-    /// The client cannot have its session.
+    /// The client cannot resume its session.
     NotResumed { client: ClientId, reason: CloseReason },
     /// The leader cannot open or resume the session now.
     NotOpened { client: ClientId },

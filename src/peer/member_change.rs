@@ -6,8 +6,8 @@ use super::{Ensemble, EnsembleError};
 
 /// A change of the members of the ensemble.
 ///
-/// The ensemble makes it as a whole or not at all. New voters first receive the data, and vote once they have it. So to
-/// replace a server, add the new one and remove the old one in the same change.
+/// The change is atomic. New voters first receive the data, and vote once they have it. So to replace a server, add the
+/// new one and remove the old one in the same change.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct MemberChange {
     /// The servers to add. One that is already a member gets this role and this address.
@@ -47,7 +47,7 @@ impl MemberChange {
     ///
     /// # Errors
     ///
-    /// Returns the reason if these could not be the members.
+    /// Returns the reason if the result would not be a valid ensemble.
     pub fn apply(&self, current: &Ensemble) -> Result<Ensemble, EnsembleError> {
         let mut members = if self.remove_others { Ensemble::default() } else { current.clone() };
         self.remove.iter().for_each(|server| members.remove(*server));

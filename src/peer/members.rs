@@ -20,7 +20,7 @@ pub(super) const CONFIG: &str = "/zookeeper/config";
 /// The node with the new members while they are being changed.
 pub(super) const NEXT: &str = "/zookeeper/config/next";
 
-/// The comment before the hashes of the lists.
+/// The comment in `/zookeeper/config` that precedes the hashes of the servers' configured lists.
 const LISTS: &str = "# lists in the servers' own configurations:";
 
 /// The members of the ensemble, as far as this server knows them.
@@ -30,7 +30,7 @@ pub(super) struct Members {
     pub(super) current: Option<Arc<Configuration>>,
     /// The new members while they are being changed.
     pub(super) next: Option<Arc<Ensemble>>,
-    /// The zxid of the last change of the two nodes.
+    /// The zxid of the last change of `CONFIG` or `NEXT`.
     pub(super) version: Zxid,
     /// Newer members that another server has sent, and their version.
     received: Option<(Zxid, Arc<Ensemble>)>,
@@ -38,7 +38,7 @@ pub(super) struct Members {
     pub(super) known: Arc<Ensemble>,
     /// The addresses that were last passed to the host. At the start, those in the configuration.
     addresses: BTreeMap<ServerId, String>,
-    /// Whether some of these belong to servers that are no longer members.
+    /// Whether some entries of `addresses` belong to servers that are no longer members.
     has_removed: bool,
 }
 
@@ -46,8 +46,8 @@ pub(super) struct Members {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Configuration {
     pub(super) members: Arc<Ensemble>,
-    /// A hash of the list in each server's own configuration, at the time of the last change. A list counts only if it
-    /// was edited since then. So an old `zoo.cfg` never undoes a change.
+    /// A hash of the list in each server's own configuration, at the time of the last change. A list can be adopted
+    /// only if it was edited since then. So an old `zoo.cfg` never undoes a change.
     pub(super) lists: BTreeMap<ServerId, u64>,
     pub(super) version: Zxid,
 }
@@ -80,7 +80,7 @@ impl fmt::Display for Configuration {
     }
 }
 
-/// Returns whether this is one of the two nodes.
+/// Returns whether `path` is `CONFIG` or `NEXT`.
 pub(super) fn concerns_members(path: &ZnodePath) -> bool {
     [CONFIG, NEXT].contains(&path.as_str())
 }
@@ -109,7 +109,7 @@ impl Members {
         self.current.is_some() && self.shown().member(server).is_none()
     }
 
-    /// Reads the nodes.
+    /// Reads the members from the znodes `CONFIG` and `NEXT`.
     fn read(&mut self, core: &Core) {
         let text = |path| core.state.tree.data(path).and_then(|data| String::from_utf8(data.to_vec()).ok());
         let next: Option<Ensemble> = text(NEXT).and_then(|text| text.parse().ok());
@@ -153,7 +153,7 @@ fn addresses(ensemble: &Ensemble) -> BTreeMap<ServerId, String> {
 }
 
 impl Peer {
-    /// Reads the members again, because their nodes or the voters have changed.
+    /// Reads the members again, because `CONFIG`, `NEXT` or the voters have changed.
     pub(super) fn refresh_members(&mut self) {
         let mut members = std::mem::take(&mut self.core.members);
         let before = Arc::clone(&members.known);
@@ -174,7 +174,8 @@ impl Peer {
         let servers: BTreeSet<ServerId> = members.known.members().map(|(server, _)| server).collect();
         self.election.set_peers(servers.iter().copied());
         self.core.zab.set_members(servers);
-        // The links to removed servers are closed a little later, so that these servers are notified before.
+        // The links to removed servers are closed a little later, so that these servers can first be notified of their
+        // removal.
         let mut all = members.addresses.clone();
         let current = addresses(&members.known);
         members.has_removed = all.keys().any(|server| !current.contains_key(server));

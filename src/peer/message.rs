@@ -18,8 +18,8 @@ pub enum Message {
         /// The vote.
         notification: Notification,
     },
-    /// The members of the ensemble, sent to a server that looks for a leader and does not know the last change. Otherwise it
-    /// might not know the address of the leader, or that it was removed.
+    /// The members of the ensemble, sent to a server that looks for a leader and does not know the last change. Without
+    /// this message, that server might not know the address of the leader, or that it was removed.
     Members {
         /// The zxid of the last change that the sender knows.
         version: Zxid,

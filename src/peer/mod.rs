@@ -12,7 +12,7 @@
 //! | `leader` | `Leader` exists while this server leads: it validates requests, and expires sessions and nodes |
 //!
 //! All parts use `Core`: the configuration, the clocks, ZAB, the replicated state and the outputs. `Peer` calls the
-//! parts, and passes on what one has for another:
+//! parts, and passes data between them:
 //!
 //! | file | contents |
 //! |---|---|
@@ -256,7 +256,7 @@ impl Peer {
     }
 
     /// Returns the next output for the host to carry out. Call it until it returns `None`. Several `handle_` calls may
-    /// come before that; their writes then form one larger batch.
+    /// precede the first poll; their writes then form one larger batch.
     pub fn poll_output(&mut self) -> Option<Output> {
         if self.replay_after().is_some() {
             return None;

@@ -21,7 +21,7 @@ use super::{Ensemble, Message};
 #[must_use]
 pub enum Output {
     /// Make this batch durable, then pass in [`Input::Persisted`](super::Input::Persisted). Only one batch is in flight
-    /// at a time. What the peer has to persist meanwhile becomes the next batch.
+    /// at a time. Operations that arise meanwhile become the next batch.
     Persist {
         /// The number of the batch.
         id: PersistId,
@@ -113,8 +113,8 @@ pub enum Halt {
         /// The zxid of the snapshot in progress.
         zxid: Zxid,
     },
-    /// The quorum has another history than this server. The storage does not open again until an operator has chosen
-    /// one.
+    /// The quorum's history conflicts with this server's. The storage does not open again until an operator has chosen
+    /// one of the two histories.
     #[error("{0}. {CONFLICT_HELP}")]
     Conflict(Conflict),
     /// This server is too old or too new for its ensemble. Its data is intact.
@@ -211,7 +211,7 @@ pub enum CloseReason {
     /// The session continues.
     NotServing,
     /// The client has seen transactions that the ensemble lacks, or its session is from another ensemble. Either the
-    /// ensemble was restored to an older state, or this is a server of another one.
+    /// ensemble was restored to an older state, or this server belongs to another ensemble.
     OtherHistory,
     /// The session has ended.
     Expired,
@@ -408,7 +408,7 @@ pub struct Status {
     pub serving: bool,
     /// Whether it has no leader, and serves reads to clients that [accept this](super::SessionRequest::accepts_read_only).
     pub read_only: bool,
-    /// What the election still lacks, while the server looks for a leader.
+    /// The voters that the election still lacks, while the server looks for a leader.
     pub missing: Option<MissingVoters>,
     /// The current leader, if there is one.
     pub leader: Option<ServerId>,
@@ -444,7 +444,7 @@ pub struct Status {
 pub struct LearnerLag {
     /// The learner.
     pub server: ServerId,
-    /// Whether its acknowledgements count.
+    /// Whether its acknowledgements count towards a quorum.
     pub voting: bool,
     /// Whether it is synchronised.
     pub synced: bool,

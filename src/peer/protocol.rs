@@ -32,7 +32,7 @@ impl Peer {
                 // for an answer until its link is closed.
                 self.send_members(from);
             }
-            // All unknown servers share one entry, under this server's own id, which no peer has.
+            // All unknown servers share one entry of `next_reports`, under this server's own id, which no peer has.
             if self.is_report_due(self.core.config.server) {
                 let what = "it is not a member of the ensemble; its messages are ignored".to_owned();
                 self.core.event(PeerEvent::PeerMisbehaved { peer: from, what });
@@ -127,7 +127,7 @@ impl Peer {
         successor.is_some()
     }
 
-    /// Follows a leader that the previous one has named, or leads if it is this server.
+    /// Follows the successor that the previous leader has named, or leads if this server is the successor.
     fn appoint(&mut self, leader: ServerId) {
         if self.core.members.known.member(leader).is_none()
             || self.core.members.is_removed(self.core.config.server)
@@ -345,7 +345,7 @@ impl Peer {
         if role == Role::Looking {
             self.looking_since = self.core.now.time;
         } else {
-            // Only clients with read-only sessions are left. They can get a real one now.
+            // Only clients with read-only sessions are left. Disconnect them, so that they can open regular sessions.
             self.clients.close_all(&mut self.core);
         }
         self.role = role;

@@ -52,7 +52,8 @@ impl Peer {
                 drop(clients.take_active());
             }
             LeaderRequest::Resume { client, .. } => {
-                // The session may expire meanwhile. So its client must not believe that it is connected.
+                // A leader that this server cannot reach may expire the session at any time. So its client must not
+                // believe that it is connected.
                 clients.refuse_connect(core, client, CloseReason::NotServing);
             }
             LeaderRequest::Write(write) => {

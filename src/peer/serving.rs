@@ -35,7 +35,8 @@ impl Peer {
         self.leader_replies.clear();
         self.replica.handle_leader_lost(&mut self.core);
         self.clients.close_all(&mut self.core);
-        // No client is left to wait for, and all further work needs the state after these transactions.
+        // Apply the held transactions. The clients that they waited for are gone, and all further work needs the
+        // resulting state.
         self.apply_held();
     }
 
@@ -119,7 +120,8 @@ impl Peer {
 
     /// Returns whether the server has capacity for an [expensive](Self::is_expensive) write of this client. The host
     /// should hold the write back until then, so that it does not delay others. There is no capacity while the client
-    /// waits for a `sync` or a linearizable read, because the answer could release many writes at once.
+    /// waits for a `sync` or a linearizable read. The server would queue the client's writes during that wait, and send
+    /// them all at once afterwards.
     #[must_use]
     pub fn accepts_expensive_write(&self, client: ClientId) -> bool {
         self.accepts_writes() && self.clients.accepts_expensive_write(&self.core.config.limits, client)

@@ -10,12 +10,12 @@ use super::WatchRequest;
 /// frame.
 pub(super) const MAX_SIZE: usize = codec::MAX_BODY_LEN / 2;
 
-/// An upper limit for the overhead of one operation or one ACL entry, in bytes. The overhead is everything except the
-/// operation's path, data and ACL, or except the entry's text. The limit holds for the encoded size. It also holds for
-/// a decoder, which counts each number at its full length.
+/// An upper limit for the overhead of one operation or one ACL entry, in bytes. For an operation, the overhead is
+/// everything except its path, data and ACL. For an ACL entry, it is everything except its text. The limit holds for
+/// the encoded size. It also holds for a decoder, which counts each number at its full length.
 const OVERHEAD: usize = 96;
 
-/// The lowest cost of an expensive write. All others are limited by their number and size.
+/// The lowest cost of an expensive write. Cheaper writes are limited only by their number and size.
 pub(super) const MIN_EXPENSIVE: u64 = 200;
 
 /// The lowest number of reads that makes a multi of reads expensive.

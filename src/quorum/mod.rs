@@ -11,7 +11,7 @@ use self::system::QuorumSystem;
 
 /// The voters of an ensemble, and which sets of them are quorums.
 ///
-/// Servers that are not voters, such as observers, never count.
+/// Servers that are not voters, such as observers, never count towards a quorum.
 ///
 /// ```
 /// use quorate::quorum::Quorum;
@@ -42,7 +42,7 @@ impl Quorum {
     /// without weight are ignored.
     ///
     /// Each member is a server, its weight and its group. If all are in one group, these are plain weighted votes. If a
-    /// server occurs twice, its last entry counts.
+    /// server occurs twice, its last entry is used.
     #[must_use]
     pub fn hierarchical(members: impl IntoIterator<Item = (ServerId, u32, u32)>) -> Self {
         Self::new(QuorumSystem::hierarchical(members))
@@ -86,8 +86,8 @@ impl Quorum {
 
     /// Returns the weight of `server`.
     ///
-    /// It is 0 for a server that does not vote, and for a voter that never counts and must not lead. While the ensemble
-    /// changes, it is the larger one of its two weights.
+    /// It is 0 for a server that does not vote, and for a voter that never counts towards a quorum and must not lead.
+    /// While the ensemble changes, it is the larger one of its two weights.
     #[must_use]
     pub fn weight(&self, server: ServerId) -> u64 {
         self.system.weight(server)

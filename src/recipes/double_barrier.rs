@@ -73,7 +73,7 @@ impl DoubleBarrier {
                 }
                 (Some((last, _)), None) => {
                     let set = client.set(path, last.to_string()).version(node.value.stat.version).await;
-                    // Another member may have been faster.
+                    // `BadVersion` means that another member has already admitted the group.
                     if let Err(error) = set
                         && !error.is(ErrorCode::BadVersion)
                     {
@@ -84,10 +84,11 @@ impl DoubleBarrier {
         }
     }
 
-    /// Returns the number of the last member that has entered. It is the data of the barrier's node.
+    /// Returns the sequence number of the last member that has entered, which is stored in the barrier's node.
     ///
-    /// It only grows, and members that arrive later have larger numbers. So nothing has to be deleted between two
-    /// groups. It is lost only with the node itself, and then the members' numbers start again too.
+    /// This number only grows, and members that arrive later have larger sequence numbers. So it need not be reset
+    /// between two groups. It is lost only when the barrier's node is deleted, which also restarts the sequence
+    /// numbers.
     fn last_entered(&self, node: &NodeData) -> Result<Option<u64>, RecipeError> {
         let foreign = || RecipeError::ForeignData(self.path.clone());
         match node.text().map_err(|_| foreign())? {

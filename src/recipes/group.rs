@@ -12,7 +12,7 @@ use crate::types::{PathError, SessionId, ZnodePath, Zxid};
 use super::place::{MEMBER, Place};
 use super::{Guard, Mirror, MirrorChanges, RecipeError};
 
-/// A group of clients that know each other. Each member has data, which serde writes as JSON.
+/// A group that clients can join, and whose members they can list. Each member has data, which serde writes as JSON.
 ///
 /// A member leaves when its guard is dropped or its session ends. To stay a member after a session was lost, use a
 /// [`Registration`](super::Registration) at a path below the group: every child of the group's node is a member.
@@ -118,7 +118,7 @@ pub struct Members {
 
 impl Members {
     /// Returns the members, in the order in which they joined. Sends requests only if something has changed. While the
-    /// client is disconnected, returns the members that it knows.
+    /// client is disconnected, returns the last known members.
     ///
     /// # Errors
     ///

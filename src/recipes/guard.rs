@@ -41,7 +41,7 @@ impl Guard {
         Ok(Self { place: self.place.change_kind(from, to, name).await?, token: self.token })
     }
 
-    /// Returns a number that is larger for each later holder.
+    /// Returns the fencing token, a number that is larger for each later holder.
     ///
     /// Pass it to whatever the lock protects, which must refuse numbers smaller than the largest it has seen. Then a
     /// holder that has lost the lock without noticing cannot do harm.
@@ -76,8 +76,8 @@ impl Guard {
         self.place.path()
     }
 
-    /// Waits until the guard is lost. If no server answers, the client's own clock decides. Stop working when this
-    /// completes: from then on, another client may hold the lock.
+    /// Waits until the guard is lost. If no server answers, the guard is considered lost once the session timeout has
+    /// passed on the client's clock. Stop working when this completes: from then on, another client may hold the lock.
     pub async fn lost(&self) -> Loss {
         let session = pin!(self.place.client().session_lost());
         let removed = pin!(self.removed());
@@ -107,11 +107,11 @@ impl Guard {
         write_while_held(self.place.client(), &[self.path()], add).await
     }
 
-    /// Releases what the guard holds, and waits until that is done. It is released even if the caller stops waiting.
+    /// Releases the guard, and waits until its node is deleted. The node is deleted even if the caller stops waiting.
     ///
     /// # Errors
     ///
-    /// Returns an error if the session has ended. That releases it too.
+    /// Returns an error if the session has ended. The end of the session also releases the guard.
     pub async fn release(self) -> Result<(), RecipeError> {
         self.place.leave().await
     }
@@ -121,13 +121,13 @@ impl Guard {
         if wait_until_deleted(&client, self.path()).await.is_ok() {
             return Loss::Removed;
         }
-        // Without a watch, only the end of the session can be noticed.
+        // Watching the node has failed, so only the loss of the session can still be detected.
         client.session_lost().await;
         Loss::Session
     }
 }
 
-/// Writes in one transaction, only if all these nodes exist. They stand for what the caller holds.
+/// Writes in one transaction, only if all `nodes` exist. These are the nodes of the caller's guards.
 pub(super) async fn write_while_held(
     client: &Client,
     nodes: &[&ZnodePath],

@@ -122,8 +122,8 @@ pub struct Term {
 }
 
 impl Term {
-    /// Returns a number that is larger for each later term. Everything that the leader changes must refuse numbers
-    /// smaller than the largest it has seen.
+    /// Returns the fencing token, a number that is larger for each later term. Every resource that the leader changes
+    /// must refuse tokens smaller than the largest it has seen.
     #[must_use]
     pub fn token(&self) -> Zxid {
         self.token
@@ -159,13 +159,13 @@ pub struct Leaders {
     path: ZnodePath,
     /// What `next` returned last.
     reported: Option<Option<Contender>>,
-    /// Completes when another client may lead.
+    /// Fires when the leader may have changed.
     change: Option<OneShotWatch>,
 }
 
 impl Leaders {
-    /// Returns the leader at the first call, and then waits until that changes. `None` means that there is no candidate.
-    /// Leaders that follow each other quickly may be skipped, except for the latest.
+    /// Returns the leader. Each call after the first waits until the leader changes. `None` means that there is no
+    /// candidate. Leaders that follow each other quickly may be skipped, except for the latest.
     ///
     /// Nothing is lost if the future is dropped.
     ///

@@ -26,7 +26,7 @@ use super::{Guard, RecipeError};
 pub struct Lock {
     pub(super) client: Client,
     pub(super) path: ZnodePath,
-    /// The data of the nodes.
+    /// The contender's human-readable name, stored as the data of its node.
     pub(super) name: String,
 }
 

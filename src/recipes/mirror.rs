@@ -103,7 +103,8 @@ impl Mirror {
         self.copy.lock().is_synced && self.client.state() == SessionState::Connected
     }
 
-    /// Returns whether the copy has all changes that have arrived. While the client is disconnected, none arrive.
+    /// Returns whether all events that have arrived were applied to the copy. While the client is disconnected, no
+    /// events arrive.
     pub(super) fn is_idle(&self) -> bool {
         self.copy.lock().is_idle || self.client.state() != SessionState::Connected
     }
@@ -166,7 +167,7 @@ impl fmt::Debug for MirrorChanges {
     }
 }
 
-/// What a read found at each path; `None` where no node exists.
+/// The result of reading each path; `None` where no node exists.
 pub(super) type FoundNodes = BTreeMap<ZnodePath, Option<NodeData>>;
 
 /// The state that a mirror shares with its updater.
@@ -179,8 +180,8 @@ pub(super) struct MirrorCopy {
 }
 
 impl MirrorCopy {
-    /// Replaces these nodes by what was found. Returns the changes: first what was deleted, children before their
-    /// parents, then the others, parents before their children.
+    /// Updates the copy with the nodes in `found`. Returns the changes. Deletions come first, with children before
+    /// their parents. The other changes follow, with parents before their children.
     ///
     /// Compares zxids rather than versions: versions wrap around, and restart at 0 when a node is deleted and created again.
     pub(super) fn update(&mut self, found: FoundNodes) -> Vec<MirrorChange> {

@@ -15,7 +15,7 @@ use super::mirror::{FoundNodes, MirrorChange, MirrorCopy};
 /// How many names of children one request returns.
 const PAGE: u32 = 1_000;
 
-/// How many reads are under way at a time. Other calls of the client take their turn in between.
+/// How many reads are under way at a time. The limit lets other calls of the client run in between.
 const READS: usize = 32;
 
 /// Keeps the copy of a [`Mirror`](super::Mirror) up to date.
@@ -45,7 +45,7 @@ impl Updater {
 
     /// Returns the next change.
     pub(super) async fn next(&mut self) -> Result<MirrorChange, ClientError> {
-        // Receives events at each call. Otherwise some could be lost while many changes wait to be reported.
+        // Drain the watch at each call. Otherwise its buffer could overflow while many changes wait to be reported.
         poll_fn(|context| {
             self.events.receive(context);
             Poll::Ready(())
@@ -70,8 +70,9 @@ impl Updater {
             }
             self.update(found);
         } else if !self.is_synced() {
-            // After a reconnect, the reply to the client's first request shows whether events were lost. The client
-            // registers the watch again before it sends the second request.
+            // Two round trips are needed after a reconnect. By the time `exists` is answered, the client has learned
+            // whether the watch could be resumed. If not, it registers the watch again before it sends `sync`. So any
+            // gap in the events is reported before `sync` returns.
             self.events.receive_during(self.scope.client.exists(&self.scope.root).into_future()).await?;
             self.events.receive_during(self.scope.client.sync()).await?;
             self.handle_events().await?;
@@ -249,7 +250,7 @@ impl LatestEvents {
         self.has_gap || !self.latest.is_empty()
     }
 
-    /// Does some work, and receives all events that arrive before its end.
+    /// Awaits `work`, and meanwhile receives all events that arrive.
     async fn receive_during<T>(&mut self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         poll_fn(|context| {

@@ -17,8 +17,8 @@
 //! | [`Registry`] | services and their instances, as Curator registers them |
 //! | [`Queue`] | items that are each processed at least once, by priority, with delays and a bound |
 //!
-//! A client that holds something has a [`Guard`]. Dropping the guard releases it, in the background. Dropping a future
-//! before it is complete leaves nothing behind.
+//! A client that holds a lock, a permit or a membership has a [`Guard`] for it. Dropping the guard releases the
+//! resource in the background. Dropping a future before it is complete leaves no ephemeral node or watch behind.
 //!
 //! A holder that was paused, or cut off from the servers, may continue to work after it has lost the lock. No lock can
 //! prevent that. So pass the guard's [token](Guard::token) to whatever the lock protects, or write through the

@@ -1,4 +1,4 @@
-//! A place in the order of the contenders below a node.
+//! A contender's place in line: an ephemeral child of the recipe's node.
 
 use std::future::{Future, IntoFuture};
 use std::pin::pin;
@@ -25,12 +25,12 @@ const NAMES_PER_PAGE: u32 = 10_000;
 /// The smallest number of digits that the servers append to the name of a sequential node.
 const SEQUENCE_DIGITS: usize = 10;
 
-/// A client that holds something or waits for it.
+/// A client that holds or waits for a lock, a permit or leadership.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Contender {
     /// The contender's node.
     pub path: ZnodePath,
-    /// The first 1,024 bytes of the node's data, usually a name for people.
+    /// The first 1,024 bytes of the node's data, usually a human-readable name.
     pub name: String,
     /// The contender's session.
     pub session: SessionId,
@@ -75,17 +75,17 @@ pub async fn contenders(client: &Client, path: &str) -> Result<Vec<Contender>, R
     Ok(found)
 }
 
-/// Kinds of nodes that contend with each other. A kind is the part of a node's name just before the number. New nodes
-/// get the first kind; only other libraries create the rest.
+/// Kinds of nodes that contend with each other. A kind is the marker in a node's name just before the sequence number,
+/// such as `-lock-`. This library creates nodes of the first kind in the list; other libraries create the rest.
 pub(super) type Kinds = &'static [&'static str];
 
-/// The names of Curator's and kazoo's locks.
+/// The markers in the node names of Curator's and kazoo's locks.
 pub(super) const LOCK: Kinds = &["-lock-", "__lock__"];
 
 /// All kinds that [`contenders`] finds.
 const ALL: Kinds = &["-lock-", "__lock__", "-__WRIT__", "-__READ__", "__rlock__", "-lease-"];
 
-/// The names of the members of groups and barriers.
+/// The marker in the node names of members of groups and barriers.
 pub(super) const MEMBER: Kinds = &["-member-"];
 
 /// A contender's own node below `parent`. Dropping the place deletes the node.
@@ -104,7 +104,8 @@ impl Place {
         kinds: Kinds,
         name: &str,
     ) -> Result<Self, RecipeError> {
-        // Call `sync` first: it can time out, whereas `connected` would wait forever.
+        // If there is no session yet, wait for it with `sync`, which respects the client's timeout. `connected` alone
+        // could wait forever.
         let session = match client.session_id() {
             Some(session) => session.as_u64(),
             None => {
@@ -113,15 +114,15 @@ impl Place {
             }
         };
         let (kind, number) = (kinds.first().copied().unwrap_or_default(), client.unused_number());
-        // The form of Curator's names: a unique id, with which Curator finds its own node again, then the kind. This id
-        // is made from the session and a number.
+        // Name the node as Curator does: a unique id, then the kind. (Curator uses the id to find its own node again.)
+        // Here the id consists of the session id and a counter.
         let [high, middle, low] = [session >> 32, (session >> 16) & 0xffff, session & 0xffff];
         let (upper, rest) = (number >> 48, number & 0xffff_ffff_ffff);
         let node = format!("_c_{high:08x}-{middle:04x}-{low:04x}-{upper:04x}-{rest:012x}{kind}");
         Self::create(client, parent, &node, name, CreateMode::EPHEMERAL_SEQUENTIAL).await
     }
 
-    /// Takes the place with this name below `parent`. Returns `None` if another client has it.
+    /// Creates the ephemeral child `node` of `parent`. Returns `None` if that child already exists.
     pub(super) async fn claim(
         client: &Client,
         parent: &ZnodePath,
@@ -227,8 +228,8 @@ impl Place {
     }
 }
 
-/// Creates the node at `path` with `create`. Creates missing parents as containers, at each attempt, because they can be
-/// deleted meanwhile.
+/// Creates the node at `path` with `create`. Creates missing parents as containers. The servers may delete an empty
+/// container at any time, so every attempt may have to create the parents again.
 pub(super) async fn create_with_containers<T, F>(
     client: &Client,
     path: &ZnodePath,
@@ -260,7 +261,7 @@ pub(super) async fn wait_until_deleted(client: &Client, path: &ZnodePath) -> Res
     }
 }
 
-/// Returns the output of `future`, or `None` if that takes longer than `timeout`. Drops the future then.
+/// Returns the output of `future`. If `timeout` passes first, drops the future and returns `None`.
 pub(super) async fn within<T, E>(
     client: &Client,
     timeout: Duration,
@@ -308,7 +309,7 @@ pub(super) fn sorted<'a>(names: &'a [Box<str>], kinds: Kinds) -> Vec<(u64, &'a s
     found
 }
 
-/// Splits a name from the number that the servers have appended to it.
+/// Splits a node name into its prefix and the sequence number that the servers have appended.
 fn sequence(name: &str) -> Option<(&str, u64)> {
     let start = name.trim_end_matches(|last: char| last.is_ascii_digit());
     let digits = name.get(start.len()..).filter(|digits| digits.len() >= SEQUENCE_DIGITS)?;

@@ -15,7 +15,7 @@ use super::{Guard, RecipeError};
 /// The priority of items for which none is set, as in kazoo.
 const DEFAULT_PRIORITY: u8 = 100;
 
-/// The longest sleep until an item is due. The wall clock may be set meanwhile.
+/// The longest sleep while waiting for a delayed item. It is limited because the wall clock may be adjusted meanwhile.
 const MAX_SLEEP: Duration = Duration::from_secs(60);
 
 /// A queue of items that are each processed at least once, in the order of their priority and arrival.
@@ -76,15 +76,15 @@ impl Queue {
         Self { priority, ..self.clone() }
     }
 
-    /// Returns a handle to the same queue that adds items with this delay: no consumer takes them earlier. The wall
-    /// clocks of the clients decide.
+    /// Returns a handle to the same queue that adds items with this delay: no consumer takes them earlier. The delay is
+    /// measured with the wall clocks of the producer and the consumer.
     #[must_use]
     pub fn with_delay(&self, delay: Duration) -> Self {
         Self { delay, ..self.clone() }
     }
 
-    /// Returns a handle to the same queue that adds no item if there are `bound` already. Items that are being
-    /// processed count too. All clients that add items must set a bound.
+    /// Returns a handle to the same queue that adds no item if the queue already contains `bound` items, including
+    /// those that are being processed. All clients that add items must set a bound.
     #[must_use]
     pub fn with_bound(&self, bound: u32) -> Self {
         Self { bound: Some(bound), ..self.clone() }
@@ -110,7 +110,7 @@ impl Queue {
                 if i64::from(items) >= i64::from(bound) {
                     return Err(RecipeError::Full(self.path.clone()));
                 }
-                // Fails if another client has added an item since.
+                // This version check fails if another client has added an item since the items were counted.
                 multi = multi.set(&self.entries, "", ExpectedVersion::Exactly(version));
             }
             match multi.create(&path, &data, CreateMode::PERSISTENT_SEQUENTIAL).await {
@@ -149,7 +149,7 @@ pub struct Consumer {
     queue: Queue,
     /// Reports all changes of the queue. `None` before it is registered.
     watch: Option<WatchStream>,
-    /// Whether items may have been added or taken unnoticed.
+    /// Whether the items must be listed again, because the watch may have missed changes.
     must_list: bool,
     entries: BTreeSet<Entry>,
     /// The names of the items that consumers process.
@@ -167,7 +167,7 @@ struct Entry {
 }
 
 impl Entry {
-    /// Returns `None` for a node that is no item.
+    /// Parses a node name. Returns `None` if it is not the name of an item.
     fn parse(name: &str) -> Option<Self> {
         let (priority, rest) = name.strip_prefix("entry-")?.split_once('-')?;
         let (due, number) = rest.split_once('-').unwrap_or(("0", rest));
@@ -274,7 +274,7 @@ impl Consumer {
         }
     }
 
-    /// Takes this item. Returns `None` if another consumer has it, or has processed it.
+    /// Takes this item. Returns `None` if another consumer holds it or has already processed it.
     async fn claim(&mut self, name: Box<str>) -> Result<Option<Item>, RecipeError> {
         let Queue { client, entries, taken, .. } = &self.queue;
         let place = Place::claim(client, taken, &name).await?;
@@ -291,7 +291,7 @@ impl Consumer {
     }
 }
 
-/// An item that this client processes. Dropping it returns it to the queue, under the same name, so it keeps its turn.
+/// An item that this client is processing. Dropping it returns it to its original position in the queue.
 #[derive(Debug)]
 #[must_use = "dropping the item returns it to the queue"]
 pub struct Item {

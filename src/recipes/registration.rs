@@ -18,8 +18,8 @@ use super::RecipeError;
 /// The delay after a session was lost or a server was overloaded.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// A node that exists as long as this process wants it. If its session is lost, the node is created again in a new
-/// session. Dropping the registration deletes the node for good.
+/// An ephemeral node that outlasts the loss of its session: it is then created again in a new session. Dropping the
+/// registration deletes the node for good.
 ///
 /// Several processes may register the same path. The newest registration replaces the older ones, so a process that is
 /// restarted need not wait until its old session has expired. The older ones end with [`Taken`](RecipeError::Taken).
@@ -59,8 +59,8 @@ pub struct Registration {
     stop: oneshot::Sender<oneshot::Sender<Infallible>>,
 }
 
-/// The future that keeps a [`Registration`]: spawn it on any executor. It ends when the registration is dropped, or with
-/// an error if the node cannot be kept.
+/// The future that maintains the node of a [`Registration`]: spawn it on any executor. It ends when the registration is
+/// dropped, or with an error if the node cannot be created or restored.
 pub type RegistrationDriver = BoxFuture<'static, Result<(), RecipeError>>;
 
 impl Registration {
@@ -136,7 +136,7 @@ impl Registration {
     }
 }
 
-/// New data for the node. Without data, only waits until the node exists.
+/// New data for the node. An update without data writes nothing, and completes as soon as the node exists.
 #[derive(Debug)]
 struct Update {
     data: Option<Bytes>,
@@ -167,7 +167,7 @@ impl Keeper {
             Either::Left((error, _)) => (Err(error), None),
             Either::Right((removing, _)) => (Ok(()), removing.ok()),
         };
-        // This deletes the node, even if its creation is still under way.
+        // Closing the session deletes the node, even if its creation is still under way.
         if let Some(client) = self.client.take() {
             drop(client.close().await);
         }
@@ -175,7 +175,7 @@ impl Keeper {
         end
     }
 
-    /// Keeps the node, in one session after the other. Returns the first error that a new session cannot repair.
+    /// Maintains the node, and opens a new session whenever one is lost. Returns the first permanent error.
     async fn run(&mut self) -> RecipeError {
         loop {
             let client = match self.client.clone() {
@@ -197,7 +197,7 @@ impl Keeper {
         }
     }
 
-    /// Keeps the node in the session of `client`. Reads the node again after each change.
+    /// Maintains the node in the session of `client`. Reads the node again after each change.
     async fn keep(&mut self, client: &Client) -> Result<Infallible, RecipeError> {
         let session = client.connected().await?;
         self.sessions.insert(session);
@@ -242,7 +242,7 @@ impl Keeper {
         }
     }
 
-    /// Sends the update that is under way. Without an update, waits for one, or until the node changes.
+    /// Sends the pending update. If there is none, waits until an update arrives or the node changes.
     async fn process_update(
         &mut self,
         client: &Client,

@@ -52,8 +52,8 @@ impl Registry {
         Ok(Self { client: client.clone(), path: ZnodePath::parse(path)? })
     }
 
-    /// Describes an instance of the service `name` that is registered now. Sends nothing. The `id` must be unique in
-    /// the service.
+    /// Builds the description of an instance of the service `name`, with the current time as its registration time.
+    /// Sends nothing. The `id` must be unique in the service.
     pub fn instance(
         &self,
         name: impl Into<String>,
@@ -74,8 +74,9 @@ impl Registry {
         }
     }
 
-    /// Registers an instance until the registration is dropped. `open` opens the clients that keep it; see
-    /// [`Registration::new`]. To change the instance, [`set`](Registration::set) its new [`json`](ServiceInstance::json).
+    /// Registers an instance until the registration is dropped. `open` opens a client whenever the registration needs a
+    /// new session; see [`Registration::new`]. To change the instance, pass its new [`json`](ServiceInstance::json) to
+    /// [`set`](Registration::set).
     ///
     /// # Errors
     ///
@@ -160,9 +161,9 @@ impl ServiceInstance {
     }
 }
 
-/// The instances of a service, kept up to date by one watch, and a choice between them.
+/// The instances of a service, kept up to date by one watch, with methods that choose one of them.
 ///
-/// A choice sends no request unless the instances have changed.
+/// Choosing an instance sends no request unless the instances have changed.
 #[derive(Debug)]
 pub struct Instances {
     client: Client,
@@ -207,7 +208,8 @@ impl Instances {
         Ok(self.choose(self.next()))
     }
 
-    /// Chooses the instance that was chosen last, as long as it exists, then another. Returns `None` if there are no instances.
+    /// Chooses the same instance as last time, or another one if that instance is gone. Returns `None` if there are no
+    /// instances.
     ///
     /// # Errors
     ///
@@ -218,8 +220,8 @@ impl Instances {
         Ok(self.choose(same.unwrap_or_else(|| self.next())))
     }
 
-    /// Chooses the instance for which `load` returns the least. The load may be a number in the payload, or the requests
-    /// that this client has under way. Returns `None` if there is no instance.
+    /// Chooses the instance for which `load` returns the smallest value. The load may be a number in the payload, or
+    /// the number of this client's pending requests to the instance. Returns `None` if there are no instances.
     ///
     /// # Errors
     ///
@@ -243,7 +245,7 @@ impl Instances {
     fn next(&self) -> usize {
         let next = match &self.last {
             Some(last) => self.instances.partition_point(|instance| instance.id <= *last),
-            // Clients do not all begin with the same instance.
+            // Start at an index derived from the session id, so that clients do not all begin with the same instance.
             None => self.client.session_id().map_or(0, |session| session.as_u64() as usize),
         };
         next.checked_rem(self.instances.len()).unwrap_or(0)

@@ -7,13 +7,13 @@ use crate::types::PathError;
 use super::place::{Kinds, within};
 use super::{Guard, Lock, RecipeError};
 
-/// Curator's and kazoo's names of nodes that read.
+/// The markers that Curator and kazoo put in the node names of readers.
 const READERS: Kinds = &["-__READ__", "__rlock__"];
 
-/// Curator's and kazoo's names of nodes that write. A reader waits for these.
+/// The markers that Curator and kazoo put in the node names of writers. A reader waits only for writers.
 const WRITERS: Kinds = &["-__WRIT__", "__lock__"];
 
-/// Writers wait for all others.
+/// The markers of both writers and readers. A writer waits for both.
 const ALL: Kinds = &["-__WRIT__", "__lock__", "-__READ__", "__rlock__"];
 
 /// A lock that several clients can hold to read, or one client to write. They get it in the order of arrival.
@@ -143,7 +143,7 @@ impl WriteGuard {
     ///
     /// # Errors
     ///
-    /// Returns an error if the session has ended. That releases it too.
+    /// Returns an error if the session has ended. The end of the session also releases the lock.
     pub async fn release(self) -> Result<(), RecipeError> {
         self.guard.release().await
     }

@@ -6,7 +6,7 @@ use crate::types::{PathError, ZnodePath};
 use super::place::{Kinds, Place, within};
 use super::{Guard, Lock, RecipeError};
 
-/// The names of Curator's permits.
+/// The marker in the node names of Curator's permits.
 const PERMIT: Kinds = &["-lease-"];
 
 /// A fixed number of permits, each of which one client can hold. Clients that wait get them in the order of arrival.
@@ -14,8 +14,9 @@ const PERMIT: Kinds = &["-lease-"];
 /// The number is not stored: all clients must use the same one. Processes with Curator's `InterProcessSemaphoreV2` at the
 /// same path share the permits.
 ///
-/// Several clients hold permits at the same time, so a permit's [token](Guard::token) does not show whether it was lost.
-/// To be safe against that, write through the [guard](Guard::write).
+/// Several clients hold permits at the same time, so a larger [token](Guard::token) does not prove that an earlier
+/// permit was lost. To make sure that a write happens only while the permit is held, write through the
+/// [guard](Guard::write).
 ///
 /// ```
 /// # use quorate::client::Client;

@@ -13,8 +13,8 @@ use super::{Guard, Lock, Loss, RecipeError};
 
 /// Several [`Lock`]s that a client holds together: either all of them, or none.
 ///
-/// The locks are acquired in the order of their paths. So clients that need some of the same locks never wait for each
-/// other in a circle, however they list them. Other programs must keep to this order too.
+/// The locks are always acquired in the sorted order of their paths. So clients that need some of the same locks cannot
+/// deadlock, in whatever order they list the paths. Other programs must acquire the locks in this order too.
 ///
 /// ```
 /// # use quorate::ExpectedVersion;
@@ -35,7 +35,7 @@ pub struct MultiLock {
 }
 
 impl MultiLock {
-    /// Creates the locks at these paths. A path that is listed twice counts once. Sends nothing.
+    /// Creates the locks at these paths. Duplicate paths are ignored. Sends nothing.
     ///
     /// # Errors
     ///
@@ -140,7 +140,7 @@ impl MultiGuard {
     ///
     /// # Errors
     ///
-    /// Returns an error if the session has ended. That releases them too.
+    /// Returns an error if the session has ended. The end of the session also releases the locks.
     pub async fn release(self) -> Result<(), RecipeError> {
         join_all(self.guards.into_iter().map(Guard::release)).await.into_iter().collect()
     }

@@ -28,7 +28,7 @@ pub struct SharedValue {
 }
 
 impl SharedValue {
-    /// Creates a handle to the value at `path`. Sends nothing. The node is created by the first update, and missing
+    /// Creates a handle to the value at `path`. Sends nothing. The first update creates the node, and creates missing
     /// parents as containers.
     ///
     /// # Errors
@@ -47,8 +47,8 @@ impl SharedValue {
         Ok(self.read().await?.map(|node| node.bytes()))
     }
 
-    /// Replaces the value by the result of `change`. If another client is faster, calls `change` again with the newer
-    /// value. Returns what was written.
+    /// Replaces the value with the result of `change`. If another client updates the value first, calls `change` again
+    /// with the newer value. Returns the value that was written.
     ///
     /// If `change` returns `None`, nothing is written, and this returns `None` too.
     ///
@@ -73,7 +73,7 @@ impl SharedValue {
             };
             match written.map_err(|error| (error.code(), error)) {
                 Ok(()) => return Ok(Some(new)),
-                // Another client was faster.
+                // Another client has changed the node since it was read. Try again.
                 Err((Some(ErrorCode::BadVersion | ErrorCode::NodeExists | ErrorCode::NoNode), _)) => {}
                 Err((_, error)) => return Err(error.into()),
             }
@@ -85,7 +85,7 @@ impl SharedValue {
     }
 }
 
-/// A number that several clients change. Each addition counts exactly once, even if the connection breaks.
+/// A number that several clients change. Each addition is applied exactly once, even if the connection breaks.
 ///
 /// The number is stored as text. Processes with kazoo's `Counter` at the same path share it.
 ///

@@ -89,7 +89,8 @@ impl ClientTls {
     ///
     /// # Errors
     ///
-    /// Returns an error if the handshake fails, for example because of the client's certificate. There is no limit for its duration.
+    /// Returns an error if the handshake fails, for example because of the client's certificate. The handshake has no
+    /// timeout.
     pub async fn accept(
         &self,
         stream: TcpStream,

@@ -25,7 +25,7 @@ pub struct Servers {
     pub root: ZnodePath,
 }
 
-/// Why a text does not name servers.
+/// Why a connection string is invalid.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
 pub enum InvalidServers {

@@ -1,4 +1,4 @@
-//! Translates paths for a client that sees a part of the tree as the whole.
+//! Translates paths for a client with a chroot, which sees one subtree as the whole tree.
 
 use crate::node::Delivery;
 use crate::peer::{Answer, Request, WatchRequest};
@@ -13,7 +13,7 @@ impl Chroot {
         Self(root)
     }
 
-    /// Replaces the client's paths in a request by those of the servers.
+    /// Prepends the chroot to the paths in a request.
     pub(super) fn enter(&self, request: &mut Request) {
         if self.0.is_root() {
             return;
@@ -35,7 +35,7 @@ impl Chroot {
         }
     }
 
-    /// Replaces the servers' paths in a delivery by those of the client.
+    /// Strips the chroot from the paths in a delivery.
     pub(super) fn leave(&self, delivery: &mut Delivery) {
         if self.0.is_root() {
             return;
@@ -81,7 +81,7 @@ impl Chroot {
         }
     }
 
-    /// Leaves a relative path as it is, because the servers must refuse it.
+    /// Prepends the chroot to `path`. Leaves a relative path unchanged, so that the servers still refuse it.
     fn enter_path(&self, path: &mut RequestPath) {
         if path.as_str() == "/" {
             *path = (&self.0).into();

@@ -33,9 +33,10 @@ impl ConnectOptions {
 impl Client {
     /// Connects to servers in other processes, and waits until there is a session.
     ///
-    /// `servers` has the form `host:port,host:port/path`. The client tries the servers in random order, and moves to another when it loses its
-    /// connection. With a path, it sees only what is below that node. The client has the same guarantees as one in a server's own process, but
-    /// a request may have at most 1 MiB. Requires the feature `tokio`; call this within a tokio runtime that has I/O and time enabled.
+    /// `servers` has the form `host:port,host:port/path`. The client tries the servers in random order, and moves to
+    /// another when it loses its connection. The optional path is a chroot: the client sees only the subtree at that
+    /// path. The client has the same guarantees as one in a server's own process, but a request is limited to 1 MiB.
+    /// Requires the feature `tokio`; call this within a tokio runtime that has I/O and time enabled.
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -47,9 +48,9 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Returns an error if the text is invalid, or if no server accepts the client and trying again cannot help, for example because of an
-    /// invalid certificate. An unreachable server is not such an error. While at least one server is unreachable, this
-    /// keeps trying and logs a warning.
+    /// Returns an error if `servers` is invalid, or if no server accepts the client and trying again cannot help, for
+    /// example because of an invalid certificate. An unreachable server is not such an error. While at least one server
+    /// is unreachable, the client keeps trying and logs a warning.
     pub async fn connect(servers: &str) -> Result<Self, ConnectError> {
         Self::connect_with(servers, ConnectOptions::new()?).await
     }

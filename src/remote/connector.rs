@@ -25,7 +25,7 @@ use crate::types::{ClientId, ErrorCode, ZnodePath, Zxid};
 /// How many requests may be unanswered. A server reads this many from the network even if it cannot process them yet.
 const WAITING_REQUESTS: usize = 64;
 
-/// How many bytes of requests are sent at once, if that many wait.
+/// How many bytes of queued requests are collected for one write to the connection.
 const BATCH_LEN: usize = 64 << 10;
 
 /// How long a connection may be silent. If a server does not answer heartbeats, the client itself disconnects much earlier.
@@ -51,7 +51,7 @@ pub struct RemoteConnector {
 
 /// A server to which connections can be opened.
 pub trait Dial: Send + Sync {
-    /// Returns the address, for messages.
+    /// Returns the server's address, for log and error messages.
     fn address(&self) -> &str;
 
     /// Opens a connection.
@@ -98,10 +98,10 @@ impl Dial for TcpServer {
     }
 }
 
-/// The last failure of each server, for the first connection of a client.
+/// The last failed attempt to connect to each server. Decides when a client gives up on its first connection.
 #[derive(Default)]
 pub struct Attempts {
-    /// The failure of each server, how often it was the same, and since when.
+    /// For each server: its last error, how many times in a row that error occurred, and when it first occurred.
     failures: Mutex<BTreeMap<String, (ConnectError, u32, Instant)>>,
     changed: Notify,
 }
@@ -157,10 +157,10 @@ impl RemoteConnector {
         Self { server, chroot: Chroot::new(root), attempts }
     }
 
-    /// Connects, and moves requests and deliveries until one side closes the connection.
+    /// Connects, and forwards requests and deliveries until one side closes the connection.
     async fn run(self, request: SessionRequest, end: ServerEnd) {
         let ServerEnd { mut inbound, mut outbound } = end;
-        // All selections are `biased`, so that the simulator can repeat a run.
+        // Every `select!` is `biased`: polling in random order would keep the simulator from repeating a run.
         let stream = tokio::select! {
             biased;
             stream = self.connect() => stream,
@@ -223,7 +223,7 @@ impl RemoteConnector {
         let open = codec::encode_frame(&ClientMessage::Open(request)).map_err(std::io::Error::other)?;
         batch.extend_from_slice(&open);
         loop {
-            // If a server reads nothing for so long, the client has already disconnected.
+            // This timeout is only a fallback: the client disconnects from an unresponsive server earlier.
             timeout(WRITE_TIMEOUT, write.write_all(&batch)).await??;
             write.flush().await?;
             batch.clear();

@@ -7,7 +7,7 @@ use crate::client::ClientError;
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
 pub enum ConnectError {
-    /// The text does not name servers.
+    /// The connection string is invalid.
     #[error(transparent)]
     Servers(#[from] InvalidServers),
     /// The server cannot be reached, or serves no clients at the moment. The client keeps trying.

@@ -1,4 +1,5 @@
-//! What clients and servers send to each other. A client and a server of different releases must understand each other.
+//! Tests of the wire format between clients and servers. A client and a server of different releases must understand
+//! each other.
 
 use bytes::Bytes;
 

@@ -9,10 +9,10 @@ use crate::types::{ErrorCode, Read, ReadResult, Write};
 /// as its encoded form.
 const MAX_ITEMS: usize = 20_000;
 
-/// What a client sends after its greeting. The server sends [`Delivery`](crate::node::Delivery)s.
+/// A message that a client sends after its greeting. The server sends [`Delivery`](crate::node::Delivery)s.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) enum ClientMessage {
-    /// Opens or resumes a session. This is the first message, and there is only one.
+    /// Opens or resumes a session. Sent exactly once, as the first message.
     Open(SessionRequest),
     /// A request. The reply repeats `tag`.
     Request { tag: u64, request: Request },
@@ -34,11 +34,11 @@ pub(super) fn has_too_many_items(request: &Request) -> bool {
     items > MAX_ITEMS
 }
 
-/// Refuses a read if its list is too long for the client to decode. Clients can read long lists in pages of a reasonable
-/// size.
+/// Replaces the result of a read with `BadArguments` if its list is too long for the client to decode. Clients can read
+/// long lists in pages of a reasonable size.
 pub(super) fn refuse_if_too_long(delivery: &mut Delivery) {
     let Delivery::Reply(Reply { result, .. }) = delivery else { return };
-    // Decoders count the length of each text as eight bytes.
+    // For its size limit, the decoder counts eight extra bytes per string, for the length prefix.
     let len = match result {
         Ok(Answer::Found(ReadResult::Children { names, .. })) => names.encoded_len() + names.len() * 8,
         Ok(Answer::Found(ReadResult::ChildrenPage { names, .. })) => {

@@ -53,7 +53,7 @@ const SLOW: Duration = Duration::from_millis(1);
 /// the process was suspended meanwhile.
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
-/// How long a client with a session may be silent. The node ends the session much earlier.
+/// How long a client with a session may be silent. This is only a fallback: the session expires much earlier.
 const SILENCE: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// How long to wait after the system has failed to accept a connection, for example because no file descriptor is left.
@@ -78,7 +78,8 @@ pub struct RemoteClients {
     node: Node,
     connections: usize,
     tls: Option<Arc<ClientTls>>,
-    /// Held while a long request is decoded, and for a while after that. So such requests take at most a quarter of the time.
+    /// Held while a slow request is decoded, and during the pause that follows. The pause is three times the decoding
+    /// time, so the server spends at most a quarter of its time decoding such requests.
     long_requests: tokio::sync::Mutex<()>,
 }
 
@@ -173,7 +174,7 @@ impl RemoteClients {
         address: SocketAddr,
         opened: impl FnOnce(&Connected),
     ) -> Result<(), ServeError> {
-        // Without this, small replies would wait for the acknowledgement of earlier ones.
+        // Disable Nagle's algorithm. It would delay small replies until TCP has acknowledged the earlier ones.
         stream.set_nodelay(true)?;
         let mut identities = vec![Identity::ip(address.ip().to_canonical())];
         let Some(tls) = &self.tls else { return self.serve(stream, identities, opened).await };
@@ -183,7 +184,8 @@ impl RemoteClients {
         self.serve(stream, identities, opened).await
     }
 
-    /// Serves one client, whose connection proves `identities`. Calls `opened` when the client has its session.
+    /// Serves one client. `identities` are the identities that its connection proves, for example with a TLS
+    /// certificate. Calls `opened` once the client has a session.
     ///
     /// # Errors
     ///
@@ -203,7 +205,7 @@ impl RemoteClients {
         let ClientMessage::Open(mut request) = decode(first)? else {
             return Err(ServeError::Invalid("a request without a session".to_owned()));
         };
-        // Ignore the identities that the client claims: only those that the connection proves count.
+        // Replace the identities that the client claims with those that its connection proves.
         request.identities = identities;
         let Ok(connection) = self.node.open(request) else {
             return Ok(write.write_all(&encode(&Delivery::Closed(CloseReason::NotServing))?).await?);
@@ -225,7 +227,7 @@ impl RemoteClients {
         mut requests: Requests,
         unanswered: &Unanswered,
     ) -> Result<(), ServeError> {
-        // The node disconnects the client when its session ends, which also ends this.
+        // No short timeout is needed: when a silent client's session expires, the node closes the connection.
         frames.set_idle_timeout(SILENCE);
         let mut is_slow = false;
         loop {
@@ -245,7 +247,8 @@ impl RemoteClients {
             }
             match request {
                 Request::Heartbeat => {
-                    // If the node has processed no heartbeat for long, it accepts no more, and the client gets no answer.
+                    // If the node's queue of heartbeats is full, this heartbeat is dropped and the client gets no
+                    // answer.
                     if requests.send_heartbeat(tag) {
                         unanswered.heartbeats.lock().push(tag);
                     }
@@ -257,7 +260,8 @@ impl RemoteClients {
                 request => {
                     unanswered.add(tag, len).await;
                     if requests.send(tag, request).await.is_err() {
-                        // The last delivery has the reason, so wait until it is sent.
+                        // The node has closed the connection. Keep waiting, so that `send` can still write the last
+                        // delivery, which contains the reason.
                         return std::future::pending().await;
                     }
                 }
@@ -286,14 +290,15 @@ struct Pending {
     has_session: Arc<AtomicBool>,
 }
 
-/// The unanswered requests of a client. The node disconnects clients that have too many, so further ones wait.
+/// The unanswered requests of a client. The node disconnects a client that has too many of them, so `add` makes further
+/// requests wait until earlier ones are answered.
 struct Unanswered {
     requests: Semaphore,
-    /// The memory that they may use, in KiB.
+    /// The memory that is still available for unanswered requests; one permit per KiB.
     memory: Semaphore,
-    /// Each request by its tag, with the memory that it uses.
+    /// The size of each unanswered request in KiB, by tag.
     sizes: Mutex<BTreeMap<u64, u32>>,
-    /// The tags of the unanswered heartbeats, which do not count.
+    /// The tags of the unanswered heartbeats. The limits do not apply to heartbeats.
     heartbeats: Mutex<Vec<u64>>,
 }
 

@@ -72,8 +72,8 @@ fn attribute(attribute: AnyRef<'_>) -> Option<String> {
 }
 
 /// Decodes a value as UTF-8. Java does that for every type in `TEXTS`, even for types that use another encoding. Java
-/// replaces invalid bytes, which can give two subjects the same text. So here a value with invalid bytes does not count
-/// as text.
+/// replaces invalid bytes, which can give two subjects the same text. To avoid that, this function returns `None` for a
+/// value with invalid bytes.
 fn text_of(value: &[u8]) -> Option<&str> {
     let value = AnyRef::from_der(value).ok().filter(|value| TEXTS.contains(&value.tag()))?;
     std::str::from_utf8(value.value()).ok()

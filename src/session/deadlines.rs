@@ -22,9 +22,9 @@ pub fn negotiate_timeout(requested_millis: u32, min: Duration, max: Duration) ->
 /// session moves to its new place in the queue only when its old deadline comes.
 ///
 /// *The stall guard.* A leader receives nothing while it is suspended, or while the code that drives it does not call
-/// it. Its clients must not lose their sessions for that. So every method with a `now` argument compares it with the
-/// time of the previous call. If the gap is longer than the stall guard, all deadlines move by the whole gap. The guard
-/// must be longer than the longest pause between two calls of an idle leader, so call
+/// it. Its clients must not lose their sessions because of such a stall. So every method with a `now` argument compares
+/// it with the time of the previous call. If the gap is longer than the stall guard, all deadlines move by the whole
+/// gap. The guard must be longer than the longest pause between two calls of an idle leader, so call
 /// [`advance_clock`](Self::advance_clock) with every heartbeat.
 ///
 /// *Patience.* A leader that is always late, on a machine with too little processor time, still receives messages from

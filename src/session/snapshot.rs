@@ -33,8 +33,8 @@ impl Sessions {
     }
 }
 
-/// A running snapshot. It goes through the table in the order of the ids. Sessions that change before their turn are
-/// saved in their old state.
+/// A running snapshot. It goes through the table in the order of the ids. Sessions that change before the snapshot
+/// reaches them are saved in their old state.
 #[derive(Debug)]
 pub(super) struct RunningSnapshot {
     /// The last session that was written.

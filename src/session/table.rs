@@ -259,7 +259,7 @@ impl Session {
         self.answers.as_deref()
     }
 
-    /// Computes the digest again, also that of the answers.
+    /// Recomputes the digest from scratch, including the digest of the answers.
     pub(super) fn compute_digest(&self, id: SessionId) -> u64 {
         let answers =
             self.answers.as_ref().map_or(0, |answers| digest::answers_digest(id, answers.compute_digest()));

@@ -232,7 +232,7 @@ impl File for OsFile {
 
     #[cfg(target_os = "linux")]
     fn prefetch(&self) {
-        // Linux loads at most the device's read-ahead for each call, which is usually this many bytes.
+        // For each call, Linux loads at most the device's read-ahead size. This constant is the usual size, in bytes.
         const PIECE_LEN: u32 = 128 << 10;
         let advise = |offset| {
             let len = std::num::NonZeroU64::new(PIECE_LEN.into());
@@ -301,7 +301,8 @@ fn sync_directory(dir: &Path) -> io::Result<()> {
     fs::File::open(dir)?.sync_all()
 }
 
-/// Does nothing: a directory cannot be opened as a file here, and the file system's journal makes names durable.
+/// Does nothing: a directory cannot be opened as a file on this platform, and the file system's journal makes names
+/// durable.
 #[cfg(not(unix))]
 fn sync_directory(_dir: &Path) -> io::Result<()> {
     Ok(())

@@ -64,9 +64,9 @@ pub trait Storage: Send + Sync {
     /// Applies the steps of a batch in order and makes them durable.
     async fn write(&self, batch: WriteBatch) -> Result<(), StorageError>;
 
-    /// Returns the entries after `after`, in order and without gaps: at least one if there is one, and then as many
-    /// as fit in `limit` bytes of payload. Fails with [`NotFound`](StorageError::NotFound) if `after` is not in the
-    /// history, or no longer.
+    /// Returns the entries after `after`, in order and without gaps: at least one if there is one, and then as many as
+    /// fit in `limit` bytes of payload. Fails with [`NotFound`](StorageError::NotFound) if `after` was never in the
+    /// history, or has been removed.
     async fn read_log(&self, after: Zxid, limit: usize) -> Result<Vec<LogEntry>, StorageError>;
 
     /// Saves the next chunk of a snapshot.
@@ -93,7 +93,7 @@ pub trait Storage: Send + Sync {
         Ok(())
     }
 
-    /// Returns the place of the data, for messages.
+    /// Returns the location of the data, for messages.
     fn location(&self) -> String {
         "the storage".to_owned()
     }
@@ -125,8 +125,9 @@ pub enum StorageError {
         /// The operation that failed, with the file.
         operation: String,
     },
-    /// The process has reached its limit of open files. If that happens to a snapshot or a read, it can be retried
-    /// later, and the storage keeps working. If a new log file could not be opened, the storage is poisoned.
+    /// The process has reached its limit of open files. If that happens while saving a snapshot or reading, the
+    /// operation can be retried later, and the storage keeps working. If a new log file could not be opened, the
+    /// storage is poisoned.
     #[error("{operation}: the process has reached its limit of open files; raise it (ulimit -n)")]
     TooManyFiles {
         /// The operation that failed, with the file.
@@ -145,7 +146,7 @@ pub enum StorageError {
         /// What is wrong.
         what: String,
     },
-    /// Another release has written the data, in a format that this one does not know. Nothing was changed.
+    /// Another release has written the data, in a format that this release cannot read. Nothing was changed.
     #[error(
         "{file} was written by {} release: it has format {found}, and this release reads only {readable}. Nothing was \
          changed. {}",
@@ -221,7 +222,8 @@ pub enum StorageError {
     /// The request is invalid in the current state. Nothing was done, and the storage keeps working.
     #[error("refused: {0}")]
     Refused(String),
-    /// The requested data is not in the storage, or no longer. Nothing was done, and the storage keeps working.
+    /// The requested data was never in the storage, or has been removed. Nothing was done, and the storage keeps
+    /// working.
     #[error("{0} is not in this storage")]
     NotFound(String),
 }

@@ -86,7 +86,8 @@ impl Outline {
         self.committed = self.committed.max(zxid);
     }
 
-    /// Returns the last zxid that is known to be committed. Snapshots count: they contain only committed entries.
+    /// Returns the last zxid that is known to be committed. This may be the zxid of a snapshot, because snapshots
+    /// contain only committed entries.
     pub(crate) fn committed(&self) -> Zxid {
         self.newest_snapshot().unwrap_or_default().max(self.last_committed_entry())
     }
@@ -116,7 +117,8 @@ impl Outline {
         self.snapshots.remove(&zxid)
     }
 
-    /// Removes what is obsolete after a purge up to `zxid`. Keeps the newest `keep` snapshots at or before `zxid`.
+    /// Removes the entries and snapshots that are obsolete after a purge up to `zxid`. Keeps the newest `keep`
+    /// snapshots at or before `zxid`.
     pub(crate) fn purge(&mut self, zxid: Zxid, keep: usize) {
         let oldest_kept = self.usable_snapshots().rev().filter(|at| *at <= zxid).take(keep.max(1)).last();
         let Some(oldest_kept) = oldest_kept else { return };

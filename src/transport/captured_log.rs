@@ -38,7 +38,8 @@ impl CapturedLog {
 struct Capture;
 
 impl Subscriber for Capture {
-    /// Keeps the log off during the installation. Otherwise another thread could cache that a statement is disabled.
+    /// Disables all logging until the subscriber is installed. Otherwise another thread could cache that a statement is
+    /// disabled.
     fn max_level_hint(&self) -> Option<LevelFilter> {
         Some(if INSTALLED.get().is_some() { LevelFilter::INFO } else { LevelFilter::OFF })
     }

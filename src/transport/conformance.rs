@@ -35,7 +35,7 @@ const TWO: ServerId = ServerId::new(2);
 const ABSENT: ServerId = ServerId::new(3);
 const STRANGER: ServerId = ServerId::new(99);
 
-/// How many pauses the suite waits for a frame that must arrive.
+/// How often the suite calls `pause`, at most, while it waits for a frame that must arrive.
 const MAX_PAUSES: usize = 10_000;
 
 /// The lengths of the frames' contents: empty, small, around the sizes of packets and buffers, and large.
@@ -45,7 +45,7 @@ const LENGTHS: [usize; 8] = [0, 1, 1_447, 4_096, 65_535, 65_537, 300_000, 4 << 2
 /// urgent frame arrives in time only if it overtakes them.
 const FLOOD: usize = 30_000;
 
-/// After how many rounds of receiving the urgent frame must have arrived.
+/// The urgent frame must arrive within this many rounds. In each round, the receiver reads some frames.
 const ROUNDS: usize = 1_000;
 
 /// How many frames are received in each round.
@@ -79,7 +79,7 @@ pub enum Violation {
         from: ServerId,
         /// The receiver.
         to: ServerId,
-        /// The part of the suite, as the end of a sentence.
+        /// The phase of the suite, as a phrase for the error message, such as "after server 2 restarted".
         when: &'static str,
     },
     /// The received data is not a frame that was sent: it was truncated, merged, damaged or misdirected.

@@ -24,7 +24,7 @@ impl QueueLimit {
     }
 }
 
-/// How much waits in a queue.
+/// The number and the total length of the frames in a queue.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(super) struct QueueSize {
     pub(super) frames: usize,
@@ -157,7 +157,7 @@ impl InboxState {
             Lane::Bulk => self.bulk.push_back((from, frame)),
         }
         // Wake all receivers. If only one were woken and its future then dropped, the others would keep waiting
-        // although a frame is there.
+        // although a frame is available.
         std::mem::take(&mut self.receivers)
     }
 

@@ -109,7 +109,8 @@ fn is_network(id: &str) -> bool {
     let Ok(base) = base.parse::<IpAddr>() else { return false };
     let most = if base.is_ipv4() { 32 } else { 128 };
     bits.is_none_or(|bits| {
-        // Any number of leading zeros would parse, and every check of the ACL would read them.
+        // Limit the length. Otherwise a client could add any number of leading zeros, which would make checks of the
+        // ACL slow.
         bits.len() <= 3
             && bits.bytes().all(|b| b.is_ascii_digit())
             && bits.parse::<u32>().is_ok_and(|bits| bits <= most)

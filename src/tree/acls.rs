@@ -39,7 +39,7 @@ struct SharedAcl {
 }
 
 impl AclTable {
-    /// Returns the id of `acl`, and counts one more node that uses it.
+    /// Returns the id of `acl`, and increments its reference count. Adds the ACL if it is new.
     pub(super) fn acquire(&mut self, acl: &Acl) -> AclId {
         if !self.pinned {
             self.forget_idle(FORGOTTEN_AT_ONCE);
@@ -70,7 +70,7 @@ impl AclTable {
         id
     }
 
-    /// Counts one more node that uses this ACL. Returns the same id.
+    /// Increments the reference count of this ACL. Returns the same id.
     pub(super) fn acquire_again(&mut self, id: AclId) -> AclId {
         if let Some(slot) = self.slot_mut(id) {
             slot.nodes += 1;
@@ -78,7 +78,7 @@ impl AclTable {
         id
     }
 
-    /// Stops counting one node that uses this ACL. An ACL that no node uses is removed.
+    /// Decrements the reference count of this ACL. An ACL that no node uses is removed, but not while ids are pinned.
     pub(super) fn release(&mut self, id: AclId) {
         let Some(slot) = self.slot_mut(id) else { return };
         slot.nodes = slot.nodes.saturating_sub(1);

@@ -114,7 +114,7 @@ impl Application<'_> {
             time: self.time,
         };
         let id = tree.insert(parent, new, acl).ok_or(ErrorCode::Throttled)?;
-        // The tree's copy has its index already.
+        // Use the tree's copy of the ACL for the `Change`, because its `AclIndex` is already built.
         let acl = tree.acls.get(tree.slab.get(id).acl).clone();
         tree.count(parent, Usage::of_node(data.map_or(0, Bytes::len)));
         let stat = tree.slab.get(id).stat();

@@ -8,8 +8,8 @@ use super::quota::Usage;
 /// Lists with at most this many slots are not compacted.
 const SMALL: usize = 16;
 
-/// The smallest number of children with short names that get a [`Listing`]. The listing is built at the first read, so children that are
-/// never listed need no memory for it.
+/// A node with at least this many children gets a [`Listing`], even if their names are short. The listing is built at
+/// the first read, so children that are never listed need no memory for it.
 const LISTING_MIN_CHILDREN: usize = 1_000;
 
 /// A node with at least this many children, or at least `ALWAYS_LISTED_LEN` bytes of names, gets a listing even before
@@ -25,7 +25,8 @@ const ALWAYS_LISTED_LEN: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub(super) struct Children {
     slots: Vec<NodeId>,
-    /// The ordinals of the first slots. The other slots have consecutive ordinals up to `last`, which need no memory.
+    /// The ordinals of the first `ordinals.len()` slots. The remaining slots have consecutive ordinals that end at
+    /// `last`, so their ordinals are computed instead of stored.
     ordinals: Vec<u64>,
     /// The ordinal of the child that was added last.
     last: u64,
@@ -34,7 +35,7 @@ pub(super) struct Children {
     len: usize,
     /// The parent's key in the digest. The children's keys are computed from it.
     pub(super) parent_key: u64,
-    /// The usage of all nodes below the parent.
+    /// The number and the data size of all nodes below the parent.
     pub(super) below: Usage,
     /// The length of all names together, in bytes.
     names_len: usize,

@@ -21,7 +21,7 @@ pub(super) fn key(slab: &Slab, node: &Node) -> u64 {
     }
 }
 
-/// Returns what a node adds to the digest.
+/// Returns a node's contribution to the digest.
 pub(super) fn node_hash(node: &Node, key: u64, acl_hash: u64) -> u64 {
     content_hash(node, key).wrapping_add(stat_hash(node, key, acl_hash))
 }

@@ -11,7 +11,8 @@ use super::tree::Tree;
 
 impl Tree {
     /// Inserts a node. The caller has checked that the name is free and that the parent may have children, and must
-    /// then [`count`](Self::count) the node. Returns `None`, and changes nothing, if the tree is full.
+    /// afterwards add the node's usage to its ancestors with [`count`](Self::count). Returns `None`, and changes
+    /// nothing, if the tree is full.
     pub(super) fn insert(&mut self, parent: NodeId, new: NewNode<'_>, acl: &Acl) -> Option<NodeId> {
         let above = self.slab.get(parent);
         let ordinal = above.created().saturating_add(FIRST_ORDINAL);
@@ -37,15 +38,15 @@ impl Tree {
         Some(id)
     }
 
-    /// Starts to keep the names of a node's children as text, if there are too many to collect them for a read.
+    /// Builds the `Listing` of a node's children now, if building it during a read would take too long.
     pub(super) fn ensure_listing(&mut self, parent: NodeId) {
         if let Some(children) = self.slab.get(parent).children().filter(|children| children.needs_listing()) {
             children.listing(|id| self.slab.get(id).name_bytes());
         }
     }
 
-    /// Subtracts the usage of a node, and of all nodes below it, from all nodes above it. Call this before removing
-    /// them.
+    /// Subtracts the usage of the subtree at `id` from the totals of its ancestors. Call this before removing the
+    /// subtree.
     pub(super) fn uncount(&mut self, id: NodeId) {
         let node = self.slab.get(id);
         self.count(node.parent, Usage::default().minus(node.usage()));
@@ -107,8 +108,8 @@ impl Tree {
     }
 
     /// Sets the `pzxid` of the node at `path`, and raises its count of created children to `created`. Used when another
-    /// tree is copied, because the copy never sees the children that were deleted from the original. A container without
-    /// children counts as emptied `now`.
+    /// tree is copied, because the copy never sees the children that were deleted from the original. A container
+    /// without children is treated as if its last child was deleted at `now`.
     pub(crate) fn set_children_history(&mut self, path: &str, created: u64, pzxid: Zxid, now: WallTime) {
         let Some(id) = self.find(path) else { return };
         self.edit(id, digest::stat_hash, |node, _| {
@@ -163,8 +164,8 @@ impl Tree {
         }
     }
 
-    /// Changes a node. `change` gets the node and its key, and must keep its name and parent. `hash` must cover all
-    /// fields that change.
+    /// Changes a node. `change` gets the node and its key in the digest, and must not change the node's name or parent.
+    /// `hash` is used to update the digest, and must cover all fields that change.
     pub(super) fn edit(
         &mut self,
         id: NodeId,

@@ -14,15 +14,15 @@ pub struct TreeLimits {
     /// The largest cost of one write or of one [`Read::Multi`](crate::types::Read::Multi), in steps. More expensive
     /// requests are refused with [`TooExpensive`](crate::ErrorCode::TooExpensive), so that no request keeps a server
     /// busy for long. An operation costs five steps, plus two for each element of its path. So does each node that is
-    /// deleted with a subtree. Long paths cost more. In a multi, each recursive delete after the first also pays for all
-    /// outstanding changes: those of the multi itself and those of other writes. So a busy leader accepts fewer. A thousand
-    /// steps take half a millisecond to one millisecond.
+    /// deleted with a subtree. Long paths cost more. In a multi, each recursive delete after the first also costs steps
+    /// for scanning all outstanding changes: those of the multi itself and those of other writes. So a busy leader
+    /// accepts fewer recursive deletes in one multi. A thousand steps take half a millisecond to one millisecond.
     pub request_work: u64,
     /// The largest number of reads in a [`Read::Multi`](crate::types::Read::Multi).
     pub multi_reads: usize,
-    /// The largest size of all results of a [`Read::Multi`](crate::types::Read::Multi) together, in bytes. Data, names,
-    /// paths and ACL entries count with their length, and each item of a list with 16 bytes more. Without this limit, a
-    /// small request could demand an answer of many gigabytes. Single reads are not limited.
+    /// The largest size of all results of a [`Read::Multi`](crate::types::Read::Multi) together, in bytes. The size is
+    /// the length of all data, names, paths and ACL entries, plus 16 bytes for each item of a list. Without this limit,
+    /// a small request could demand an answer of many gigabytes. Single reads are not limited.
     pub multi_read_bytes: usize,
     /// The largest number of entries in an ACL.
     pub acl_entries: usize,

@@ -7,7 +7,8 @@ use crate::types::names::{BLOCK_LEN, names_in, put_name};
 /// The names of many children as text, in the order of their creation. The text is stored in blocks, which the results
 /// of reads share.
 ///
-/// Without it, a read would collect a million names from nodes all over the memory, which takes 65 ms.
+/// Without a listing, each read would collect the names from nodes that are scattered in memory. For a million
+/// children, that takes 65 ms.
 #[derive(Debug, Default)]
 pub(super) struct Listing {
     /// The blocks, by the ordinal of the first child that was added to each.

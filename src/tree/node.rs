@@ -11,7 +11,8 @@ use super::quota::Usage;
 pub(super) use super::ids::NodeId;
 
 /// The ordinal of the first child that a client creates below a node. Smaller ordinals belong to the reserved nodes. As
-/// in ZooKeeper, those do not count as created: the first sequential child of the root has number 0.
+/// in ZooKeeper, reserved nodes do not advance the parent's counter of created children: the first sequential child of
+/// the root has number 0.
 pub(super) const FIRST_ORDINAL: u64 = 2;
 
 /// The lifetime of a node, with the data needed to end it.
@@ -71,11 +72,11 @@ pub(super) struct Node {
     extra: Option<Box<Extra>>,
     czxid: Zxid,
     ctime: WallTime,
-    /// The largest value means that the ordinal is in `extra`.
+    /// `u32::MAX` means that the ordinal is in `extra`.
     ordinal: u32,
     pub(super) parent: NodeId,
     pub(super) acl: AclId,
-    /// The largest value means that the length is in `extra`.
+    /// `u16::MAX` means that the length is in `extra`.
     name_len: u16,
     /// [`HAS_DATA`] and [`IS_REVISED`].
     flags: u8,
@@ -85,7 +86,7 @@ pub(super) struct Node {
 
 const _: () = assert!(size_of::<Option<Node>>() <= 56);
 
-/// The fields that keep their first value in most nodes.
+/// The fields that keep their initial value in most nodes.
 #[derive(Debug)]
 pub(super) struct Extra {
     /// The children, or `None` if there are none.
@@ -189,7 +190,7 @@ impl Node {
         self.extra.as_mut()?.children.as_deref_mut()
     }
 
-    /// Returns the list of children, and creates it if it is missing. `key` is the key of this node.
+    /// Returns the list of children, and creates it if it is missing. `key` is this node's key in the digest.
     pub(super) fn children_or_new(&mut self, key: u64) -> &mut Children {
         self.extra_mut().children.get_or_insert_with(|| Box::new(Children::new(key)))
     }
@@ -232,7 +233,8 @@ impl Node {
         }
     }
 
-    /// Returns the place in the order of the parent's children. Children that are created later have larger ordinals.
+    /// Returns the number that orders this node among its siblings. Children that are created later have larger
+    /// ordinals.
     pub(super) fn ordinal(&self) -> u64 {
         match &self.extra {
             Some(extra) if self.ordinal == u32::MAX => extra.ordinal,

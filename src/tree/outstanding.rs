@@ -14,7 +14,7 @@ use super::tree::Tree;
 /// Each record holds the complete future state of a node, after all of these transactions. So it does no harm if a
 /// record stays for a while after its transaction was applied. It can be dropped as soon as the last transaction that
 /// changed it was applied ([`retire`](Self::retire)). Quota usage is an exception. It is recorded as a difference from
-/// the tree, so an applied transaction counts twice until it is retired. So call `retire` after each applied
+/// the tree, so an applied transaction is counted twice until it is retired. Therefore call `retire` after each applied
 /// transaction, before the next write is prepared. A new leader starts with an empty value.
 #[derive(Debug, Default)]
 pub struct OutstandingChanges {
@@ -217,7 +217,7 @@ impl OutstandingChanges {
         }
     }
 
-    /// Records new data. `node` is the new state except for the length of the data.
+    /// Records new data. `node` is the state after the write, except that its `data_len` is still the old length.
     pub(super) fn record_data(
         &mut self,
         tree: &Tree,

@@ -26,14 +26,15 @@ const LONG_ACL: usize = 16;
 /// The cost of each node that is deleted with a subtree, without its path.
 const DELETED_NODE_COST: u64 = 5;
 
-/// Looking at this many outstanding changes costs a recursive delete one step.
+/// How many outstanding changes a recursive delete scans in one step.
 const SCANNED_PER_STEP: usize = 16;
 
 /// How many bytes of a path or an ACL are read in one step.
 const TEXT_PER_STEP: usize = 256;
 
-/// How many bytes of a path's ancestors cost one step. Each ancestor may have a recursive watch, and every server hashes
-/// the ancestor to find it. As an upper limit, each one counts with the length of the whole path.
+/// How many bytes of a path's ancestors cost one step. Each ancestor may have a recursive watch, and every server
+/// hashes the ancestor's path to look up that watch. The length of the whole path is used as an upper bound for the
+/// length of each ancestor.
 const ANCESTORS_TEXT_PER_STEP: usize = 2 << 10;
 
 /// How many bytes of data cost one step. This covers the work of all servers to receive, log and hash them.
@@ -233,7 +234,8 @@ impl Validator<'_> {
             // This counter has 64 bits. ZooKeeper's has 32 and overflows to negative numbers, so that sorting by name
             // puts the newest node first.
             let numbered = format!("{}{:010}", path.as_str(), above.created);
-            // Pay for the number too. Otherwise deleting the node could be too expensive.
+            // Charge for the appended sequence number too. Otherwise a client could create a node whose full path is
+            // too expensive to delete.
             self.work.spend(path_cost(&numbered) - path_cost(path.as_str()), "")?;
             ZnodePath::parse(numbered)
         } else {
@@ -281,7 +283,8 @@ impl Validator<'_> {
         if usize::try_from(self.outstanding.usage(self.tree, path.as_str()).count).is_ok_and(more_than) {
             return Err(ErrorCode::BadArguments);
         }
-        // The first scan is free, so that writes outside the subtree never cause a single delete to be refused.
+        // Finding the subtree scans all outstanding changes. The first scan of a write is not charged, so that
+        // unrelated writes cannot make a request with only one recursive delete too expensive.
         if std::mem::replace(&mut self.has_scanned, true) {
             self.work.spend((self.outstanding.len() / SCANNED_PER_STEP) as u64, "")?;
         }
@@ -388,8 +391,9 @@ impl Validator<'_> {
     }
 }
 
-/// Returns the cost of a write as far as the request shows it, in steps of
-/// [`TreeLimits::request_work`](super::TreeLimits::request_work). The state of the tree may add to it.
+/// Estimates the cost of a write from the request alone, in steps of
+/// [`TreeLimits::request_work`](super::TreeLimits::request_work). The actual cost also depends on the state of the
+/// tree, and may be higher.
 pub(crate) fn cost_of(write: &Write) -> u64 {
     let writes = if let Write::Multi(writes) = write { writes } else { std::slice::from_ref(write) };
     let of_data = |data: &Option<Bytes>| data.as_ref().map_or(0, |data| data.len() / DATA_PER_STEP) as u64;
@@ -403,7 +407,7 @@ pub(crate) fn cost_of(write: &Write) -> u64 {
         }
         Write::SetData { path, data, .. } => OPERATION_COST + path_cost(path.as_str()) + of_data(data),
         Write::SetAcl { path, acl, .. } => OPERATION_COST + path_cost(path.as_str()) + of_acl(acl),
-        // The subtree may have any size.
+        // A fixed estimate, because the request does not show the size of the subtree.
         Write::DeleteTree { .. } => OPERATION_COST * 100,
         write => OPERATION_COST + path_cost(path_of(write)),
     };

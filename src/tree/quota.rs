@@ -117,8 +117,8 @@ pub(super) fn limits_target(path: &str) -> Option<&str> {
 /// `path` counts toward the quotas of all these paths. Returns nothing for `/zookeeper` and the nodes below it, which
 /// count toward no quota.
 ///
-/// A key is a hash of a whole path, computed from the key above it. So all keys together take one pass over the text.
-/// If `seed` is secret, nobody can construct two paths with the same key.
+/// A key is a hash of a whole path, computed from the key of the parent path. So computing all keys takes one pass over
+/// the text. If `seed` is secret, nobody can construct two paths with the same key.
 pub(super) fn quota_keys(seed: u64, path: &str) -> impl Iterator<Item = (&str, u64)> {
     let is_zookeeper =
         path.strip_prefix("/zookeeper").is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));

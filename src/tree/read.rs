@@ -109,8 +109,8 @@ impl Tree {
         Ok(ReadResult::Multi(all))
     }
 
-    /// Answers one read, if the budget allows it. Data and names are copied only after they are subtracted from the
-    /// budget. If the budget is exceeded, the caller ignores the result.
+    /// Answers one read, if the budget allows it. Data and names are copied only after their size is subtracted from
+    /// the budget. If the budget is exceeded, the caller ignores the result.
     fn read_one(
         &self,
         caller: &Caller,
@@ -173,8 +173,9 @@ impl Tree {
         }
     }
 
-    /// Returns the sorted paths of a session's ephemerals that start with `prefix`. Their number may cost one
-    /// `request_work`, and their lengths another: the tree stores a long name once, but each path repeats it.
+    /// Returns the sorted paths of a session's ephemerals that start with `prefix`. Two costs are each limited to
+    /// `request_work`: one for the number of the session's ephemerals, and one for the length of their paths. The
+    /// length needs a limit because the tree stores a long name only once, but every path below that node repeats it.
     fn list_ephemerals(
         &self,
         session: SessionId,
@@ -216,8 +217,8 @@ impl Tree {
         if acl.permits(wanted, &caller.identities) { Ok(node) } else { Err(ErrorCode::NoAuth) }
     }
 
-    /// Returns what the stats node of a quota shows instead of its data: the current usage of the quota's path. Returns
-    /// `None` for any other node, and if the quota has no limits.
+    /// Returns the text that clients read from the stats node of a quota, instead of its stored data: the current usage
+    /// of the quota's path. Returns `None` for any other node, and if the quota has no limits.
     fn shown_usage(&self, node: &Node) -> Option<String> {
         if !node.below_quota || node.name() != quota::STATS {
             return None;
@@ -304,7 +305,7 @@ const SORTED_PATH_VISITS: usize = 4;
 /// processor's cache.
 const LOOKUPS_PER_VISIT: usize = 4;
 
-/// How many bytes the results of reads may still have, and how many nodes the reads have visited.
+/// The number of bytes that remain for the results of a request, and the number of nodes that its reads have visited.
 struct ReadBudget {
     left: usize,
     exceeded: bool,
@@ -316,7 +317,7 @@ impl ReadBudget {
         Self { left: bytes, exceeded: false, visited: 0 }
     }
 
-    /// Counts visits to `nodes` nodes, and the time to copy `text` bytes.
+    /// Adds `nodes` visits, plus the cost of copying `text` bytes, converted to visits.
     fn visit(&mut self, nodes: usize, text: usize) {
         self.visited = self.visited.saturating_add((nodes + text / TEXT_PER_VISIT) as u64);
     }
@@ -335,7 +336,7 @@ impl ReadBudget {
         }
     }
 
-    /// Subtracts an item of a list with `text` bytes.
+    /// Subtracts the size of one list item from the budget. `text` is the length of the item's text.
     fn spend_item(&mut self, text: usize) -> Result<(), ErrorCode> {
         self.spend(text.saturating_add(ITEM_LEN))
     }

@@ -13,8 +13,8 @@ use super::tree::Tree;
 
 /// Builds a [`Tree`] from the nodes of a snapshot. An error describes why the nodes do not form a valid tree.
 ///
-/// A node is *attached* to its parent as soon as the parent is attached. For most nodes that is at once, while they are
-/// still in the processor's cache.
+/// A node is *attached* to its parent as soon as the parent is attached. Most nodes are attached right after they are
+/// decoded, while they are still in the processor's cache.
 ///
 /// The input is not trusted. Memory use is proportional to its size, and nothing recurses.
 #[derive(Debug)]
@@ -91,7 +91,7 @@ impl TreeRestore {
         Ok(())
     }
 
-    /// Returns the tree after the last node.
+    /// Completes and returns the tree. Call this after the last node was added.
     pub(crate) fn finish(self) -> Result<Tree, &'static str> {
         let mut tree = self.tree;
         if tree.root == NodeId::NONE {
@@ -114,7 +114,7 @@ impl TreeRestore {
             tree.ensure_listing(id);
         }
         for id in self.acls.into_values() {
-            // Each ACL was acquired once for the restore itself.
+            // Release the extra reference that `add` acquired when it first read this ACL.
             tree.acls.release(id);
         }
         if tree.quota_root == NodeId::NONE || tree.find("/zookeeper/config").is_none() {

@@ -5,7 +5,8 @@ use super::node::{Node, NodeId};
 /// Nodes per piece. The slab grows by whole pieces, so growing never moves a node.
 const PIECE: usize = 1 << 10;
 
-/// How many bytes of text can be copied in the time of one visit.
+/// How many bytes of text can be copied in the time of one visit. A visit is one access to a slot, and is the unit in
+/// which work is measured.
 pub(super) const TEXT_PER_VISIT: usize = 256;
 
 /// Stores all nodes by id. The ids of removed nodes are reused.

@@ -11,7 +11,8 @@ use super::node::{Node, NodeId};
 use super::record;
 use super::tree::Tree;
 
-/// The largest work for one step, in visited slots. This keeps steps short if many slots are vacant or nodes are small.
+/// The maximum amount of work in one step, in visited slots. This keeps steps short if many slots are vacant or nodes
+/// are small.
 const STEP_WORK: usize = 1 << 14;
 
 /// The work of writing a node, in visited slots. It is high because the node's parts are scattered in memory.
@@ -24,7 +25,7 @@ const NODE_WORK: usize = 6;
 pub(super) struct RunningSnapshot {
     next: u32,
     end: u32,
-    /// Nodes with their ids and keys.
+    /// The old states of nodes that changed before they were written, each with its id and its key in the digest.
     saved: VecDeque<(NodeId, Node, u64)>,
     /// One bit for each slot: whether its node is already saved, or was created after the snapshot began.
     skipped: Vec<u64>,
@@ -120,8 +121,8 @@ impl RunningSnapshot {
         if let Some(acl) = acl {
             self.hashes_match &= digest::acl_hash(acl) == acls.hash(node.acl);
         }
-        // The record always fits: name and data are from one write and the ACL from another, and a write has at most half
-        // of a record's size.
+        // The record always fits: name and data are from one write and the ACL from another, and a write is at most
+        // half as large as the largest allowed record.
         codec::append_record(out, |out| record::put_node(out, id, node, acl));
         let hash = digest::node_hash(node, key, acls.hash(node.acl));
         self.computed_digest = self.computed_digest.wrapping_add(hash);

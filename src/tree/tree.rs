@@ -231,7 +231,8 @@ impl Tree {
         ZnodePath::parse(path).expect("a path of valid names")
     }
 
-    /// Inserts a reserved node. It does not count as created, so the first sequential child of the root has number 0.
+    /// Inserts a reserved node. This does not advance the parent's counter of created children, so the first sequential
+    /// child of the root has number 0.
     #[expect(clippy::expect_used, reason = "there is room for the first four nodes")]
     fn insert_reserved(
         &mut self,

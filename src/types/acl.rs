@@ -24,7 +24,8 @@ pub struct AclEntry {
 #[derive(Clone)]
 pub struct Acl(Arc<Entries>);
 
-/// The entries, and their index once it is needed. Most ACLs are only passed on, or equal one that the tree has.
+/// The entries of an ACL, and their index. The index is built on first use, because most ACLs never need one: they are
+/// only passed on, or the tree already stores an equal ACL.
 struct Entries {
     all: Arc<[AclEntry]>,
     index: OnceLock<Box<AclIndex>>,
@@ -77,7 +78,8 @@ impl Acl {
         self.permits_with_keys(wanted, caller, caller.iter().map(IdentityKey::of))
     }
 
-    /// Like [`permits`](Self::permits), with the key of each identity in `caller`, in the same order.
+    /// Like [`permits`](Self::permits), with precomputed keys. `keys` yields the key of each identity in `caller`, in
+    /// the same order.
     pub(crate) fn permits_with_keys(
         &self,
         wanted: Permissions,
@@ -100,7 +102,7 @@ impl Acl {
         is_allowed || caller.iter().any(Identity::is_super)
     }
 
-    /// Returns whether both ACLs share their entries. Unlike `==`, this takes no longer for long ACLs.
+    /// Returns whether both ACLs share their entries. Unlike `==`, this takes constant time.
     pub(crate) fn is_clone_of(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }

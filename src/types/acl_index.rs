@@ -8,7 +8,8 @@ use twox_hash::XxHash3_64;
 use super::network::Network;
 use super::{Identity, Permissions};
 
-/// What an [`AclIndex`] needs of a caller's identity. Computing it reads the whole text, so keep it for frequent checks.
+/// The key by which an [`AclIndex`] looks up a caller's identity. Computing the key reads the identity's whole text, so
+/// cache the key if the identity is checked often.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum IdentityKey {
     Hash(u64),
@@ -24,8 +25,8 @@ impl IdentityKey {
 
 /// Finds the permissions that an ACL gives to an identity, without reading all its entries.
 ///
-/// Without it, a check would cost the length of the ACL times the number of identities, and every change of a node is
-/// checked for every client that watches the node.
+/// Without the index, a check would cost the length of the ACL times the number of identities, and every change of a
+/// node is checked for every client that watches the node.
 #[derive(Default)]
 pub(super) struct AclIndex {
     /// The permissions of `world:anyone`.
@@ -34,7 +35,8 @@ pub(super) struct AclIndex {
     exact: HashTable<IndexedIdentity>,
     /// Seeded differently on each server, so that nobody can construct identities that collide in `exact`.
     hasher: DefaultHashBuilder,
-    /// A bit for each identity in `exact`. It saves most look-ups of identities that are not there.
+    /// A Bloom filter with one bit set for each identity in `exact`. It avoids most look-ups of identities that are not
+    /// in `exact`.
     filter: [u64; 4],
     /// Selects an identity's bit. Odd, and random like `hasher`.
     filter_seed: u64,
@@ -110,7 +112,8 @@ impl AclIndex {
         self.anyone.intersects(wanted)
     }
 
-    /// Returns whether an entry other than `world:anyone` allows `identity` any of `wanted`. `key` is the identity's.
+    /// Returns whether an entry other than `world:anyone` allows `identity` any of `wanted`. `key` must be the key of
+    /// `identity`.
     pub(super) fn permits(&self, wanted: Permissions, identity: &Identity, key: IdentityKey) -> bool {
         match key {
             IdentityKey::Hash(hash) => {
@@ -126,8 +129,8 @@ impl AclIndex {
 
     /// Returns the smallest indexed network that contains `inner`, with its position.
     ///
-    /// Two networks are either disjoint, or one contains the other. So it is the last network that is not sorted after
-    /// `inner`, or one of those that contain this last one.
+    /// Two networks are either disjoint, or one contains the other. So the search starts at the last network that sorts
+    /// at or before `inner`, and follows the `outer` links from that network.
     fn smallest_containing(&self, inner: Network) -> Option<(usize, &IndexedNetwork)> {
         let get = |at: usize| Some((at, self.networks.get(at)?));
         let last = self.networks.partition_point(|known| known.network <= inner).checked_sub(1)?;

@@ -82,6 +82,6 @@ impl CreateMode {
     pub const PERSISTENT_SEQUENTIAL: Self = Self { lifetime: Lifetime::Persistent, sequential: true };
     /// Like [`EPHEMERAL`](Self::EPHEMERAL), with the parent's counter appended to the name.
     pub const EPHEMERAL_SEQUENTIAL: Self = Self { lifetime: Lifetime::Ephemeral, sequential: true };
-    /// A node that is deleted after its last child.
+    /// A node that is deleted after its last child has been deleted.
     pub const CONTAINER: Self = Self { lifetime: Lifetime::Container, sequential: false };
 }

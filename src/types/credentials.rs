@@ -15,7 +15,8 @@ use super::Identity;
 pub struct Credentials(Arc<str>);
 
 impl Credentials {
-    /// The length in bytes above which a server refuses credentials. It hashes them, and anyone may send them.
+    /// The length in bytes above which a server refuses credentials. The limit is needed because the server hashes
+    /// credentials, and any client may send them.
     pub const MAX_LEN: usize = 4 << 10;
 
     /// Creates credentials from text of the form `user:password`.

@@ -107,7 +107,8 @@ impl fmt::Debug for SessionId {
 
 /// The secret with which a client resumes its session: 12 random bytes, and 4 that name the ensemble.
 ///
-/// The leader draws it and stores it in the transaction that creates the session. `Debug` output never contains it.
+/// The leader generates the password and stores it in the transaction that creates the session. `Debug` output never
+/// contains it.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub struct Password([u8; 16]);
 

@@ -86,7 +86,7 @@ impl Lineage {
         }
     }
 
-    /// Removes all entries after `zxid`, which is in the history.
+    /// Removes all entries after `zxid`, which must be in the history.
     pub fn truncate(&mut self, zxid: Zxid) {
         while let Some(end) = self.ends.back_mut().filter(|end| end.zxid > zxid) {
             if end.zxid.epoch() == zxid.epoch() {
@@ -109,7 +109,8 @@ impl Lineage {
         self.ends.back().map_or(entry.zxid.follows(Zxid::ZERO), |last| entry.follows(*last))
     }
 
-    /// Returns whether the history contains `entry`, which is in one of the known epochs.
+    /// Returns whether the history contains `entry`. The entry must not be older than the epochs that this lineage
+    /// keeps.
     #[must_use]
     pub fn contains(&self, entry: EntryId) -> bool {
         let of_epoch = self.ends.iter().rev().find(|end| end.zxid.epoch() <= entry.zxid.epoch());
@@ -121,7 +122,7 @@ impl Lineage {
     #[must_use]
     pub fn includes(&self, zxid: Zxid) -> bool {
         let of_epoch = self.ends.iter().rev().find(|end| end.zxid.epoch() <= zxid.epoch());
-        // A counter of 0 stands for an epoch without entries. ZooKeeper's clients may have seen one.
+        // A counter of 0 stands for an epoch without entries. ZooKeeper's clients may have seen such a zxid.
         of_epoch
             .is_none_or(|end| zxid.counter() == 0 || (end.zxid.epoch() == zxid.epoch() && zxid <= end.zxid))
     }

@@ -33,16 +33,16 @@ pub enum LogOp {
     /// Record that the log contains the whole history with which the leader of this epoch began. Comes after the
     /// entries of that history.
     CurrentEpoch(Epoch),
-    /// Record that the server belongs to this ensemble and has these voters. Comes before the first epoch in which they
-    /// decide.
+    /// Record that the server belongs to this ensemble and has these voters. Comes before the first epoch in which
+    /// these voters form the quorums.
     Membership(Membership),
-    /// Append entries. The first one [`follows`](Zxid::follows) the last entry of the log, and each other one the entry
-    /// before it.
+    /// Append entries. The first one [`follows`](Zxid::follows) the last entry of the log, and each further entry
+    /// follows its predecessor.
     Append(Vec<LogEntry>),
     /// Record that all entries up to this one are committed and must never be removed. Needs no write of its own if the
     /// same batch appends entries.
     Committed(Zxid),
-    /// Remove every entry after this one, which is in the log or has the zxid of the newest snapshot.
+    /// Remove every entry after this zxid. It must be the zxid of a log entry or of the newest snapshot.
     TruncateAfter(Zxid),
     /// Save a copy of every entry after this one, where a person can find it. The next step removes these entries.
     BackUpAfter(Zxid),

@@ -7,8 +7,8 @@ use super::{Epoch, ServerId};
 
 /// The random id of an ensemble.
 ///
-/// The leader that founds the ensemble draws it, and every server stores it with its data. So the histories of two
-/// ensembles never mix, even if their servers have the same configuration.
+/// The leader that founds the ensemble generates the id, and every server stores the id with its data. So the histories
+/// of two ensembles never mix, even if their servers have the same configuration.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct EnsembleId(u64);
 
@@ -40,7 +40,8 @@ impl fmt::Debug for EnsembleId {
 
 /// The random id of a server's data.
 ///
-/// The server draws it when it has no data yet. So data that replaces lost data has another id than the lost data had.
+/// A server generates the id when it has no data yet. So a server that has lost its data comes back with a different
+/// id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct DiskId(u64);
 
@@ -52,12 +53,12 @@ impl DiskId {
     }
 }
 
-/// A record of which data a voter must have for its vote to count.
+/// The `DiskId` that a voter must have for its vote to count.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct DiskRecord {
     /// The id of the data.
     pub disk: DiskId,
-    /// The epoch that started with this record.
+    /// The epoch in which a leader recorded this id.
     pub since: Epoch,
 }
 
@@ -66,7 +67,7 @@ pub struct DiskRecord {
 pub struct Voter {
     /// The server.
     pub server: ServerId,
-    /// How much its vote counts.
+    /// The weight of the server's vote.
     pub weight: u32,
     /// The group of the server, for hierarchical quorums.
     pub group: u32,
@@ -112,7 +113,7 @@ impl VoterList {
     }
 }
 
-/// If a server occurs twice, the last entry counts.
+/// If a server occurs twice, the last entry is used.
 impl FromIterator<Voter> for VoterList {
     fn from_iter<T: IntoIterator<Item = Voter>>(voters: T) -> Self {
         let voters: std::collections::BTreeMap<_, _> =
@@ -167,8 +168,8 @@ pub struct Membership {
     /// While this is set, every decision needs a quorum of both lists. The list is empty while the ensemble is being
     /// founded.
     pub previous: Option<VoterList>,
-    /// The data that each voter must have for its vote to count. A server with other data counts only once it is synced
-    /// and the next epoch has recorded its new data.
+    /// The `DiskId` that each voter must have for its vote to count. A server with a different id counts toward a
+    /// quorum only once it is synced and the next epoch has recorded its new id.
     pub disks: BTreeMap<ServerId, DiskRecord>,
     /// The id of this server's own data, or `None` if it was not stored yet.
     pub own_disk: Option<DiskId>,

@@ -28,7 +28,8 @@ impl Network {
         }
     }
 
-    /// Returns the network of the first `bits` bits, or `None` if this one has fewer.
+    /// Returns the enclosing network with a prefix of `bits` bits, or `None` if this network's prefix is shorter than
+    /// that.
     fn widened(self, bits: u32) -> Option<Self> {
         let mask = u128::MAX.checked_shl(128_u32.saturating_sub(bits)).unwrap_or(0);
         (bits <= self.bits).then_some(Self { prefix: self.prefix & mask, bits, ..self })

@@ -58,7 +58,7 @@ impl Clone for SeededRng {
 
 impl std::hash::Hash for SeededRng {
     /// Hashes everything that determines the next numbers: a model checker then treats two states that differ only in
-    /// this as different.
+    /// their generators as different.
     fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
         self.0.get_seed().hash(state);
         self.0.get_stream().hash(state);

@@ -109,11 +109,11 @@ pub enum Txn {
     },
     /// Closes the transaction's session and deletes its ephemeral nodes.
     ///
-    /// The nodes are not listed, because they might not fit into a frame. A replica knows them anyway: it applies every
-    /// transaction to the same state as the leader.
+    /// The nodes are not listed, because they might not fit into a frame. A replica finds the same nodes in its own
+    /// tree: it applies every transaction to the same state as the leader.
     CloseSession {
         /// The number of ephemeral nodes that the session has on the leader. This is information for readers of the
-        /// log; a replica deletes all that it knows.
+        /// log; a replica deletes all ephemerals that the session has in the replica's tree.
         ephemerals: u64,
     },
     /// A write that was refused. Changes nothing. It is in the log so that its answer has a place in the total order.
@@ -131,6 +131,6 @@ pub enum Txn {
         paths: Vec<ZnodePath>,
     },
     /// Raises the feature level: the leader may now write transactions, and the servers may send messages, that only
-    /// servers of this level understand. All members support it. The level never decreases.
+    /// servers of this level understand. All members support the new level. The level never decreases.
     FeatureLevel(u16),
 }

@@ -12,15 +12,16 @@ use crate::types::{Change, ChangeKind, ClientId, ZnodePath};
 use super::Watches;
 use super::tables::WatchKind;
 
-/// A client with at most this many events is never forgotten. So a small transaction reaches any number of watchers.
+/// A client with at most this many events is never disconnected for them. So a small transaction reaches any number of
+/// watchers.
 const FEW_EVENTS: usize = 4;
 
-/// How often some changes trigger the watches of each kind at each path. The key includes the length of the path, so
-/// that a long path is not compared with all its ancestors.
+/// How often the changes of a transaction trigger the watches of each kind at each path. The key includes the length of
+/// the path, so that a long path is not compared with all its ancestors.
 type Triggers = BTreeMap<(WatchKind, usize, ZnodePath), usize>;
 
-/// The search for the clients that have to be forgotten. It visits each matching watch twice, one path at a time: to count
-/// the events, and to remove the watches of the forgotten clients.
+/// The search for the clients to *forget*: they lose all their watches, and the caller disconnects them. It visits each
+/// matching watch twice, one path at a time: to count the events, and to remove the watches of the forgotten clients.
 #[derive(Debug)]
 pub(crate) struct EventLimiter {
     limit: usize,
@@ -49,7 +50,8 @@ impl EventLimiter {
             }
             return Some(visited);
         }
-        // Remove the triggered watches now, so that `fire` does not visit them. The others are cleaned up later.
+        // Remove the triggered watches now, so that `fire` does not visit them. The other watches of these clients are
+        // cleaned up later.
         let (kind, path) = self.counted.pop().filter(|_| !self.busiest.is_empty())?;
         let visited = watches.table(kind).count(path.as_str());
         watches.table_mut(kind).retain(path.as_str(), |client| !self.is_busiest.contains(&client));
@@ -64,7 +66,7 @@ impl EventLimiter {
 
     fn choose_busiest(&mut self, watches: &Watches) {
         let mut total: usize = self.events.values().sum();
-        // Disconnected clients whose watches remain come first.
+        // Clients that have already disconnected, but still have watches in the tables, are chosen first.
         let mut candidates: Vec<_> = self
             .events
             .drain()
@@ -85,11 +87,12 @@ impl EventLimiter {
 }
 
 impl Watches {
-    /// Forgets clients until these changes cause at most `limit` events: first those with the most events, and among
-    /// equals the newest. Keeps the client `spared` and all with only a few events, even above the limit. Returns the
-    /// forgotten clients. The caller must disconnect them, and [clean up](Self::clean_up) their watches.
+    /// Forgets clients, with all their watches, until these changes cause at most `limit` events. The client with the
+    /// most events goes first; in a tie, the newest client does. Keeps the client `spared` and all clients with only a
+    /// few events, even above the limit. Returns the forgotten clients. The caller must disconnect them, and [clean
+    /// up](Self::clean_up) their watches.
     ///
-    /// An event counts once for each watch that it matches, also if the client may not read the node. The cost is
+    /// An event counts once for each watch that it matches, even if the client may not read the node. The cost is
     /// proportional to the number of matching watches, however often each one matches.
     pub fn limit_events(
         &mut self,

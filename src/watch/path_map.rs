@@ -6,7 +6,8 @@ use hashbrown::{DefaultHashBuilder, HashTable};
 
 use crate::types::ZnodePath;
 
-/// How many tables share the paths. A single table with millions of them would take a second to grow.
+/// The number of hash tables over which the paths are spread. A single table with millions of paths would take a second
+/// to grow.
 const SHARDS: usize = 256;
 
 /// A hash map by path that grows and shrinks in small steps. It cannot be iterated, because its order is random.
@@ -54,7 +55,8 @@ impl<V> PathMap<V> {
     /// Returns the table and the hash of a path, or `None` if there are no tables yet.
     fn place(&self, path: &str) -> Option<(usize, u64)> {
         let hash = (!self.shards.is_empty()).then(|| self.hasher.hash_one(path))?;
-        // The tables themselves use the lowest and the highest bits.
+        // Choose the table by the middle bits of the hash, because the tables themselves use the lowest and the highest
+        // bits.
         Some(((hash >> 40) as usize % SHARDS, hash))
     }
 }

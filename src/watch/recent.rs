@@ -22,8 +22,8 @@ const MAX_PATHS_LEN: usize = 4 << 20;
 /// is deleted, and one ACL may have megabytes.
 const MAX_ACLS_LEN: usize = 8 << 20;
 
-/// How many bytes of each ACL do not count towards that limit. So ACLs of up to about ten entries never shorten
-/// the stored history.
+/// How many bytes of each ACL do not count towards `MAX_ACLS_LEN`. So ACLs of up to about ten entries never shorten the
+/// stored history.
 const UNCOUNTED_ACL_LEN: usize = 1 << 10;
 
 /// The memory of an ACL entry without its text, in bytes.

@@ -168,8 +168,9 @@ impl Watches {
         !self.gone.is_empty()
     }
 
-    /// Calls `notify` for each event of these changes of applied transactions, in order. It gets the sorted clients that
-    /// receive the event. One-shot watches that match are removed. Returns the number of watchers, summed over all events.
+    /// Calls `notify` for each event of these changes of applied transactions, in order. `notify` gets the event's
+    /// recipients, sorted. One-shot watches that match are removed. Returns the number of watchers, summed over all
+    /// events.
     ///
     /// `permits` returns whether a client may READ a node with this ACL. Without that permission, a client receives no
     /// event, but its one-shot watch is removed all the same, as in ZooKeeper.
@@ -316,7 +317,7 @@ impl Watches {
         sort_and_dedup(&mut self.recipients);
     }
 
-    /// Does the same for a child pass. Returns a copy of the path if anyone watches it.
+    /// Like `data_pass`, for a child pass. Returns a copy of the path if anyone watches it.
     fn child_pass(&mut self, path: &str) -> Option<ZnodePath> {
         self.recipients.clear();
         let key = self.child.key(path).or_else(|| self.persistent.key(path))?.clone();

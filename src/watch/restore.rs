@@ -27,8 +27,8 @@ impl Watches {
     /// A one-shot watch fires now if its node has changed since the client last saw the tree. Otherwise it is
     /// registered again. Persistent watches are always registered again.
     ///
-    /// `lookup` returns the node at a path, if it exists. Only its current state counts: a node that was deleted and
-    /// created again has changed once, and one that was created and deleted again has not changed.
+    /// `lookup` returns the node at a path, if it exists. Only the node's current state is considered: a node that was
+    /// deleted and created again has changed once, and one that was created and deleted again has not changed.
     ///
     /// `permits` returns whether the client may READ a node with this ACL. Without that permission, the client receives
     /// no event, and its one-shot watch is not registered again. So a list of guessed paths does not reveal changes to

@@ -85,8 +85,8 @@ impl WatchTable {
         self.possible_ancestors(path).filter_map(|ancestor| self.get(ancestor)).flatten()
     }
 
-    /// Returns `path` and its ancestors, except those whose length no watched path has. This saves hashing
-    /// each ancestor of a deep path.
+    /// Returns `path` and its ancestors, but only those that have the same length as some watched path. This saves
+    /// hashing each ancestor of a deep path.
     pub(super) fn possible_ancestors<'a>(&self, path: &'a str) -> impl Iterator<Item = &'a str> {
         let lengths = self.lengths.iter().filter(|lengths| !lengths.is_empty());
         lengths.flat_map(move |lengths| {

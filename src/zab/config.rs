@@ -8,7 +8,7 @@ use crate::types::{ServerId, VersionRange, VoterList};
 pub struct ZabConfig {
     /// This server.
     pub server: ServerId,
-    /// The voters of a new ensemble. An existing ensemble has a durable list of its own; see
+    /// The voters of a new ensemble. An existing ensemble uses the list that it has stored durably; see
     /// [`change_voters`](super::Zab::change_voters).
     pub voters: VoterList,
     /// All members: voters and observers. [`set_members`](super::Zab::set_members) replaces them.
@@ -58,7 +58,7 @@ impl ZabConfig {
         self.chunk.saturating_mul(4)
     }
 
-    /// Returns how many bytes of entries may be in flight on one link. Fewer bytes of requests may be.
+    /// Returns how many bytes of entries may be in flight on one link. Requests have a lower limit, `REQUEST_WINDOW`.
     pub(super) fn max_in_flight(&self) -> usize {
         self.chunk.saturating_mul(16).max(1 << 20)
     }

@@ -13,7 +13,7 @@ pub const CONFLICT_HELP: &str = "\
 /// epoch that the other's quorum has not.
 ///
 /// This happens only after more faults than ZAB tolerates, such as data that was lost on a majority or replaced by an
-/// older copy. Then only an operator can choose, so neither side removes anything.
+/// older copy. Then only an operator can choose between the histories, so neither side removes anything.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Conflict {
     /// The other server.

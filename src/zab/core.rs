@@ -28,11 +28,12 @@ pub(super) struct Core {
     pub(super) feature_level: u16,
     /// Whether an input arrived since the outputs were last computed.
     pub(super) dirty: bool,
-    /// The largest epoch that was promised. Durable once all writes are.
+    /// The largest epoch that was promised. It is durable once all writes in progress have completed.
     pub(super) accepted: Epoch,
-    /// The newest epoch whose initial history this server has in full. Durable once all writes are.
+    /// The newest epoch whose initial history this server has in full. It is durable once all writes in progress have
+    /// completed.
     pub(super) current: Epoch,
-    /// The ensemble and its voters. Durable once all writes are.
+    /// The ensemble and its voters. They are durable once all writes in progress have completed.
     pub(super) membership: Membership,
     /// The id of this server's data. It is stored with the membership.
     pub(super) disk_id: DiskId,
@@ -215,8 +216,8 @@ impl Core {
         self.persist(LogOp::Membership(membership));
     }
 
-    /// Promises to follow no leader of an older epoch. The id of this server's data is stored first: a leader that
-    /// counts the promise records the id.
+    /// Promises to follow no leader of an older epoch. `disk_id` is stored first, because a leader that counts the
+    /// promise towards its quorum records that id.
     pub(super) fn promise(&mut self, epoch: Epoch) -> Ticket {
         if !self.is_disk_id_stored {
             self.persist_membership();
@@ -272,13 +273,13 @@ impl Core {
         self.quorum.is_voter(self.config.server)
     }
 
-    /// Completes a change of the voters: the previous ones no longer count.
+    /// Completes a change of the voters: a quorum of the previous voters is no longer needed.
     pub(super) fn complete_voter_change(&mut self) {
         self.set_membership(Membership { previous: None, ..self.membership.clone() });
     }
 
     /// Returns the ensemble that this server's history belongs to. `None` if it may still join any, because it has
-    /// nothing from an established leader.
+    /// received nothing from an established leader.
     pub(super) fn ensemble(&self) -> Option<EnsembleId> {
         let is_free = self.membership.is_founding() && self.history.tip() == Zxid::ZERO;
         self.membership.ensemble.filter(|_| !is_free)

@@ -10,12 +10,12 @@ use crate::types::Time;
 pub(super) struct DiskWatch {
     /// When the write in progress started.
     writing_since: Option<Time>,
-    /// The longest recent write. It decays with every write.
+    /// The duration of the longest recent write. It decays with every write.
     recent: Duration,
 }
 
 impl DiskWatch {
-    /// Longer writes count as this long.
+    /// The cap on the measured duration of a write.
     const LONGEST: Duration = Duration::from_secs(30);
 
     /// Records the start of a write, unless one is already in progress.

@@ -425,7 +425,7 @@ impl History {
     }
 }
 
-/// Returns the size of an entry for all size limits, in bytes. Even an empty payload counts.
+/// Returns the size of an entry for all size limits, in bytes. The size is above zero even for an empty payload.
 pub(super) fn entry_size(entry: &LogEntry) -> usize {
     entry.payload.len() + 32
 }

@@ -216,17 +216,18 @@ impl Body {
     }
 }
 
-/// Returns the size of a request for flow control, in bytes. Even an empty request counts.
+/// Returns the size of a request for flow control, in bytes. The size is above zero even for an empty request.
 pub(super) fn request_size(payload: &Bytes) -> usize {
     payload.len() + 32
 }
 
-/// How many bytes of a learner's requests may wait for the leader. That is about 1,300 small writes. With more, none
-/// would be executed sooner, and a client with a single write would wait behind all of them.
+/// How many bytes of a learner's requests may wait for the leader. That is about 1,300 small writes. With a larger
+/// window, no write would be executed sooner, and a client with a single write would wait behind all of them.
 pub(super) const REQUEST_WINDOW: u64 = 128 << 10;
 
 /// How long a server waits for others. Leader and learner report these timeouts to each other. A learner uses the
-/// longer ones; a leader uses the longer `init`, and its own `sync`. So a slow disk does not break their link.
+/// longer value of each timeout; a leader uses the longer `init`, and its own `sync`. So a slow disk does not break
+/// their link.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Timeouts {
     /// How long a peer may be silent.
@@ -259,9 +260,9 @@ pub struct Join {
     pub disk: DiskId,
     /// Whether it wants to observe only.
     pub observer: bool,
-    /// Whether it may have lost acknowledged data. If so, its promise and its acknowledgements do not count at first. A
-    /// quorum of other servers must confirm the leader after this learner has joined. Then the learner must be synced,
-    /// and the leader must be established.
+    /// Whether it may have lost acknowledged data. If so, its promise and its acknowledgements do not count towards a
+    /// quorum at first. A quorum of other servers must confirm the leader after this learner has joined. Then the
+    /// learner must be synced, and the leader must be established.
     pub may_have_lost_data: bool,
     /// Whether it needs a snapshot, whatever its history is.
     pub needs_snapshot: bool,
@@ -292,10 +293,10 @@ pub enum Promise {
     /// The learner promised the epoch to this leadership.
     Given,
     /// The learner had already promised this epoch, perhaps to another leader. It follows, but its promise does not
-    /// count.
+    /// count towards a quorum.
     AlreadyGiven,
     /// The learner has promised a newer epoch. It receives and delivers entries, but its acknowledgements do not count
-    /// until the next epoch.
+    /// towards a quorum until the next epoch.
     Newer,
 }
 

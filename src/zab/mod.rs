@@ -90,8 +90,9 @@ impl Zab {
 
     /// Ends the current role and follows `leader`. A server without a vote observes it.
     ///
-    /// The role ends if `leader` answers that it does not lead, so call this only after `leader` has started its bid. The
-    /// successor of a [hand-over](Self::hand_over) is the exception: it has the sync timeout to start.
+    /// The role ends if `leader` answers that it does not lead, so call this only after `leader` has started its bid.
+    /// The successor of a [hand-over](Self::hand_over) is the exception: its learners wait up to the sync timeout for
+    /// its bid.
     pub fn follow(&mut self, now: Time, leader: ServerId) {
         self.end_role(now);
         self.role = RoleState::Learner(Box::new(Learner::new(&mut self.core, leader)));
@@ -244,7 +245,7 @@ impl Zab {
     /// `lineage` was stored with the snapshot.
     ///
     /// After `true`, replace the state and call [`handle_chunk_saved`](Self::handle_chunk_saved). After `false`, keep
-    /// the state: [`ZabOutput::SaveChunk`] is already answered.
+    /// the state. [`ZabOutput::SaveChunk`] then needs no further answer.
     pub fn accept_snapshot(&mut self, now: Time, lineage: Lineage) -> bool {
         self.core.advance(now);
         let tip = self.core.history.tip();
@@ -336,7 +337,7 @@ impl Zab {
         self.poll(true)
     }
 
-    /// Like [`poll_output`](Self::poll_output). Unless `delivers` is true, committed entries wait.
+    /// Like [`poll_output`](Self::poll_output). If `delivers` is false, no committed entries are delivered.
     pub(crate) fn poll(&mut self, delivers: bool) -> Option<ZabOutput> {
         loop {
             if let Some(output) = self.core.outputs.pop_front() {
@@ -414,7 +415,8 @@ impl Zab {
 
     /// Requests a confirmation that no newer leader has a quorum. [`ZabOutput::Confirmed`] with the returned number, or
     /// a larger one, is the confirmation. A state that has applied everything that is [committed](Self::committed) now
-    /// may then be read as the latest. Leader only: without effect in other roles, and void when the role ends.
+    /// may then be read as the latest. Leader only: the call has no effect in other roles, and the request is dropped
+    /// when the role ends.
     pub fn confirm(&mut self, now: Time) -> Confirmation {
         self.core.advance(now);
         self.core.confirmation.0 += 1;
@@ -445,9 +447,9 @@ impl Zab {
         }
     }
 
-    /// Returns whether a follower lags far behind the commits, or has returned and still lacks entries that were not sent
-    /// to it. It catches up sooner if less is proposed in the meantime. Under full load it may never catch up, unless it
-    /// is faster than the others. Leader only.
+    /// Returns whether a follower lags far behind the commits, or has rejoined and has not been sent all entries yet.
+    /// Such a follower catches up sooner if less is proposed in the meantime. Under full load it may never catch up,
+    /// unless it is faster than the others. Leader only.
     #[must_use]
     pub fn has_follower_behind(&self) -> bool {
         match &self.role {
@@ -465,7 +467,7 @@ impl Zab {
     }
 
     /// Returns the highest feature level that all members support, or `None` unless all voters are synced. Observers
-    /// that are not connected do not count. Leader only.
+    /// that are not connected are ignored. Leader only.
     #[must_use]
     pub fn common_feature_level(&self) -> Option<u16> {
         let RoleState::Leader(leader) = &self.role else { return None };

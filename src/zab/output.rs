@@ -110,7 +110,7 @@ pub enum ZabOutput {
     /// Leader: answers the call of [`confirm`](super::Zab::confirm) that returned this number, and all earlier calls.
     /// At some time after that call, no newer leader had a quorum.
     Confirmed(Confirmation),
-    /// The role ended by itself. The server has none now. Committed entries may still be delivered afterwards.
+    /// The role ended by itself. The server has no role now. Committed entries may still be delivered afterwards.
     SteppedDown {
         /// The reason.
         reason: StepDownReason,
@@ -244,7 +244,7 @@ pub enum ZabRole {
 pub struct LearnerProgress {
     /// The learner.
     pub server: ServerId,
-    /// Whether its acknowledgements count.
+    /// Whether its acknowledgements count towards a quorum.
     pub voting: bool,
     /// Whether it is synced and may serve.
     pub synced: bool,

@@ -15,7 +15,7 @@ pub(super) enum Decision {
 /// Decides how to synchronise a learner with the history `learner`.
 ///
 /// Zxids alone do not show what two histories have in common (ZOOKEEPER-1154, ZOOKEEPER-2832): the entries of one epoch
-/// are the same only if one leadership made them. The [`Lineage`] of both histories shows it.
+/// are the same only if one leadership made them. Comparing the [`Lineage`] of both histories finds the common part.
 pub(super) fn decide(history: &History, learner: &Lineage, needs_snapshot: bool) -> Decision {
     let tip = learner.tip();
     let common = history.lineage().common_with(learner).filter(|common| *common >= history.start());

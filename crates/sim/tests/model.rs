@@ -47,7 +47,7 @@ fn election_of_five_is_correct_whichever_message_is_delayed() {
     assert_holds(&bounds.check(), 2_000);
 }
 
-/// This is why ZAB has a discovery phase.
+/// The election alone does not guarantee a single leader, which is why ZAB has a discovery phase.
 #[test]
 fn two_servers_may_decide_to_lead_in_one_election_round() {
     let bounds = ElectionBounds { deadlines: 2, demand_one_leader_per_round: true, ..three() };

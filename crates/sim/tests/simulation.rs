@@ -246,7 +246,7 @@ fn keep_links(world: &World, kept: impl Fn(&SimServer, &SimServer) -> bool) {
     }
 }
 
-/// SCN-34: only the hub reaches a quorum. The old leader still reaches the hub, but must let it lead.
+/// SCN-34: only one server, the hub, can reach a quorum. The old leader still reaches the hub, but must let it lead.
 #[test]
 fn scn_34_only_server_that_reaches_a_quorum_becomes_leader() {
     quorate_sim::check_with(0..2, &five_servers(), async |world: World| {
@@ -275,7 +275,7 @@ fn scn_36_servers_on_a_line_settle_on_one_leader() {
     });
 }
 
-/// SCN-37: a server that can send but not receive keeps looking for a leader. The others keep theirs.
+/// SCN-37: a server that can send but not receive keeps looking for a leader. The others keep their leader.
 #[test]
 fn scn_37_server_that_receives_nothing_does_not_disturb_the_leader() {
     quorate_sim::check_with(0..2, &WorldConfig::default(), async |world: World| {

@@ -71,8 +71,8 @@ async fn overview(State(admin): State<Arc<Admin>>) -> Response {
     .into_response()
 }
 
-/// Returns all servers with what this one knows about them. Sources are its own status, its learners if it is the leader, and the
-/// replies of the other servers to `srvr`.
+/// Returns the known status of each server. The sources are this server's status, its learners if it is the leader, and
+/// the replies of the other servers to `srvr`.
 async fn ensemble(admin: &Admin, facts: &Facts) -> Vec<Value> {
     let status = &facts.status;
     let members = &status.members;

@@ -12,7 +12,7 @@ use quorate::types::{ErrorCode, Identity, ServerId};
 
 use super::Admin;
 
-/// How long a response may take. After it, the command asks again.
+/// How long a request waits for a change of the members. After this timeout, the subcommand repeats its request.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Shows the members in the form of ZooKeeper's dynamic configuration.
@@ -56,7 +56,8 @@ pub(super) async fn change(
     match change.apply(&status.members) {
         Err(error) => return (StatusCode::BAD_REQUEST, error.to_string()).into_response(),
         Ok(_) if status.members.member(status.server).is_some() => {}
-        // This server is not a member, but the change is already in effect, as after it has removed itself.
+        // This server is not a member, but the change is already in effect. This happens when a request to remove this
+        // server is repeated.
         Ok(members) if members == *status.members => return members.to_string().into_response(),
         Ok(_) => return unavailable("this server is not a member; run the command on a member"),
     }

@@ -13,7 +13,7 @@
 //! Subcommands such as `quorate backup` send the `Key`, which proves that they run as the server's own user. All other
 //! requests only read. The admin server has no log-in, so:
 //!
-//! * It listens on the loopback address unless the configuration has another one.
+//! * It listens on the loopback address unless another address is configured.
 //! * It shows only the data of nodes that everyone may read.
 //! * On a loopback address it refuses requests whose `Host` is not a loopback host. Otherwise any web page could read it through
 //!   the browser of a user on this machine.
@@ -73,7 +73,7 @@ pub struct Admin {
     plan: Plan,
     started: Now,
     directories: [PathBuf; 2],
-    /// `None` if it could not be written.
+    /// `None` if the key file could not be written.
     key: Option<Key>,
 }
 

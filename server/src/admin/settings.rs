@@ -2,10 +2,10 @@ use serde_json::{Map, Value, json};
 
 use crate::config::{Plan, ZooCfg};
 
-/// Returns the settings of a server, with the names of the admin command `configuration`.
+/// Returns the settings of a server, under the names that the admin command `configuration` uses.
 pub(super) fn json(cfg: &ZooCfg, plan: &Plan) -> Map<String, Value> {
     let lines = lines(cfg, plan).into_iter();
-    // The admin command has other names for these settings than the four-letter word.
+    // The admin command and the four-letter word `conf` use different names for these settings.
     let name = |name: String| match name.as_str() {
         "clientPort" => "client_port".to_owned(),
         "secureClientPort" => "secure_client_port".to_owned(),
@@ -26,7 +26,7 @@ pub(super) fn json(cfg: &ZooCfg, plan: &Plan) -> Map<String, Value> {
         .collect()
 }
 
-/// Returns the settings of a server, with the names of the four-letter word `conf`. They contain no secrets.
+/// Returns the settings of a server, under the names that the four-letter word `conf` uses. They contain no secrets.
 pub(crate) fn lines(cfg: &ZooCfg, plan: &Plan) -> Vec<(String, String)> {
     let [snapshots, log] = plan.directories.both();
     let mut lines: Vec<(&str, String)> = Vec::new();

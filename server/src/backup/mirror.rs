@@ -53,7 +53,7 @@ pub enum MirrorError {
          import"
     )]
     NoServers(String),
-    /// The leader sends something that a ZooKeeper leader does not send to observers.
+    /// The leader sent data that the mirror cannot process, such as a damaged packet or a changed list of servers.
     #[error(
         "the ZooKeeper leader at {leader} cannot be mirrored: {source}. If this repeats, stop ZooKeeper and run quorate import"
     )]
@@ -132,8 +132,8 @@ impl ZooKeeper {
 
     /// Keeps a copy of the ensemble's data until all servers have stopped, or `signal` is disconnected. Then returns the copy.
     ///
-    /// A leader does not wait until its observers have everything. So after the leader is lost, the copy is discarded if a quorum
-    /// is still running, because that quorum could have newer data.
+    /// A leader does not wait until its observers have received all commits. So after the leader is lost, the copy is
+    /// discarded if a quorum is still running, because that quorum could have newer data.
     fn follow(&self, signal: &Receiver<Infallible>) -> Result<ZooKeeperMirror, MirrorError> {
         let mut copy = None;
         let mut last_error = String::new();
@@ -185,7 +185,8 @@ impl ZooKeeper {
         })
     }
 
-    /// Connects to each voter's election port, and counts the results that `state` accepts. A running voter listens there.
+    /// Connects to each voter's election port, and counts the results for which `state` returns true. Every running
+    /// voter listens at its election port.
     fn count(&self, state: fn(&io::Result<TcpStream>) -> bool) -> usize {
         let voters = self.voters.iter();
         voters.filter(|voter| state(&connect(&voter.quorum.host, voter.election_port))).count()

@@ -63,7 +63,7 @@ pub(super) fn refuse_data(plan: &Plan) -> Result<(), Failure> {
     }
 }
 
-/// Returns what the server has, and what recovering it means.
+/// Returns a text for the operator: the server's last zxid and epoch, and the consequences of recovering from its data.
 fn describe_survivor(config: &Path) -> Result<String, Failure> {
     let plan = load(config)?.plan;
     let survivor = Survivor::open(file_system(&plan.directories)?, &plan.storage)?;
@@ -100,7 +100,7 @@ pub(super) fn replace_data(
     let plan = load(config)?.plan;
     let _pid = PidFile::hold(&plan.directories.data)?;
     let new = renamed(&plan.directories, "new");
-    // An interrupted attempt may have left them.
+    // An interrupted attempt may have left these directories behind.
     remove(&new)?;
     let mut text = create(&plan, &new)?;
     let now = Timestamp::now().strftime("%Y%m%dT%H%M%SZ");
@@ -149,7 +149,7 @@ fn each(directories: &Directories) -> impl Iterator<Item = PathBuf> + use<> {
     [Some(directories.snapshots.clone()), directories.log.clone()].into_iter().flatten()
 }
 
-/// Returns whether the directory contains more than the files of a storage without data.
+/// Returns whether the directory contains any file besides `lock` and `reserve`, which hold no data.
 fn has_data(dir: &Path) -> bool {
     let names = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.file_name());
     names.into_iter().any(|name| name != "lock" && name != "reserve")

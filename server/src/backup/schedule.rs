@@ -51,7 +51,7 @@ async fn save_if_due(
     Ok(settings.interval)
 }
 
-/// The backups of one server in a directory. Others may use the same directory.
+/// The backups of one server in a directory. Other servers may use the same directory.
 struct BackupFiles {
     dir: PathBuf,
     prefix: String,
@@ -62,7 +62,7 @@ impl BackupFiles {
         Self { dir: dir.to_owned(), prefix: format!("quorate-{server}-") }
     }
 
-    /// Returns the path of a backup that is made now. The names are in the order of their times.
+    /// Returns the path of a backup that is made now. The file names sort chronologically.
     fn next(&self, now: Timestamp) -> PathBuf {
         self.dir.join(format!("{}{}.backup", self.prefix, now.strftime("%Y%m%dT%H%M%SZ")))
     }

@@ -14,7 +14,8 @@ use super::zoo_cfg::{
 };
 use super::{Entry, HostPort, Problem, Properties, ensemble};
 
-/// When a server restarts, all clients connect at once. A client that does not fit into the backlog tries again only a second later.
+/// The default listen backlog. It is large because all clients connect at once when a server restarts. A client that
+/// does not fit into the backlog waits a whole second before it tries again.
 const DEFAULT_BACKLOG: u32 = 4_096;
 /// ZooKeeper's default for `jute.maxbuffer`.
 const DEFAULT_MAX_BUFFER: u32 = 0xf_ffff;
@@ -340,8 +341,8 @@ fn super_digest(settings: &mut Settings) -> Option<String> {
 
 fn admin(settings: &mut Settings) -> Option<HostPort> {
     let enabled = settings.flag("admin.enableServer").unwrap_or(true);
-    // ZooKeeper opens this port to the network by default. It gives access to data, so quorate does that only if
-    // `admin.serverAddress` is set.
+    // ZooKeeper opens this port to the network by default. The port gives access to data, so quorate listens on the
+    // loopback address unless `admin.serverAddress` is set.
     let host = settings.text("admin.serverAddress").unwrap_or_else(|| "127.0.0.1".to_owned());
     let port = settings.port("admin.serverPort").unwrap_or(8080);
     if let Some(entry) = settings.entry("admin.commandURL").filter(|entry| entry.value != "/commands") {

@@ -43,10 +43,10 @@ pub struct Plan {
     pub directories: Directories,
     /// How the storage is opened.
     pub storage: FileStorageOptions,
-    /// Whether a server without data may start as a member of a new ensemble and vote. It may if the file `initialize` exists.
-    /// Without that file, `db.autocreate` decides. If that is not set either, it may only if it never had data (ZooKeeper's data
-    /// counts too). If this is `false`, a server without data does not vote until a leader has synchronised it, and a standalone
-    /// one does not start.
+    /// Whether a server without data may start as a member of a new ensemble and vote. It may if the file `initialize`
+    /// exists. Without that file, `db.autocreate` decides. If that is not set either, the server may start as new only
+    /// if it never had data, whether quorate's or ZooKeeper's. If this field is `false`, a server without data does not
+    /// vote until a leader has synchronised it, and a standalone one does not start.
     pub may_start_new: bool,
     /// The connection to the other servers, or `None` for a standalone server.
     pub peers: Option<PeerPlan>,
@@ -197,7 +197,7 @@ fn node(cfg: &ZooCfg, cluster: ClusterId, server: ServerId, seed: [u8; 32]) -> N
     peer.standalone = cfg.standalone;
     let timing = &mut peer.timing;
     timing.tick = cfg.tick;
-    // ZooKeeper accepts an initLimit below syncLimit. That has no benefit.
+    // ZooKeeper accepts an initLimit below syncLimit. Such a value has no benefit, so it is raised to syncLimit.
     timing.init_limit = cfg.init_limit.max(cfg.sync_limit);
     timing.sync_limit = cfg.sync_limit;
     timing.session_min = cfg.session_min;

@@ -128,7 +128,7 @@ fn unescape(text: &str) -> String {
         if escape == 'u' {
             let digits: String = rest.clone().take(4).collect();
             if let (4, Ok(unit)) = (digits.len(), u16::from_str_radix(&digits, 16)) {
-                // Characters outside the basic plane are written as two units.
+                // Characters outside the Basic Multilingual Plane are written as two UTF-16 code units.
                 units.push(unit);
                 rest = rest.as_str().get(4..).unwrap_or_default().chars();
                 continue;

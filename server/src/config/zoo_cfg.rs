@@ -180,7 +180,7 @@ pub struct StorageSettings {
 pub struct BackupSettings {
     /// `backup.dir`: the directory of the files. It must exist.
     pub dir: PathBuf,
-    /// `backup.interval`: the time between two backups, in the file as hours.
+    /// `backup.interval`: the time between two backups. `zoo.cfg` specifies it in hours.
     pub interval: Duration,
     /// `backup.retainCount`: how many backups of this server are kept.
     pub kept: usize,

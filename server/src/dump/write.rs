@@ -62,7 +62,7 @@ async fn write(options: &DumpOptions) -> Result<String, Box<dyn Error>> {
 }
 
 /// Writes the node `top` and everything below it to `out`, parents first. A dump of `/` leaves out `/zookeeper`, unless
-/// `has_chroot` is set: for a client with a root of its own, that is an ordinary node.
+/// `has_chroot` is set: below a chroot, `/zookeeper` is an ordinary node.
 ///
 /// # Errors
 ///
@@ -87,7 +87,7 @@ pub async fn dump_to(
                     levels.push(children(client, &line.path, has_chroot).await?);
                 }
             }
-            // It was deleted in the meantime.
+            // The node does not exist, for example because it was deleted after its parent was listed.
             Some(Ok(None)) => {}
             Some(Err(error)) if error.is(ErrorCode::NoAuth) => dumped.hidden += 1,
             Some(Err(error)) => return Err(error.into()),
@@ -113,7 +113,7 @@ async fn children(
     names.sort_unstable();
     let parent = if parent == "/" { String::new() } else { parent.to_owned() };
     if parent.is_empty() && !has_chroot {
-        // The servers keep `/zookeeper` themselves.
+        // Leave out `/zookeeper`, because the servers maintain it themselves.
         names.retain(|name| **name != *"zookeeper");
     }
     let client = client.clone();

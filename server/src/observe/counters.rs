@@ -36,7 +36,7 @@ pub struct Totals {
     pub unavailable: Summary,
     /// `proposal_count`: transactions that this server proposed as the leader.
     pub proposals: u64,
-    /// `commit_count`: transactions that this server learned to be committed.
+    /// `commit_count`: commits that this server has seen.
     pub commits: u64,
     /// `diff_count`: learners that were synchronised with a part of the log.
     pub diffs: u64,

@@ -61,7 +61,7 @@ pub enum Failure {
     /// The storage cannot be opened. The server did not start.
     #[error("the data cannot be opened: {0}{advice}", advice = advice(.0))]
     Storage(#[from] StorageError),
-    /// New data cannot replace that of a server. Nothing was changed.
+    /// The server already has data, which the command refuses to overwrite. Nothing was changed.
     #[error(
         "{dir} contains the data of a server; move this directory away, then run the command again. Nothing was changed"
     )]
@@ -148,7 +148,7 @@ pub enum Failure {
     EndedUnexpectedly,
 }
 
-/// Returns which settings name the certificates, if these are the problem.
+/// Returns advice on which settings to correct if `error` is about certificates. Otherwise returns an empty text.
 fn certificate_advice(error: &TransportError) -> &'static str {
     match error {
         TransportError::Tls { .. } | TransportError::OwnCertificate { .. } => {

@@ -24,7 +24,8 @@ pub(super) fn open(plan: &Plan) -> Result<FileStorage, Failure> {
     Ok(storage)
 }
 
-/// Records that the server has had data, as soon as it serves. A server that starts empty has received the data of the others by then.
+/// Waits until the server serves clients, then writes the file `HAD_DATA`. By then, even a server that started empty
+/// has received the data from the leader.
 pub(super) async fn record_first_data(node: Node, data_dir: PathBuf) {
     if node.until(|status| status.serving).await.is_ok() {
         write_had_data(&data_dir);

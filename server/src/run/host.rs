@@ -8,7 +8,7 @@ use crate::admin::{disk, settings};
 use crate::config::{Plan, ZooCfg};
 use crate::observe::Counters;
 
-/// The facts for four-letter words that the node does not know: settings, directories and metrics.
+/// The facts for four-letter words that the node cannot provide: settings, directories and metrics.
 pub(super) struct Host {
     settings: Vec<(String, String)>,
     directories: [PathBuf; 2],

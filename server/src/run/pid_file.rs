@@ -15,7 +15,7 @@ pub struct PidFile {
 }
 
 impl PidFile {
-    /// Locks the file of `data_dir` for this process, and creates it if necessary.
+    /// Locks the pid file in `data_dir` for this process, and creates it if necessary.
     ///
     /// # Errors
     ///
@@ -69,14 +69,14 @@ pub enum Holder {
 }
 
 /// Finds the process that uses `data_dir`. The directory is in use if the pid file or the storage's lock file is
-/// locked. The id in the pid file is trusted only if the process with that id has the file open. The id may come from a
-/// container that shares the directory but has its own process ids.
+/// locked. The id in the pid file is trusted only if the process with that id has the file open. This check is needed
+/// because the id may come from a container that shares the directory but has its own process ids.
 ///
 /// # Errors
 ///
 /// Returns an error if a file cannot be read.
 pub fn find_holder(data_dir: &Path) -> io::Result<Holder> {
-    // The storage's lock finds a server whose pid file was removed.
+    // Check the storage's lock file too, to detect a running server whose pid file was removed.
     for path in [path(data_dir), data_dir.join("quorate").join("lock")] {
         let mut file = match File::open(path) {
             Ok(file) => file,
@@ -92,8 +92,8 @@ pub fn find_holder(data_dir: &Path) -> io::Result<Holder> {
     Ok(Holder::None)
 }
 
-/// Returns whether the file of `data_dir` contains this process id. Takes no lock, because that would make a server that is just
-/// starting fail to lock the file.
+/// Returns whether the pid file in `data_dir` contains this process id. Takes no lock, because that would make a server
+/// that is just starting fail to lock the file.
 pub(crate) fn is_held_by(data_dir: &Path, pid: u32) -> bool {
     fs::read_to_string(path(data_dir)).is_ok_and(|text| text.trim().parse() == Ok(pid))
 }

@@ -131,7 +131,7 @@ impl<'a> Answer<'a> {
         Ok(())
     }
 
-    /// Writes the document, if the answer is one.
+    /// Writes the JSON document if the style is `Style::Json`.
     pub(super) fn finish(mut self) -> io::Result<()> {
         if self.style != Style::Json {
             return Ok(());
@@ -166,7 +166,7 @@ pub(super) fn print_error(out: &mut dyn Write, error: &CommandError) -> io::Resu
     print_document(out, &json!({"error": error.to_string(), "code": code}))
 }
 
-/// Writes a document at once, because another thread may print an event at the same time.
+/// Writes a document with a single call, because another thread may print an event at the same time.
 fn print_document(out: &mut dyn Write, document: &Value) -> io::Result<()> {
     out.write_all(format!("{document}\n").as_bytes())
 }

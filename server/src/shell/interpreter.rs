@@ -37,7 +37,8 @@ pub(super) enum Next {
 }
 
 impl Shell {
-    /// Creates a shell and starts to connect. `show` prints the events. It gets several lines of text for each, on the client's thread.
+    /// Creates a shell and starts to connect. `show` prints an event. It is called on the client's thread with the
+    /// event's text, which can have several lines.
     pub(super) fn open(options: Options, show: impl Fn(String) + Send + Sync + 'static) -> io::Result<Self> {
         let watches_shown = Arc::new(AtomicBool::new(true));
         let shown = Arc::clone(&watches_shown);

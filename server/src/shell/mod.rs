@@ -49,7 +49,7 @@ pub fn main(args: &ShellArgs) -> ExitCode {
     match run(options) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
-        // The reader of the output, such as `head`, needs no more of it.
+        // Print no error: the reader, such as `head`, has closed the pipe.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::FAILURE,
         Err(error) => {
             eprintln!("quorate shell: {error}");
@@ -88,7 +88,7 @@ fn run_piped(options: Options) -> io::Result<bool> {
     for line in io::stdin().lock().split(b'\n') {
         let line = match String::from_utf8(line?) {
             Ok(line) => line,
-            // Replacing the invalid bytes could write wrong data to a node.
+            // Skip the line: a lossy conversion to UTF-8 could write wrong data to a node.
             Err(error) => {
                 eprintln!("skipped a line that is not valid UTF-8: {error}");
                 continue;

@@ -107,6 +107,6 @@ fn heading(options: &Options) -> String {
 
 fn print(text: &str) {
     let mut out = io::stdout().lock();
-    // The servers run on if the terminal was closed.
+    // Ignore write errors, so that the servers keep running if the terminal was closed.
     drop(out.write_all(text.as_bytes()).and_then(|()| out.flush()));
 }

@@ -21,8 +21,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// How many lines of the log are shown if a server fails.
 const SHOWN_LOG_LINES: usize = 5;
 
-/// Runs the server of the configuration `file` in a process of its own, and starts it again if the process was killed or
-/// stopped. Sends its status to `rows`. Stops the server when `up` is closed.
+/// Runs the server of the configuration `file` in a process of its own, and starts it again if the process was killed
+/// or stopped. Sends its status to `rows`. Stops the server when the channel `up` is closed.
 ///
 /// # Errors
 ///
@@ -71,7 +71,7 @@ fn spawn(program: &Path, file: &Path, log: &Path) -> io::Result<Child> {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(log)
-        // Ctrl-C reaches only `up`, which then stops all servers.
+        // Use a separate process group, so that Ctrl-C reaches only `quorate up`, which then stops all servers.
         .process_group(0)
         .kill_on_drop(true)
         .spawn()

@@ -80,7 +80,7 @@ async fn server_without_its_data_does_not_vote_until_it_has_recovered() {
         servers[2].log().contains("disk_state=MaybeLost").then_some(())
     })
     .await;
-    // One server with the data is no quorum, because the empty server does not vote.
+    // One server with the data is not a quorum, because the empty server does not vote.
     servers[0].run();
     servers[0].until_get("/health/live", 200, "live\n").await;
     servers[0].until_get("/health/ready", 503, "there is no quorum in reach, or the disk hangs\n").await;

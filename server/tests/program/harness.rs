@@ -132,8 +132,8 @@ impl TestServer {
         self.spawn(Command::new(PROGRAM), options);
     }
 
-    /// Like `run`, with a limit on open files. `files` are arguments of `ulimit`: `-S -n 64` is a limit that the server can raise, `-n 64` one
-    /// that it cannot.
+    /// Like `run`, with a limit on open files. `files` are arguments of `ulimit`: `-S -n 64` sets a soft limit, which
+    /// the server can raise; `-n 64` sets a hard limit.
     pub(crate) fn run_limited(&mut self, files: &str) {
         let mut command = Command::new("sh");
         command.args(["-c", &format!("ulimit {files}; exec \"$0\" \"$@\""), PROGRAM]);

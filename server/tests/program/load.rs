@@ -1,4 +1,4 @@
-//! What protects a server from load: the limit of the log, the thread of the quorum, and the allocator.
+//! Tests of a server's protections against load: the rate limit for log lines, the quorum thread, and the allocator.
 
 use futures::executor::block_on;
 use quorate_server::run::{Server, load};
@@ -34,7 +34,7 @@ async fn check_log_limit(format: &str) {
         let _ = stream.read_to_end(&mut Vec::new()).await;
     }
     assert_eq!(server.terminate().await, Some(0));
-    // A slow machine needs more minutes, and may write more lines.
+    // The limit is per minute. On a slow machine the test can take several minutes, so more lines are allowed.
     let minutes = started.elapsed().as_secs() / 60 + 1;
     let log = server.log();
     let lines = log.matches("refused a connection").count() as u64;
@@ -53,7 +53,7 @@ fn node_does_not_run_on_the_threads_that_serve_clients() {
     assert!(block_on(server.node().status()).is_ok());
 }
 
-/// The time at which memory returns to the system is up to the allocator. So this checks only which allocator is there.
+/// The allocator decides when it returns memory to the system. So this test checks only that the program uses mimalloc.
 #[tokio::test]
 async fn program_uses_the_allocator_that_returns_memory() {
     let output = Command::new(PROGRAM).arg("--version").env("MIMALLOC_VERBOSE", "1").output().await.unwrap();

@@ -116,7 +116,7 @@ async fn standalone_server_without_its_data_starts_empty_only_on_request() {
     let mut client = Client::connect(server.client).await;
     assert_eq!(client.create("/n", b"x").await, Some(0));
     server.kill().await;
-    // Looks like a disk that is not mounted yet.
+    // Move the data away, to simulate a disk that is not mounted yet.
     let (data, unmounted) = (server.data.join("quorate"), dir.0.join("unmounted"));
     fs::rename(&data, &unmounted).unwrap();
     let (code, text) = run_refused_server(&server.file).await;

@@ -62,7 +62,8 @@ async fn servers_authenticate_each_other_by_certificates() {
     let mut client = Client::connect(servers[0].client).await;
     assert_eq!(client.create("/x", b"1").await, Some(0));
 
-    // Each server in turn gets a certificate from a new authority. Then a restarted server can join with the new one.
+    // Each server in turn gets a certificate from a new authority. Then a restarted server can join with its new
+    // certificate.
     let authority = Authority::new();
     authority.write(&dir.0);
     for (server, number) in servers.iter().zip(1..) {

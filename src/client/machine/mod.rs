@@ -36,7 +36,7 @@ pub(super) struct SessionMachine {
     events_through: Zxid,
     next_tag: u64,
     next_write: RequestId,
-    /// How many answers to writes have arrived. A multi counts one for each operation, and one for itself.
+    /// How many answers to writes have arrived. A multi with `n` operations counts as `n + 1` answers.
     answers: u64,
     /// How many of these answers the client has acknowledged. The servers keep the others.
     acknowledged: u64,
@@ -54,7 +54,7 @@ pub(super) struct SessionMachine {
     chores: VecDeque<Chore>,
     /// The chores that were sent and have no answer yet, by tag.
     chores_sent: BTreeMap<u64, Chore>,
-    /// How many of the chores that restore a new connection have no answer yet.
+    /// How many unanswered chores are restoring the client's state on a new connection.
     restoring: usize,
     credentials: Vec<Credentials>,
     one_shots: OneShots,
@@ -73,7 +73,7 @@ struct PendingCall {
     body: CallBody,
     size: usize,
     moved_retries: u8,
-    /// How many answers the client had when this call was sent. A write acknowledges them.
+    /// The value of `answers` when this call was sent. If the call is a write, it acknowledges that many answers.
     acknowledges: u64,
     /// Whether the removal of a dropped watch was skipped because of this read. The read asks for the same watch, and
     /// the server keeps only one registration for both. If the read registers no watch, the client must still remove
@@ -151,12 +151,12 @@ impl SessionMachine {
         self.identity.map(|(id, _)| id)
     }
 
-    /// Returns the session timeout that was granted, or before that the requested one.
+    /// Returns the session timeout that was granted, or the requested timeout if there is no session yet.
     pub(super) fn timeout(&self) -> Duration {
         self.timeout
     }
 
-    /// Returns the time from which the session timeout counts. The session does not expire before that timeout has
+    /// Returns the time from which the session timeout is measured. The session does not expire before that timeout has
     /// passed.
     pub(super) fn renewed_at(&self) -> Time {
         self.renewed_at
@@ -544,7 +544,7 @@ impl SessionMachine {
     }
 }
 
-/// Returns the node that a write has created; the first one of a multi.
+/// Returns the node that a write has created. For a multi, returns the first created node.
 fn created_by(written: &WriteResult) -> Option<Created> {
     match written {
         WriteResult::Created { path, stat } => Some(Created { path: path.clone(), stat: *stat }),

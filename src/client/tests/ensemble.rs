@@ -101,7 +101,7 @@ impl World {
         self.pool.run_until_stalled();
     }
 
-    /// Stops a server in the same way, after every task has been polled `rounds` more times.
+    /// Like `crash`, but only after every task has been polled `rounds` more times.
     fn crash_after(&mut self, index: usize, rounds: usize) {
         let slot = self.slots[index].clone();
         let crash = async move {
@@ -111,7 +111,7 @@ impl World {
             let (_, abort) = slot.0.lock().take().expect("the server is running");
             abort.abort();
         };
-        // It wakes itself each time it is polled, so it runs after all other tasks that are awake.
+        // This task wakes itself each time it is polled, so it runs after all other tasks that are awake.
         let mut crash = Box::pin(crash);
         let awake = std::future::poll_fn(move |context| {
             let turn = crash.as_mut().poll(context);
@@ -129,7 +129,7 @@ impl World {
         Arc::new(slot)
     }
 
-    /// Returns a client that tries server `first` first.
+    /// Returns a client that begins with the server at index `first`.
     pub(super) fn client(&mut self, first: usize, window: usize) -> Client {
         self.client_with(first, ClientOptions { window, ..ClientOptions::new([9; 32]) })
     }

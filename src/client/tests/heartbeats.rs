@@ -123,7 +123,7 @@ fn failed_acknowledgement_is_sent_again() {
     link.refuse(refused, ErrorCode::Throttled);
     world.advance(TIMEOUT / 3);
     assert!(acknowledgement(&mut world, &mut link, 42).is_some());
-    // The connection breaks, so it is unknown whether this one arrived.
+    // The connection breaks, so the client cannot know whether this acknowledgement arrived.
     link.close(CloseReason::NotServing);
     world.advance(TIMEOUT / 9);
     let mut link = world.attach();

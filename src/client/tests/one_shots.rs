@@ -35,7 +35,7 @@ enum Step {
     /// One of the watches is dropped. The driver notices it at the next `Notice`.
     Drop(usize),
     Notice,
-    /// The client sends all requests that it has. The server answers local reads at once.
+    /// The client sends all its queued requests. The server answers local reads at once.
     Send,
     /// The server handles and answers the next request.
     Answer,

@@ -26,7 +26,7 @@ enum Step {
     BreakWithin { events: usize, arrived: usize },
     /// The server handles and answers the next request.
     Answer,
-    /// The client sends all requests that it has.
+    /// The client sends all its queued requests.
     Send,
     /// The connection breaks, and the client connects again.
     Break,
@@ -53,7 +53,7 @@ struct Model {
     /// All events. Transaction number n has zxid n.
     history: Vec<WatchEvent>,
     position: u32,
-    /// Whether the server has the watch.
+    /// Whether the watch is registered at the server.
     watched: bool,
     requests: VecDeque<(u64, Request)>,
     readers: Vec<Reader>,
@@ -62,7 +62,7 @@ struct Model {
 struct Reader {
     mailbox: Mailbox<WatchItem>,
     tag: u64,
-    /// The zxid after which it starts; `None` until the server has answered.
+    /// The zxid after which the reader's events start; `None` until the server has answered.
     start: Option<Zxid>,
     received: Vec<WatchEvent>,
 }
@@ -113,7 +113,7 @@ impl Model {
     fn commit(&mut self, events: usize, arrive: usize) {
         self.position += 1;
         for number in 0..events {
-            // Some are equal, as when a node is created, deleted and created again.
+            // Some events are equal, as when one transaction creates a node, deletes it and creates it again.
             let event = event(zxid(self.position), WatchEventKind::Created, &format!("/a/{}", number / 2));
             if self.watched && number < arrive {
                 self.session.watch(&event);

@@ -120,7 +120,8 @@ pub(super) fn scn_63_watch_never_repeats_or_silently_loses_an_event() {
     });
     let mut expected = Vec::new();
     for round in 0..60 {
-        // The watcher's server crashes and comes back with a gap in its memory of events; then the next one does.
+        // The watcher's server crashes and restarts with a gap in its history of events. Every 20 rounds, the same
+        // happens to the next server.
         let server = (leader + 1 + round / 20) % 3;
         match round % 20 {
             5 => world.crash(server),

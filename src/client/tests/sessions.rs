@@ -213,7 +213,7 @@ fn client_without_a_session_never_stops_trying() {
     }
     world.servers[0].down.store(false, Ordering::Relaxed);
     world.advance(TIMEOUT);
-    // The client has given up the attempts from before the server went down.
+    // Skip the connection attempts from before the server went down: the client has abandoned them.
     let mut link = loop {
         let (request, mut link) = world.attempt(0).expect("the client still tries");
         if !link.is_dropped() {

@@ -65,7 +65,7 @@ impl Backups {
 }
 
 impl Driver {
-    /// Returns the state that the storage has, for a backup. `None` if this server does not serve.
+    /// Returns the stored state, for a backup. Returns `None` if this server is not serving clients.
     pub(super) fn stored_state(&mut self, now: Now) -> Option<StoredState> {
         let status = self.peer.status(now);
         let ensemble = self.peer.ensemble().filter(|_| status.serving)?;

@@ -8,7 +8,7 @@ use crate::types::{ClientId, Time};
 /// one per client, and the client's next requests wait behind it.
 #[derive(Debug, Default)]
 pub(super) struct HeldRequests {
-    /// Cheap writes. They overtake the expensive ones while too many of those are in progress.
+    /// Cheap writes. They overtake expensive writes while the peer has no capacity for another expensive one.
     cheap: VecDeque<HeldRequest>,
     expensive: VecDeque<HeldRequest>,
     /// Whether the last write was an expensive one. The next is then a cheap one, so that neither kind starves the other.
@@ -28,7 +28,7 @@ const PAUSE_AFTER_READ: u32 = 3;
 /// The upper limit for that pause. Without it, a turn during which the whole process was suspended would cause a very long one.
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 
-/// A client, the client's number for the request, and the request.
+/// A client, the tag of its request, and the request.
 pub(super) type HeldRequest = (ClientId, u64, Request);
 
 impl HeldRequests {
@@ -52,7 +52,8 @@ impl HeldRequests {
         queue.push_back(held);
     }
 
-    /// Removes and returns the next read, unless there was one recently. The driver calls this once per turn.
+    /// Removes and returns the next read, unless the pause after the previous read is still running. The driver calls
+    /// this once per turn.
     pub(super) fn pop_read(&mut self, now: Time) -> Option<HeldRequest> {
         let read = if now < self.read_at { None } else { self.reads.pop_front() };
         self.has_read = read.is_some();
@@ -64,7 +65,7 @@ impl HeldRequests {
         (!self.reads.is_empty()).then_some(self.read_at)
     }
 
-    /// Records the times at which a turn began and ended.
+    /// Starts the pause before the next read, if this turn has processed a read.
     pub(super) fn end_turn(&mut self, began: Time, ended: Time) {
         if std::mem::take(&mut self.has_read) {
             self.read_at = ended + (ended.since(began) * PAUSE_AFTER_READ).min(LONGEST_PAUSE);

@@ -10,11 +10,11 @@ use crate::types::ClientId;
 /// How many requests of one client are taken in a row. Going to the next client costs an allocation.
 const RUN_LEN: usize = 16;
 
-/// The requests of all clients. The clients take turns.
+/// The incoming requests of all clients, read round-robin.
 #[derive(Default)]
 pub(super) struct Inbounds {
     waiting: FuturesUnordered<StreamFuture<Inbound>>,
-    /// The client whose turn it is, and how many of its requests were taken.
+    /// The client that is being served, and how many of its requests were taken in a row.
     current: Option<(Inbound, usize)>,
 }
 

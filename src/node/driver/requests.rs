@@ -1,4 +1,5 @@
-//! Processes the requests of clients in turn. Holds back expensive reads, and writes for which the peer has no capacity.
+//! Processes the clients' requests round-robin. Holds back expensive reads, and writes for which the peer has no
+//! capacity.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,10 +15,11 @@ use super::{Driver, MAX_INPUTS, TIME_SLICE};
 /// How much work the peer may do for requests in one turn, as measured by `Peer::work_done`.
 const WORK_SLICE: u64 = 20_000;
 
-/// After a request that took this long, the other clients come first.
+/// If a request takes this long, the driver moves on to the next client.
 const SLOW_REQUEST: Duration = Duration::from_micros(50);
 
-/// How often the driver reports the clients whose requests it holds back. The report keeps their sessions alive.
+/// How often the driver passes `Input::KeepAlive` to the peer for clients whose requests it holds back, so that their
+/// sessions do not expire.
 const HELD_REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Driver {
@@ -26,8 +28,8 @@ impl Driver {
         let (started, work_before) = (self.clock.now().time, self.peer.work_done());
         let mut previous = started;
         for count in 0..MAX_INPUTS {
-            // End the turn after much work, so that the answers are added to the clients' queues. While a client's queue is too long, its
-            // next requests wait.
+            // End the turn after `WORK_SLICE`, so that the answers reach the clients' queues. Backpressure depends on
+            // this: a client's requests are paused only once its queue is too long.
             let is_much = self.peer.work_done() - work_before >= WORK_SLICE;
             let time = if count > 0 { self.clock.now().time } else { started };
             if is_much || time.since(std::mem::replace(&mut previous, time)) >= SLOW_REQUEST {
@@ -41,7 +43,8 @@ impl Driver {
                 None => return count > 0,
                 Some((client, None)) => {
                     self.shared.open_connections.fetch_sub(1, Ordering::AcqRel);
-                    // Otherwise clients that write and disconnect repeatedly would fill the memory.
+                    // Drop the client's held request. Otherwise clients that repeatedly write and disconnect would fill
+                    // the memory.
                     self.held.remove_client(client);
                     if self.clients.remove(&client).is_some() {
                         self.feed(now, Input::Disconnect(client));

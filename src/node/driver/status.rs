@@ -6,14 +6,14 @@ use super::Driver;
 use crate::peer::Status;
 use crate::types::Now;
 
-/// How long a server may be unable to serve before it logs the reason, and how often it repeats that.
+/// How long a server may be unable to serve before it logs the reason. It repeats the warning every `WARNING_INTERVAL`.
 const FIRST_WARNING_AFTER: Duration = Duration::from_secs(10);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Driver {
     /// Answers the callers that wait for a change of the status, if it has changed.
     pub(super) fn answer_status_waiters(&mut self, now: Now) {
-        // Usually there are none, and computing the status would be wasted.
+        // Usually no caller is waiting, so avoid computing the status.
         if self.status_waiters.is_empty() {
             return;
         }

@@ -18,14 +18,14 @@ const BATCH: usize = 256;
 /// How often the driver checks whether the last client of a batch has taken its events.
 const CHECK_INTERVAL: Duration = Duration::from_micros(250);
 
-/// How long the next batch waits for that client at most. It may never take its events.
+/// The longest wait for the last client of a batch, which may never take its events. Then the next batch is woken.
 const MAX_WAIT: Duration = Duration::from_millis(10);
 
 /// The clients that have events, but were not woken yet.
 #[derive(Default)]
 pub(super) struct DelayedWakes {
     order: VecDeque<ClientId>,
-    /// The same clients.
+    /// The queued clients as a set, for fast lookup.
     waiting: BTreeSet<ClientId>,
     /// How many clients were woken for events in this turn of the driver.
     woken: usize,

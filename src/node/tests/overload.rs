@@ -50,7 +50,7 @@ fn clients_with_the_most_waiting_bytes_are_cut_off_at_the_limit() {
         assert_eq!(taken[..], [Delivery::Closed(CloseReason::Overloaded)]);
     }
     assert!(matches!(deliveries(&mut modest)[..], [Delivery::Reply(_)]), "it is not affected");
-    // The deliveries that they did not take no longer count.
+    // Dropping these connections frees the memory of their unread deliveries.
     drop(greedy);
     let mut late = world.connect();
     world.send(&mut late, 0, list());
@@ -63,7 +63,7 @@ fn writes_beyond_the_capacity_wait_and_are_not_refused() {
     config.peer.limits.outstanding = 8;
     let mut world = World::new(config);
     let mut clients: Vec<_> = (0..30).map(|_| world.connect()).collect();
-    // All at once: before the first write is durable, there are far more than the limit allows.
+    // Send all writes at once, so that far more than the limit arrive before the first one is durable.
     for (number, client) in clients.iter_mut().enumerate() {
         for tag in 0..5 {
             let request = create(&format!("/{number}-{tag}"));
@@ -139,7 +139,7 @@ fn client_that_requests_many_very_long_lists_receives_them_all() {
     config.outbound_len = 12 << 20;
     let mut world = World::new(config);
     let mut client = world.connect();
-    // The names have a million bytes. They are shared and not copied.
+    // The names add up to a million bytes. Replies share them with the tree instead of copying them.
     for part in 0..10 {
         let long = |number| create_write(&format!("/{part}{number:01000}"));
         world.send(&mut client, 0, multi((0..100).map(long)));

@@ -1,4 +1,4 @@
-//! How a server spreads work over turns.
+//! Tests of how a server spreads work over turns, the iterations of its main loop.
 
 use super::*;
 

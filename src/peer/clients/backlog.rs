@@ -1,8 +1,8 @@
 //! Deferred answers.
 //!
-//! Many reads can wait for one write. Once it is applied, all of them can be answered, and the cost of each grows with
-//! the size of its node. So they are answered in batches with a limited budget. Between two batches the host passes in
-//! other inputs, and heartbeats are sent and received.
+//! Many reads can wait for one write. Once the write is applied, all these reads can be answered, and the cost of each
+//! grows with the size of its node. So they are answered in batches with a limited budget. Between two batches the host
+//! passes in other inputs, and heartbeats are sent and received.
 
 use std::collections::VecDeque;
 
@@ -30,7 +30,7 @@ pub(super) struct Backlog {
     budget_left: u64,
     /// What is left of [`IMMEDIATE_CLEANUPS`].
     cleanups_left: usize,
-    /// Clients with deferred answers, in the order of their turns. Some may have disconnected.
+    /// Clients with deferred answers, in the order in which they will be answered. Some may have disconnected.
     deferred_clients: VecDeque<ClientId>,
 }
 

@@ -1,7 +1,8 @@
 //! Collects the watch events of a transaction in one list for each client.
 //!
-//! Many clients often watch the same nodes, and then share one list. With a list for each, the events that wait for slow
-//! clients would take hundreds of megabytes, and copying and freeing them would take most of the server's time.
+//! Many clients often watch the same nodes, and then share one list. With a separate list for each client, the events
+//! that wait for slow clients would take hundreds of megabytes, and copying and freeing them would take most of the
+//! server's time.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -13,7 +14,7 @@ use crate::types::{ClientId, WatchEvent};
 #[derive(Default)]
 pub(super) struct EventLists {
     events: Vec<WatchEvent>,
-    /// The clients of the last events, from `run_start` on. These events are not in `runs` yet.
+    /// The clients that receive `events[run_start..]`. These events are not in `runs` yet.
     run_clients: Vec<ClientId>,
     run_start: usize,
     /// The parts of `events` that each client receives.

@@ -2,8 +2,8 @@
 //!
 //! An answered heartbeat guarantees that the session does not expire until its timeout has passed since the heartbeat
 //! was sent, whatever happens to servers and links. The reason: the leader still had a quorum after it recorded the
-//! heartbeat. So any later leader starts after that, and gives each session its full timeout again. So two connected
-//! clients never both have good reason to believe that they hold the same lock.
+//! heartbeat. So any later leader starts after that, and gives each session its full timeout again. As a result, two
+//! connected clients never both have good reason to believe that they hold the same lock.
 
 use std::collections::BTreeSet;
 
@@ -90,10 +90,10 @@ impl Clients {
     }
 
     /// Answers the heartbeats of all rounds that the leader has acknowledged. Clients whose sessions have ended get no
-    /// answer: they are disconnected once this server has applied the end.
+    /// answer: they are disconnected once this server has applied the transaction that ends the session.
     pub(in super::super) fn answer_heartbeats(&mut self, core: &mut Core, ack: &HeartbeatAck) {
         if let Some(pending) = &mut self.pending_events {
-            // A reply contains the applied zxid, so it must not precede the events.
+            // A reply contains the applied zxid, so it must not be sent before the pending watch events of that zxid.
             if pending.heartbeat_ack.as_ref().is_none_or(|known| known.round < ack.round) {
                 pending.heartbeat_ack = Some(ack.clone());
             }

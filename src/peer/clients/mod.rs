@@ -85,7 +85,8 @@ impl Clients {
             core.emit(Output::Closed { client, reason });
             return None;
         }
-        // Random, so that a transaction from an earlier incarnation of this server is never mistaken for the answer.
+        // The request number is random, so that a transaction that this server requested before a restart is never
+        // mistaken for the answer.
         let number = core.rng.next_u64();
         self.table.await_session(client, Connecting { number, identities });
         Some(match resume {
@@ -153,7 +154,8 @@ impl Clients {
     }
 
     /// Returns whether the transaction comes from a client of this server whose earlier requests are not answered yet.
-    /// If it were applied now, their answers would show the effect of a later write, and zxids would go backwards.
+    /// If the transaction were applied now, the answers to those requests would show the effect of a later write, and
+    /// zxids would go backwards.
     pub(super) fn must_wait(&self, core: &Core, transaction: &Transaction) -> bool {
         let origin = local_origin(core, transaction);
         origin.and_then(|origin| self.table.get(origin.client)).is_some_and(|client| client.is_deferred)
@@ -202,7 +204,7 @@ impl Clients {
     }
 }
 
-/// What operators can see.
+/// Details for operators.
 impl Clients {
     pub(super) fn len(&self) -> usize {
         self.table.len()
@@ -221,7 +223,7 @@ impl Clients {
     }
 }
 
-/// Returns the connection that waits for a transaction, if it is at this server.
+/// Returns the connection that waits for a transaction, if that connection is to this server.
 fn local_origin(core: &Core, transaction: &Transaction) -> Option<Origin> {
     transaction.origin.filter(|origin| origin.server == core.config.server)
 }

@@ -1,8 +1,8 @@
 //! Disconnects the clients with the most watch events if one transaction causes too many.
 //!
-//! Finding them visits every matching watch, so it may take several steps. Meanwhile the transaction is applied, but its
-//! events are *pending*. No client may see the new state before its events, so the server answers no request and applies
-//! no other transaction. It still exchanges messages with the other servers.
+//! The search for these clients visits every matching watch, so it may take several steps. Meanwhile the transaction is
+//! applied, but its events are *pending*. No client may see the new state before its events, so the server answers no
+//! request and applies no other transaction. It still exchanges messages with the other servers.
 
 use crate::types::{Change, Transaction};
 use crate::watch::EventLimiter;
@@ -13,7 +13,7 @@ use super::super::replica::ApplyOutcome;
 use super::super::{CloseReason, PeerEvent};
 use super::{Clients, local_origin};
 
-/// Visiting this many watchers of a path counts as much work as visiting one node.
+/// Visiting this many watchers of a path is as much work as visiting one node.
 const WATCHERS_PER_VISIT: usize = 16;
 
 /// An applied transaction whose watch events are not sent yet.
@@ -37,7 +37,8 @@ impl Clients {
         outcome: ApplyOutcome,
         changes: &mut Vec<Change>,
     ) {
-        // If the writer lost its reply, it might repeat the write again and again.
+        // Never disconnect the client that sent the write. Without its reply, it might repeat the write again and
+        // again.
         let spared = local_origin(core, transaction).map(|origin| origin.client);
         if self.watches.count() > 0 {
             self.limit_watch_load(core, spared);

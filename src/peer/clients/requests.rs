@@ -12,7 +12,7 @@ use super::super::{Answer, ClientRequest, CloseReason, Limits, Output, ReadLevel
 use super::Clients;
 use super::table::{Client, PendingBody, PendingRequest};
 
-/// Sending this many bytes of child names counts as much work as visiting one node.
+/// Sending this many bytes of child names is as much work as visiting one node.
 const TEXT_PER_VISIT: usize = 256;
 
 /// The cost of an answer in visited nodes, in addition to the nodes that it contains.
@@ -182,9 +182,9 @@ impl Clients {
         work
     }
 
-    /// Marks a request as ready, and answers it in its turn. A read or a sync is ready when the state is recent enough.
-    /// A change of the members is ready when it is complete. Afterwards [`next_released`](Self::next_released) returns
-    /// the requests that were held back behind a read.
+    /// Marks a request as ready, and answers it once the client's earlier requests are answered. A read or a sync is
+    /// ready when the state is recent enough. A change of the members is ready when it is complete. Afterwards
+    /// [`next_released`](Self::next_released) returns the requests that were held back behind a read.
     pub(in super::super) fn confirm(&mut self, core: &mut Core, id: ClientId, number: u64) {
         if let Some(pending) = self.table.get_mut(id).and_then(|client| client.pending(number))
             && let PendingBody::Read { confirmed, .. }
@@ -275,7 +275,7 @@ impl Clients {
 /// The longest identity in bytes. Each client may add several, and they stay in memory.
 const MAX_IDENTITY_LEN: usize = 1 << 10;
 
-/// Adds an identity to those of a client, unless it has it already or has too many.
+/// Adds an identity to a client, unless the client already has that identity or has too many.
 fn add_identity(limits: &Limits, client: &mut Client, identity: Identity) -> Result<Answer, Refusal> {
     if identity.id.len() > MAX_IDENTITY_LEN {
         return Err(ErrorCode::BadArguments.into());

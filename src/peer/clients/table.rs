@@ -33,7 +33,8 @@ pub(super) struct Connecting {
 pub(super) struct Client {
     /// Shared with the client's writes in flight.
     pub(super) caller: Arc<Caller>,
-    /// The keys of the caller's identities. Every change of a watched node needs a permission check.
+    /// The keys of the caller's identities. They are cached because every change of a watched node needs a permission
+    /// check.
     pub(super) identity_keys: Vec<IdentityKey>,
     /// Unanswered requests, in order. Their numbers are consecutive.
     queue: VecDeque<PendingRequest>,
@@ -77,7 +78,7 @@ pub(super) enum PendingBody {
     Sync { confirmed: bool },
     /// Changes the members of the ensemble. Waits until that is done.
     ChangeMembers { confirmed: bool },
-    /// Has its answer.
+    /// The answer is already known.
     Ready(Result<Answer, Refusal>),
     /// Lists the identities of the connection.
     WhoAmI,
@@ -258,7 +259,7 @@ impl Client {
         self.queue.front().is_some_and(|first| first.is_ready() && first.costs_work())
     }
 
-    /// Returns whether no request waits for its turn. Heartbeats do not wait in the queue.
+    /// Returns whether no request is queued. Heartbeats do not wait in the queue.
     pub(super) fn queue_is_empty(&self) -> bool {
         self.queue.is_empty()
     }

@@ -1,8 +1,9 @@
 //! Disconnects the clients with the most watch events if their events make the server fall behind.
 //!
-//! The leader does not know the watches of other servers. It can commit transactions much faster than a server with many
-//! watchers applies them, and all clients of that server would then wait longer and longer. So each server picks the last
-//! transaction in its log, and counts the events for which this transaction has to wait.
+//! The leader does not know the watches of other servers. It can commit transactions much faster than a server with
+//! many watchers applies them, and all clients of that server would then wait longer and longer. So each server picks
+//! the last transaction in its log, and counts the watch events that it has to send before it can apply that
+//! transaction.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,22 +21,22 @@ const GRACE: Duration = Duration::from_millis(50);
 /// default for the writes that one client may have in flight.
 const MAX_QUIET_EVENTS: u64 = 2_048;
 
-/// The smallest number of events from which the next ones of a client are estimated.
+/// How many events a client must have received before the server extrapolates how many more it will get.
 const MIN_SAMPLE: u64 = 100;
 
-/// The events for which one transaction has waited so far.
+/// The watch events that earlier transactions have caused while one transaction waits to be applied.
 #[derive(Debug, Default)]
 pub(super) struct WatchLoad {
     /// The transaction that waits.
     waiting: Zxid,
     /// How many transactions were applied meanwhile.
     transactions: u64,
-    /// How long that took. Waiting for the disk or the quorum does not count.
+    /// How long it took to apply those transactions. Waiting for the disk or the quorum does not count.
     took: Duration,
     /// When the last transaction was applied, if the next one was ready then.
     busy_at: Option<Time>,
     by_client: BTreeMap<ClientId, u64>,
-    /// The events of all clients since the last search for busy ones.
+    /// The number of events for all clients since the last search for busy clients.
     total: usize,
 }
 
@@ -61,8 +62,8 @@ impl WatchLoad {
 }
 
 impl Clients {
-    /// Disconnects the busy clients if a transaction has waited too long, and for too many events. Call this for each
-    /// applied transaction, before its events. `spared` stays connected.
+    /// Disconnects the busy clients if a transaction has waited too long, and too many events were sent during that
+    /// wait. Call this for each applied transaction, before its events are sent. `spared` stays connected.
     pub(super) fn limit_watch_load(&mut self, core: &mut Core, spared: Option<ClientId>) {
         let (load, applied, tip) = (&mut self.watch_load, core.state.applied, core.zab.tip());
         if applied > load.waiting {
@@ -78,7 +79,8 @@ impl Clients {
         load.total = 0;
         load.by_client.retain(|client, _| self.table.get(*client).is_some() && Some(*client) != spared);
         let left = tip.counter() - if applied.epoch() == tip.epoch() { applied.counter() } else { 0 };
-        // One busy client stays. Its events cost less than the transactions themselves.
+        // The least busy of these clients stays connected. The events of a single client cost less than the
+        // transactions themselves.
         if let [_, busiest @ ..] = &load.busy_clients(left.into())[..]
             && !busiest.is_empty()
         {

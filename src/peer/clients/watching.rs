@@ -22,8 +22,8 @@ pub(super) const RESTORE_COST: u64 = 10;
 const RESTORE_BATCH: usize = 200;
 
 impl Clients {
-    /// Notifies the clients that watch these changes. Takes the changes, to replay them later for clients that missed
-    /// them.
+    /// Notifies the clients that watch these changes. Then moves the changes into `recent`, so that they can be
+    /// replayed for clients that missed them.
     pub(super) fn handle_changes(&mut self, core: &mut Core, changes: &mut Vec<Change>) {
         if self.watches.count() > 0 {
             self.notify_watchers(core, changes);
@@ -37,7 +37,7 @@ impl Clients {
         let mut permits = |client, acl: &Acl| {
             let is_permitted = may_read(&self.table, client, acl);
             if !is_permitted {
-                // The check costs as much as an event.
+                // No event is sent, but the permission check costs as much as an event, so count it as one.
                 self.watch_load.count(applied, client, 1);
             }
             is_permitted
@@ -177,7 +177,7 @@ fn may_read(table: &ClientTable, client: ClientId, acl: &Acl) -> bool {
     })
 }
 
-/// Removes a batch of watches from a request to restore them, and returns it as a request. Returns `None` if
+/// Splits a batch of watches off a `Restore` request, and returns the batch as a separate request. Returns `None` if
 /// the rest fits into one batch.
 pub(super) fn take_restore_batch(request: &mut WatchRequest) -> Option<WatchRequest> {
     let WatchRequest::Restore { since, data, exist, child, persistent, recursive } = request else {
@@ -188,7 +188,7 @@ pub(super) fn take_restore_batch(request: &mut WatchRequest) -> Option<WatchRequ
     }
     let mut left = RESTORE_BATCH;
     let mut take = |paths: &mut Vec<RequestPath>| {
-        // The last ones, because removing the first would move all others.
+        // Take paths from the end, because removing them from the front would move all others.
         let taken =
             if paths.len() <= left { std::mem::take(paths) } else { paths.split_off(paths.len() - left) };
         left -= taken.len();

@@ -22,11 +22,12 @@ use super::super::size::{MIN_EXPENSIVE, check_write_size, expensive_cost};
 use super::proposals::Load;
 
 /// How long the leader waits for the slowest follower to acknowledge a multi. There is no timer, so the wait may last
-/// until the next heartbeat after that.
+/// until the first heartbeat after this time has passed.
 const FOLLOWER_WAIT: Duration = Duration::from_millis(100);
 
 /// While expensive writes are applied within this time after their proposal, twice as many may be in flight. That keeps
-/// disks and links busy, and others still wait only briefly. A multi ends this, because it keeps the processors busy.
+/// disks and links busy, and other writes still wait only briefly. Proposing a multi restores the normal limit, because
+/// a multi keeps the processors busy.
 const QUICK_COMMIT: Duration = Duration::from_millis(30);
 
 #[derive(Debug, Default)]
@@ -36,7 +37,8 @@ pub(super) struct ExpensiveQueue {
     cost: u64,
     /// Whether the last expensive write was applied within [`QUICK_COMMIT`], and no multi was proposed since.
     is_quick: bool,
-    /// Whether a follower is behind. Only one expensive write is in flight then, which leaves the disks time for it.
+    /// Whether a follower is behind. Only one expensive write is in flight then, which leaves the disks time to help
+    /// that follower catch up.
     has_follower_behind: bool,
     /// Expensive multis that some follower has not acknowledged, with the times of their proposals and their costs.
     unacknowledged: VecDeque<(Zxid, Time, u64)>,

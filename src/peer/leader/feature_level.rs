@@ -5,7 +5,7 @@ use super::Leader;
 
 impl Leader {
     /// Raises the feature level if all members support a higher one. The level is raised at least to this server's
-    /// lowest level. That needs no check, because members that do not support that level cannot join.
+    /// lowest level. The members need not be checked for that level, because those that do not support it cannot join.
     pub(in super::super) fn raise_feature_level(&mut self, core: &mut Core) {
         let known = self.proposed_level.max(core.state.feature_level);
         if core.config.highest_introduced <= known {

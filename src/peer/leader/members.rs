@@ -50,7 +50,7 @@ pub(super) struct MemberChanges {
     requesters: Vec<Origin>,
     /// The last transaction that was proposed for a change. Nothing else is done before it is applied.
     proposed: Zxid,
-    /// Since when the leader waits for new voters that are not connected.
+    /// When the leader began to wait for new voters that are not connected.
     waiting_since: Option<Time>,
     /// Whether ZAB was asked to change the voters.
     is_attempted: bool,
@@ -72,7 +72,7 @@ impl Leader {
     ///
     /// # Errors
     ///
-    /// Returns the reason if nothing is changed. The checks have the order of ZooKeeper.
+    /// Returns the reason if nothing is changed. The checks run in the same order as in ZooKeeper.
     pub(super) fn change_members(
         &mut self,
         core: &mut Core,
@@ -121,7 +121,8 @@ impl Leader {
         if change.expected.is_some_and(|expected| expected != version) {
             return Err(ErrorCode::BadVersion);
         }
-        // A server that does not vote yet may still join. A current voter counts only if it is already synced.
+        // Check that the new voters can form a quorum. A server that does not vote yet is assumed to be available,
+        // because it may still join. A current voter must already be synced.
         let may_decide = |server| !core.zab.quorum().is_voter(server) || is_synced(core, server);
         if !Quorum::from(&members.voters()).is_reached(may_decide) {
             return Err(ErrorCode::NewConfigNoQuorum);
@@ -172,9 +173,9 @@ impl Leader {
     }
 
     /// Adopts a list that was edited in the configurations of the servers, if quorums of the current and of the new
-    /// voters have it. Each server has one list, and any two quorums of the same voters share a server. So at most one
-    /// list qualifies at a time. After its adoption, a quorum of the new voters has it, so no competing list can undo
-    /// it.
+    /// voters are configured with it. Each server has one list, and any two quorums of the same voters share a server.
+    /// So at most one list qualifies at a time. After its adoption, a quorum of the new voters is configured with it,
+    /// so no competing list can undo the change.
     pub(in super::super) fn adopt_list(&mut self, core: &mut Core) {
         let is_idle = core.members.next.is_none() && self.members.proposed <= core.state.applied;
         let is_due = is_idle && core.now.time >= self.members.next_adoption;
@@ -194,12 +195,12 @@ impl Leader {
         };
         if is_new {
             self.members.next_adoption = core.now.time + 4 * joining_timeout(core);
-            // It can only fail because there is no zxid now.
+            // `begin` fails only if no zxid is available for a proposal right now.
             let _tried_again_later = self.begin(core, &members);
         }
     }
 
-    /// Returns the lists of synced servers that were edited since the last change.
+    /// Returns the configured list of each synced server, if that list was edited since the last change.
     fn edited_lists(&self, core: &Core) -> BTreeMap<ServerId, &Ensemble> {
         let current = core.members.current.as_deref();
         let is_edited =
@@ -230,8 +231,8 @@ impl Leader {
         }
     }
 
-    /// Returns whether a quorum has reported its lists. The next change records the hashes of these lists, so a list from
-    /// before that change cannot be adopted afterwards.
+    /// Returns whether a quorum of servers have reported their configured lists. The next change records the hashes of
+    /// these lists, so a list from before that change cannot be adopted afterwards.
     fn knows_lists(&self, core: &Core) -> bool {
         core.zab.quorum().is_reached(|server| self.members.lists.contains_key(&server))
     }

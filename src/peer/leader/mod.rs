@@ -37,7 +37,7 @@ use session_tracker::SessionTracker;
 /// State that a server keeps only while it leads.
 #[derive(Debug)]
 pub(super) struct Leader {
-    /// What the tree will be once all proposals are committed.
+    /// The changes that the outstanding proposals will make to the tree.
     outstanding: OutstandingChanges,
     proposed: Proposals,
     /// Encodes log entries, which stay in memory for long.
@@ -52,7 +52,8 @@ pub(super) struct Leader {
     /// The servers whose disks are full.
     full_disks: BTreeSet<ServerId>,
     clock: TrustedClock,
-    /// Requests that arrived while the next epoch was starting, and their senders. They wait for it.
+    /// Requests that arrived while the next epoch was starting, and their senders. They wait until that epoch is
+    /// established.
     awaiting_epoch: Vec<(ServerId, LeaderRequest)>,
     /// Expensive writes, and the requests behind them.
     expensive: ExpensiveQueue,
@@ -117,7 +118,7 @@ impl Leader {
         std::mem::take(&mut self.awaiting_epoch)
     }
 
-    /// Handles a request that need not wait, neither for a new epoch nor in the queue of expensive writes.
+    /// Handles a request that does not have to wait for a new epoch or in the queue of expensive writes.
     pub(super) fn handle_request(&mut self, core: &mut Core, from: ServerId, request: LeaderRequest) {
         match request {
             LeaderRequest::Open { client, number, timeout_millis } => {
@@ -217,13 +218,13 @@ impl Leader {
     /// Returns whether there is capacity for writes of this server's own clients (`own`), or for those of other
     /// servers.
     ///
-    /// Writes may use an eighth of the limit for outstanding proposals. With more, no write would be executed sooner,
-    /// and a client with a single write would wait behind all others. The other seven eighths are for
-    /// requests in flight. This server's clients and the other servers may each use half of the writes' share
-    /// even if the other side has used all of it, so that neither starves the other. Together they stay below twice the
-    /// share.
+    /// The *share* for writes is an eighth of the limit for outstanding proposals. With a larger share, no write would
+    /// be executed sooner, and a client with a single write would wait behind all others. The other seven eighths are a
+    /// reserve for requests that are already in flight. Two sides compete for the share: this server's clients, and the
+    /// other servers. Each side may use half of the share even if the other side has used all of it, so that neither
+    /// starves the other. Together they stay below twice the share.
     ///
-    /// While a follower is behind, the share is much smaller. That gives it time to catch up.
+    /// While a follower is behind, the share is much smaller. That gives the follower time to catch up.
     pub(super) fn has_capacity(&self, core: &Core, own: bool) -> bool {
         let limits = &core.config.limits;
         let fills = |load: Load, share: usize| {

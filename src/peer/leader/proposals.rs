@@ -22,8 +22,8 @@ pub(super) struct Proposals {
     own: Load,
     /// The load of the other servers.
     forwarded: Load,
-    /// How many proposals open or close a session. They have their own limit, so that they and the
-    /// writes cannot keep each other out.
+    /// How many proposals open or close a session. They have a separate limit, so that session changes and writes
+    /// cannot starve each other.
     session_changes: usize,
 }
 

@@ -7,7 +7,7 @@ use crate::types::{Now, SessionId, Time, WallTime};
 use super::super::core::Core;
 use super::Leader;
 
-/// What the leader remembers of the clocks, to notice when the wall clock jumps.
+/// The leader's last clock readings, used to detect when the wall clock jumps.
 #[derive(Debug)]
 pub(super) struct TrustedClock {
     /// The last trusted time of the wall clock.
@@ -25,7 +25,7 @@ impl TrustedClock {
 
     /// Returns the trusted time of the wall clock, and how long ago the clock last jumped forward. The trusted time
     /// advances at most twice as fast as the monotonic clock. So a jump does not expire all TTL nodes at once, and each
-    /// lives at least half of its time.
+    /// node lives for at least half of its TTL.
     ///
     /// A node that was created after the jump has a timestamp from the new wall clock, which is ahead of the trusted
     /// time. So a node may also expire by the new wall clock, but only if the jump was longer ago than the node's time

@@ -15,7 +15,8 @@ pub(super) struct SessionTracker {
     pub(super) owners: SessionOwners,
     /// Sessions whose creation is proposed but not applied.
     opening: BTreeMap<SessionId, OpeningSession>,
-    /// Sessions that are being closed, each with whether a transaction for that is proposed. They accept no requests.
+    /// Sessions that are being closed. They accept no requests. The value is `true` once a closing transaction is
+    /// proposed.
     closing: BTreeMap<SessionId, bool>,
     /// Closing sessions that need another proposal, each with the request to close it, if a client sent one. The first
     /// has waited longest.
@@ -108,7 +109,7 @@ impl SessionTracker {
         self.owners.remove(session);
     }
 
-    /// Records that a transaction which closes the session, or a part of it, is proposed.
+    /// Records that a transaction which closes the session, or deletes some of its ephemerals, is proposed.
     pub(super) fn close_proposed(&mut self, session: SessionId) {
         self.closing.insert(session, true);
     }
@@ -120,7 +121,8 @@ impl SessionTracker {
     }
 
     /// Returns the error for a request of a session that is not live. If the session may survive, its client must not
-    /// believe that it has expired. `SessionMoved` makes the client reconnect, and by then the end is proposed.
+    /// believe that it has expired. `SessionMoved` makes the client reconnect, and by then the leader has proposed to
+    /// close the session.
     pub(super) fn refusal(&self, session: SessionId) -> ErrorCode {
         if self.may_survive(session) { ErrorCode::SessionMoved } else { ErrorCode::SessionExpired }
     }

@@ -17,7 +17,8 @@ use super::ReplicatedState;
 use super::snapshot::SnapshotWriter;
 use super::state::FIRST_LEVEL;
 
-/// The largest size of a node's name and data together, in bytes. The ACL has the other half of a record.
+/// The largest size of a node's name and data together, in bytes. This is half of a snapshot record; the other half is
+/// reserved for the ACL.
 const MAX_NODE_LEN: usize = MAX_BODY_LEN / 2;
 
 /// The size of the chunks of the snapshot, in bytes.
@@ -113,8 +114,8 @@ impl StateBuilder {
         self.state.sessions.create(id, timeout_millis.max(1), password);
     }
 
-    /// Adds a node. Its parent and its session must have been added before. Later children of a parent come later in
-    /// lists of its children.
+    /// Adds a node. Its parent and its session must have been added before. The children of a node are listed in the
+    /// order in which they were added.
     ///
     /// The reserved nodes exist already. Their data, ACL and versions are replaced.
     ///
@@ -146,8 +147,9 @@ impl StateBuilder {
 
     /// Returns the state as a snapshot, chunk by chunk.
     ///
-    /// For the new ensemble, the whole history so far is one transaction, which `end` identifies. Its epoch must be later
-    /// than all that clients have seen: a server refuses clients that have seen a later state than its own.
+    /// For the new ensemble, the whole history so far is one transaction, which `end` identifies. Its epoch must be
+    /// later than every epoch that clients have seen: a server refuses clients that have seen a later state than its
+    /// own.
     ///
     /// `last` is the last transaction of the old ensemble that the state includes. Clients that have seen a later one
     /// cannot resume their sessions. So they notice that something was lost.

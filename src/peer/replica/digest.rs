@@ -8,7 +8,7 @@ const VERSION: u16 = 1;
 /// The digest of a state, as servers exchange it and snapshots contain it.
 ///
 /// Digests of different versions cannot be compared. So during an upgrade to a new version, a server takes no snapshots
-/// until a quorum has its version.
+/// until a quorum uses the same digest version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(in super::super) struct Digest {
     version: u16,

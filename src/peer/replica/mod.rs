@@ -27,7 +27,7 @@ pub use builder::{BuildError, NodeCopy, SnapshotChunks, StateBuilder};
 pub use snapshot::{RestoreError, StateRestore};
 pub use state::ReplicatedState;
 
-/// What this server needs to keep its replicated state.
+/// The part of a peer that maintains the replicated state.
 #[derive(Debug)]
 pub(super) struct Replica {
     /// The changes of the transaction that was applied last. A field only to reuse its memory.
@@ -76,14 +76,14 @@ impl Replica {
         let is_refused = matches!(transaction.txn, Txn::Refused(_) | Txn::Repeated);
         if outcome.result.is_err() && !is_refused {
             // The state of this server or of the leader is wrong. All servers with the correct state get the same
-            // result. So they stay equal, and the next comparison finds the wrong one.
+            // result. So their states stay equal, and the next comparison finds the server whose state is wrong.
             core.event(PeerEvent::ApplyFailed { zxid });
         }
         self.snapshots.count_applied(len);
         outcome
     }
 
-    /// Drops what depends on the leader, because the leader is lost.
+    /// Drops the open comparisons and any unverified snapshot, because the leader is lost.
     pub(super) fn handle_leader_lost(&mut self, core: &mut Core) {
         self.checkpoints.clear();
         self.drop_unverified_snapshot(core);

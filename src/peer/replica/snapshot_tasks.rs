@@ -1,7 +1,7 @@
 //! The server's own snapshots, and those that it receives from a leader.
 //!
 //! A server starts its own snapshot at a zxid at which the servers [compare their states](super::digests). It writes
-//! the snapshot once a quorum is known to have the same state there.
+//! the snapshot once a quorum is known to have the same state at that zxid.
 
 use crate::types::{SeededRng, SnapshotChunk, Zxid};
 
@@ -18,14 +18,15 @@ const FULL_SHARE: u64 = 1024;
 /// snapshot.
 const NODES_PER_INTERVAL: u64 = 400_000;
 
-/// From this size of the state, in bytes, a snapshot delays the syncs of the log. So the servers take turns.
+/// From this size of the state, in bytes, a snapshot delays the fsyncs of the log. So the servers take turns to write
+/// their snapshots.
 const LARGE_STATE: u64 = 16 << 20;
 
 /// A server stops waiting for its turn when its log has reached this multiple of the limit for transactions.
 const OVERDUE: u64 = 4;
 
-/// The same for the limit in bytes. It is lower because a server has to read that much when it starts, while it misses
-/// further writes.
+/// Like `OVERDUE`, for the limit in bytes. It is lower because a restarting server has to read that much of its log,
+/// and falls further behind while it reads.
 const OVERDUE_LEN: u64 = 2;
 
 /// Snapshots in progress. At most one chunk is in flight to the storage at a time.
@@ -84,7 +85,7 @@ impl SnapshotTasks {
     }
 
     /// Returns whether a snapshot is due. A large tree is written only after the log has grown by a similar amount, so
-    /// that snapshots add the same cost to a write for every size of the tree.
+    /// that the snapshot cost per write does not depend on the size of the tree.
     fn is_due(&self, limits: &Limits, nodes: usize, state_len: u64, has_turn: impl FnOnce() -> bool) -> bool {
         let transactions = limits.snapshot_every.saturating_mul((nodes as u64 / NODES_PER_INTERVAL).max(1));
         let has_reached = |share: u64, share_of_len: u64| {
@@ -290,7 +291,8 @@ impl Replica {
 
 /// Returns whether this server may start a large snapshot at the applied zxid. Each zxid selects one member.
 ///
-/// Random limits alone are not enough: under heavy load, all servers reach theirs between two comparisons of their states.
+/// Random limits alone are not enough: under heavy load, all servers reach their limits between two comparisons of
+/// their states.
 fn has_turn(core: &Core) -> bool {
     let members = || core.members.known.members().map(|(server, _)| server);
     // The zxid is hashed, because a steady load may always advance it by a multiple of the number of members.

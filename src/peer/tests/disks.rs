@@ -6,7 +6,7 @@ use super::cluster::{Cluster, create, sid, write};
 use crate::peer::{CloseReason, PeerEvent, Role};
 use crate::types::{ClientId, CreateMode, ServerId};
 
-/// The sync timeout, and the time for an election.
+/// The sync timeout plus the time for an election.
 const IN_TIME: Duration = Duration::from_millis(1_000 + 500);
 
 fn others(than: ServerId) -> [ServerId; 2] {
@@ -14,7 +14,7 @@ fn others(than: ServerId) -> [ServerId; 2] {
     [others[0], others[1]]
 }
 
-/// Writes at a server that serves. Tries again with another connection if that one is closed.
+/// Writes at a server that serves. Tries again with another connection if the connection is closed.
 #[track_caller]
 fn write_anywhere(cluster: &mut Cluster, path: &str) {
     let serving = |c: &Cluster| [1, 2, 3].map(sid).into_iter().find(|server| c.status(*server).serving);

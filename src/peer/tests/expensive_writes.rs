@@ -129,7 +129,7 @@ fn more_large_writes_are_in_flight_while_they_commit_quickly() {
 
 #[test]
 fn clients_of_a_follower_leave_capacity_for_those_of_the_leader() {
-    // Writes may use 100 outstanding proposals, and each side may always use 50.
+    // Writes may use 100 outstanding proposals. The leader's clients and the followers' clients may each always use 50.
     let mut cluster = Cluster::new(3).tuned(|config| config.limits.outstanding = 800).run();
     let leader = cluster.leader().unwrap();
     let (own, other) = (cluster.connect(leader), cluster.connect(sid(1)));

@@ -8,7 +8,8 @@ use crate::peer::{Answer, Ensemble, Input, MemberChange, Message, PeerEvent, Req
 use crate::types::{ClientId, CreateMode, EnsembleId, ErrorCode, ReadResult, ServerId, VoterList, Zxid};
 use crate::zab::{Body, LinkId, ZabMessage};
 
-/// Starts a new server, without data. It knows the first servers, and is not a member yet.
+/// Starts a new server, without data. Its configuration lists the servers in `first` and itself. It is not a member
+/// yet.
 fn start_new(cluster: &mut Cluster, number: u64, first: &[u64]) {
     let servers = first.iter().copied().chain([number]).map(sid);
     cluster.lists.insert(sid(number), Ensemble::majority(servers));
@@ -72,7 +73,7 @@ fn servers_that_each_lead_an_ensemble_of_their_own_report_each_other() {
         cluster.stop(sid(server));
     }
     cluster.lists.clear();
-    // Their elections end before they can reach each other.
+    // Servers 1 and 2 finish their elections before they can reach each other.
     cluster.cut(sid(1), sid(2));
     for server in [1, 2] {
         cluster.start(sid(server));
@@ -171,7 +172,8 @@ fn one_server_grows_to_three_and_shrinks_again() {
     let client = cluster.connect(sid(3));
     assert!(cluster.exists(client, "/a"));
     assert_eq!(cluster.clients[&admin].closed, None, "the first server never stopped serving");
-    // The ensemble survives the loss of any server. Its first server comes back with a list of one server.
+    // The ensemble survives the loss of any server. Server 1 restarts with a configuration that still lists only
+    // itself.
     cluster.stop(sid(1));
     cluster.run_until("a new leader", |c| c.leader().is_some());
     cluster.start(sid(1));

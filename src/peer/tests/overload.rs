@@ -51,7 +51,8 @@ fn events_for_one_watcher(config: &mut PeerConfig) {
 
 /// Commits two large multis. Returns when server 2 has applied the first, and its events are pending.
 fn overload(cluster: &mut Cluster, writer: ClientId) {
-    // Server 2 writes both multis at once, after the hung write of this new session.
+    // Server 2's disk hangs while it logs the new session. Both multis queue up behind that write, and are then logged
+    // in one batch.
     cluster.hang_disk(sid(2));
     cluster.connect(sid(1));
     for multi in 0..2 {

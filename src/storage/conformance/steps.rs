@@ -6,7 +6,7 @@ use crate::types::{Epoch, LeadershipId, LogEntry, LogOp, Recovered, SnapshotChun
 
 pub(super) type CaseResult = Result<(), String>;
 
-/// What a store contains, to compare it after a restart.
+/// The contents of a store, for a comparison after a restart.
 #[derive(PartialEq, Debug)]
 pub(super) struct StoredState {
     pub(super) accepted: u32,

@@ -28,9 +28,9 @@ const MAX_REASON: usize = 300;
 
 /// The small part of the state that is neither in the log nor in snapshots. It is replaced as a whole.
 ///
-/// The file has two slots, written in turn, so that an interrupted write leaves the previous record intact. Each slot
-/// contains two copies. So one damaged sector loses nothing: the other copy is read, and the recovery does not fall
-/// back to the older slot.
+/// The file has two slots, written alternately, so that an interrupted write leaves the previous record intact. Each
+/// slot contains two copies. So one damaged sector loses nothing: the other copy is read, and the recovery does not
+/// fall back to the older slot.
 ///
 /// A record fits in one sector, which a disk writes completely or not at all. The membership is longer, changes
 /// rarely, and has two slots of its own. A new membership is first made durable in one of its slots. Only then is a
@@ -46,9 +46,9 @@ pub(super) struct Control {
     pub(super) first_segment: u64,
     /// The log reached at least this zxid when the record was written. If it ends earlier now, entries were lost.
     pub(super) floor: Zxid,
-    /// Everything up to this zxid is committed. The records of the log may contain a later one.
+    /// Everything up to this zxid is committed. The records of the log may contain a later commit point.
     pub(super) committed: Zxid,
-    /// The log ends at this zxid, although later entries may still be on disk.
+    /// Set while a truncation is in progress. The log ends at this zxid, although later entries may still be on disk.
     pub(super) truncating: Option<Zxid>,
     /// Why data may have been lost. The server does not vote while this is set.
     pub(super) maybe_lost: Option<String>,

@@ -130,7 +130,7 @@ impl Core {
     }
 
     /// Keeps the newest `snapshots_kept` snapshots at or before `zxid`, and removes everything that is older. Frees the
-    /// space at this pace, or at once without one.
+    /// disk space gradually if `pace` is given, otherwise at once.
     pub(super) fn purge(&self, zxid: Zxid, pace: Option<&Pace>) -> Result<(), StorageError> {
         let removed = self.purge_to(zxid, self.options.snapshots_kept)?;
         let Some(pace) = pace.filter(|_| !removed.is_empty()) else { return Ok(()) };
@@ -143,8 +143,9 @@ impl Core {
         Ok(())
     }
 
-    /// Removes everything that is older than the newest `keep` snapshots at or before `zxid`. A snapshot counts only if a
-    /// purge has verified it. Returns the removed files, which keep their space until they are closed.
+    /// Removes everything that is older than the newest `keep` snapshots at or before `zxid`. Only snapshots that this
+    /// purge or an earlier one has verified count toward `keep`. Returns open handles of the removed files. The files
+    /// occupy disk space until these handles are closed.
     fn purge_to(&self, zxid: Zxid, keep: usize) -> Result<Vec<Arc<dyn File>>, StorageError> {
         let index = self.index()?;
         let candidates: Vec<Zxid> =
@@ -152,8 +153,8 @@ impl Core {
         let verified = std::mem::take(&mut *self.verified.lock());
         let mut kept = Vec::new();
         for candidate in candidates {
-            // The newest one is always read, because the recovery needs it. Reading all of them again would cost the disk
-            // several times as much as writing the snapshot.
+            // The newest snapshot is always verified, because a recovery needs it. Older ones are verified only once:
+            // reading all of them at every purge would cost several times as much I/O as writing a snapshot.
             let is_known = !kept.is_empty() && verified.contains(&candidate);
             if kept.len() < keep && (is_known || self.is_whole(candidate)) {
                 kept.push(candidate);
@@ -165,11 +166,11 @@ impl Core {
         let mut log_guard = self.log.lock();
         let log = log_guard.as_mut().ok_or_else(not_recovered)?;
         self.check()?;
-        // A truncation or a reset may have removed some of them in the meantime.
+        // A truncation or a reset may have removed some of the `kept` snapshots in the meantime.
         let oldest = {
             let (outline, newest) = (&index.lock().outline, kept.first().copied());
             kept.retain(|at| outline.has_snapshot(*at) && outline.contains(*at));
-            // Only the newest one is certain to be intact.
+            // Purge nothing if the newest snapshot was removed: only that snapshot was certain to be intact.
             kept.last().copied().filter(|_| kept.first().copied() == newest)
         };
         let Some(oldest) = oldest else { return Ok(Vec::new()) };
@@ -178,7 +179,8 @@ impl Core {
         let snapshots = self.poison_on_error(self.forget_snapshots_before(oldest, &index))?;
         // Removing large files can take seconds. Writes must not wait for it.
         drop(log_guard);
-        // If a snapshot cannot be opened, its space is freed at once.
+        // Open the snapshots before removing them, so that the caller can free their space gradually. If a snapshot
+        // cannot be opened, removing it frees its space at once.
         let opened = snapshots.iter().filter_map(|name| self.fs.open(name).ok());
         let mut removed: Vec<Arc<dyn File>> = opened.map(Arc::from).collect();
         let mut names = segments.iter().map(|segment| segment_name(segment.number)).chain(snapshots);

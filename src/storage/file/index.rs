@@ -14,7 +14,7 @@ const INDEX_INTERVAL: u64 = 64 << 10;
 /// How many bytes are read at a time.
 const PIECE_LEN: usize = 256 << 10;
 
-/// What the log contains, and where. Readers share it with the writer.
+/// The zxids in the log, and their positions in the segments. Readers share the index with the writer.
 pub(super) struct Index {
     pub(super) outline: Outline,
     /// In order; never empty. The last one is written to.
@@ -73,7 +73,8 @@ impl Segment {
         SegmentRange { number: self.number, file: self.file.clone(), from, end: self.end }
     }
 
-    /// Returns the offset of a record at or before the one that follows `zxid`.
+    /// Returns the offset at which to start scanning for the record after `zxid`. It is the offset of that record or of
+    /// an earlier one.
     fn offset_before(&self, zxid: Zxid) -> u64 {
         let count = self.sparse_index.partition_point(|(at, _)| *at <= zxid);
         let entry = count.checked_sub(1).and_then(|index| self.sparse_index.get(index));
@@ -120,7 +121,7 @@ impl Index {
         Err(cursor.damage("the last record to keep is missing"))
     }
 
-    /// Returns what to read to get the entries after `after`.
+    /// Returns the ranges of segments that must be read to get the entries after `after`.
     pub(super) fn ranges(&self, after: Zxid) -> Vec<SegmentRange> {
         let segments = self.segments.iter().skip(self.segment_index_of_next(after));
         segments.map(|segment| segment.range(segment.offset_before(after))).collect()

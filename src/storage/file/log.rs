@@ -22,13 +22,13 @@ static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 const LARGE_BATCH: usize = 64 << 10;
 /// The capacity that the buffer keeps after a larger batch, in bytes.
 const BUFFER_KEPT: usize = 4 << 20;
-/// The log leaves the page cache in pieces of this length, in bytes.
+/// The log is evicted from the page cache in pieces of this length, in bytes.
 const EVICTED_AT_ONCE: u64 = 4 << 20;
 
 /// Writes the log and the control record. There is only one writer.
 ///
-/// It must not be used after any of its calls failed: nobody knows then what reached the disk, and a repeated sync
-/// would not show it.
+/// It must not be used after any of its calls failed: it is then unknown which data reached the disk, and a repeated
+/// sync could succeed although data was lost.
 pub(super) struct Log {
     pub(super) fs: Arc<dyn FileSystem>,
     pub(super) options: FileStorageOptions,
@@ -39,7 +39,8 @@ pub(super) struct Log {
     pub(super) active: ActiveSegment,
     pub(super) tip: Zxid,
     pub(super) next_number: u64,
-    /// Everything up to this zxid is committed. Every log record and the control record contain it.
+    /// Everything up to this zxid is committed. Each log record and control record stores the value that this field had
+    /// when the record was written.
     pub(super) committed: Zxid,
     /// Whether a record on disk contains `committed`.
     pub(super) is_commit_saved: bool,

@@ -12,9 +12,9 @@
 //! | `reserve` | takes up space that the log can use when the disk is full |
 //! | `lock` | locked while the storage is open |
 //!
-//! A batch needs one write and one sync of the log, and one of `control` if it changes an epoch. All data is checked
-//! by checksum when it is read. Files are not mapped into memory, and their contents are not kept there. On Linux, logs
-//! and snapshots leave the page cache soon after they are written.
+//! A batch needs one write and one sync of the log, and one of `control` if it changes an epoch. All data is checked by
+//! checksum when it is read. Files are not mapped into memory, and the storage does not cache their contents. On Linux,
+//! logs and snapshots are evicted from the page cache soon after they are written.
 
 mod control;
 mod core;
@@ -57,7 +57,7 @@ pub(crate) use scan::complete_records;
 /// calls, which is what a simulator needs. An operation is completed even if its future is dropped.
 ///
 /// Dropping the storage never blocks, even if the disk hangs. The directory is unlocked when the last operation has
-/// finished. If [`close`](Storage::close) was awaited before, that is at once.
+/// finished. If [`close`](Storage::close) was awaited before, dropping unlocks the directory at once.
 pub struct FileStorage {
     core: Arc<Core>,
     pace: Arc<Pace>,
@@ -193,7 +193,8 @@ impl Storage for FileStorage {
                 // fails, the storage is poisoned, and the next call returns the reason.
                 let (core, pace, hurry) = (self.core.clone(), self.pace.clone(), self.pace.hurry());
                 let purge = move || {
-                    // Only an earlier purge has to hurry.
+                    // The guard made earlier purges skip their pauses while this one was queued. Drop it now, so that
+                    // this purge frees space at the normal pace.
                     drop(hurry);
                     drop(core.purge(zxid, Some(&pace)));
                 };
@@ -247,7 +248,8 @@ impl Drop for FileStorage {
     fn drop(&mut self) {
         self.core.cancel_purges();
         if let Some(threads) = &self.threads {
-            // Hurry until a running purge has ended and unlocked the directory. An error means that its thread has ended.
+            // A running purge keeps the directory locked, so make it skip its pauses: the guard lives until the purge
+            // thread reaches this job. An error means that the thread has already ended.
             let hurry = self.pace.hurry();
             let _ = threads.post(Worker::Purges, Box::new(move || drop(hurry)));
         }

@@ -23,7 +23,7 @@ pub struct FileStorageOptions {
     /// How many snapshots a purge keeps at or before its zxid, at least 1. The log after the oldest of them is kept too. A
     /// purge verifies the newest of them, and each older one only once.
     ///
-    /// A server purges up to its second newest snapshot, so its directory contains one more.
+    /// A server purges up to its second newest snapshot, so its directory contains one snapshot more than this number.
     pub snapshots_kept: usize,
 }
 

@@ -194,8 +194,8 @@ impl Recovery<'_> {
         }
     }
 
-    /// Returns what is known without a control record. The accepted epoch is derived from the log later; the current
-    /// one is lost.
+    /// Returns a replacement for a lost control record. The accepted epoch is derived from the log later; the current
+    /// epoch is lost.
     fn rebuild_control(&self, files: &Files) -> Control {
         Control {
             first_segment: files.segments.first().copied().unwrap_or_default(),
@@ -218,7 +218,7 @@ impl Recovery<'_> {
         }
     }
 
-    /// Returns whether the directory is empty, apart from what an interrupted first start leaves.
+    /// Returns whether the directory is empty, apart from files left by an interrupted first start.
     fn holds_nothing(&self, files: &Files) -> Result<bool, StorageError> {
         if !files.snapshots.is_empty() {
             return Ok(false);
@@ -278,7 +278,8 @@ impl Recovery<'_> {
         if survey.outline.newest_snapshot() == snapshots.last().copied() {
             return Ok(survey);
         }
-        // The newest one does not belong to this log, so an older one may be needed.
+        // The newest snapshot does not belong to this log. The server may have to start from an older one, so verify
+        // all of them.
         let verified = self.sound_snapshots(files, usize::MAX)?;
         if verified == snapshots { Ok(survey) } else { with(&verified) }
     }
@@ -387,8 +388,8 @@ impl Recovery<'_> {
             control.truncating = None;
             survey.segments = vec![created];
         } else if survey.cut && control.maybe_lost.is_some() {
-            // The removed entries may have been acknowledged. If the power fails now, the next recovery must still
-            // know that.
+            // The entries that are about to be removed may have been acknowledged. Record the truncation first, so that
+            // the next recovery still reports the possible loss if the power fails now.
             control.truncating = Some(tip);
         }
         control_file.persist().map_err(&writing)?;

@@ -11,7 +11,8 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::storage::fs::File;
 
-/// How many bytes are freed in one step, in addition to those that were written since the last one.
+/// How many bytes are freed in one step, at least. A step also frees as many bytes as the storage has written since the
+/// previous step.
 const STEP_LEN: u64 = 1 << 20;
 
 /// The pause between two steps.
@@ -41,7 +42,7 @@ impl Pace {
         self.state.lock().written += len as u64;
     }
 
-    /// Ends all pauses until the returned guard is dropped.
+    /// Ends the current pause, and skips all further pauses until the returned guard is dropped.
     pub(super) fn hurry(self: &Arc<Self>) -> Hurry {
         self.state.lock().waiting += 1;
         self.hurried.notify_all();
@@ -63,7 +64,8 @@ impl Pace {
         Ok(())
     }
 
-    /// Waits for the next step. Returns how many bytes were written since the last one, or `None` in a hurry.
+    /// Waits for the next step. Returns how many bytes were written since the previous step. Returns `None` as soon as
+    /// a `Hurry` guard exists.
     fn pause(&self) -> Option<u64> {
         let mut state = self.state.lock();
         self.hurried.wait_while_for(&mut state, |state| state.waiting == 0, PAUSE);
@@ -83,7 +85,7 @@ mod tests {
     use super::*;
     use crate::storage::fs::{FileSystem as _, OsFileSystem};
 
-    /// Returns two separate handles of a removed file whose length is three steps.
+    /// Returns two separate handles of a removed file that takes three steps to free.
     fn removed_file(name: &str) -> (Arc<dyn File>, Box<dyn File>) {
         let files = OsFileSystem::new(std::env::temp_dir()).unwrap();
         let name = format!("quorate-{name}-{}", std::process::id());

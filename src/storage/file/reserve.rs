@@ -11,7 +11,7 @@ use crate::storage::fs::{DirLock, File, FileSystem};
 /// The name of the file that takes up the reserved space.
 pub(super) const RESERVE: &str = "reserve";
 
-/// How many bytes are written to it at a time.
+/// How many bytes are written to the reserve file at a time.
 const PIECE_LEN: usize = 256 << 10;
 
 /// A file system on which the log can use reserved space when the disk is full.

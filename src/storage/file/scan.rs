@@ -96,7 +96,7 @@ impl SegmentReader {
     /// sectors. So a record with a sector of zeros was torn by a power cut. Its sync never finished, so it was never
     /// acknowledged. A record that ends in zeros also counts as torn, in case a disk writes only part of a sector.
     ///
-    /// There is one exception. Each record contains how much of the segment was durable when it was written. If a later
+    /// There is one exception. Each record stores how much of the segment was durable when it was written. If a later
     /// record shows that the damaged bytes were durable, the damage is not a torn write.
     pub(super) fn classify_tail(&mut self, seed: u32, at: u64, head: Option<Head>) -> io::Result<Tail> {
         let (len, any_sector) =

@@ -81,7 +81,8 @@ impl SegmentHeader {
     }
 }
 
-/// Returns the value that a segment's checksums start with. So records of another segment are not valid in it.
+/// Returns the initial value of a segment's checksums. It differs between segments, so a record is valid only in the
+/// segment that it was written to.
 pub(super) fn segment_seed(cluster: ClusterId, server: ServerId, number: u64) -> u32 {
     let seed = crc32c(&cluster.number().to_be_bytes());
     let seed = crc32c_append(seed, &server.number().to_be_bytes());

@@ -21,10 +21,10 @@ const BLOCK: usize = 64 << 10;
 /// How many bytes are written between two syncs. A single sync of a large snapshot would delay those of the log.
 const SYNC_DISTANCE: u64 = 1 << 20;
 const SUM_LEN: usize = 4;
-/// The offset in the trailer of the checksum of all blocks.
+/// The offset, within the trailer, of the checksum that covers all blocks.
 const SUM_AT: u64 = 44;
 
-/// The server and the zxid of a snapshot. Every checksum of the file starts with them.
+/// The server and the zxid of a snapshot. Every checksum in the file is seeded with these values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct SnapshotIdentity {
     pub(super) cluster: ClusterId,
@@ -142,8 +142,8 @@ impl SnapshotReader {
         self.verify_blocks(|_| true)
     }
 
-    /// Like [`verify`](Self::verify), but evicts the file from the page cache as it goes. Stops and returns `false` as soon as
-    /// `is_wanted` does.
+    /// Like [`verify`](Self::verify), but evicts the file from the page cache as it goes. If `is_wanted` returns
+    /// `false`, stops and returns `false`.
     pub(super) fn verify_while(&self, is_wanted: impl Fn() -> bool) -> io::Result<bool> {
         self.verify_blocks(|offset| {
             if offset.is_multiple_of(SYNC_DISTANCE) {
@@ -153,7 +153,8 @@ impl SnapshotReader {
         })
     }
 
-    /// Calls `may_read` before each block, with its offset in the snapshot.
+    /// Returns whether all checksums match. Calls `may_read` with the offset of each block before reading the block,
+    /// and gives up if the call returns `false`.
     fn verify_blocks(&self, may_read: impl Fn(u64) -> bool) -> io::Result<bool> {
         let mut chain = self.identity.seed();
         let mut buffer = Vec::new();
@@ -255,7 +256,7 @@ pub(super) fn received_name(zxid: Zxid) -> String {
     format!("{}{RECEIVED}", snapshot_name(zxid))
 }
 
-/// Returns the zxid of the snapshot from a leader whose file has this name.
+/// Parses the file name of a snapshot that a leader sent, and returns the snapshot's zxid.
 pub(super) fn received_zxid(name: &str) -> Option<Zxid> {
     snapshot_zxid(name.strip_suffix(RECEIVED)?)
 }

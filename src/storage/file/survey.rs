@@ -33,8 +33,8 @@ pub(super) struct Survey {
     committed: Zxid,
     /// The checksum of the last record.
     pub(super) chain: u32,
-    /// The offset in the last segment from which on the data may not be durable. The header of the last record shows
-    /// that everything before this offset was synced.
+    /// The offset in the last segment after which the data may not be durable. The header of the last record shows that
+    /// everything before this offset was synced.
     pub(super) unproved: u64,
     /// Whether there is data after the end that must be removed.
     pub(super) cut: bool,
@@ -75,7 +75,8 @@ pub(super) fn survey(
         let name = segment_name(*number);
         let to_error = io_error(|| format!("reading {}", fs.display(&name)));
         let file: Arc<dyn File> = fs.open(&name).map_err(&to_error)?.into();
-        // The disk loads the next segment while this one is checked. If it cannot be opened, the next iteration fails.
+        // The disk loads the next segment while this one is checked. If the next segment cannot be opened, the next
+        // iteration reports the error.
         if let Some(Ok(next)) = numbers.get(index + 1).map(|next| fs.open(&segment_name(*next))) {
             next.prefetch();
         }

@@ -15,8 +15,8 @@ use crate::types::VersionRange;
 
 /// The versions that this program reads.
 pub(super) const READABLE: VersionRange = VersionRange::new(3, 3);
-/// The version that it writes. The previous release reads it as well, so that a server can always go back to that
-/// release.
+/// The version that this program writes. The previous release reads it as well, so that a server can always go back to
+/// that release.
 const WRITTEN: u8 = 3;
 
 /// The length of these first bytes.

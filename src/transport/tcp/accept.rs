@@ -71,7 +71,7 @@ impl Acceptor {
                     match done {
                         Ok(Ok(connection)) => start_reader(&self.shared, connection),
                         Ok(Err(rejected)) => self.log_rejected(rejected),
-                        // It was aborted to make room for a newer one.
+                        // The handshake was aborted to make room for a newer one.
                         Err(_) => {}
                     }
                 }
@@ -124,11 +124,12 @@ fn start_reader(shared: &Arc<Shared>, PeerConnection { from, lane, stream }: Pee
         let inbound = shared.gone_peers.accepted(from);
         Task(tokio::spawn(async move {
             if let Some(mut older) = older {
-                // Receive the rest of the older connection first. The wait is limited: that connection may be broken unnoticed.
+                // Receive the remaining frames of the older connection first. The wait has a timeout, because that
+                // connection may have broken without an error.
                 drop(timeout(shared.limits.ping, &mut older.0).await);
             }
             let error = receive(&shared, from, lane, stream).await;
-            // All its frames are in the inbox now, so the peer may be reported as gone.
+            // All frames of this connection are in the inbox now, so the peer may be reported as gone.
             drop(inbound);
             tracing::debug!(server = %shared.server, peer = %from, ?lane, %error, "a connection ended");
         }))

@@ -29,7 +29,8 @@ pub(super) struct Dialler {
     outbox: Arc<Outbox>,
     peer: ServerId,
     lane: Lane,
-    /// The peer's address. It is marked as changed when the connection should be opened again, and closed when the peer is removed.
+    /// The peer's address. The channel is marked as changed when the connection should be opened again, and closed when
+    /// the peer is removed.
     address: watch::Receiver<String>,
     /// The last successful connection: the peer's address, and what it was resolved to.
     last_address: Option<(String, SocketAddr)>,
@@ -143,7 +144,8 @@ impl Dialler {
     async fn connect_again(&mut self) -> Option<Box<dyn Stream>> {
         let retry = self.shared.limits.retry_max;
         if self.address.changed().await.is_err() {
-            // The frames that were sent before should still arrive: one of them notifies the peer that it was removed.
+            // The peer was removed. Keep the connection open for a while, so that the queued frames still arrive: one
+            // of them notifies the peer that it was removed.
             sleep(retry).await;
             return None;
         }

@@ -34,7 +34,7 @@ pub enum TransportError {
     /// The certificates or the key for TLS cannot be used.
     #[error("{what} cannot be used: {reason}")]
     Tls {
-        /// Which of them.
+        /// The part of the TLS setup that cannot be used.
         what: &'static str,
         /// The cause.
         reason: String,
@@ -42,9 +42,9 @@ pub enum TransportError {
     /// The peers would not accept the certificate of this server.
     #[error("the certificate of this server must be for `{expected}`, without a wildcard: {reason}")]
     OwnCertificate {
-        /// The name that it must have.
+        /// The name that the certificate must have.
         expected: String,
-        /// What is wrong with it.
+        /// Why the certificate would be refused.
         reason: String,
     },
     /// A transport without TLS has no certificates that could be replaced.

@@ -6,7 +6,7 @@ use tokio::sync::Notify;
 
 use crate::types::ServerId;
 
-/// Finds out from the connections which peers' processes have ended.
+/// Detects that a peer's process has ended, based on the state of the connections to and from the peer.
 ///
 /// When a process ends, the operating system closes all its connections and refuses new ones. Neither alone is proof: the network
 /// can break a connection, and a server refuses connections until it listens. So a peer is gone when it was connected before, the
@@ -20,17 +20,17 @@ pub(super) struct GonePeers {
 
 #[derive(Default, Debug)]
 struct Presence {
-    /// How many of its connections to this server are open.
+    /// How many of the peer's connections to this server are open.
     inbound: usize,
-    /// Whether it was connected since it was last found gone.
+    /// Whether the peer has been connected since it was last detected as gone.
     was_connected: bool,
-    /// Whether it refused the latest connection from this server.
+    /// Whether the peer refused the latest connection from this server.
     refused: bool,
-    /// Whether it is gone and [`GonePeers::next`] has not returned it yet.
+    /// Whether the peer is gone and [`GonePeers::next`] has not returned it yet.
     unreported: bool,
 }
 
-/// Counts as an open connection from a peer until it is dropped.
+/// A guard for a connection from a peer. The connection counts as open until the guard is dropped.
 #[derive(Debug)]
 pub(super) struct InboundConnection {
     gone_peers: Arc<GonePeers>,

@@ -40,7 +40,7 @@ impl Greeting {
         Some(VersionRange::new(versions.get_u16(), versions.get_u16()))
     }
 
-    /// Encodes the answer to `other`, the versions of the side that connects.
+    /// Encodes the answer to a greeting. `other` is the range of versions that the connecting side supports.
     pub(crate) fn encode_answer(self, other: VersionRange, code: u8) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(ANSWER_LEN);
         bytes.put_slice(&self.magic);

@@ -186,7 +186,7 @@ impl TcpTransport {
         self.shared.inbox.close();
         self.acceptor.0.abort();
         self.shared.peers.close();
-        // The tasks end only when the runtime polls them again. This frees the port now.
+        // The tasks end only when the runtime polls them again. Dropping the listener here frees the port at once.
         drop(self.shared.listener.lock().take());
     }
 
@@ -218,7 +218,8 @@ impl Transport for TcpTransport {
     /// Drops the frame if `to` is not a peer, or if it is not exactly one frame of [`codec`].
     fn send(&self, to: ServerId, lane: Lane, frame: Bytes) {
         let Some(outbox) = self.shared.peers.outbox(to, lane) else { return };
-        // The peer would close the connection on anything else, and valid frames would be lost with it.
+        // If the data is not exactly one frame, the peer would close the connection, and valid frames in transit would
+        // be lost.
         if codec::frame_len(&frame) != Ok(frame.len()) {
             outbox.count_dropped();
             tracing::warn!(peer = %to, ?lane, len = frame.len(), "dropped data that is not one frame");

@@ -15,8 +15,9 @@ const BATCH: QueueLimit = QueueLimit { frames: 1024, bytes: 256 << 10 };
 
 /// The frames that wait to be sent to one peer in one lane, and the status of the connection.
 ///
-/// When it is full, the urgent lane drops its oldest frame, because a newer vote or heartbeat replaces the older one. The bulk lane
-/// drops the new frame, because there the frames after a gap are useless.
+/// When it is full, the urgent lane drops its oldest frame, because a newer vote or heartbeat replaces the older one.
+/// The bulk lane drops the new frame, because dropping an older one would leave a gap, and bulk frames after a gap are
+/// useless.
 #[derive(Debug)]
 pub(super) struct Outbox {
     lane: Lane,
@@ -102,7 +103,8 @@ impl Outbox {
         self.state.lock().connected
     }
 
-    /// Clears the last error. Called after a connection that lasted, so that the next error is logged again.
+    /// Clears the last error. Called after a connection that stayed open for a while, so that the next error is logged
+    /// again.
     pub(super) fn clear_error(&self) {
         self.state.lock().error = None;
     }

@@ -51,7 +51,7 @@ impl Drop for Task {
 /// A task that receives on a connection.
 struct Reader {
     task: Task,
-    /// The task of the connection that this one replaces. It has to end first.
+    /// The task of the connection that this one replaces. The older task has to end before this one starts to receive.
     older: Option<AbortHandle>,
 }
 
@@ -122,7 +122,7 @@ impl Peers {
             let task = reader.take().filter(|reader| !is_waiting(reader)).map(|reader| reader.task);
             let older = task.as_ref().map(|task| task.0.abort_handle());
             *reader = Some(Reader { task: start(task), older });
-            // If the peer can reach this server, the way back most likely works too.
+            // If the peer can reach this server, this server can most likely reach the peer too.
             links.urgent.outbox.set_reachable();
             links.bulk.outbox.set_reachable();
         }

@@ -500,7 +500,7 @@ fn child_pages_continue_where_the_previous_one_ended() {
     let mut seen = Vec::new();
     let (first, next) = page(&leader, None);
     seen.extend(first);
-    // The next page is correct although a child of the first page, and the last one on it, are deleted.
+    // The next page is correct although two children of the first page are deleted, including its last child.
     leader.write(&delete(&format!("/p/{}", names[3]))).unwrap();
     leader.write(&delete(&format!("/p/{}", names[9]))).unwrap();
     leader.create("/p/new");
@@ -703,7 +703,8 @@ fn deep_tree_is_read_saved_and_dropped_without_recursion() {
         let new = NewNode { name: "d", data: None, kind: Kind::Persistent, zxid: zxid(1), time: leader.time };
         at = leader.tree.insert(at, new, &Acl::open()).unwrap();
     }
-    // Counting each new node up to the root would take long. A restore counts them all at once.
+    // Adding each new node to the usage of all its ancestors would take long. A restore computes the usage of all nodes
+    // in one pass.
     let digest = leader.tree.digest();
     leader.tree = restore(&snapshot(&mut leader.tree, 1 << 16));
     assert_eq!(leader.read(&Read::CountDescendants { path: "/d".into() }), Ok(ReadResult::Count(49_999)));

@@ -107,7 +107,7 @@ fn children_that_come_before_their_parents_are_restored() {
     for path in fillers {
         leader.write(&delete(path)).unwrap();
     }
-    // These take the vacant slots, the last one first.
+    // The new nodes reuse the vacant slots, starting with the slot that was freed last.
     leader.write(&create("/a", CreateMode::CONTAINER)).unwrap();
     for path in ["/a/b", "/a/b/c", "/a/b/d"] {
         leader.create(path);

@@ -54,7 +54,7 @@ impl Leader {
         }
     }
 
-    /// Processes some requests of each learner, once per step, so that other work gets its turn.
+    /// Processes some requests of each learner, once per step, so that requests do not starve other work.
     pub(in super::super) fn process_requests(&mut self, core: &mut Core) {
         if self.holds_requests || !self.is_established() || self.requests_processed_at >= Some(core.now) {
             return;
@@ -66,7 +66,7 @@ impl Leader {
     }
 
     /// Returns whether requests must come before further deliveries. A leader that is busy with its own clients always
-    /// has entries to deliver.
+    /// has entries to deliver, and would otherwise never process the requests of learners.
     pub(in super::super) fn has_overdue_requests(&self, core: &Core) -> bool {
         self.requests_processed_at.is_some_and(|last| last + MAX_REQUEST_PAUSE <= core.now)
             && self.requests_due(core).is_some()
@@ -161,8 +161,8 @@ impl Leader {
         }
     }
 
-    /// Returns whether a synced follower lags, or a returning one still lacks entries that were not sent to it. The disk of
-    /// the returning one may be too slow to ever catch up, so it counts only until the init timeout.
+    /// Returns whether a synced follower lags, or a rejoining follower has not been sent all entries yet. The disk of a
+    /// rejoining follower may be too slow to ever catch up, so that follower is ignored after the init timeout.
     pub(in super::super) fn has_follower_behind(&self, core: &Core) -> bool {
         let is_behind = |learner: &LearnerLink| match learner.behind_since {
             Some(since) => core.now < since + core.timeouts().init,
@@ -285,10 +285,10 @@ impl Leader {
     /// Returns the last heartbeat that was answered by a quorum of servers that have lost no data.
     ///
     /// A server that lost its disk may have forgotten that it promised a newer epoch, or belonged to that epoch's
-    /// quorum. It must not help an older leader to form a competing quorum. So it counts only after a quorum of intact
-    /// servers has answered this leader. Their answers show that no newer epoch had a quorum: any two quorums share a
-    /// server, and all of these servers still followed this leader. (Viewstamped Replication requires the same for a
-    /// recovering replica.)
+    /// quorum. It must not help an older leader to form a competing quorum. So it counts towards a quorum only after a
+    /// quorum of intact servers has answered this leader. Their answers show that no newer epoch had a quorum: any two
+    /// quorums share a server, and all of these servers still followed this leader. (Viewstamped Replication requires
+    /// the same for a recovering replica.)
     pub(super) fn confirmed_round(&self, core: &Core) -> Option<u64> {
         self.quorum.largest_reached(|server| {
             if server == core.config.server {

@@ -10,8 +10,8 @@ use super::super::output::StepDownReason;
 use super::learner_link::{LearnerLink, SyncPhase};
 use super::{Leader, LeaderStage};
 
-/// How far the promised epoch of a learner may be ahead of the leader's. Each election raises it by little, so a larger
-/// jump is an error, and accepting it could exhaust the epochs.
+/// How far the promised epoch of a learner may be ahead of the leader's. Each election raises the epoch only slightly,
+/// so a larger jump is an error, and accepting it could exhaust the epochs.
 const MAX_EPOCH_JUMP: u32 = 1 << 24;
 
 impl Leader {
@@ -48,7 +48,7 @@ impl Leader {
         }
         // Decide whether to accept the learner's disk id. If no id is recorded for the server, accept it unless the
         // server is a voter that may have lost data. For a server that does not vote yet, lost data does not matter:
-        // none of its acknowledgements has counted.
+        // none of its acknowledgements has counted towards a commit.
         let is_known = match core.membership.disks.get(&from) {
             Some(known) if known.disk == join.disk => true,
             // Another disk id is recorded. An earlier leader may have synchronised the new data, and then lost its
@@ -150,8 +150,8 @@ impl Leader {
         }
     }
 
-    /// Gives up the epoch if a quorum has answered, but some of these servers had promised the epoch to another attempt.
-    /// The next attempt uses a later epoch.
+    /// Gives up the epoch if a quorum has answered, but some of these servers had promised the epoch to another bid.
+    /// The next bid uses a later epoch.
     pub(super) fn check_promises(&self, core: &Core) -> Result<(), StepDownReason> {
         let has_answered = |learner: &LearnerLink| learner.counts_for_quorum && learner.has_reported();
         let is_stuck = matches!(self.stage, LeaderStage::Gathering { .. })

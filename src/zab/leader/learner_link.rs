@@ -21,7 +21,8 @@ pub(super) struct LearnerLink {
     pub(super) link: LinkEnd,
     /// Receives committed entries only.
     pub(super) observer: bool,
-    /// Whether its promise and its acknowledgements count, provided that it has a vote. An observer's never do.
+    /// Whether its promise and its acknowledgements count towards a quorum, provided that it has a vote. An observer's
+    /// never do.
     pub(super) counts_for_quorum: bool,
     /// The ensemble and the voters that it knows.
     pub(super) membership: Membership,
@@ -31,8 +32,8 @@ pub(super) struct LearnerLink {
     pub(super) disk: DiskId,
     /// Whether the ensemble accepts `disk` as this server's data. Until it does, the learner does not count for a quorum.
     pub(super) is_disk_known: bool,
-    /// Whether it may have lost acknowledged data. If so, it counts once it is synced with the established leader, and
-    /// the ensemble knows its disk.
+    /// Whether it may have lost acknowledged data. If so, it counts towards a quorum only once it is synced with the
+    /// established leader and `is_disk_known` is set.
     pub(super) may_have_lost_data: bool,
     /// The number of the last heartbeat before the learner joined. Set only if the learner may have lost its promise.
     /// NEWLEADER then waits until a quorum of other servers has answered a later heartbeat.
@@ -40,16 +41,16 @@ pub(super) struct LearnerLink {
     pub(super) needs_snapshot: bool,
     /// The last entry of each epoch of the history that it reported.
     pub(super) lineage: Lineage,
-    /// How long it waits for others.
+    /// The timeouts that the learner reported.
     pub(super) timeouts: Timeouts,
     /// The largest epoch that it had promised when it joined.
     pub(super) accepted: Epoch,
     pub(super) phase: SyncPhase,
-    /// Whether it promised the epoch to this bid.
+    /// Whether the learner promised the epoch to this bid.
     pub(super) promised: bool,
     /// When its last message arrived.
     pub(super) heard: Time,
-    /// When it last made progress with what was sent to it, or was sent something while it was idle.
+    /// When the learner last made progress with the data in flight, or when data was sent to it while it was idle.
     pub(super) progress: Time,
     /// The last entry that it acknowledged as durable.
     pub(super) acked: Zxid,
@@ -175,7 +176,8 @@ impl LearnerLink {
         !matches!(self.phase, SyncPhase::Joined | SyncPhase::Informed)
     }
 
-    /// Returns whether the learner counts, and durably has the epoch and the history that the epoch started with.
+    /// Returns whether the learner counts towards a quorum, and has durably stored the epoch and the history that the
+    /// epoch started with.
     pub(super) const fn holds_epoch(&self) -> bool {
         self.counts_for_quorum && self.acked_new_leader
     }
@@ -188,7 +190,8 @@ impl LearnerLink {
     /// Starts the next epoch on the same link.
     pub(super) fn start_next_epoch(&mut self) {
         self.phase = SyncPhase::Joined;
-        // The next epoch will be newer than anything that the learner has promised, so it counts again.
+        // The next epoch will be newer than anything that the learner has promised, so the learner counts towards a
+        // quorum again.
         self.counts_for_quorum = !self.observer && self.is_disk_known;
         self.may_have_lost_data = !self.observer && !self.is_disk_known;
         self.needs_snapshot = false;
@@ -213,7 +216,7 @@ impl LearnerLink {
         core.send(to, message);
     }
 
-    /// Notifies the learner that all entries up to `zxid` are committed, unless it knows that.
+    /// Notifies the learner that all entries up to `zxid` are committed, unless that commit point was already sent.
     pub(super) fn send_commit(&mut self, core: &mut Core, to: ServerId, zxid: Zxid) {
         if zxid > self.sent_commit {
             self.sent_commit = zxid;
@@ -256,7 +259,7 @@ impl LearnerLink {
         }
         self.waiting_bytes -= processed;
         self.processed += processed as u64;
-        // Report this before the next regular heartbeat, so that the learner does not stall.
+        // Report the processed bytes before the next regular heartbeat, so that the learner does not stall.
         if self.processed - self.reported >= REQUEST_WINDOW / 4 {
             self.ping(core, from, round);
         }
@@ -287,8 +290,8 @@ impl LearnerLink {
         self.in_flight_bytes < limit
     }
 
-    /// Returns whether the learner is synced, but has not acknowledged many committed entries. A
-    /// learner that makes no progress does not count, because slowing down would not help it.
+    /// Returns whether the learner is synced, but its acknowledgements are far behind the commit point. Returns `false`
+    /// for a learner that makes no progress, because slowing the leader down would not help it.
     pub(super) fn lags(&self, core: &Core) -> bool {
         let committed = core.history.committed();
         let acked = if self.acked.epoch() < committed.epoch() { 0 } else { self.acked.counter() };

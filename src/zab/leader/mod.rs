@@ -39,7 +39,7 @@ pub(super) struct Leader {
     /// servers are notified.
     completion: Option<Ticket>,
     learners: BTreeMap<ServerId, LearnerLink>,
-    /// When the last message of each synced voter arrived. Outlives its link.
+    /// When the last message of each synced voter arrived. An entry stays after the voter's link is dropped.
     voters_heard: BTreeMap<ServerId, Time>,
     /// When the bid last made progress: it entered a stage, or the synchronisation of a learner advanced.
     progress: Time,
@@ -56,7 +56,8 @@ pub(super) struct Leader {
     last_read_for: Option<ServerId>,
     /// Servers whose history is of a newer epoch, each with the number of the last heartbeat before its first attempt to join.
     newer_servers: BTreeMap<ServerId, u64>,
-    /// Whether an acknowledgement arrived, or a write of this server became durable, since commits were last counted.
+    /// Whether an acknowledgement arrived, or a write of this server became durable, since the commit point was last
+    /// computed.
     recount: bool,
     /// Whether requests of learners must wait.
     holds_requests: bool,
@@ -73,7 +74,8 @@ enum LeaderStage {
     Promising { epoch: Epoch, ticket: Ticket },
     /// The leader waits for a quorum to promise the epoch.
     Gathering { epoch: Epoch },
-    /// The leader synchronises learners and waits for a quorum of them. It counts itself once `ticket` is durable.
+    /// The leader synchronises learners and waits for a quorum of them. It counts itself towards that quorum once
+    /// `ticket` is durable.
     Synchronising { epoch: Epoch, ticket: Ticket },
     /// The epoch is established. The leader may propose.
     Established { epoch: Epoch },
@@ -352,7 +354,7 @@ impl Leader {
         let needs = self.learners.values().filter_map(|learner| match &learner.phase {
             SyncPhase::Snapshot(transfer) => Some(transfer.zxid),
             SyncPhase::Streaming(sent) => Some(*sent),
-            // The learner joins the next epoch and continues from there.
+            // The learner is joining the next epoch, and will continue after its last acknowledged entry.
             _ if learner.serves => Some(learner.acked),
             SyncPhase::Joined
             | SyncPhase::Informed

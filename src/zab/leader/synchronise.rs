@@ -1,5 +1,5 @@
 //! Synchronisation (ZAB paper, phase 2): each learner's history becomes a prefix of the leader's, then NEWLEADER
-//! announces the epoch. The leader is established once a quorum has both durably.
+//! announces the epoch. The leader is established once a quorum has durably stored both the history and the epoch.
 
 use crate::types::{Epoch, LogEntry, ServerId, SnapshotChunk, Zxid};
 
@@ -130,7 +130,8 @@ impl Leader {
         };
         learner.acked_new_leader = true;
         learner.record_acked(core.now, tip);
-        // The learner has recovered everything that it had lost. But it must not help to establish the leader.
+        // The learner has recovered everything that it had lost. But it must not help to establish the leader, so it
+        // counts towards a quorum only if the leader is already established.
         if learner.may_have_lost_data && learner.is_disk_known && established {
             (learner.counts_for_quorum, learner.may_have_lost_data) = (true, false);
         }

@@ -60,7 +60,7 @@ impl Leader {
         !waits
     }
 
-    /// Decides which voters the epoch starts with, and makes them durable before the epoch.
+    /// Decides which voters the epoch starts with, and persists them before the epoch itself is persisted.
     pub(super) fn choose_voters(&mut self, core: &mut Core, epoch: Epoch) {
         let own = &core.membership;
         let known = || {
@@ -86,8 +86,8 @@ impl Leader {
     }
 
     /// Records the disk ids of the connected voters. A voter with replaced data does not help to establish this epoch;
-    /// it counts only afterwards. By then a quorum of other servers has stored the new id. So every quorum that could
-    /// count the voter's old data includes a server that knows the new id.
+    /// it counts towards a quorum only afterwards. By then a quorum of other servers has stored the new id. So every
+    /// quorum that could count the voter's old data includes a server that knows the new id.
     fn record_disks(&mut self, core: &Core, epoch: Epoch, membership: &mut Membership) {
         let Membership { voters, previous, disks, .. } = membership;
         let votes =
@@ -114,7 +114,8 @@ impl Leader {
         }
     }
 
-    /// Starts the next epoch if a synced voter has data that is not recorded yet.
+    /// Starts the next epoch if the disk id of a synced voter is not recorded yet. Disk ids are recorded only when an
+    /// epoch starts.
     pub(super) fn admit_disks(&mut self, core: &mut Core) {
         let waits = |learner: &LearnerLink| learner.up_to_date && !learner.observer && !learner.is_disk_known;
         if self.is_established()

@@ -40,7 +40,7 @@ impl Learner {
                 self.phase = LearnerPhase::CatchingUp;
             }
             SyncMode::Snapshot(_) if self.synced || self.up_to_date.is_some() => {
-                // Its clients would never get replies for the entries that the snapshot skips.
+                // This server's clients would never get replies for the entries that the snapshot skips.
                 self.reset(core, "this server needs a snapshot, but cannot install one while it serves");
                 return Ok(());
             }

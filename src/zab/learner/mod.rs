@@ -182,7 +182,8 @@ impl Learner {
                 }
                 self.leader_timeouts = timeouts;
                 if self.phase == LearnerPhase::Joining {
-                    // The leader knows the link, and continues when it has a quorum.
+                    // The heartbeat shows that the leader has received the Join. The leader continues once it has a
+                    // quorum, so postpone the retry.
                     self.retry_at = core.now + self.timeouts(core).sync;
                 }
                 Ok(())
@@ -323,8 +324,8 @@ impl Learner {
         }
     }
 
-    /// Returns whether a reply, UPTODATE or an acknowledgement waited for the last delivered entry. It must be processed
-    /// before the next one.
+    /// Returns whether a reply, UPTODATE or an acknowledgement waited for the last delivered entry. If so, that message
+    /// must be processed before the next entry is delivered.
     pub(super) fn was_waiting_for_delivery(&self, core: &Core) -> bool {
         let reply = self.replies.front().map(|(barrier, _)| *barrier);
         let up_to_date = self.up_to_date.map(|(_, committed)| committed);
@@ -332,8 +333,9 @@ impl Learner {
             || self.may_acknowledge(core)
     }
 
-    /// Returns whether there are entries to acknowledge now. A learner that applies entries more slowly than they arrive
-    /// waits, so that the entries do not fill its memory. If it is a follower, the leader then also proposes less.
+    /// Returns whether there are entries to acknowledge now. If entries arrive faster than the learner applies them, it
+    /// delays its acknowledgements, so that the entries do not fill its memory. If it is a follower, the leader then
+    /// also proposes less.
     fn may_acknowledge(&self, core: &Core) -> bool {
         let (entries, bytes) = (core.history.deliverable_count(), core.history.undelivered_size());
         let is_full = entries > 0 && bytes > core.config.max_backlog();

@@ -191,8 +191,8 @@ impl Net {
         self.start(number);
     }
 
-    /// Simulates the loss of more data than ZAB tolerates: only the first `left` committed entries still count. Server
-    /// `number` keeps the rest, and its history is no longer compared with the others.
+    /// Simulates the loss of more data than ZAB tolerates: only the first `left` committed entries are still treated as
+    /// committed. Server `number` keeps the rest, and its history is no longer compared with the others.
     pub(super) fn fork_history(&mut self, number: u64, left: usize) {
         self.forked = Some(sid(number));
         self.ghost.committed.truncate(left);

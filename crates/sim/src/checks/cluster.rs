@@ -13,9 +13,9 @@ use super::history::History;
 #[derive(Clone, Copy, Debug, EnumDiscriminants)]
 #[strum_discriminants(name(ServerEventKind), derive(VariantArray))]
 pub(crate) enum ServerEvent<'a> {
-    /// The server opened its storage, which reported this.
+    /// The server opened its storage, and recovered this state from it.
     Recovered(&'a Recovered),
-    /// The server asked its storage to make this durable.
+    /// The server asked its storage to make this batch durable.
     Writing(&'a WriteBatch),
     /// The storage confirmed that the last batch is durable.
     Written,
@@ -48,14 +48,14 @@ pub(crate) enum ServerEvent<'a> {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ServerView {
     pub(crate) voting: bool,
-    /// What its storage has confirmed.
+    /// The history that the server's storage has confirmed as durable.
     pub(crate) durable: History,
-    /// What its storage was asked to hold, confirmed or not.
+    /// The history after all writes that the server has requested, confirmed or not.
     pub(crate) requested: History,
     pub(crate) pending: Option<WriteBatch>,
     /// `None` while the server is down.
     pub(crate) status: Option<Status>,
-    /// The zxid up to which its committed history was compared with the ghost.
+    /// The zxid up to which the server's committed history was compared with the `Ghost` sequence.
     pub(crate) compared: Zxid,
     /// Whether its disk may have lost durable data since the server was last synced.
     pub(crate) damaged: bool,
@@ -72,7 +72,7 @@ pub(crate) struct Cluster {
     pub(crate) established_epochs: BTreeSet<Epoch>,
     /// The last leader that was established.
     leader: Option<(Epoch, ServerId)>,
-    /// The quorums in force, according to the latest membership of that leader.
+    /// The quorums in force, according to the latest membership of `leader`.
     quorum: Option<Quorum>,
     /// Whether `quorum` is joint: it needs both the old and the new voters.
     is_joint: bool,
@@ -115,7 +115,8 @@ impl Cluster {
             ServerEvent::Written => {
                 if let Some(batch) = view.pending.take() {
                     view.durable.apply(&batch);
-                    // The server was synced with a leader, so what it had lost is there again.
+                    // A server writes its current epoch once it is synced with a leader. Then it has the lost data
+                    // again.
                     view.damaged &= !batch.ops.iter().any(|op| matches!(op, LogOp::CurrentEpoch(_)));
                 }
             }
@@ -166,7 +167,8 @@ impl Cluster {
         self.quorum.as_ref()
     }
 
-    /// Returns the quorums that `server` needs in order to lead, according to what its storage was asked to hold.
+    /// Returns the quorums that `server` needs in order to lead, according to the last membership that it asked its
+    /// storage to write.
     pub(crate) fn quorum_of(&self, server: ServerId) -> Option<Quorum> {
         self.servers.get(&server).and_then(|view| deciding_quorum(&view.requested.membership))
     }
@@ -182,8 +184,8 @@ impl Cluster {
         self.check_quorum(|server| self.servers.get(&server).is_some_and(holds))
     }
 
-    /// Like [`check_durable`](Self::check_durable), but with the voters that `leader` knows. A leader that was just
-    /// elected may already know that a change of the voters is complete.
+    /// Like [`check_durable`](Self::check_durable), but with the voters in the membership of `leader`. A leader that
+    /// was just elected may already know that a change of the voters is complete.
     ///
     /// # Errors
     ///
@@ -195,7 +197,7 @@ impl Cluster {
         })
     }
 
-    /// Checks that the servers for which `holds` is true are a quorum of the voters that decide.
+    /// Checks that the servers for which `holds` is true are a quorum of the current voters.
     ///
     /// # Errors
     ///
@@ -266,8 +268,8 @@ impl Ghost {
         self.committed.get(end.checked_sub(1)?)
     }
 
-    /// Compares the entries of `history` after `after` and up to `upto`, which are committed, with the sequence, and
-    /// appends those that are new. Returns the zxid of the last entry.
+    /// Compares the entries of `history` in the range `(after, upto]` with the ghost sequence, and appends the new ones
+    /// to the sequence. All entries in the range must be committed. Returns the zxid of the last entry.
     ///
     /// # Errors
     ///

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use quorate::types::{Epoch, LogEntry, LogOp, Membership, Recovered, WriteBatch, Zxid};
 
-/// What a server's storage holds, derived from what it was asked to do.
+/// The contents of a server's storage, derived from the writes that the server requested.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct History {
     pub(crate) accepted: Epoch,
@@ -104,7 +104,8 @@ impl History {
         (!empty).then(|| self.entries.range(bounds)).into_iter().flatten().map(|(zxid, bytes)| (*zxid, bytes))
     }
 
-    /// Returns whether `recovered` is this history: its epochs, its last entry, and every entry that it shows.
+    /// Returns whether `recovered` has the same epochs, membership and last zxid as this history, and the same entries
+    /// after the recovered snapshot.
     pub(crate) fn matches(&self, recovered: &Recovered) -> bool {
         let base = recovered.snapshot.unwrap_or(Zxid::ZERO);
         self.accepted == recovered.accepted_epoch

@@ -19,7 +19,7 @@ use crate::checks::Checker;
 /// (ZooKeeper: a new leader gives every session a full timeout again, and only the leader expires sessions.)
 #[derive(Clone)]
 pub(crate) struct Leases {
-    /// A longer gap between two calls of a leader is a stall.
+    /// If a leader does not run for longer than this duration, the gap is a stall.
     stall_guard: Duration,
     /// A stall is excused if the excused stalls before it add up to at most this duration.
     patience: Duration,
@@ -40,9 +40,10 @@ struct Leadership {
     clients: BTreeMap<ClientId, SessionId>,
     /// When the session's own client was last heard from.
     heard: BTreeMap<SessionId, Time>,
-    /// When another server last reported the session, on a link that the leader keeps.
+    /// When another server last reported the session as active, in a report that the leader accepted.
     reported: BTreeMap<SessionId, Time>,
-    /// The reports of other servers in this turn. The leader may still reject them.
+    /// The session reports that other servers sent during the current turn of this server's event loop. The leader may
+    /// still reject them.
     unconfirmed: Vec<(ServerId, SessionId, Time)>,
 }
 
@@ -105,7 +106,7 @@ impl Leases {
             }
             Output::Closed { client, .. } => drop(leadership.clients.remove(client)),
             Output::Send { to, message: Message::Zab(message), .. } => leadership.send(*to, &message.body),
-            // When a leader begins its next epoch, its sessions continue as they are.
+            // Keep an earlier start time: a leader that begins its next epoch does not restart the session timeouts.
             Output::Event(PeerEvent::Serving { .. }) => {
                 leadership.began.get_or_insert(now);
             }
@@ -122,8 +123,8 @@ impl Leases {
         }
     }
 
-    /// Ends a turn of the server. From now on, the session reports in `unconfirmed` count as accepted, because the
-    /// server did not reject their senders in this turn.
+    /// Handles the end of a turn of the server's event loop. From now on, the session reports in `unconfirmed` count as
+    /// accepted, because the server did not reject their senders in this turn.
     pub(crate) fn turn(&self, server: ServerId, now: Time) {
         let mut state = self.state.lock();
         let leadership = state.servers.entry(server).or_default();

@@ -12,7 +12,7 @@ const OTHER: ServerId = ServerId::new(2);
 /// Longer than any stall of these leaders.
 const PATIENT: Duration = Duration::from_secs(60);
 
-/// A server that leads since 1 s. Its client has session 7 with a timeout of 2 s.
+/// A server that became leader at the time 1 s. Its client has session 7 with a timeout of 2 s.
 struct Leader {
     leases: Leases,
     checker: Checker,

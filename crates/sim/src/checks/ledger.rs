@@ -15,7 +15,8 @@ use quorate::types::{ServerId, Time};
 
 use crate::{Failure, World};
 
-/// Writes that create nodes with unique names, which are never deleted. A clone is another handle.
+/// A record of acknowledged writes. Each write creates a node that has a unique name and is never deleted. A clone is
+/// another handle.
 #[derive(Clone, Default)]
 pub(crate) struct Ledger(Arc<Mutex<State>>);
 
@@ -25,7 +26,7 @@ struct State {
     acknowledged: BTreeSet<u32>,
     /// The acknowledged writes that were on a disk at the last check.
     on_disks: BTreeSet<u32>,
-    /// The files of removed entries that servers have named in their messages.
+    /// The files in which servers saved entries that they removed from their logs, as reported to the operator.
     reported: BTreeSet<String>,
     /// The first failure.
     lost: Option<Failure>,
@@ -37,7 +38,7 @@ impl Ledger {
         self.0.lock().acknowledged.len()
     }
 
-    /// Records that a server's message names a file of removed entries.
+    /// Records that a server has reported a file with entries that it removed from its log.
     pub(crate) fn record_reported(&self, file: String) {
         self.0.lock().reported.insert(file);
     }
@@ -58,8 +59,8 @@ impl World {
             match self.timeout(Duration::from_secs(1), write).await {
                 Some(Ok(_)) => drop(ledger.0.lock().acknowledged.insert(number)),
                 Some(Err(ClientError::Refused(_))) => self.sleep(Duration::from_millis(20)).await,
-                // Perhaps no server knows the client's session any more, or the client has seen more than any server
-                // has.
+                // Continue with a new client. The session may no longer exist on any server, or the old client may have
+                // seen a later zxid than any server has.
                 Some(Err(_)) | None => client = self.client(),
             }
             self.sleep(Duration::from_millis(5)).await;
@@ -90,7 +91,7 @@ impl World {
         on_disks
     }
 
-    /// Checks that the disks still hold what they held at the last call of this function or of
+    /// Checks that the disks still hold all acknowledged writes that they held at the last call of this function or of
     /// [`accept_disk_contents`](Self::accept_disk_contents).
     ///
     /// # Errors
@@ -115,15 +116,16 @@ impl World {
         lost.clone().map_or(Ok(()), Err)
     }
 
-    /// Records the current contents of the disks as those that they must keep from now on. Called after an
-    /// operator has changed them.
+    /// Makes the current contents of the disks the baseline for the next check. Called after an operator has changed a
+    /// disk.
     pub(crate) fn accept_disk_contents(&self) {
         let on_disks = self.writes_on_disks(|_, file| !is_unfinished(file));
         self.inner().ledger.0.lock().on_disks = on_disks;
     }
 
-    /// Checks at the end that each write on a disk is served, or kept for the operator: in a file that a message names, or
-    /// at a server that does not serve. Skips this check if there is no leader, or if the nodes cannot be listed.
+    /// Checks at the end that each write on a disk is served, or kept for the operator: in a file that a server has
+    /// reported, or at a server that does not serve. Skips this check if there is no leader, or if the nodes cannot be
+    /// listed.
     ///
     /// # Errors
     ///

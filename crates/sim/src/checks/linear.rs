@@ -1,6 +1,6 @@
 //! Checks whether a history of one object is linearizable: the search of Wing and Gong with the cache of Lowe ("Testing
-//! for linearizability", 2017). It knows nothing of how the quorum works: only when operations were called, when they
-//! returned, and with what.
+//! for linearizability", 2017). The check does not depend on how the quorum works. It uses only the call time, the
+//! return time and the result of each operation.
 
 use std::collections::HashSet;
 use std::fmt::Debug;
@@ -52,7 +52,7 @@ struct Search<'a, M: Model> {
     state: M::State,
     /// The operations that are linearized so far, each with the state before it.
     path: Vec<(usize, M::State)>,
-    /// Sets of operations with the state after them, which were already searched.
+    /// The combinations that were already searched: a set of linearized operations, and the state after them.
     seen: HashSet<(Bits, M::State)>,
 }
 
@@ -77,7 +77,7 @@ impl<'a, M: Model> Search<'a, M> {
             match self.next(after.take()) {
                 Next::Placed => {}
                 Next::Complete => return Verdict::Linearizable,
-                // The operation that returns next fits nowhere, so an earlier one must move.
+                // No operation can be linearized next. Backtrack: undo the last choice, and try another.
                 Next::Stuck => match self.path.pop() {
                     Some((index, before)) => {
                         self.done.clear(index);
@@ -94,7 +94,8 @@ impl<'a, M: Model> Search<'a, M> {
     /// Linearizes the next operation that fits. When backtracking, skips the candidates up to and including `after`.
     fn next(&mut self, after: Option<usize>) -> Next {
         let undone = |(index, _): &&(usize, bool)| !self.done.has(*index);
-        // An operation that never returned needs no place. When all others have one, the search is complete.
+        // An operation that never returned need not be linearized. When all others are linearized, the search is
+        // complete.
         let Some(bound) = self.events.iter().position(|event| event.1 && !self.done.has(event.0)) else {
             return Next::Complete;
         };

@@ -29,8 +29,9 @@ fn next_write_timeout(timing: &Timing, session_timeout: Duration) -> Duration {
     timing.sync_timeout() + election + session_timeout * 2
 }
 
-/// Returns how much longer the next write may take because tiny limits allow only about one write or entry for each access to the disk. The write
-/// may wait behind a full window of its own client, or for a learner that lacks as many entries.
+/// Returns the extra time that the next write may take in a world with tiny limits. Such limits allow only about one
+/// write or log entry per disk access. The write may have to wait for a full window of earlier requests from the same
+/// client, or for a learner that must catch up by the same number of entries.
 fn backlog_time(config: &WorldConfig) -> Duration {
     let is_tiny = config.limits.outstanding <= 8 || config.limits.snapshot_chunk <= 64;
     let access = config.disk_latency.min + config.disk_latency.spread / 2;
@@ -42,9 +43,9 @@ impl World {
     /// Heals the servers of `core` and the links between them. Everything else stays as it is: stopped servers stay down, and links that are
     /// cut or held stay so.
     ///
-    /// The random faults of all links end, too. Otherwise a server with the newest history that loses one frame in ten could win every
-    /// election without ever synchronising a learner. ZooKeeper's election has the same weakness. Clients can reach all
-    /// running servers again.
+    /// The random faults of all links end, too. Otherwise the server with the newest history might keep losing one
+    /// frame in ten. It could then win every election without ever synchronising a learner. ZooKeeper's election has
+    /// the same weakness. Clients can reach all running servers again.
     pub fn heal(&self, core: &[ServerId]) {
         self.note(Actor::World, "heal", &[core.len() as u64], || format!("{core:?}"));
         self.network().set_all_faults(LinkFaults::default());
@@ -165,9 +166,10 @@ impl World {
         Failure::TooSlow { at: self.now(), what: format!("{what} ({})", states.join("; ")) }
     }
 
-    /// Checks what an ensemble must do when no new faults happen, even if the present ones are permanent. Within `limit`, it elects a leader
-    /// and commits a write. Within `limit` more, all clients complete what they have started. Then it comes to rest: it keeps its leader and
-    /// its epoch, and sends no more messages than heartbeats need.
+    /// Checks that an ensemble makes progress when no new faults happen, even if the present ones are permanent. Within
+    /// `limit`, it elects a leader and commits a write. Within `limit` more, all clients complete what they have
+    /// started. Then the ensemble comes to rest: it keeps its leader and its epoch, and sends no more messages than
+    /// heartbeats need.
     ///
     /// # Errors
     ///
@@ -204,8 +206,8 @@ impl World {
         let leader = self.current_leader().map(|leader| leader.id());
         if leader.and_then(|leader| self.with_machine(leader, |machine| machine.disk.is_hung())) == Some(true)
         {
-            // After earlier hangs, the leader takes its disk for a slow one, and waits four times as long as they lasted.
-            // `Stress::HungDisk` checks the short limit for a disk that was fast.
+            // If the disk has hung before, the leader assumes that it is only slow, and waits longer before it steps
+            // down. `Stress::HungDisk` checks the short limit for a disk that was fast.
             limit += STORAGE_TIMEOUT;
         }
         let processes = (0..clients).filter_map(|number| self.process_numbered(number));
@@ -278,7 +280,8 @@ impl World {
             before = sample();
             self.sleep(QUIET_TIME).await;
             after = sample();
-            // Sessions of former clients still expire, which may use up the last zxids of an epoch.
+            // Sessions of former clients still expire, which may use up the last zxids of an epoch and so start a new
+            // one. Only a period without commits is checked.
             if before.committed == after.committed {
                 break;
             }
@@ -485,7 +488,8 @@ mod tests {
         assert_eq!(violated(demand(storm)), "NoMessageStorm");
     }
 
-    /// Returns the outcome for a server without space for the snapshot that it requests, whose leader sends small chunks.
+    /// Returns the outcome when a server has no disk space for the snapshot that it requests. The leader sends the
+    /// snapshot in small chunks.
     fn demand_with_full_disk(fault: impl Fn(&World)) -> Result<(), Failure> {
         let mut config = WorldConfig::default();
         (config.limits.snapshot_chunk, config.limits.snapshot_every, config.limits.log_window) = (16, 2, 1);

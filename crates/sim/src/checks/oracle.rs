@@ -34,7 +34,7 @@ struct State {
     counters: OracleCounters,
 }
 
-/// What the oracle has compared.
+/// The numbers of replies and watch events that the oracle has checked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct OracleCounters {
     /// Reads whose whole answer was compared.
@@ -50,7 +50,7 @@ pub struct OracleCounters {
 struct Replica {
     applied: Zxid,
     clients: BTreeMap<ClientId, ConnectedClient>,
-    /// The clients that have disconnected since this turn began.
+    /// The clients that have disconnected during the current turn of the server's event loop.
     disconnected: BTreeSet<ClientId>,
     watches: WatchOracle,
 }
@@ -133,11 +133,12 @@ impl Oracle {
         }
     }
 
-    /// Handles the end of a turn, in which the server has applied everything up to `status.applied`. The current
-    /// identities of its clients decide which clients receive the watch events.
+    /// Handles the end of a turn of the server's event loop. The server has now applied everything up to
+    /// `status.applied`. The current identities of its clients decide which clients receive the watch events.
     pub(crate) fn applied(&self, at: Time, status: &Status, checker: &Checker) {
         if status.has_pending_events {
-            // The turn that sends them is checked instead. Every reply is checked in any case.
+            // Postpone the check until the turn in which the server sends the pending watch events. Every reply is
+            // checked in any case.
             return;
         }
         let (server, zxid) = (status.server, status.applied);
@@ -296,8 +297,8 @@ impl Replica {
             let what = format!("{request:?} shows {}, but {least} was committed when it arrived", reply.zxid);
             return Err(("LatestShown", what));
         }
-        // An identity that the client added after the request may or may not have counted when the request was
-        // executed.
+        // The client may have added identities after it sent the request. The server may or may not have used these
+        // identities when it executed the request.
         let later = client.requests.iter().skip(place);
         let added = later
             .filter(|(_, request)| matches!(request, Request::AddIdentity(_) | Request::Authenticate(_)))
@@ -316,7 +317,7 @@ impl Replica {
                 self.advance(server, reply.zxid, reference, cluster)?;
             }
             Request::Read { read, watch, level } => {
-                // A local read does not wait for its turn, so the client may already have seen a later state.
+                // A local read does not wait for earlier requests, so the client may already have seen a later state.
                 let free = *level == ReadLevel::Local && !watch;
                 if reply.zxid < self.applied && !free {
                     let what = format!("{read:?} shows {} after {}", reply.zxid, self.applied);
@@ -398,7 +399,8 @@ impl Replica {
         self.watches.delivered(client, event)
     }
 
-    /// Returns whether the client has asked to restore watches. It may then receive the events that they missed.
+    /// Returns whether the client has asked to restore watches. It may then receive events for changes that happened
+    /// while it was disconnected.
     fn is_restoring(&self, client: ClientId) -> bool {
         self.clients.get(&client).is_some_and(|client| {
             let restores = |request: &_| matches!(request, Request::Watch(WatchRequest::Restore { .. }));
@@ -407,7 +409,7 @@ impl Replica {
     }
 }
 
-/// Returns whether a request waits until its server has applied everything that was committed when it arrived.
+/// Returns whether a request waits until its server has applied everything that was committed when the request arrived.
 const fn asks_for_latest(request: &Request) -> bool {
     matches!(request, Request::Sync | Request::Read { level: ReadLevel::Linearizable, .. })
 }
@@ -492,7 +494,8 @@ fn is_possible_answer(
     match (write, received) {
         (Write::Create { path, mode, .. }, WriteResult::Created { path: made, stat }) if mode.sequential => {
             let number = made.as_str().strip_prefix(path.as_str());
-            // The answer to a resent write has the stat of its first execution. The parent may be another node by now.
+            // The answer to a resent write has the stat of its first execution. Look up the parent at that zxid,
+            // because it may have been deleted and created again since.
             let bound = made
                 .parent_str()
                 .and_then(|parent| sequence_bound(parent, stat.czxid.min(zxid), of, reference));

@@ -12,9 +12,10 @@ use crate::checks::reference::Entry;
 /// 1. Each committed transaction of a session, except its creation and its expiry, came through a connection to which a
 ///    server had given the session.
 /// 2. If a connection requests a session that another connection already has, it becomes the owner when the leader
-///    learns of it. That moment is not visible, but it is before the first transaction of the new owner. From there on,
-///    no transaction of the old owner is committed, except the end of the session, which any connection may request.
-/// 3. A server that has applied that first transaction has closed the old connection.
+///    learns of the request. That moment is not visible, but it is before the first transaction of the new owner. From
+///    there on, no transaction of the old owner is committed, except the end of the session, which any connection may
+///    request.
+/// 3. Once its server has applied the new owner's first transaction, the old connection is closed.
 /// 4. No server has two connections of a session.
 ///
 /// So a move is lazy. An old connection that does not know of the move continues to read, from a state that only gets
@@ -32,7 +33,7 @@ pub(crate) struct Ownership {
     checked: usize,
     /// A logical clock that orders what happens to connections.
     clock: u64,
-    /// When each connection that waits for its session requested it.
+    /// The connections that wait for a session, each with the `clock` value of its request.
     requested: BTreeMap<Connection, u64>,
     holders: BTreeMap<SessionId, BTreeMap<Connection, Holder>>,
     /// The connections that have a session now.

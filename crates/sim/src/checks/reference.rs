@@ -36,10 +36,10 @@ pub(crate) struct Entry {
     pub(crate) session: SessionId,
     /// The connection through which the request came.
     pub(crate) origin: Option<Origin>,
-    /// What the leader decided.
+    /// The transaction that the leader made from the request.
     txn: Txn,
     pub(crate) changes: Vec<Change>,
-    /// `None` if the answer was already forgotten.
+    /// The result. `None` if the transaction repeats an answer that the session no longer stores.
     pub(crate) outcome: Option<Result<WriteResult, Refusal>>,
     /// Whether the transaction only repeats an earlier answer.
     repeated: bool,
@@ -126,7 +126,7 @@ impl ReferenceHistory {
         Err(("ReplicaEquality", what))
     }
 
-    /// Returns what `caller` must be shown in the state at `zxid`, or `None` if that is unknown.
+    /// Returns the expected result of a read by `caller` in the state at `zxid`, or `None` if it is unknown.
     pub(crate) fn read(
         &self,
         caller: &Caller,

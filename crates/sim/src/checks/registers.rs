@@ -18,8 +18,8 @@ const MAX_CALLS: usize = 300;
 /// The maximum number of steps of a search.
 const MAX_STEPS: usize = 200_000;
 
-/// Records what clients do to some nodes that nothing else changes, and checks that it is linearizable, without any
-/// knowledge of zxids. A clone is another handle.
+/// Records all operations of clients on a few dedicated nodes, the registers. Checks that this history is linearizable,
+/// without using zxids. A clone is another handle.
 #[derive(Clone, Default)]
 pub(crate) struct Registers {
     state: Arc<Mutex<State>>,
@@ -110,7 +110,7 @@ impl Registers {
         Ok(counters)
     }
 
-    /// Records a call. Returns its index, or `None` if the register has the maximum number of them.
+    /// Records a call. Returns its index, or `None` if the register already has `MAX_CALLS` calls.
     fn called(&self, register: u64, operation: Operation) -> Option<usize> {
         let mut state = self.state.lock();
         state.clock += 1;
@@ -133,7 +133,7 @@ impl Registers {
 }
 
 impl World {
-    /// Checks that what clients saw of the registers is linearizable.
+    /// Checks that the recorded history of each register is linearizable.
     pub(crate) fn check_registers(&self) -> Result<RegisterCounters, Failure> {
         let checked = self.inner().registers.check();
         checked.map_err(|what| Failure::Violated { at: self.now(), invariant: "Linearizable", what })

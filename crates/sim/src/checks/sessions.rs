@@ -88,7 +88,7 @@ impl SessionCheck {
         if let Some((session, _)) = request.resume {
             state.resuming.insert(number, session);
             if let Some(known) = state.sessions.get_mut(&session) {
-                // The client never received what was in transit when its connection broke.
+                // The client never received the replies that were in transit when its connection broke.
                 known.shown = known.shown.min(request.last_seen);
             }
         }
@@ -108,9 +108,9 @@ impl SessionCheck {
         attached.pending.push_back(PendingRequest { tag, order, is_new_write });
     }
 
-    /// Handles what reaches a client.
+    /// Checks a `Delivery` that reaches a client.
     pub(crate) fn delivered(&self, at: Time, client: u64, connection: u64, delivery: &Delivery) {
-        // What is still in transit on a connection that the client has left does not reach it.
+        // The client does not receive deliveries on a connection that it has left.
         if self.state.lock().latest.get(&client) != Some(&connection) {
             return;
         }
@@ -233,7 +233,7 @@ impl State {
                     _ => {}
                 }
                 let Some(known) = self.sessions.get_mut(&attached.session) else { return Ok(()) };
-                // The answer to a resent write is as old as the write.
+                // Check only reads: the answer to a resent write may have the older zxid of its first execution.
                 let reads = !matches!(reply.result, Ok(Answer::Written(_)) | Err(_));
                 if reads && reply.zxid < known.shown {
                     let what =

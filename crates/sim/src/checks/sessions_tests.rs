@@ -119,7 +119,7 @@ fn session_that_moves_between_servers_is_sound() {
     script.sends(3, &read(ReadLevel::Session));
     script.reconnects(4);
     script.receives(&connected(1));
-    // The client has left this connection, so this does not reach it.
+    // The client has left this connection, so it does not receive this reply.
     script.check.delivered(Time::ZERO, 0, script.connection - 1, &reply(3, 2, found()));
     script.receives(&event(at(5)));
     // An event for a change during the reconnect has no zxid.

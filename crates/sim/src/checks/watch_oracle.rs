@@ -6,8 +6,9 @@ use quorate::types::{
     WatchEvent, WatchEventKind, WatchMode, WatchTarget, Zxid,
 };
 
-/// Knows the events that the watches of one server's clients must deliver: a plain list of registrations, compared with
-/// every change. (ZooKeeper: a one-shot watch fires once, and before its client sees the new state; none is lost.)
+/// Predicts the watch events that the clients of one server must receive. It keeps a plain list of the registered
+/// watches, and compares it with every change. (ZooKeeper: a one-shot watch fires once, and before its client sees the
+/// new state; none is lost.)
 #[derive(Default)]
 pub(crate) struct WatchOracle {
     clients: BTreeMap<ClientId, ClientWatches>,
@@ -211,7 +212,7 @@ impl WatchOracle {
         self.watching(client).late.push(event.clone());
     }
 
-    /// Checks that a client that is about to see the state at `zxid` has received all events up to there.
+    /// Checks that a client that is about to see the state at `zxid` has received all events up to that zxid.
     pub(crate) fn check_delivered(&self, client: ClientId, zxid: Zxid) -> CheckResult {
         let first = self.clients.get(&client).and_then(|watching| watching.expected.front());
         match first.filter(|event| event.zxid <= zxid) {
@@ -288,7 +289,7 @@ impl ClientWatches {
     }
 }
 
-/// Returns the identities without the last one, without the last two, and so on, until none of the added ones is left.
+/// Returns the prefixes of `identities` that omit between 1 and `added` identities, shortest first.
 fn fewer(identities: &[Identity], added: usize) -> impl Iterator<Item = &[Identity]> {
     let all = identities.len();
     (all.saturating_sub(added)..all).filter_map(|known| identities.get(..known))

@@ -14,7 +14,8 @@ use crate::{Fault, Latency, LinkFaults, Topology, World};
 pub enum CoreShape {
     /// All servers reach each other.
     Clique,
-    /// All servers reach this one, but not each other. (SCN-34, quorum loss; "bridge" in the tests of ClickHouse Keeper.)
+    /// All servers reach the given server, but not each other. (SCN-34, quorum loss; "bridge" in the tests of
+    /// ClickHouse Keeper.)
     Hub(ServerId),
     /// Each server reaches only its neighbours in the order of their ids. (SCN-36, chained.)
     Chain,
@@ -41,9 +42,9 @@ pub enum Outage {
     Mute,
     /// The server is cut off from all others.
     Isolated,
-    /// The server is connected to this one only.
+    /// The server is connected only to the given server.
     Leaf(ServerId),
-    /// The server receives from all others, but can send to this one only.
+    /// The server receives from all others, but can send only to the given server.
     HeardBy(ServerId),
     /// Messages to the server are held forever.
     Held,

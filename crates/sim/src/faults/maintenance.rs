@@ -22,7 +22,7 @@ pub(crate) fn draw(rng: &mut SeededRng, topology: &Topology, case: &mut Case) {
         unmount_directories(rng, topology, &mut case.plan, until);
     } else if rng.chance(1, 10) {
         restore_directories(rng, topology, &mut case.plan, until);
-        // As with the server program, an operator decides what to do about damage.
+        // As in the server program, damaged data is not repaired automatically, but left to an operator.
         case.config.files.recovery = RecoveryPolicy::Strict;
         // If a majority restarts from old copies, it can start a second history that reuses the zxids of the first.
         // Servers notice that only by comparing their states. An epoch must last long enough for this comparison, so
@@ -116,7 +116,8 @@ fn push_with_restart(rng: &mut SeededRng, plan: &mut Plan, fault: Fault, server:
     plan.faults.extend([(at, fault), (at + pause, Fault::Restart(server))]);
 }
 
-/// Removes random damage of disks, because it is not known which servers the quorum can lose.
+/// Removes random damage of disks, because during maintenance it is not known in advance which servers may safely lose
+/// their data.
 fn remove_disk_damage(plan: &mut Plan) {
     plan.faults.retain(|(_, fault)| !matches!(fault, Fault::BitFlip(_) | Fault::WipeDisk(_)));
     plan.victims.clear();

@@ -23,7 +23,7 @@ struct Operators {
 
 impl Operators {
     fn new(seed: u64) -> Self {
-        // As with the server program, an operator decides what to do about damage.
+        // As in the server program, damaged data is not repaired automatically, but left to an operator.
         let files = StorageConfig { recovery: RecoveryPolicy::Strict, ..StorageConfig::default() };
         let mut config = WorldConfig { files, ..WorldConfig::default() };
         config.limits.snapshot_every = 40;
@@ -53,7 +53,7 @@ impl Operators {
         self.world.writes_on_disks(|_, _| true)
     }
 
-    /// Replaces the files of a stopped server whose names match `which`.
+    /// Replaces the files whose names match `which`, on a stopped server.
     fn put(&self, server: &SimServer, directory: &Directory, which: impl Fn(&str) -> bool) {
         let replace = |disk: &SimDisk| {
             disk.files().iter().filter(|name| which(name)).for_each(|name| disk.lose_file(name));

@@ -66,8 +66,8 @@ impl SimClock {
         self.change(|state| state.wall_offset = state.wall_offset.saturating_add(millis));
     }
 
-    /// Sets the speed of the monotonic clock, in millionths: 1,000,000 is accurate, 1,010,000 is one percent fast. Lower values than 1,000
-    /// count as 1,000.
+    /// Sets the speed of the monotonic clock, in millionths: 1,000,000 is accurate, 1,010,000 is one percent fast.
+    /// Values below 1,000 are raised to 1,000.
     pub fn set_rate(&self, millionths: u64) {
         self.change(|state| state.rate = millionths.max(1_000));
     }
@@ -110,7 +110,7 @@ struct State {
     local: Time,
     /// Speed of the monotonic clock, in millionths.
     rate: u64,
-    /// Milliseconds.
+    /// The sum of all jumps of the wall clock, in milliseconds.
     wall_offset: i64,
     changes: u64,
     next_sleeper: u64,

@@ -59,7 +59,7 @@ pub struct Executor {
 }
 
 struct Shared {
-    /// Microseconds. Outside of the lock because every event reads it.
+    /// The virtual time, in microseconds. Outside of the lock because every event reads it.
     now: AtomicU64,
     state: Mutex<State>,
     woken: Arc<Woken>,
@@ -317,7 +317,7 @@ pub struct ExecutorCounters {
     pub timers: u64,
     /// Virtual time that passed.
     pub virtual_time: Duration,
-    /// The part of it in which nothing happened for at least 10 ms.
+    /// The part of `virtual_time` in which nothing happened for at least 10 ms.
     pub idle: Duration,
 }
 
@@ -449,7 +449,8 @@ struct State {
     timers: BTreeMap<(Time, u64), Timer>,
     next_number: u64,
     polls_now: u64,
-    /// Polls of each task since half of the limit was reached.
+    /// How often each task was polled after `polls_now` passed half of `polls_per_instant`. Used to name the tasks that
+    /// cause a stall.
     spinners: BTreeMap<(Actor, &'static str), u64>,
     limits: ExecutorLimits,
     counters: ExecutorCounters,

@@ -144,7 +144,7 @@ impl Machine {
         self.disk.limit(Some(used as u64 + free_space));
     }
 
-    /// Flips a random bit of a file. Returns whether there was one.
+    /// Flips a random bit of a file. Returns `false` if the disk has no file with any contents.
     pub(crate) fn flip_bit(&mut self, rng: &mut SeededRng) -> bool {
         let files: Vec<_> = self
             .disk
@@ -170,7 +170,7 @@ impl Machine {
         self.copy = Some(self.disk.files().into_iter().filter_map(contents).collect());
     }
 
-    /// Replaces the directory by its last copy. Returns whether there was one.
+    /// Replaces the directory by its last copy. Returns `false` if there is no copy.
     pub(crate) fn restore_directory(&mut self) -> bool {
         let Some(copy) = &self.copy else { return false };
         self.damaged = true;

@@ -141,7 +141,7 @@ async fn read_piece(from: &mut ReadHalf<DuplexStream>, rng: &mut SeededRng) -> i
     Ok(piece.into())
 }
 
-/// The timers of tokio, which the code for remote clients uses, on virtual time.
+/// Tokio's timers, driven by virtual time. The code for remote clients uses them.
 pub(crate) struct TokioTimers {
     runtime: Runtime,
     executor: Executor,

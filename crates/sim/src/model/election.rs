@@ -424,7 +424,8 @@ impl Model for ElectionModel<'_> {
         Ok(next)
     }
 
-    /// Delivers the messages in flight in order, ends roles that cannot last, and lets time pass for all servers.
+    /// Delivers the messages in flight in order, ends the roles of servers whose leader does not lead or cannot get a
+    /// quorum, and lets time pass for all servers.
     fn recovery_event(&self, state: &[u32]) -> Option<Event> {
         if let Some(link) = (0..self.links.len()).find(|link| !self.queue(state, *link).is_empty()) {
             return Some(Event::Arrive { link, at: 0 });

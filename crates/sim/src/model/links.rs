@@ -41,7 +41,7 @@ impl Links {
         }
     }
 
-    /// Removes the links that the machine no longer has.
+    /// Removes the links that `zab` no longer has.
     pub(super) fn prune(&mut self, zab: &Zab) {
         if zab.role() == ZabRole::Leader {
             let is_learner = |sid: u64| zab.learners().any(|learner| learner.server.number() == sid);

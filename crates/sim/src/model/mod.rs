@@ -1,4 +1,4 @@
-//! Model checking: every behaviour of the production machines within stated bounds, not a sample of them.
+//! Model checking: every behaviour of the production state machines within stated bounds, not a sample of them.
 //!
 //! [`ElectionBounds`], [`ZabBounds`] and [`PeerBounds`] limit how many servers, faults, deadlines and so on there are. [`check`](ZabBounds::check)
 //! visits every state that servers and network can reach within these limits, nearest first. The servers are the production
@@ -13,8 +13,9 @@
 //! * Each distinct state of a single server is stored once and gets a number. A state of the world is then a short list of
 //!   numbers, and each step of a server is computed once and cached.
 //!
-//! From every state, the search also runs on without faults and checks that the servers recover: they must reach one leader and
-//! one history. (The peer model needs no such extra run: its normal search continues until the servers have recovered.)
+//! From every state, the search also continues without faults and checks that the servers recover: they must reach one
+//! leader and one history. (The peer model needs no such extra run: its normal search continues until the servers have
+//! recovered.)
 //!
 //! ```
 //! use quorate_sim::model::ZabBounds;

@@ -33,7 +33,7 @@ pub struct PeerBounds {
     pub delays: Option<u32>,
     /// How many deadlines may pass early, each at one server. Its clock is ahead from then on.
     pub deadlines: u32,
-    /// How many processes may crash. After a crash the disk has any number of the pending writes.
+    /// How many processes may crash. After a crash the disk may hold any prefix of the pending writes.
     pub crashes: u32,
     /// How many times the clocks may advance to the next deadline before a crashed server must restart.
     pub downtime: u32,
@@ -64,7 +64,8 @@ impl PeerBounds {
     ///
     /// - *Agreement*: all servers have the same state after they have applied the same zxid;
     /// - *OneLeaderPerEpoch*: no two servers ever lead a quorum in one epoch;
-    /// - *CommittedIsDurable*: what the client knows to be done stays on the disks of a quorum, of the old or of the new voters;
+    /// - *CommittedIsDurable*: a write that was acknowledged to the client stays on the disks of a quorum, of the old
+    ///   or of the new voters;
     /// - *WritesAreAnswered*: the client gets no unexpected error, and no reply that it is not waiting for;
     /// - *WritesAreValid*: no server requests a write that does not fit the content of its disk;
     /// - *NobodyIsAccused*, *NoServerHalts*: no server reports that another misbehaves, as all are correct, and none stops permanently;
@@ -214,7 +215,7 @@ impl<'a> PeerModel<'a> {
     fn is_ready(&self, state: &[u32], slot: usize) -> bool {
         if let Some((_, _, lane)) = self.links.get(slot) {
             return match self.queue(state, slot).first() {
-                // All messages of the process arrive before the notice.
+                // `Gone` must arrive after all messages of the ended process, so it waits for the urgent lane too.
                 Some(Packet::Gone) => *lane == Lane::Urgent || self.queue(state, slot - 1).is_empty(),
                 first => first.is_some(),
             };

@@ -122,9 +122,10 @@ pub(super) struct ProcessStep {
     pub(super) violation: Option<Violation>,
 }
 
-/// All servers, each in every state that occurred.
+/// All servers, with all states that the search has reached for each.
 ///
-/// The real machine computes each step once for each state of one server and each action. Later steps look up the result.
+/// The production `Peer` computes each step once for each state of one server and each action. Later steps look up the
+/// result.
 pub(super) struct Processes {
     count: u64,
     pub(super) voters: VoterLists,
@@ -175,7 +176,7 @@ impl Processes {
         self.messages.get(number as usize)
     }
 
-    /// Returns what the real machine and its disk do with an action.
+    /// Applies an action to the production `Peer` and its disk, and returns the result.
     pub(super) fn step(&mut self, state: u32, action: Action) -> Arc<ProcessStep> {
         if let Some(step) = self.steps.get(&(state, action)) {
             return Arc::clone(step);
@@ -447,7 +448,7 @@ impl Process {
         }
         match self.writes.last_mut() {
             Some((last @ None, _)) => *last = Some(id),
-            // Nothing is left of the batch, but its end must still be reported.
+            // The batch has added no pending write. Add a placeholder, so that its completion is still reported.
             _ => self.writes.push((Some(id), LogOp::Committed(Zxid::ZERO))),
         }
     }

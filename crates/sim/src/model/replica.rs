@@ -95,9 +95,10 @@ pub(super) struct ReplicaStep {
     pub(super) violation: Option<Violation>,
 }
 
-/// All servers, each in every state that occurred.
+/// All servers, with all states that the search has reached for each.
 ///
-/// The real machine computes each step once for each state of one server and each input. Later steps look up the result.
+/// The production `Zab` computes each step once for each state of one server and each input. Later steps look up the
+/// result.
 pub(super) struct Replicas {
     count: u64,
     pub(super) voters: VoterLists,
@@ -160,7 +161,7 @@ impl Replicas {
         self.messages.get_arc(number)
     }
 
-    /// Returns what the real machine and its disk do with an input.
+    /// Applies an input to the production `Zab` and its disk, and returns the result.
     pub(super) fn step(&mut self, state: u32, input: Input) -> Arc<ReplicaStep> {
         if let Some(step) = self.steps.get(&(state, input)) {
             return Arc::clone(step);
@@ -266,7 +267,7 @@ impl Replicas {
         replica.check_candidate()
     }
 
-    /// Carries out the outputs of the machine.
+    /// Carries out the outputs of the server's `Zab`.
     fn handle_outputs(&mut self, replica: &mut Replica, step: &mut ReplicaStep) -> Result<(), Violation> {
         while let Some(output) = replica.zab.as_mut().and_then(Zab::poll_output) {
             match output {
@@ -426,7 +427,7 @@ impl Replica {
         self.knows_voter(self.server) && self.zab.as_ref().is_some_and(is_reached)
     }
 
-    /// Returns the voters that decide, or `None` while they are being changed.
+    /// Returns the current voters, or `None` while they are being changed.
     pub(super) fn voters(&self) -> Option<&VoterList> {
         let membership = self.zab.as_ref()?.membership();
         membership.previous.is_none().then_some(&membership.voters)
@@ -512,7 +513,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Checks that the disk holds what a message reports about it.
+    /// Checks that the disk holds the epochs and entries that a message reports as durable.
     fn check_message(&self, message: &ZabMessage) -> Result<(), Violation> {
         let is_true = match &message.body {
             Body::LeaderInfo { epoch, .. } => self.accepted >= *epoch,

@@ -186,7 +186,7 @@ fn check_recovery<M: Model>(
     Ok(())
 }
 
-/// A queued state, with seven bits per byte, because most numbers are small.
+/// A queued state. Its numbers are stored as varints (seven bits per byte), because most numbers are small.
 struct Packed(Box<[u8]>);
 
 impl Packed {

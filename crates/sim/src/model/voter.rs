@@ -18,7 +18,8 @@ const ESTABLISHED: Epoch = Epoch::new(1_000);
 
 /// The servers of an election, with all states that the search has reached for each.
 ///
-/// The real machine computes each step once for each state of one server and each input. Later steps look up the result.
+/// The production `Election` computes each step once for each state of one server and each input. Later steps look up
+/// the result.
 pub(super) struct Voters {
     votes: Vec<Vote>,
     flaw: Option<ElectionFlaw>,
@@ -126,7 +127,7 @@ impl Voters {
         u64::try_from(at.since(NOW).as_micros()).ok()
     }
 
-    /// Returns what the real machine does with an input.
+    /// Applies an input to the production `Election`, and returns the result.
     pub(super) fn step(&mut self, state: u32, input: Input) -> VoterStep {
         if let Some(step) = self.steps.get(&(state, input)) {
             return step.clone();

@@ -443,8 +443,8 @@ impl Model for ZabModel<'_> {
             if replicas.iter().any(|replica| replica.is_established()) {
                 let behind =
                     first(&|replica| !replica.is_established() && !replica.is_synced(), Input::TimeOut);
-                // End the role of a learner that is not synced. If all are synced, the leader is stuck, so end its
-                // role: the acknowledgements do not count, or were lost.
+                // End the role of a learner that is not synced. If all are synced, the leader is stuck because it
+                // ignored their acknowledgements or never received them. Then end the leader's role.
                 return behind.or_else(|| first(&|replica| replica.is_established(), Input::TimeOut));
             }
         }

@@ -4,9 +4,10 @@ use super::zab::ZabModel;
 
 /// Bounds for checking every behaviour of ZAB.
 ///
-/// The servers are the production [`Zab`](quorate::zab::Zab), each over a disk that rejects invalid writes. Elections are not part of the model: any
-/// server without a role may be elected at any step, and any other may start to follow it. That covers whatever an election could do. Messages of
-/// one lane of a link arrive in order. Lanes, links, disks and servers run at any speed. After a crash the disk has any number of the pending writes.
+/// The servers are the production [`Zab`](quorate::zab::Zab), each over a disk that rejects invalid writes. Elections
+/// are not part of the model: any server without a role may be elected at any step, and any other may start to follow
+/// it. That covers whatever an election could do. Messages of one lane of a link arrive in order. Lanes, links, disks
+/// and servers run at any speed. After a crash the disk may hold any prefix of the pending writes.
 ///
 /// It makes no difference which server is elected first and which one follows first. So these are always servers 1 and
 /// 2, and states that differ only in the numbers of the servers are visited once. If the voters change, the servers are
@@ -38,11 +39,11 @@ pub struct ZabBounds {
     pub losses: u32,
     /// How many messages may arrive twice.
     pub repeats: u32,
-    /// Whether the search skips what makes no difference within the bounds. It drops messages that no server processes.
-    /// If only the disk of a server still matters, it ignores the rest of that server. Once the bounds allow no more
-    /// faults, it skips orders of events that give the same result as another order. A full search takes several times
-    /// as long. Both find the same violations, except that the reduced search checks *RecoveryEnds* only in the states
-    /// that it visits.
+    /// Whether the search skips states and events that make no difference within the bounds. It drops messages that no
+    /// server processes. If only the disk of a server still matters, it ignores the rest of that server. Once the
+    /// bounds allow no more faults, it skips orders of events that give the same result as another order. A full search
+    /// takes several times as long. Both find the same violations, except that the reduced search checks *RecoveryEnds*
+    /// only in the states that it visits.
     pub reduced: bool,
     /// A planted flaw, which the check must find.
     pub flaw: Option<ZabFlaw>,
@@ -81,8 +82,8 @@ impl ZabBounds {
     /// - *OneLeaderPerEpoch*: no two servers are ever established in one epoch;
     /// - *LeadersAreComplete*: an established leader has applied everything that any server has applied of earlier epochs;
     /// - *EpochsFollowHistory*: a disk that records an epoch as its current one holds the history that the epoch began with;
-    /// - *AcknowledgedIsDurable*: what a server reports about its disk is on its disk by then;
-    /// - *AppliedIsDurable*: what a server applies is on its own disk;
+    /// - *AcknowledgedIsDurable*: a server reports epochs and entries only after they are on its disk;
+    /// - *AppliedIsDurable*: a server applies only transactions that are on its own disk;
     /// - *VotesAreHonest*: the history that a server would report in an election is the same after a restart;
     /// - *WritesAreValid*: no server requests a write that does not fit the content of its disk;
     /// - *NobodyIsAccused*: no server reports that another misbehaves, as all are correct;

@@ -192,7 +192,7 @@ impl Swarm {
         let config = WorldConfig {
             voters: if rng.chance(2, 3) { 3 } else { 5 },
             observers: rng.below(2),
-            // No rare long delays: on a slow disk, each would be a hang.
+            // The latency has no `tail`: on a slow disk, such a long delay would look like a hang.
             disk_latency: Latency {
                 spread: Duration::from_micros(1 << rng.below(13)),
                 ..Latency::fixed(Duration::from_micros(100))
@@ -290,7 +290,8 @@ impl Case {
             world.demand_progress(&final_faults.core, self.recovery_limit).await?;
         }
         final_faults.apply_to(world);
-        // A server with slow links may lead. A heartbeat then crosses them four times, so a very short session cannot survive.
+        // A server with slow links may lead. A heartbeat and its answer then cross these links four times, so a very
+        // short session cannot survive.
         let session_timeout = self.workload.session_timeout.max(final_faults.longest_delay() * 8);
         world.demand_next_writes(self.clients, session_timeout).await?;
         world.demand_liveness(&final_faults.core, working, self.recovery_limit).await

@@ -87,7 +87,8 @@ impl Trial<'_> {
         let (voters, mut servers) =
             (usize::try_from(self.world.inner().config.voters)?, self.world.servers());
         servers.get_mut(..voters).unwrap_or_default().rotate_left(self.between(0, voters - 1));
-        // Only `restored` and `complete` get the next writes. Then `restored` loses them, and continues with `behind`.
+        // Only `restored` and `complete` get the next writes. Then `restored` loses these writes, and forms a quorum
+        // with `behind`.
         let (quorum, behind) = servers.split_at(voters / 2 + 1);
         let (restored, complete) = quorum.split_first().ok_or("there is no server")?;
         self.world.apply(Fault::CopyDirectory(restored.id()));
@@ -101,7 +102,8 @@ impl Trial<'_> {
         self.world.accept_disk_contents();
         behind.iter().chain([restored]).for_each(SimServer::restart);
         self.write_to_ledger().await?;
-        // At the second start, a server remembers the conflict. It stops although it reaches no other.
+        // At the second start, a server remembers the conflict. It must stop again, although it is now cut off from all
+        // other servers.
         for _ in 0..2 {
             complete.iter().for_each(SimServer::restart);
             let has_stopped =
@@ -117,7 +119,7 @@ impl Trial<'_> {
     }
 
     pub(super) async fn foreign_server(&mut self) -> Outcome {
-        // The invariants know only one ensemble.
+        // The invariants assume that all servers belong to one ensemble.
         self.world.inner().checker().disable();
         let (stranger, epoch) = (self.learner.clone(), Epoch::new(u32::try_from(self.between(5, 1_000))?));
         let membership = Membership {
@@ -127,7 +129,7 @@ impl Trial<'_> {
         };
         self.client_of(self.leader.id()).create("/own", "").await?;
         if self.rng.chance(1, 2) {
-            // The ensemble has newer members than the stranger, which must not adopt them.
+            // Give the ensemble a newer membership than the stranger's. The stranger must not adopt it.
             let others =
                 self.world.servers().into_iter().map(|server| server.id()).filter(|id| *id != stranger.id());
             self.world.apply(Fault::ChangeMembers(others.map(|id| 1 << id.number()).sum()));
@@ -151,7 +153,7 @@ impl Trial<'_> {
     }
 
     pub(super) async fn large_counters(&mut self) -> Outcome {
-        // The invariants know only histories that begin with an empty tree.
+        // The invariants assume that every history begins with an empty tree.
         self.world.inner().checker().disable();
         let (epoch, left) = (Epoch::new(9), u8::try_from(self.between(1, 10))?);
         let (zxid, time) = (Zxid::new(epoch, 1), WallTime::default());

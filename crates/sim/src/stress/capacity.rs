@@ -106,7 +106,7 @@ impl Trial<'_> {
             number: Some(NumberedRequest { id, acknowledged_below: id }),
         };
         let first = match ask(&mut connection, once.clone()).await?.result {
-            // The random clients fill the leader already.
+            // The random clients have already used up the leader's limit of outstanding proposals. Skip the check.
             Err(refusal) if refusal.code == ErrorCode::Throttled => return Ok(()),
             first => first?,
         };
@@ -136,14 +136,16 @@ impl Trial<'_> {
             refused =
                 next_reply(&mut connection).await?.result.err().map(|refusal| (id, refusal)).or(refused);
         }
-        // The random clients may fill the leader.
+        // The later write may be refused too, if the random clients use up the leader's limit of outstanding proposals.
+        // Then the check is skipped.
         let is_passed = ask(&mut connection, numbered(count + 1)).await?.result.is_ok();
         let Some((id, first)) = refused.filter(|_| is_passed) else { return Ok(()) };
         let second = ask(&mut connection, numbered(id)).await?.result;
         demand(second.as_ref() == Err(&first), || format!("a write that got {first:?} then gets {second:?}"))
     }
 
-    /// Lets a few clients of the leader keep `lanes` multis each in flight, which are just too small to count as expensive.
+    /// Runs a few clients of the leader, each with `lanes` multis in flight. Each multi is just below the cost at which
+    /// the leader treats a write as expensive.
     async fn flood_leader(&mut self, depth: usize, operations: usize, lanes: usize) -> Outcome {
         let clients: Vec<_> = (0..self.between(3, 4)).map(|_| self.client_of(self.leader.id())).collect();
         let path =

@@ -16,7 +16,8 @@ use crate::{Fault, SimServer};
 
 impl Trial<'_> {
     pub(super) async fn slow_disks(&mut self) -> Outcome {
-        // A write waits for the sync in progress and for its own, at the leader and at the client's server.
+        // A write waits for two disk syncs: the one in progress, and the one that makes the write durable. This happens
+        // both at the leader and at the client's server.
         let limit = self.world.inner().config.disk_latency.min * 8;
         self.run_bystanders_for(limit, Duration::from_secs(20)).await
     }
@@ -27,7 +28,7 @@ impl Trial<'_> {
         others.retain(|server| server.id() != hung.id());
         let mut limit = config.timing.sync_timeout();
         if hung.id() == self.leader.id() && self.rng.chance(1, 2) {
-            // Only a bare quorum follows the leader, so nothing is committed without its disk.
+            // Cut off followers until the leader has only a bare quorum. Then every commit needs the leader's disk.
             let cut = usize::try_from((config.voters - 1) / 2)?;
             others.iter().take(cut).for_each(|other| hung.partition(other));
             self.world.sleep(limit * 2).await;
@@ -53,14 +54,16 @@ impl Trial<'_> {
         let (leader, config) = (&self.leader.clone(), &self.world.inner().config);
         let mut followers = self.world.servers();
         followers.retain(|server| has_role(server, Role::Following));
-        // Without the first half of its followers, the leader needs all of the second, which lack entries.
+        // The leader will be cut off from `current`. Then it needs all of `behind` for a quorum, and must read its log
+        // to send them the entries that they missed.
         let (current, behind) = followers.split_at(followers.len() / 2);
         behind.iter().for_each(SimServer::crash);
         let client = self.client_of(leader.id());
         for _ in 0..self.between(10, 50) {
             client.set("/", "").await?;
         }
-        // No write may be in progress, because that alone would keep the leader from being elected.
+        // Wait until no write is in progress. A hung write would also keep the leader from being elected again, and so
+        // hide the effect of the hung read.
         self.world.sleep(RETURN_TIME * 2).await;
         leader.hang_disk();
         behind.iter().for_each(SimServer::restart);
@@ -122,14 +125,16 @@ impl Trial<'_> {
             every @ ..100 => (pick(&mut self.rng, &faults).ok_or("there is no fault")?, 2 * every),
             _ => (MemoryFault::Digest, 1),
         };
-        // Without these followers, no quorum has the same state. When they return, they may need a snapshot.
+        // While the followers in `absent` are down, every quorum includes the damaged server, so no quorum agrees on
+        // the state. When the followers return, they may need a snapshot.
         let mut absent = self.world.servers();
         absent.retain(|server| server.id() != damaged.id() && has_role(server, Role::Following));
         let tolerated = usize::try_from((self.world.inner().config.voters - 1) / 2)?;
         absent.truncate(if self.rng.chance(1, 2) { tolerated } else { 0 });
         absent.iter().for_each(SimServer::crash);
         let absence = Duration::from_millis(self.rng.below(1_000));
-        // States are compared only after a change, and wrong data is found only by a snapshot.
+        // The fault is found only after further writes: servers compare their states only after a change, and they
+        // notice wrong data only when they take a snapshot.
         let write = async || -> Outcome {
             for _ in 0..writes {
                 self.with_timeout(RETURN_TIME, "a write", client.set("/", "").into_future()).await??;
@@ -174,7 +179,8 @@ impl Trial<'_> {
         let holder = process.client_with(ClientOptions { session_timeout, ..self.world.client_options() });
         holder.create("/lock", "").ephemeral().await?;
         process.cut_off();
-        // The leader does not count its own delays against a session, but only for one more timeout.
+        // The leader extends a session by the time for which the leader itself was paused, but by at most one more
+        // session timeout.
         let deadline = self.world.now() + session_timeout * 4;
         while self.world.now() < deadline {
             self.leader.pause();

@@ -39,7 +39,7 @@ impl Trial<'_> {
         // Few large values, or many small ones.
         let len = 100 << self.between(0, 10);
         let lanes = (1_000_000 / len).clamp(10, 100);
-        // A leader takes the requests of a learner in batches, which must fit into `Limits::outstanding`.
+        // A leader receives the requests of a learner in batches, which must fit into `Limits::outstanding`.
         let mut servers = vec![self.learner.id(); self.between(1, 3)];
         servers.extend(vec![self.leader.id(); self.between(0, 7)]);
         let clients: Vec<_> = servers.into_iter().map(|server| self.client_of(server)).collect();
@@ -58,7 +58,7 @@ impl Trial<'_> {
         let options = ClientOptions { session_timeout, ..self.world.client_options() };
         let client = process.client_of(&[self.any_server().id()], options);
         let (multi_len, multis) = (self.between(100, 2_000), self.between(10, 150));
-        // Otherwise the session expires.
+        // Whether the client closes its session. If not, the client is killed and the session expires.
         let is_closed = self.rng.chance(1, 2);
         let ephemerals = |count| {
             let (acl, mode) = (Acl::open(), CreateMode { lifetime: Lifetime::Ephemeral, sequential: true });
@@ -94,7 +94,8 @@ impl Trial<'_> {
         let (server, len) = (self.any_server().id(), self.between(5_000, 20_000));
         let client = self.client_of(server);
         let config = &self.world.inner().config;
-        // For each snapshot that is kept, and for the next one: the log before it, and the snapshot itself.
+        // The disk space for one snapshot and the log before it. A server needs this much for each snapshot that it
+        // keeps, and for the next one.
         let interval = config.limits.snapshot_len + config.files.segment_len + 4 * len as u64;
         let limit = (config.files.snapshots_kept as u64 + 2) * interval + config.files.reserve;
         let writes = async {
@@ -126,7 +127,7 @@ impl Trial<'_> {
 
     pub(super) async fn long_backlog(&mut self) -> Outcome {
         let client = self.client_of(self.leader.id());
-        // A write visits all ancestors of its node, so a deep one is expensive although it is small.
+        // A write visits all ancestors of its node, so even a small write to a deep node is expensive.
         let path = client.create("/d".repeat(250), "").with_parents().await?.path;
         self.learner.crash();
         for _ in 0..self.between(90, 110) {
@@ -139,7 +140,8 @@ impl Trial<'_> {
                 .await?;
             return self.run_bystanders_for(RETURN_TIME, Duration::from_secs(1)).await;
         }
-        // The next leader needs the learner, or is the learner, while that still applies its backlog.
+        // Crash the leader while the learner still applies its backlog. The learner may then become the next leader, or
+        // be needed for its quorum.
         let committed = self.world.counters().last_committed;
         let has_backlog = || self.learner.status().is_some_and(|status| status.logged >= committed);
         wait_until(self.world, "the learner to receive its backlog", RETURN_TIME, has_backlog).await?;
@@ -158,7 +160,8 @@ impl Trial<'_> {
             let parent = client.create(format!("/{round}"), "").await?.path;
             let creates = (0..self.between(10, 100))
                 .map(|number| client.create(format!("{parent}/{number}"), "").into_future());
-            // The answers are in flight only briefly, and the latencies differ widely between worlds.
+            // The connection should break while answers are in flight. That time is short, and latencies differ widely
+            // between worlds, so the pause is drawn from a wide range.
             let pause = Duration::from_micros(self.rng.below(20_000) >> self.rng.below(5));
             let breaks = self.world.sleep(pause).map(|()| process.disconnect());
             // A create that was executed twice would fail, because its node exists.
@@ -173,8 +176,8 @@ impl Trial<'_> {
         // The load is up to 640 writes or 4 MB a second, and the server misses more than 300 of them.
         let slow = LinkFaults { bytes_per_milli: self.between(2_400, 2_800) as u64, ..LinkFaults::default() };
         let (client, down) = (self.client_of(leader.id()), Duration::from_millis(650 + self.rng.below(100)));
-        // The leader slows down only for a follower, and only until the last 1 MiB of the log is in flight to it. That is 160
-        // writes of this load, and the small writes of the other clients between them.
+        // The leader slows down only for a follower, and only until the last 1 MiB of the log is in flight to it. So
+        // the follower may stay behind by 160 writes of this load, plus the small writes of the other clients.
         let is_close = || {
             let both = leader.status().zip(learner.status());
             !is_follower

@@ -52,7 +52,7 @@ impl Trial<'_> {
                 lists.push(names);
             }
         }
-        // A connection within the process receives the server's own memory.
+        // An in-process connection does not copy answers, so the pointers show how many copies the server has made.
         let copies: BTreeSet<_> = lists.iter().flat_map(|names| names.iter().map(str::as_ptr)).collect();
         demand(copies.len() == count, || format!("{} copies of {count} long names were made", copies.len()))
     }
@@ -73,7 +73,8 @@ impl Trial<'_> {
                 .await?;
             client.delete("/guarded").await?;
         }
-        // To report a change, a server needs the ACL of its node.
+        // To report a missed change, a server needs the ACL of the changed node. So `Compacted` shows that the server
+        // has dropped old ACLs.
         let resume = WatchRequest::Resume { path: "/guarded".into(), mode: WatchMode::Persistent, since };
         let answer = ask(&mut watcher, Request::Watch(resume)).await?.result?;
         demand(matches!(answer, Answer::Compacted { .. }), || {

@@ -1,7 +1,7 @@
 //! Heavy load and faults that an ensemble must absorb, each with a limit on what other clients may notice.
 //!
-//! The other modes inject so many faults at once that any election or delay may be justified. Here there is one cause, so
-//! the limits can be tight. The seed draws its size, its time and the server that it hits.
+//! The other modes inject so many faults at once that any election or delay may be justified. Here there is one cause,
+//! so the limits can be tight. The seed determines the size of the load or fault, its time, and the affected server.
 
 mod administration;
 mod capacity;
@@ -47,13 +47,14 @@ pub enum Stress {
     BrokenConnection,
     /// A server restarts under a load that is too much for its link. It serves again, and a follower catches up.
     ReturningServer,
-    /// Every write to every disk takes up to four seconds. The leader stays, and writes are committed.
+    /// Every write to every disk takes up to four seconds. The leader does not change, and writes are committed.
     SlowDisks,
     /// The disk of one server hangs. That server stops serving, and the others continue.
     HungDisk,
     /// All disks become full. Writes that add data are refused, and deletes are executed.
     FullDisks,
-    /// A bit flips in the memory of one server, possibly while others are down. It stops alone, and recovers with a restart.
+    /// A bit flips in the memory of one server, possibly while others are down. Only that server stops, and it recovers
+    /// with a restart.
     FlippedBit,
     /// The leader's snapshots are damaged when a follower needs one. The follower still catches up.
     DamagedSnapshots,
@@ -75,9 +76,10 @@ pub enum Stress {
     IdleSession,
     /// The leader's wall clock jumps forward. TTL nodes and empty containers are not deleted at once.
     WallClockJump,
-    /// The servers are restarted one by one with a much shorter tick. The leader stays in between.
+    /// The servers are restarted one by one with a much shorter tick. The leader does not change between the restarts.
     ChangedTick,
-    /// A quorum continues from an older directory. Servers that have the lost writes stop, and keep them.
+    /// A quorum continues from an older directory. Servers that still have the lost writes stop, and keep those writes
+    /// on their disks.
     OlderDirectory,
     /// A server is started with the data of another ensemble. It is refused.
     ForeignServer,
@@ -91,7 +93,7 @@ pub enum Stress {
     LongPaths,
     /// Clients list a few children with very long names. Their answers share one copy of the names.
     LongNames,
-    /// A client creates and deletes nodes with long ACLs. The servers do not keep all of these.
+    /// A client creates and deletes nodes with long ACLs. The servers do not keep all of these ACLs in memory.
     LongAcls,
     /// A client sends writes that cost far more than their size suggests. They are refused.
     HiddenCosts,
@@ -99,13 +101,15 @@ pub enum Stress {
     ManyEvents,
     /// Clients with many watches disconnect together. Other writes wait only briefly.
     LeavingWatchers,
-    /// Clients of the leader keep it busy without pause. The clients of all servers still get their turn.
+    /// Clients of the leader keep it busy without pause. The writes of other clients are still executed, at every
+    /// server.
     BusyLeader,
     /// Clients of the leader send small multis without pause. Other writes wait only briefly.
     SmallMultis,
-    /// Writes use all proposals that may be outstanding. New sessions and repeated writes are not refused.
+    /// Writes use up the limit of outstanding proposals. New sessions and repeated writes are not refused.
     FullLeader,
-    /// Clients open sessions without pause, more than proposals may be outstanding. A write still succeeds.
+    /// Clients open sessions without pause, enough to exceed the limit of outstanding proposals. A write still
+    /// succeeds.
     ManyConnects,
     /// The winner of an election fails before it has started its epoch. The others do not wait for it.
     InterruptedElection,
@@ -115,9 +119,10 @@ pub enum Stress {
     StoppedLeader,
     /// All servers lose their data. Each reports why there is no leader.
     EmptyDisks,
-    /// A client writes without acknowledging any answer. It is refused before the servers keep too many.
+    /// A client writes without acknowledging any answer. It is refused before the servers store too many answers.
     UnacknowledgedAnswers,
-    /// The sessions and watches of a server are listed for the public. The lists show no name that an ACL hides.
+    /// The sessions and watches of a server are listed with `Detail::PublicLists`. The lists show no name that an ACL
+    /// hides.
     PrivateNames,
 }
 
@@ -313,8 +318,8 @@ impl<'a> Trial<'a> {
             .ok_or_else(|| format!("{what} took more than {limit:?}"))?)
     }
 
-    /// Runs `work` while a client of each server sends small writes. Checks that none of these takes longer than `limit`,
-    /// and that the leader and all links stay.
+    /// Runs `work` while a client of each server sends small writes. Checks that none of these takes longer than
+    /// `limit`, that the leader does not change, and that no link is reset.
     async fn run_with_bystanders(&self, limit: Duration, work: impl Future<Output = Outcome>) -> Outcome {
         let servers = self.world.servers();
         let clients: Vec<_> = servers.iter().map(|server| self.client_of(server.id())).collect();
@@ -419,7 +424,7 @@ fn read_request(read: Read) -> Request {
     Request::Read { read, level: ReadLevel::Session, watch: false }
 }
 
-/// Runs `work` while `load` runs, which ends only if it fails.
+/// Runs `work` and `load` concurrently until one of them ends. `load` ends only if it fails.
 async fn first_of(work: impl Future<Output = Outcome>, load: impl Future<Output = Outcome>) -> Outcome {
     let (Either::Left((done, _)) | Either::Right((done, _))) = select(Box::pin(work), Box::pin(load)).await;
     done

@@ -104,8 +104,9 @@ impl Process {
     /// Completes at the moment when the quorum has committed the end of the last session: no client can know of it earlier. The process itself
     /// learns that its sessions have expired after [`reconnect`](Self::reconnect), or when its clients give up.
     ///
-    /// A session counts from the moment when a server has created it, so await [`Client::connected`] first. Sessions that ended before this
-    /// call do not count; without any session, this completes immediately. Sessions expire only while there is a leader.
+    /// This call waits only for sessions that a server has already created, so await [`Client::connected`] first.
+    /// Sessions that ended before this call are ignored; without any session, this completes immediately. Sessions
+    /// expire only while there is a leader.
     ///
     /// ```
     /// quorate_sim::check(0..3, async |world: quorate_sim::World| {

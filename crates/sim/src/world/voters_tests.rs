@@ -21,7 +21,8 @@ fn voters(servers: &[u64]) -> Ensemble {
 /// The time between two restarts.
 const STEP: Duration = Duration::from_millis(400);
 
-/// Five servers: the first three know only each other, the last two have no data yet and are down.
+/// Five servers: the first three are configured as an ensemble of three, and the last two have no data yet and are
+/// down.
 fn three_of_five(seed: u64) -> World {
     let world = World::with(
         seed,
@@ -42,8 +43,8 @@ fn three_of_five(seed: u64) -> World {
 }
 
 /// Restarts the servers in this order with `ensemble`, one after the other, while a client writes at each server.
-/// Checks that all of them serve in the end, and that the voters of `ensemble` decide. Returns the number of
-/// acknowledged writes.
+/// Checks that all of them serve in the end, and that the voters of `ensemble` are the current voters. Returns the
+/// number of acknowledged writes.
 async fn restart_one_by_one(world: &World, order: &[u64], ensemble: &Ensemble) -> usize {
     let is_over = Arc::new(AtomicBool::new(false));
     let writers: Vec<_> = (1..=5)
@@ -96,7 +97,7 @@ async fn restart_one_by_one(world: &World, order: &[u64], ensemble: &Ensemble) -
     acknowledged.len()
 }
 
-/// Returns the voters that decide, as far as a server knows, or `None` while they are changing.
+/// Returns the current voters according to `server`, or `None` while they are changing.
 fn deciding_voters(world: &World, server: &SimServer) -> Option<VoterList> {
     world.inner().checker().with_cluster(|cluster| {
         let membership = &cluster.servers.get(&server.id())?.durable.membership;
@@ -120,7 +121,7 @@ const ORDERS: [[u64; 3]; 6] = [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1
 
 #[test]
 fn three_servers_become_five_in_any_order_of_restarts() {
-    // All orders of the old servers, each with all places of the new ones.
+    // Try all restart orders of the old servers, with the two new servers inserted at all possible positions.
     let places = (0..4).flat_map(|fourth| (fourth + 1..5).map(move |fifth| (fourth, fifth)));
     let orders = places.flat_map(|places| ORDERS.map(|order| (order, places)));
     for (seed, (order, (fourth, fifth))) in (100..).zip(orders) {

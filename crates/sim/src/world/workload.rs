@@ -20,9 +20,9 @@ use crate::text::duration;
 use crate::world::world::WeakWorld;
 use crate::{Failure, JoinHandle, Process, World};
 
-/// Random clients that use all operations on a few shared paths. The oracle of the world checks their replies. The clients themselves check
-/// only what no one else can: that a conditional write is executed exactly once, and that a linearizable read is not older than anything
-/// that any client had already seen.
+/// Random clients that use all operations on a few shared paths. The oracle of the world checks their replies. The
+/// clients themselves check only two properties that the oracle cannot: that a conditional write is executed exactly
+/// once, and that a linearizable read is not older than anything that any client had already seen.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Workload {
@@ -103,7 +103,7 @@ impl ActiveClients {
     }
 }
 
-/// Keeps a client in the map until it is dropped.
+/// A guard that removes a client from the map of active clients when the guard is dropped.
 struct ActiveClient {
     active_clients: ActiveClients,
     process: u64,

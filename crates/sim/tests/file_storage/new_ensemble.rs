@@ -7,7 +7,7 @@ use quorate::storage::{FileStorageOptions, IfEmpty};
 use quorate::types::{DiskState, Epoch, SeededRng, ServerId, SnapshotChunk, VoterList};
 use quorate_sim::disk::{DiskFault, DiskLoss, SimDisk};
 
-/// Founds an ensemble from a snapshot and the log after it, as a restore does.
+/// Creates a new ensemble from a snapshot and the log after it, as a restore does.
 fn restore(disk: &SimDisk) -> Result<(), BackupError> {
     let mut ensemble = NewEnsemble::begin(Arc::new(disk.clone()), &options())?;
     let bytes = Bytes::from(vec![7; 900]);

@@ -86,7 +86,7 @@ proptest! {
                     disk.power_loss(&mut SeededRng::seed_from_u64(seed), loss);
                     let (again, mut on_disk) = Driver::open(&disk);
                     found = block_on(model.recover()).unwrap();
-                    // Files may keep more than necessary: they only remove whole segments.
+                    // The file storage may keep more entries than the model, because it removes only whole segments.
                     prop_assert!(on_disk.log_start <= found.log_start);
                     on_disk.log_start = found.log_start;
                     // Recovery from files also omits committed entries from `log`, so read the whole log for the comparison.
@@ -101,7 +101,7 @@ proptest! {
             let is_purged_away = matches!((&expected, batch.first()),
                 (Err(StorageError::Refused(_)), Some(LogOp::TruncateAfter(_))));
             if is_purged_away {
-                // The files may still contain what memory has purged.
+                // The file storage may still contain entries that the model has purged.
                 continue;
             }
             let outcome = storage.write(batch.clone());

@@ -25,7 +25,7 @@ fn log_uses_the_reserve_while_the_disk_is_full() {
     block_on(storage.0.free_space()).unwrap();
     assert!(storage.0.is_full(), "the disk is still full");
 
-    // A server can start on a full disk, and then knows that the disk is full.
+    // A server can start on a full disk, and detects that the disk is full.
     drop(storage);
     let (storage, found) = Driver::open_with(&disk, with_reserve()).unwrap();
     assert_eq!(found.log, entries(1, 1..=8, 1_000));

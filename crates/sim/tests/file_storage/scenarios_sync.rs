@@ -264,7 +264,7 @@ fn scn_26_truncated_entries_that_reappear_are_detected() {
         disk.files().into_iter().map(|name| (name.clone(), disk.contents(&name).unwrap())).collect();
     storage.write(vec![LogOp::TruncateAfter(zxid(1, 3)), LogOp::Append(entries(2, 1..=2, 500))]).unwrap();
     drop(storage);
-    // A file system that confirmed the removal of a file, and forgets it.
+    // The file system confirmed the removal of a file, but the file reappears.
     let last = cut_off.iter().rev().find(|(name, _)| name.starts_with("log-")).unwrap();
     assert!(!disk.files().contains(&last.0), "the later segments were removed");
     disk.put_file(&last.0, &last.1);
@@ -304,7 +304,7 @@ fn resynchronising() -> FileStorageOptions {
     FileStorageOptions { recovery: RecoveryPolicy::Resynchronise, ..options() }
 }
 
-/// Returns a store whose history starts with the snapshot of 4.9.
+/// Returns a store whose history starts with the snapshot at zxid 4.9.
 fn after_a_reset() -> SimDisk {
     let disk = SimDisk::new();
     let (storage, _) = Driver::open(&disk);

@@ -139,12 +139,12 @@ fn members_that_vanish_at_any_await_hold_nobody_back() {
         assert_nothing_left(&world, &clients[0]).await;
         for polls in 0..12 {
             let (member, partner) = futures::join!(one.enter(), other.enter());
-            // Alternately, the first and the second in the order of arrival give up.
+            // The member that gives up alternates between the first and the second to arrive.
             let (gives_up, leaves) = if polls % 2 == 0 { (member, partner) } else { (partner, member) };
             assert!(dropped_after(&world, polls / 2, gives_up.unwrap().leave()).await.is_none());
             leaves.unwrap().leave().await.unwrap();
         }
-        // A member inside loses its session.
+        // A member that has entered the barrier loses its session.
         let process = world.process();
         let third = DoubleBarrier::new(&process.client_with(options()), PATH, 2).unwrap();
         let (member, lost) = futures::join!(one.enter(), third.enter());

@@ -94,7 +94,7 @@ fn rcp_46_members_watch_nothing_and_one_watch_shows_them_all() {
     });
 }
 
-/// What Spring Cloud writes with Curator.
+/// A service instance as Spring Cloud writes it with Curator.
 const OF_CURATOR: &str = r#"{"name":"mail","id":"9b2223ae","address":"host","port":8090,"sslPort":null,
     "payload":{"@class":"org.example.Instance","load":3},"registrationTimeUTC":1558000134185,"serviceType":"DYNAMIC",
     "uriSpec":{"parts":[{"value":"scheme","variable":true}]}}"#;

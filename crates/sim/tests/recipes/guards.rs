@@ -143,7 +143,7 @@ fn rcp_13_attempt_that_takes_too_long_leaves_nothing() {
 fn rcp_14_try_while_disconnected_leaves_nothing() {
     check(0..1, async |world: World| {
         for recipe in RECIPES {
-            // Afterwards the parents exist, so that an attempt needs only one request.
+            // Acquire once to create the parents, so that the attempt below needs only one request.
             drop(recipe.acquire(&world.client(), How::Wait).await.unwrap());
             let process = world.process();
             let client = process.client();

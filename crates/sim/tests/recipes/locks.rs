@@ -54,7 +54,7 @@ fn hand_over_wakes_only_the_next_of_100_contenders_and_costs_five_messages() {
         for contender in waiting {
             contender.await.unwrap();
         }
-        // One write and one read, each with an answer, and one event.
+        // Each handover of the lock costs one write, one read and one event.
         let after = world.counters().oracle;
         assert_eq!(after.writes - before.writes, 101);
         assert_eq!(after.reads - before.reads, 100);

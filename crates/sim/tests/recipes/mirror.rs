@@ -66,7 +66,7 @@ async fn read_tree(client: &Client, root: &str) -> Contents {
     contents(&found)
 }
 
-/// A program that keeps its own copy, and the last creation of each node that it was notified of.
+/// A copy of the tree that is built only from the reported changes, and the zxid of each node's last reported creation.
 #[derive(Default)]
 struct Replay {
     copy: BTreeMap<ZnodePath, NodeData>,
@@ -90,7 +90,8 @@ fn replay(Replay { copy, created }: &mut Replay, change: MirrorChange) {
     }
 }
 
-/// The reader is slow and impatient, loses its connection, and sometimes misses more than the servers remember.
+/// The reader is slow, drops pending futures, loses its connection, and sometimes misses more changes than the servers
+/// remember.
 #[test]
 fn rcp_42_each_change_is_reported_once_and_the_copy_ends_like_the_original() {
     check_with(0..2, &forgetful(), async |world: World| {
@@ -113,7 +114,7 @@ fn rcp_42_each_change_is_reported_once_and_the_copy_ends_like_the_original() {
         for step in 0..150_u32 {
             let names = ["/app", "/app/a", "/app/a/b", "/app/a/c", "/app/a/b/d", "/app/e", "/app/f"];
             let path = names[rng.below(names.len() as u64) as usize];
-            // Many are refused, because a node is missing or exists already.
+            // Many of these writes are refused, because a node is missing or exists already.
             match rng.below(8) {
                 0 => drop(writer.delete_tree(path).await),
                 1..4 => drop(writer.set(path, step.to_string()).await),
@@ -177,7 +178,7 @@ fn rcp_45_data_with_a_smaller_version_is_still_taken() {
     });
 }
 
-/// With 66,000 children it works too, but takes too long for a test.
+/// This test also passes with 66,000 children, but then takes too long.
 #[test]
 fn rcp_40_children_are_read_in_pages() {
     check(0..1, async |world: World| {

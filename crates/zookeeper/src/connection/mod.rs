@@ -30,7 +30,7 @@ use reply::{ReplyKind, encode_reply};
 
 pub use options::ConnectionOptions;
 
-/// The largest first frame in bytes: a [`ConnectRequest`] has 45.
+/// The maximum length of the first frame, in bytes. That frame is a [`ConnectRequest`], which needs only 45 bytes.
 const MAX_CONNECT_FRAME: usize = 1 << 10;
 
 /// How many bytes of memory a decoded request needs for each of its strings, in addition to their text. This includes the operation
@@ -83,7 +83,7 @@ pub struct ClientConnection {
     phase: ConnectionPhase,
     /// In the order of the client's requests. Replies are sent in the same order, except those to pings.
     outstanding: VecDeque<OutstandingRequest>,
-    /// The memory of the outstanding requests, in bytes.
+    /// The memory that the outstanding requests occupy, in bytes.
     outstanding_len: usize,
     next_tag: u64,
     events: VecDeque<ConnectionEvent>,
@@ -122,7 +122,8 @@ struct OutstandingRequest {
 }
 
 impl ClientConnection {
-    /// Creates the state of a new connection. `identities` are those that the connection itself proves: its address and certificate.
+    /// Creates the state of a new connection. `identities` are the client's identities that need no auth packet: its IP
+    /// address and the subject of its certificate.
     #[must_use]
     pub fn new(options: Arc<ConnectionOptions>, identities: Vec<Identity>) -> Self {
         Self {
@@ -213,8 +214,8 @@ impl ClientConnection {
         event
     }
 
-    /// Returns the next bytes for the client, or none if everything is sent. The host removes them from the front as it sends them, and
-    /// then calls this again.
+    /// Returns the next bytes for the client, or an empty buffer if everything is sent. The host removes the bytes that
+    /// it has sent from the front of the buffer, and then calls this method again.
     pub fn output(&mut self) -> &mut BytesMut {
         self.output.next()
     }
@@ -242,7 +243,8 @@ impl ClientConnection {
         self.frames.buffered_len()
     }
 
-    /// Returns whether the host is to read from the client. Otherwise the bytes wait in the network, which slows the client down.
+    /// Returns whether the host should read from the client. Otherwise the bytes wait in the network, which slows the
+    /// client down.
     #[must_use]
     pub fn wants_bytes(&self) -> bool {
         match self.phase {
@@ -255,7 +257,7 @@ impl ClientConnection {
         }
     }
 
-    /// Returns whether the host is to close the connection as soon as the output is sent.
+    /// Returns whether the host must close the connection as soon as the output is sent.
     #[must_use]
     pub fn is_closing(&self) -> bool {
         self.phase == ConnectionPhase::Closing
@@ -285,7 +287,7 @@ impl ClientConnection {
         self.outstanding.len()
     }
 
-    /// Returns about how many bytes of memory the requests that are not answered yet take.
+    /// Returns the approximate memory that the outstanding requests occupy, in bytes.
     #[must_use]
     pub fn outstanding_len(&self) -> usize {
         self.outstanding_len
@@ -297,7 +299,8 @@ impl ClientConnection {
         self.frames.buffered_len() + self.output.len()
     }
 
-    /// Returns whether one more request may be processed. A client that does not read its replies gets no more of them.
+    /// Returns whether one more request may be processed. If a client does not read its replies, its further requests
+    /// wait, so that the output does not keep growing.
     fn has_capacity(&self) -> bool {
         self.outstanding.len() < self.options.outstanding
             && self.outstanding_len < self.options.outstanding_len
@@ -318,7 +321,7 @@ impl ClientConnection {
             match self.frames.next_frame() {
                 Ok(Some(frame)) => self.process_frame(now, frame),
                 Ok(None) => return,
-                // It is unknown where the next frame begins.
+                // The frame length is invalid, so the start of the next frame cannot be found.
                 Err(_) => return self.drain(),
             }
         }
@@ -387,7 +390,7 @@ impl ClientConnection {
         let resume = match (request.session, password) {
             (SessionId::NONE, _) => None,
             (session, Some(password)) => Some((session, Password::new(password))),
-            // No session has a password of another length.
+            // Session passwords are always 16 bytes long, so this password cannot match.
             (_, None) => return self.refuse_expired(has_read_only_flag),
         };
         self.phase = ConnectionPhase::AwaitingSession { has_read_only_flag };
@@ -445,7 +448,8 @@ impl ClientConnection {
     }
 
     fn handle_reply(&mut self, now: Time, reply: Reply) {
-        // The node answers a ping as soon as the leader has acknowledged it, and all other requests in order.
+        // The node answers a ping as soon as the leader has acknowledged it, which may be out of order. The node
+        // answers all other requests in order.
         let is_ping = |request: &&OutstandingRequest| matches!(request.reply_kind, ReplyKind::Ping);
         let index = self.outstanding.iter().position(|request| request.tag == reply.tag);
         let is_due = |index: &usize| {
@@ -461,7 +465,8 @@ impl ClientConnection {
         let OutstandingRequest { xid, op, len, since, reply_kind, .. } = request;
         self.outstanding_len -= len;
         let zxid = reply.zxid;
-        // As in ZooKeeper, there is no reply: the client reconnects and repeats the requests that it may repeat.
+        // As in ZooKeeper, close without a reply if the session has moved. The client then reconnects, and resends the
+        // requests that are safe to retry.
         if reply.result.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::SessionMoved) {
             return self.close();
         }
@@ -481,7 +486,7 @@ impl ClientConnection {
     }
 }
 
-/// Hides what the client and the server send, because it includes passwords.
+/// Hides the buffered input and output, because they can include passwords.
 impl fmt::Debug for ClientConnection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ClientConnection")

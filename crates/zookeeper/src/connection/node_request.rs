@@ -46,8 +46,8 @@ impl NodeRequest {
     }
 }
 
-/// Returns the requests to the node for `body`, and whether `body` is the last request that the connection accepts. `identities` are those
-/// that the connection itself proves.
+/// Returns the requests to the node for `body`, and whether `body` is the last request that the connection accepts.
+/// `identities` are the client's identities from its IP address and its certificate.
 pub(super) fn node_requests(
     body: RequestBody,
     identities: &[Identity],
@@ -304,7 +304,7 @@ fn authenticate(
             let superuser = is_super.then(|| add(Identity::new("super", ""), ReplyKind::SilentAuth));
             superuser.into_iter().chain([add(digest, ReplyKind::Auth)]).collect()
         }
-        // The connection itself proves its address and its certificate.
+        // There is nothing to add for these schemes: the client got these identities when it connected.
         "ip" => vec![accept()],
         "x509" if identities.iter().any(|identity| &*identity.scheme == "x509") => vec![accept()],
         _ => return (vec![NodeRequest::refuse(ErrorCode::AuthFailed)], true),

@@ -12,8 +12,9 @@ pub struct ConnectionOptions {
     /// ([`Limits::requests_per_client`](quorate::peer::Limits::requests_per_client)), or the node disconnects busy clients as overloaded.
     /// `serve` lowers it if necessary.
     pub outstanding: usize,
-    /// How many bytes of requests may be outstanding before no more are read. A single request is always accepted, whatever its length.
-    /// A request counts with its size in memory, which for a multi of small operations is several times its length.
+    /// How many bytes of requests may be outstanding before no more are read. A single request is always accepted,
+    /// whatever its length. The limit applies to the size of the decoded requests in memory. For a multi of small
+    /// operations, that size is several times the length on the wire.
     pub outstanding_len: usize,
     /// How many bytes of output may be unsent before no more requests are read or processed. Requests that the node has already received
     /// are still answered.
@@ -37,7 +38,8 @@ impl Default for ConnectionOptions {
         Self {
             max_frame: DEFAULT_MAX_FRAME,
             outstanding: 512,
-            // A client can send more requests while one of the largest writes is outstanding.
+            // About twice `max_frame`, so that a client can send more requests while a write of the maximum size is
+            // outstanding.
             outstanding_len: 2 << 20,
             unsent_len: 256 << 10,
             extended_types: false,

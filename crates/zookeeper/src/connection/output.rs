@@ -17,13 +17,13 @@ const PIECE_LEN: usize = 64 << 10;
 pub(super) struct Output {
     /// The next bytes to send.
     next: BytesMut,
-    /// What follows them: long bodies, each with the encoded bytes after it.
+    /// The output after `next`: long bodies, each with the encoded bytes after it.
     rest: VecDeque<(LongBody, BytesMut)>,
-    /// The length of the rest in bytes.
+    /// The encoded length of `rest`, in bytes.
     rest_len: usize,
 }
 
-/// The names of a znode's children, or its data, if it is too long to encode it at once.
+/// A part of a reply that is too long to encode in one piece: the names of a znode's children, or a znode's data.
 #[derive(Debug)]
 pub(super) enum LongBody {
     /// The names, and how many of their blocks are already encoded.
@@ -38,7 +38,7 @@ impl Output {
         self.next.len() + self.rest_len
     }
 
-    /// Returns the next bytes to send, or none if everything is sent.
+    /// Returns the next bytes to send, or an empty buffer if everything is sent.
     pub(super) fn next(&mut self) -> &mut BytesMut {
         while self.next.is_empty()
             && let Some((body, after)) = self.rest.front_mut()
@@ -60,7 +60,7 @@ impl Output {
         self.rest_len += last.len() - before;
     }
 
-    /// Appends a long body, after the number of its names or bytes.
+    /// Appends a length prefix (the number of names or bytes), and then the long body.
     pub(super) fn push_body(&mut self, body: LongBody) {
         let (count, len) = match &body {
             LongBody::Names { names, .. } => (names.len(), names.encoded_len()),
@@ -83,13 +83,13 @@ impl Output {
 }
 
 impl LongBody {
-    /// Returns the names, if they are too long to encode them at once.
+    /// Wraps `names` in a `LongBody`. Returns `None` if they are short enough to encode in one piece.
     pub(super) fn names(names: &ChildNames) -> Option<Self> {
         let is_long = names.encoded_len() > PIECE_LEN;
         is_long.then(|| Self::Names { names: names.clone(), encoded_blocks: 0 })
     }
 
-    /// Returns the data, if it is too long to encode it at once.
+    /// Wraps `data` in a `LongBody`. Returns `None` if it is short enough to encode in one piece.
     pub(super) fn data(data: Option<&Bytes>) -> Option<Self> {
         data.filter(|data| data.len() > PIECE_LEN).cloned().map(Self::Data)
     }

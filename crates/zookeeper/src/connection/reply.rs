@@ -103,7 +103,7 @@ pub(super) fn encode_reply(output: &mut Output, xid: i32, reply: Reply, reply_ki
     });
 }
 
-/// Returns the content of a reply that is too long to encode it at once.
+/// Returns the content of a reply that is too long to encode in one piece, or `None` for any other reply.
 fn long_content(header: &ReplyHeader, found: &ReadResult, reply_kind: &ReplyKind) -> Option<Output> {
     let is_long = match found {
         ReadResult::Multi(results) => results.iter().flatten().any(|result| long_body(result).is_some()),
@@ -132,7 +132,7 @@ fn long_content(header: &ReplyHeader, found: &ReadResult, reply_kind: &ReplyKind
     Some(content)
 }
 
-/// Returns the names or the data, if they are too long to encode them at once.
+/// Returns the names or the data, if they are too long to encode in one piece.
 fn long_body(found: &ReadResult) -> Option<LongBody> {
     match found {
         ReadResult::Data { data, .. } => LongBody::data(data.as_ref()),
@@ -157,7 +157,7 @@ fn push_read_result(content: &mut Output, result: &Result<ReadResult, ErrorCode>
     }
 }
 
-/// Appends the response. If there is none, returns the error code for the header.
+/// Appends the body of a reply. If the reply is an error without a body, returns the error code for the header instead.
 fn encode_body(
     output: &mut BytesMut,
     result: Result<Answer, Refusal>,
@@ -232,8 +232,8 @@ fn encode_body(
     Ok(())
 }
 
-/// Returns the results of a multi of `count` operations that failed at index `failed`: operations before it have the code 0, and those
-/// after it count as not tried.
+/// Returns the results of a multi of `count` operations that failed at index `failed`: operations before it have the
+/// code 0, and those after it are reported as not tried.
 fn failed_multi(failed: usize, code: i32, count: usize) -> MultiResponse {
     let not_tried = ErrorCode::RuntimeInconsistency.number();
     let code_at = |index: usize| match index.cmp(&failed) {

@@ -134,7 +134,7 @@ impl Database {
             Change::None => {}
             Change::Create { path, data, acl, owner, created } => {
                 let Some(parent) = self.parent_mut(&path) else { return };
-                // -1 was written by old versions, and means the next number.
+                // Old versions of ZooKeeper wrote -1, which stands for the parent's `cversion` plus one.
                 let created = if created == -1 { parent.cversion.wrapping_add(1) } else { created };
                 if created > parent.cversion {
                     (parent.cversion, parent.pzxid) = (created, zxid);
@@ -218,7 +218,7 @@ impl Database {
         self.nodes.get_mut(parent).map(|node| &mut node.stat)
     }
 
-    /// Returns the ACL in an allocation that equal ones share.
+    /// Interns `acl`, so that equal ACLs share one allocation.
     fn share(&mut self, acl: Acl) -> Acl {
         if let Some(known) = self.acls.get(&acl) {
             return known.clone();

@@ -7,11 +7,11 @@ use crate::record::{Decoder, Record as _};
 /// The version of the digest that all releases since 3.6 compute.
 const VERSION: i32 = 2;
 
-/// The length of a version and a digest.
+/// The length in bytes of an encoded digest, including its version number.
 const LEN: usize = 12;
 
-/// ZooKeeper's own digest of its tree after one transaction. If the tree that was read from its files has the same one, nothing is
-/// missing or wrong.
+/// ZooKeeper's own digest of its tree after one transaction. If the tree that was read from ZooKeeper's files has the
+/// same digest, nothing is missing or wrong.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct TreeDigest {
     pub(super) zxid: Zxid,
@@ -19,7 +19,7 @@ pub(super) struct TreeDigest {
 }
 
 impl TreeDigest {
-    /// Computes the digest: the sum of one checksum for each node. Nodes below `/zookeeper` do not count.
+    /// Computes the digest: the sum of one checksum for each node. Nodes below `/zookeeper` are excluded.
     pub(super) fn compute(zxid: Zxid, database: &Database) -> Self {
         let mut stat = BytesMut::new();
         let mut value = 0_i64;

@@ -12,7 +12,7 @@ use super::log::LogReader;
 use super::snapshot;
 use super::source::Source;
 
-/// What the files of a server contain.
+/// The state that was loaded from the files of a ZooKeeper server.
 pub(super) struct Loaded {
     pub(super) database: Database,
     pub(super) last_zxid: Zxid,
@@ -86,7 +86,8 @@ pub(super) fn read_snapshot(file: &Path) -> Result<(Database, Option<TreeDigest>
     snapshot::read(&mut source).map_err(|error| damaged(file, source.offset(), error))
 }
 
-/// Applies the transactions after `start`. Returns the last one, with the digest after it.
+/// Applies the transactions after `start`. Returns the zxid of the last transaction and the digest that was logged with
+/// it, or `None` if nothing was applied.
 fn replay(
     database: &mut Database,
     dir: &Path,
@@ -117,7 +118,7 @@ fn replay(
     Ok(last)
 }
 
-/// Converts an error of reading a file.
+/// Converts an error that occurred while reading `file` into a `ReadError`.
 fn damaged(file: &Path, offset: u64, error: io::Error) -> ReadError {
     match error.kind() {
         io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput => {

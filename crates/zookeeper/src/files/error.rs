@@ -34,7 +34,8 @@ pub enum ReadError {
     Damaged {
         /// The file.
         file: PathBuf,
-        /// Where the damaged part begins, in bytes. For a compressed file, in bytes of the content.
+        /// Where the damaged part begins, in bytes. For a compressed file, this is an offset into the decompressed
+        /// content.
         offset: u64,
         /// What is wrong.
         what: String,
@@ -48,7 +49,7 @@ pub enum ReadError {
     Missing {
         /// The last transaction before the gap.
         after: u64,
-        /// The next known one.
+        /// The first known transaction after the gap.
         before: u64,
         /// The directory with the logs.
         log_dir: PathBuf,

@@ -10,13 +10,14 @@ use crate::record::Decoder;
 const MAGIC: i32 = 0x5a4b_4c47;
 /// The length of the header: magic, version, database id.
 const HEADER_LEN: usize = 16;
-/// The length of what precedes a transaction: its checksum and its length.
+/// The size of the prefix before each transaction. The prefix holds the transaction's checksum and length.
 const PREFIX_LEN: usize = 12;
 /// The byte after a transaction.
 const END: u8 = b'B';
 /// How many bytes after a torn transaction are searched for intact ones. More than the usual `jute.maxbuffer`.
 const SEARCHED_LEN: usize = 4 << 20;
-/// How many places are checked in that search. This bounds the time for data that was made up to look like transactions.
+/// How many checksums the search for intact transactions verifies at most. This bounds the search time if znode data
+/// was crafted to look like transactions.
 const SEARCHED_PLACES: usize = 1_000;
 
 /// Reads the transactions of a log file, in order.
@@ -57,7 +58,8 @@ impl<R: Read> LogReader<R> {
         let len = usize::try_from(len).unwrap_or_default();
         let bytes = self.source.up_to(len)?;
         if len == 0 || bytes.len() < len || self.source.up_to(1)?.first() != Some(&END) {
-            // Search `bytes` too: if the length field is wrong, they can include intact transactions that follow.
+            // Search `bytes` too: if the length field is wrong, `bytes` can extend into the intact transactions that
+            // follow.
             let rest = [bytes, self.source.up_to(SEARCHED_LEN)?].concat();
             return if contains_transaction(&rest) {
                 Err(invalid("a transaction is damaged, and others follow it"))

@@ -23,8 +23,8 @@ const SIGNATURE: &str = "BenWasHere";
 
 /// A copy of the data of a running ZooKeeper ensemble. Its leader keeps the copy up to date.
 ///
-/// The leader sends what it sends to its observers: a snapshot, and then each committed transaction. The copy has no vote and no
-/// clients, so the ensemble does not depend on it. The whole state must fit in memory.
+/// The leader treats the mirror as an observer: it sends a snapshot, and then each committed transaction. The copy has
+/// no vote and no clients, so the ensemble does not depend on it. The whole state must fit in memory.
 ///
 /// If the connection ends, start again with a new copy from the next leader.
 pub struct ZooKeeperMirror {
@@ -32,7 +32,8 @@ pub struct ZooKeeperMirror {
     output: Box<dyn Write>,
     pub(super) database: Database,
     last_zxid: Zxid,
-    /// The digest after the last transaction. `None` if there was none after the snapshot, or if it had no digest.
+    /// The digest after the last transaction. `None` if no transaction has followed the snapshot, or if the last
+    /// transaction had no digest.
     digest: Option<TreeDigest>,
     /// A transaction that is not known to be committed.
     proposed: Option<Transaction>,
@@ -46,14 +47,14 @@ impl ZooKeeperMirror {
     ///
     /// # Errors
     ///
-    /// Returns an error of the kind `InvalidData` if the other side is no leader of ZooKeeper, has an unknown version, or sends
-    /// damaged data. After another error, try again.
+    /// Returns an error of the kind `InvalidData` if the other side is not a ZooKeeper leader, has an unknown version,
+    /// or sends damaged data. After an error of any other kind, try again.
     pub fn join(input: impl Read + 'static, mut output: impl Write + 'static) -> io::Result<Self> {
         let mut input = Source::new(BufReader::new(Box::new(input) as Box<dyn Read>));
         let mut info = BytesMut::new();
         info.put_i64(OBSERVER_ID);
         info.put_i32(PROTOCOL);
-        // The version of the known configuration: none.
+        // The version of the observer's configuration: 0, because the mirror has no configuration.
         info.put_i64(0);
         send(&mut output, Packet::OBSERVER_INFO, Zxid::ZERO, info.freeze())?;
         let answer = Packet::read(&mut input).map_err(explain_end)?;
@@ -85,8 +86,8 @@ impl ZooKeeperMirror {
         self.last_zxid
     }
 
-    /// Keeps the copy up to date until `stop` returns true. Then the copy includes everything that was committed before. `stop` is
-    /// called at least twice in each `tickTime` of the leader.
+    /// Keeps the copy up to date until `stop` returns true. Then the copy includes everything that was committed before
+    /// that moment. `stop` is called at least twice in each `tickTime` of the leader.
     ///
     /// # Errors
     ///
@@ -96,9 +97,10 @@ impl ZooKeeperMirror {
         while !stop() {
             self.receive()?;
         }
-        // The answer comes after everything that the leader has committed or proposed so far.
+        // Send a sync request. The leader replies only after sending every transaction that it has committed or
+        // proposed so far.
         let mut sync = BytesMut::new();
-        // No session, and the number of the request.
+        // The session id and the xid, both 0.
         sync.put_i64(0);
         sync.put_i32(0);
         sync.put_i32(OpCode::SYNC.number());
@@ -134,7 +136,8 @@ impl ZooKeeperMirror {
             // A real observer lists the sessions of its clients in this reply. A mirror has no clients.
             Packet::PING => send(&mut self.output, Packet::PING, zxid, Bytes::new())?,
             Packet::UP_TO_DATE | Packet::SYNC => {}
-            // The next leader may be a server that the caller does not know.
+            // The ensemble was reconfigured. Fail, because the next leader may be missing from the caller's list of
+            // servers.
             Packet::COMMIT_AND_ACTIVATE | Packet::INFORM_AND_ACTIVATE => {
                 return Err(invalid("the list of servers has changed, so start again"));
             }
@@ -145,7 +148,7 @@ impl ZooKeeperMirror {
 
     fn apply(&mut self, transaction: Transaction) -> io::Result<()> {
         let (zxid, last) = (transaction.zxid, self.last_zxid);
-        // The snapshot can include it already.
+        // The snapshot may already include this transaction.
         if zxid <= last {
             return Ok(());
         }

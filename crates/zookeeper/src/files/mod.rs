@@ -1,9 +1,9 @@
-//! Reads the data directory of a ZooKeeper server, so that an ensemble can continue with it. A [`ZooKeeperMirror`] gets the same data from a
-//! running one.
+//! Reads the data directory of a ZooKeeper server, so that a quorate ensemble can take over its data. A
+//! [`ZooKeeperMirror`] gets the same data from a running ZooKeeper ensemble.
 //!
-//! The versions 3.4 to 3.9 are supported. Nodes keep everything that clients see: data, ACLs and stats. Clients keep their sessions
-//! and ephemeral nodes if they connect to the new ensemble before their sessions expire. Watches are registered by the clients again.
-//! The configuration of the old ensemble, `/zookeeper/config`, is left out.
+//! The versions 3.4 to 3.9 are supported. Nodes keep everything that clients see: data, ACLs and stats. Clients keep
+//! their sessions and ephemeral nodes if they connect to the new ensemble before their sessions expire. The clients
+//! register their watches again. The configuration of the old ensemble, `/zookeeper/config`, is left out.
 //!
 //! ```no_run
 //! use std::sync::Arc;
@@ -66,9 +66,9 @@ pub struct Imported {
     pub nodes: usize,
     /// The number of sessions.
     pub sessions: usize,
-    /// Whether the state matches the digest that ZooKeeper computed, or `None` if there is no digest: before version 3.6, or if
-    /// `digest.enabled` is off. If it does not match, either ZooKeeper's servers had already become different from each other, or
-    /// a file is missing. Then do not use the state before you have compared it with that of another server.
+    /// Whether the state matches the digest that ZooKeeper computed, or `None` if there is no digest: before version
+    /// 3.6, or if `digest.enabled` is off. If it does not match, either ZooKeeper's servers had already diverged, or a
+    /// file is missing. Then do not use the state before you have compared it with that of another server.
     pub digest_matches: Option<bool>,
     /// Snapshots that are damaged. An older one and the log were used instead, and nothing is missing.
     pub damaged_snapshots: Vec<ReadError>,
@@ -84,8 +84,8 @@ pub struct Imported {
 ///
 /// # Errors
 ///
-/// Returns an error if a file cannot be read, is damaged or is missing. An incomplete last transaction is no error: its client never
-/// received an answer.
+/// Returns an error if a file cannot be read, is damaged or is missing. An incomplete last transaction is not an error:
+/// its client never received an answer.
 pub fn read(data_dir: &Path, log_dir: Option<&Path>, now: WallTime) -> Result<Imported, ReadError> {
     let directory::Loaded { database, last_zxid, digest_matches, damaged_snapshots } =
         directory::load(data_dir, log_dir.unwrap_or(data_dir))?;

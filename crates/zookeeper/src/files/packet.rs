@@ -6,7 +6,7 @@ use quorate::Zxid;
 use super::source::{Source, invalid};
 use crate::record::Record as _;
 
-/// ZooKeeper's `QuorumPacket`: what its servers send to each other.
+/// ZooKeeper's `QuorumPacket`: a message between a leader and a learner.
 #[derive(Debug)]
 pub(super) struct Packet {
     pub(super) kind: i32,
@@ -42,7 +42,8 @@ impl Packet {
             return Err(invalid(format!("{kind:#x} does not begin a packet of ZooKeeper")));
         }
         let (zxid, data) = (source.fixed()?, source.buffer()?.unwrap_or_default());
-        // Requests name the identities of a client. A leader sends none.
+        // The last field lists the client's identities in a forwarded request. Packets from a leader list no
+        // identities.
         if source.fixed::<i32>()? > 0 {
             return Err(invalid(format!("a packet of kind {kind} is damaged")));
         }

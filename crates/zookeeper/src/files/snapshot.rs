@@ -19,9 +19,9 @@ const DIGEST_LEN: usize = 33;
 
 /// Reads a snapshot file: a header, sessions, ACLs, nodes, and a checksum. Newer versions of ZooKeeper add the digest of the tree.
 ///
-/// ZooKeeper writes a snapshot while the tree changes, so it is *fuzzy*: its nodes are saved at different moments. The state is
-/// consistent only after replaying the log from the snapshot's zxid. The digest is that of the moment when the snapshot was
-/// complete.
+/// ZooKeeper writes a snapshot while the tree changes, so it is *fuzzy*: its nodes are saved at different moments. The
+/// state is consistent only after replaying the log from the snapshot's zxid. The digest describes the tree at the
+/// moment when the snapshot was complete.
 pub(super) fn read(source: &mut Source<impl Read>) -> io::Result<(Database, Option<TreeDigest>)> {
     if source.fixed::<i32>()? != MAGIC {
         return Err(invalid("it does not start like a snapshot of ZooKeeper"));

@@ -5,15 +5,16 @@ use bytes::Bytes;
 
 use crate::record::{Decoder, Record};
 
-/// How much memory is reserved before the bytes have arrived.
+/// The maximum number of bytes that a read allocates in advance. Beyond that, the buffer grows only as bytes arrive.
 const MAX_RESERVED: usize = 64 << 10;
-/// The longest buffer or string, in bytes. A longer one can only be damaged: ZooKeeper's own limit is 1 MiB by default.
+/// The longest buffer or string, in bytes. A larger length is treated as damage: ZooKeeper's own limit is 1 MiB by
+/// default.
 const MAX_BUFFER_LEN: usize = 64 << 20;
 
 /// Reads the fields of a file or a stream from the front, and computes the checksum of what was read.
 ///
-/// An error of the kind `UnexpectedEof` or `InvalidData` means that the input is cut off or damaged. Memory use is proportional to
-/// the bytes that were read, never to the length that they claim.
+/// An error of the kind `UnexpectedEof` or `InvalidData` means that the input is cut off or damaged. Memory use is
+/// proportional to the bytes that were read, whatever value a length field contains.
 pub(super) struct Source<R> {
     input: R,
     offset: u64,

@@ -16,7 +16,7 @@ pub(super) struct Transaction {
     pub(super) digest: Option<TreeDigest>,
 }
 
-/// What a transaction changes. All values are absolute.
+/// What a transaction changes. The fields hold the new values, not differences from the old ones.
 #[derive(Debug)]
 pub(super) enum Change {
     /// Nothing: the request was refused.

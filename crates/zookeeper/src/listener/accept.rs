@@ -74,7 +74,8 @@ impl Acceptor {
             options.connections,
         );
         let Some(registration) = registration else {
-            // Only a debug message, because such a client tries again often. The registry counts it.
+            // Only a debug message, because such a client tries again often. The registry counts the refused
+            // connections.
             tracing::debug!(%address, "refused a client: too many connections");
             return;
         };

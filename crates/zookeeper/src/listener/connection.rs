@@ -25,29 +25,30 @@ use super::registry::Registration;
 /// How many bytes are read at once. They are read onto the stack, so that an idle connection holds no buffer.
 const READ_LEN: usize = 16 << 10;
 
-/// The length of unsent output, in bytes, at which no more deliveries are taken. If too many deliveries wait, the node disconnects the
-/// client.
+/// The length of unsent output, in bytes, at which the task stops receiving deliveries from the node. If too many
+/// deliveries wait, the node disconnects the client.
 const FULL_OUTPUT: usize = 1 << 20;
 
 /// The length in bytes from which a request counts as long. If `has_costly_requests` is set, the rest of a long request
 /// is not read until the current pause has ended; see `LongRequests`.
 const LONG_REQUEST: usize = 64 << 10;
 
-/// How many rounds one poll may take before other tasks get their turn.
+/// How many rounds (calls of `run_round`) one poll may run before the task yields.
 const ROUNDS_PER_POLL: usize = 32;
 
 /// How many bytes of deliveries are encoded before output is sent. One transaction may cause megabytes of events.
 const BYTES_PER_ROUND: usize = 32 << 10;
 
-/// How many bytes one poll may read, encode and write before other tasks get their turn. A reply with many children has megabytes.
+/// How many bytes one poll may read, encode and write before the task yields. A reply with many children can be
+/// megabytes long.
 const BYTES_PER_POLL: usize = 256 << 10;
 
 /// How many bytes a closing connection reads and discards while the client still sends. Closing a socket with unread input can
 /// destroy the last replies before the client receives them.
 const MAX_DISCARDED: usize = 64 << 10;
 
-/// The connection of one client, as a future. It moves bytes between the socket and the [`ClientConnection`], and requests and
-/// deliveries between that and the node.
+/// The connection of one client, as a future. It moves bytes between the socket and the [`ClientConnection`]. It also
+/// moves requests and deliveries between the `ClientConnection` and the node.
 pub(super) struct ConnectionTask<S> {
     server: Arc<Server>,
     stopping: Arc<AtomicBool>,
@@ -61,12 +62,13 @@ pub(super) struct ConnectionTask<S> {
     text: Option<BoxFuture<'static, String>>,
     /// Ends the connection if the client does not get a session in time, or if closing takes too long.
     deadline: Option<Pin<Box<Sleep>>>,
-    /// Ends the connection if the output is full and the client reads nothing. Without this timer, the connection would stay open even
-    /// after its session has ended: the node reports that in a delivery, and no deliveries are taken while the output is full.
+    /// Ends the connection if the output is full and the client reads nothing. Without this timer, the connection would
+    /// stay open even after its session has ended: the node reports the end of the session in a delivery, and the task
+    /// receives no deliveries while the output is full.
     stalled: Option<Pin<Box<Sleep>>>,
     /// Whether the last long request had many strings. Initially `true`, so that the first long request counts as costly.
     has_costly_requests: bool,
-    /// Ends the pause after a long request of any client.
+    /// The timer for the pause that follows a costly request of any client; see `LongRequests`.
     pause: Option<Pin<Box<Sleep>>>,
     /// How many bytes the current poll has read and written.
     transferred: usize,
@@ -120,8 +122,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<S> {
     }
 
     fn read(&mut self, context: &mut Context<'_>) -> io::Result<bool> {
-        // At the limit for all connections, stop reading from a client that has outstanding requests. No waker is
-        // needed: the next reply wakes the task, which then checks the limit again.
+        // If all connections together have reached `ServeOptions::outstanding_len`, stop reading from a client that has
+        // outstanding requests. No waker is needed: the next reply wakes the task, which then checks the limit again.
         let must_wait = self.connection.outstanding() > 0
             && self.server.options.registry.outstanding_len() >= self.server.options.outstanding_len;
         if !self.connection.wants_bytes() || self.delayed.is_some() || must_wait {

@@ -18,7 +18,7 @@ use quorate::types::{ClientId, ClusterId, Password, ReadResult, ServerId, Sessio
 
 use super::*;
 
-/// A session timeout in milliseconds that does not pass during a test.
+/// A session timeout in milliseconds that does not expire during a test.
 const LONG: u32 = 60 * 60 * 1_000;
 
 /// The task of a connection whose client has a session, with the client's end of the socket and the node's end of the connection.
@@ -111,7 +111,7 @@ async fn client_that_reads_nothing_for_a_session_timeout_is_disconnected() {
     let mut test = TestConnection::new(ConnectionOptions::default(), 50);
     test.fill();
     let TestConnection { task, socket, node, registry } = test;
-    // The client never receives the end of its session, because it does not read what comes before.
+    // The client never receives the end of its session, because it does not read the earlier output.
     node.outbound.close(CloseReason::Expired);
     assert_eq!(registry.len(), 1);
     task.await;

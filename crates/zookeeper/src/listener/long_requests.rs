@@ -3,22 +3,23 @@ use std::time::Duration;
 
 use quorate::types::Time;
 
-/// Limits the share of time that is spent on decoding long requests. A request of a megabyte can contain 200,000 paths, which take more than
-/// 10 ms. Without a limit, clients that send many such requests would delay all others.
+/// Limits the share of time that is spent on decoding long requests. A request of a megabyte can contain 200,000 paths,
+/// which take more than 10 ms to decode. Without a limit, clients that send many such requests would delay all others.
 #[derive(Debug, Default)]
 pub(super) struct LongRequests {
     /// When the next long request may be decoded, in microseconds.
     next_at: AtomicU64,
 }
 
-/// The number of strings from which decoding a request is costly. The data of a node is not a string.
+/// A request with at least this many strings is costly to decode. The data of a node is not a string.
 pub(super) const MANY_STRINGS: usize = 2_000;
 
-/// After a costly request, long requests wait for this many times the duration of its decoding. So decoding takes at most a quarter of the
-/// time.
+/// The ratio of the pause after a costly request to the time spent decoding that request. Long requests wait during the
+/// pause. So decoding takes at most a quarter of the time.
 const PAUSE_FACTOR: u32 = 3;
 
-/// The upper limit for that pause. Without it, a suspension of the process during the decoding would cause a very long one.
+/// The upper limit for the pause after a costly request. Without a limit, the pause would be very long if the process
+/// was suspended while decoding.
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 
 impl LongRequests {

@@ -79,7 +79,7 @@ impl Service {
         self.address
     }
 
-    /// Returns the registry: the connections, and their counters, of all listeners that share it.
+    /// Returns the registry of connections and their counters. Several listeners may share it.
     #[must_use]
     pub fn registry(&self) -> &Arc<ConnectionRegistry> {
         &self.server.options.registry

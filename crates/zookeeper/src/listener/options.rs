@@ -20,11 +20,13 @@ pub struct ServeOptions {
     /// without a session for longest. If all have sessions, the new one is refused. Set the limit well below the number of file
     /// descriptors of the process: its storage and the connections to other servers need some too.
     pub connections: usize,
-    /// How many bytes of requests may be outstanding on all connections together. At the limit, the server reads only from clients that
-    /// have no outstanding request. Requests count as for [`ConnectionOptions::outstanding_len`].
+    /// How many bytes of requests may be outstanding on all connections together. At the limit, the server reads only
+    /// from clients that have no outstanding request. The size of a request is measured as for
+    /// [`ConnectionOptions::outstanding_len`].
     pub outstanding_len: usize,
-    /// How long a ZooKeeper client may take to get a session. The TLS handshake comes before that, and has a limit of the same length.
-    /// For quorate's own clients, this limits only the first bytes; the rest of their greeting has a fixed limit.
+    /// How long a ZooKeeper client may take to get a session. The TLS handshake comes first, and has a separate timeout
+    /// of the same duration. For quorate's own clients, this limits only the first bytes; the rest of their greeting
+    /// has a fixed limit.
     pub handshake: Duration,
     /// How long a closing connection may take to send its remaining output.
     pub close_timeout: Duration,
@@ -35,7 +37,7 @@ pub struct ServeOptions {
     pub super_subject: Option<Box<str>>,
     /// Counts the connections. The limits apply to all listeners that share it.
     pub registry: Arc<ConnectionRegistry>,
-    /// Provides the parts of the responses to four-letter words that only the program around the node knows.
+    /// Provides data for four-letter words that must come from the embedding program, such as its configuration.
     pub host: Arc<dyn HostFacts>,
 }
 

@@ -28,7 +28,7 @@ pub(super) async fn serve_client<S: AsyncRead + AsyncWrite + Unpin + Send>(
     identities: Vec<Identity>,
 ) {
     let mut first = [0; GREETING_START.len()];
-    // Unlike a sum, `sleep` cannot overflow.
+    // Let `sleep` compute the deadline: `Instant::now() + handshake` would panic on overflow.
     let deadline = sleep(server.options.handshake).deadline();
     let read = pin!(timeout_at(deadline, stream.read_exact(&mut first)));
     let Either::Left((Ok(Ok(_)), _)) = select(read, pin!(stopped(&stopping, &registration))).await else {

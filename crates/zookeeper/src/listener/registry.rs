@@ -40,7 +40,7 @@ struct RegistryState {
     rejected: u64,
 }
 
-/// What the registry knows about one connection.
+/// The registry's entry for one connection.
 #[derive(Debug)]
 pub(super) struct ConnectionEntry {
     address: SocketAddr,
@@ -69,7 +69,7 @@ pub(super) struct Registration {
 }
 
 impl ConnectionRegistry {
-    /// Creates a registry without connections. The uptime in reports counts from here.
+    /// Creates a registry without connections. The uptime in reports is measured from this call.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -264,7 +264,7 @@ impl Registration {
         self.registry.state.lock().sessionless.remove(&self.number);
     }
 
-    /// Adds to the registry what has happened on the connection since the last call.
+    /// Updates the registry with the connection's current state, and its activity since the last call.
     pub(super) fn update(&self, connection: &mut ClientConnection) {
         let activity = connection.take_activity();
         let outstanding = connection.outstanding();

@@ -18,7 +18,8 @@ pub struct FrameTooLong {
 
 /// Splits a stream of bytes into frames.
 ///
-/// It buffers only the received part of an unfinished frame, in at most twice as much memory. Between frames it holds no memory.
+/// It buffers only the received part of an unfinished frame. The buffer's capacity is at most twice the length of that
+/// part. Between frames it holds no memory.
 #[derive(Debug)]
 pub struct Frames {
     buffer: BytesMut,
@@ -86,7 +87,7 @@ impl Frames {
     }
 
     fn await_more(&mut self) -> Option<Bytes> {
-        // A small remainder must not keep the large allocation of earlier frames.
+        // Copy a small remainder, so that it does not keep the large allocation of earlier frames alive.
         if self.buffer.capacity() > 2 * self.buffer.len().max(64) {
             self.buffer = BytesMut::from(&*self.buffer);
         }

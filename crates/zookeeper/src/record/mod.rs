@@ -5,8 +5,8 @@
 //! or a vector starts with its 32-bit length, where -1 stands for null. On the wire, a header and its record form a frame,
 //! which starts with a 32-bit length too. [`Frames`] splits a stream into frames, and [`encode_frame`] writes one.
 //!
-//! Decoding allocates in proportion to the bytes that have arrived, never to the length that they claim. Data is a slice of
-//! the frame ([`Bytes`]), not a copy. Bytes after a record are ignored, as in ZooKeeper.
+//! Decoding allocates in proportion to the bytes that have arrived, whatever value a length field contains. Data is a
+//! slice of the frame ([`Bytes`]), not a copy. Bytes after a record are ignored, as in ZooKeeper.
 //!
 //! ```
 //! use quorate_zookeeper::record::{Decoder, OpCode, ReadRequest, Record, RequestBody, RequestHeader};
@@ -74,7 +74,7 @@ pub trait Record: Sized {
     fn encode(&self, output: &mut BytesMut);
 }
 
-/// Appends one frame to `output`: the length of what `fill` writes, then what it writes.
+/// Appends one frame to `output`: a length prefix, followed by the bytes that `fill` writes.
 pub fn encode_frame(output: &mut BytesMut, fill: impl FnOnce(&mut BytesMut)) {
     let start = output.len();
     output.put_i32(0);

@@ -206,14 +206,14 @@ impl Record for MultiResponse {
 }
 
 impl MultiResponse {
-    /// Appends what follows the last result.
+    /// Appends the header that marks the end of the results.
     pub(crate) fn encode_end(output: &mut BytesMut) {
         put_end(output);
     }
 }
 
 impl MultiResult {
-    /// Appends what precedes the result of an operation that succeeded.
+    /// Appends the header for the result of an operation that succeeded.
     pub(crate) fn encode_header(output: &mut BytesMut, op: OpCode) {
         put_header(output, op, 0);
     }

@@ -49,7 +49,7 @@ words! {
     Dump = "dump",
     /// The environment.
     Envi = "envi",
-    /// The trace mask. Always 0, because there is none.
+    /// The trace mask. Always 0, because quorate has no trace mask.
     Gtmk = "gtmk",
     /// The digest of the state.
     Hash = "hash",
@@ -65,7 +65,7 @@ words! {
     Srvr = "srvr",
     /// A summary of the server and of each connection.
     Stat = "stat",
-    /// Sets the trace mask. Does nothing and returns 0, because there is none.
+    /// Sets the trace mask. Does nothing and returns 0, because quorate has no trace mask.
     Stmk = "stmk",
     /// The watches, by session.
     Wchc = "wchc",
@@ -80,7 +80,7 @@ words! {
 #[cfg(any(test, feature = "tokio"))]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Needs {
-    /// Nothing of the node.
+    /// No data from the node.
     Nothing,
     /// The node's status, at least to check whether there is a quorum.
     Status,
@@ -103,7 +103,7 @@ impl Word {
         format!("{} is not executed because it is not in the whitelist.\n", self.as_str())
     }
 
-    /// Returns how detailed an inspection of the server the response needs: only counts, or also lists.
+    /// Returns the level of detail at which the server must be inspected for the response: only counts, or also lists.
     #[must_use]
     pub const fn detail(self) -> Detail {
         match self {

@@ -9,7 +9,7 @@ use quorate::types::SessionId;
 /// clients check that number. Quorate's own version follows.
 pub const VERSION: &str = concat!("3.9.5-quorate-", env!("CARGO_PKG_VERSION"));
 
-/// What the responses to four-letter words show.
+/// The data from which the responses to four-letter words are formatted.
 #[derive(Clone, PartialEq, Debug)]
 #[non_exhaustive]
 pub struct ServerReport {
@@ -29,7 +29,7 @@ pub struct ServerReport {
     pub outstanding: usize,
     /// Number of connections that were refused, or closed to make way for another.
     pub rejected: u64,
-    /// How long connections have been accepted.
+    /// The time since the server began to accept connections.
     pub uptime: Duration,
     /// The connections; empty unless the word lists them.
     pub connections: Vec<ConnectionReport>,
@@ -75,7 +75,7 @@ pub struct ConnectionReport {
     pub is_secure: bool,
 }
 
-/// Facts about a server that only the program around the node knows. Every method has a default.
+/// Facts about a server that only the embedding program can provide. Every method has a default.
 pub trait HostFacts: Send + Sync {
     /// Returns the keys and values of `conf`: the configuration.
     fn configuration(&self) -> Vec<(String, String)> {

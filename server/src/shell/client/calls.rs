@@ -168,8 +168,8 @@ impl Client {
         self.submit_delete(path, version)?.wait().map(drop).map_err(|code| refused(path, code))
     }
 
-    /// Deletes nodes in this order, in batches that are sent at once. Returns how many could not be deleted. Nodes that do not exist count as
-    /// deleted.
+    /// Deletes nodes in the order of `paths`. The requests of each batch are pipelined. Returns how many nodes could
+    /// not be deleted. Nodes that do not exist count as deleted.
     pub(crate) fn delete_all(&self, paths: &[String], batch_size: usize) -> Result<usize, CallError> {
         let mut remaining = 0;
         for batch in paths.chunks(batch_size.max(1)) {

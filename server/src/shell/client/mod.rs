@@ -126,7 +126,7 @@ impl PendingReply {
     ///
     /// # Errors
     ///
-    /// Returns the server's error code, or the code for the reason why there is no answer.
+    /// Returns the server's error code, or a client-side code such as `CONNECTION_LOSS` if no answer arrived.
     fn wait(self) -> Result<Bytes, KeeperCode> {
         self.0.recv().unwrap_or(Err(KeeperCode::CONNECTION_LOSS))
     }

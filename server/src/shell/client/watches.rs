@@ -11,7 +11,7 @@ use super::event::WatchKind;
 /// their limit.
 const MAX_RENEWAL_LEN: usize = 128 << 10;
 
-/// The watches of a path to remove.
+/// The kind of watches to remove from a path.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum WatchTarget {
     Children,
@@ -95,7 +95,7 @@ impl Watches {
             || (kind != WatchKind::NodeChildrenChanged && self.has_recursive_above(path))
     }
 
-    /// Returns whether there is such a watch at exactly this path.
+    /// Returns whether a watch of the kind `target` is registered at exactly this path.
     pub(super) fn has(&self, path: &str, target: WatchTarget) -> bool {
         match target {
             WatchTarget::Children => self.child.contains(path),
@@ -110,14 +110,16 @@ impl Watches {
         }
     }
 
-    /// Removes such watches, and returns the kinds of the events to send to the listener.
+    /// Removes the watches of the kind `target` from `path`, and returns the kinds of the events to send to the
+    /// listener.
     pub(super) fn remove(&mut self, path: &str, target: WatchTarget) -> Vec<WatchKind> {
         let matches_target = |kind| target == WatchTarget::Any || target == kind;
         let mut removed = Vec::new();
         if matches_target(WatchTarget::Children) && self.child.remove(path) {
             removed.push(WatchKind::ChildWatchRemoved);
         }
-        // Remove from both tables, without short-circuiting: a node can be created or deleted between the registrations of two watches.
+        // Remove from both tables, without short-circuiting. The path can be in both if the node was created or deleted
+        // between two registrations.
         if matches_target(WatchTarget::Data) && (self.data.remove(path) | self.exist.remove(path)) {
             removed.push(WatchKind::DataWatchRemoved);
         }

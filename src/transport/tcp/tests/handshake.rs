@@ -163,7 +163,8 @@ async fn repeated_refusal_of_a_server_is_logged_once() {
         read_until_closed(stream).await;
         wait_until(|| one.refused() == count).await;
     }
-    // Refusals are logged in order, so no line for the unknown server follows this one.
+    // Refusals are logged in order, so once the last refusal is logged, no more lines about the unknown server can
+    // follow.
     wait_until(|| log.warnings("server 2 expects server 3") > 0).await;
     assert_eq!(log.warnings("server 3 is not in this server's list"), 1);
 }
@@ -181,7 +182,8 @@ async fn refused_server_waits_the_longest_pause_even_with_frames_to_send() {
     wait_until(|| one.refused() >= 2).await;
     two.send(ONE, Lane::Urgent, frame(1));
 
-    // Server 3 closes each connection without a refusal. The attempts to reach it take the place of a clock.
+    // Server 3 closes each connection without a refusal. So server 2 keeps retrying. Wait for 16 of these attempts
+    // instead of sleeping.
     let three = ports.listener(THREE);
     three.set_nonblocking(true).unwrap();
     let three = TcpListener::from_std(three).unwrap();
@@ -227,7 +229,7 @@ async fn silent_connection_is_closed() {
     config.limits.handshake = Duration::from_millis(1);
     let one = ports.start_with(config);
     assert_eq!(read_until_closed(connect(&one).await).await, b"");
-    // After it.
+    // After the handshake.
     let ports = Ports::of([ONE, TWO]);
     let mut config = ports.config(ONE, Security::LoopbackOnly);
     config.limits.idle_timeout = Duration::from_millis(2);

@@ -274,7 +274,7 @@ async fn closed_transport_receives_and_queues_nothing() {
     one.send(TWO, Lane::Urgent, frame(1));
     one.send(TWO, Lane::Bulk, frame(1));
     assert_eq!(one.links(), []);
-    // It opens no new connections either.
+    // A closed transport opens no new connections either.
     one.set_peers(&BTreeMap::from([(TWO, ports.address(TWO).to_string())]));
     assert_eq!(one.links(), []);
 }

@@ -183,7 +183,7 @@ async fn a_port_that_is_taken_is_reported() {
 async fn name_that_resolves_to_a_network_address_is_not_connected_to() {
     let ports = Ports::of([ONE]);
     let mut config = ports.config(ONE, Security::LoopbackOnly);
-    // The configuration takes this for a name; the resolver reads it as an address.
+    // The validation treats this as a host name, but the resolver parses it as the IP address 10.1.2.3.
     config.peers.insert(TWO, "0x0a010203:1".to_owned());
     config.validate().unwrap();
     let one = ports.start_with(config);

@@ -34,7 +34,7 @@ async fn added_server_is_connected_and_removed_server_is_refused() {
     two.send(ONE, Lane::Bulk, frame(2));
     assert_eq!(next(&one).await, (TWO, 2));
 
-    // The last frame before the removal notifies the server of it.
+    // The last frame before the removal must arrive, because it notifies the server that it was removed.
     one.send(TWO, Lane::Bulk, frame(3));
     one.set_peers(&ports.list(&[ONE]));
     one.send(TWO, Lane::Bulk, frame(4));
@@ -116,7 +116,7 @@ async fn no_frame_is_lost_when_a_connection_is_replaced() {
     // `ping` also limits the wait for a replaced connection. Make it long, so that a busy machine loses no frames.
     let [mut first, mut second] = [ONE, TWO].map(|server| ports.config(server, Security::LoopbackOnly));
     (first.limits.ping, second.limits.ping) = (NEVER / 2, NEVER / 2);
-    // The receiver takes few frames at once, so the sender always waits in the middle of one.
+    // The receiver's queue is short, so the sender is always blocked in the middle of a frame.
     let two = ports.start_with(with_queue_limit(second, 2));
     let one = ports.start_with(first);
     let content = Bytes::from(vec![7; 100 << 10]);

@@ -4,8 +4,8 @@ use quorate::zab::Body;
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// No server sends an acknowledgement, a promise or a new epoch before the data on which it rests is durable. (ZAB
-/// paper, phases 1 to 3; SCN-04 to SCN-07, SCN-18.)
+/// No server sends an acknowledgement, a promise or a new epoch before the data on which that message depends is
+/// durable. (ZAB paper, phases 1 to 3; SCN-04 to SCN-07, SCN-18.)
 pub(super) struct AckDurable;
 
 impl Invariant for AckDurable {

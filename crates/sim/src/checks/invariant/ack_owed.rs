@@ -11,18 +11,18 @@ use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 const STEPS: u32 = 8;
 
 /// A learner that serves clients acknowledges everything that is durable on its disk within a few steps, because the
-/// leader waits for that. Without the acknowledgement, only a timeout ends the wait. That breaks neither safety nor
-/// liveness, so no other check finds it. (ZAB paper, phase 3, step f2.)
+/// leader waits for the acknowledgement. If none arrives, only a timeout ends the wait. Such a delay breaks neither
+/// safety nor liveness, so no other check finds it. (ZAB paper, phase 3, step f2.)
 #[derive(Default)]
 pub(super) struct AckOwed {
     /// By leader and learner: the last entry before the epoch that the leader announced.
     epoch_starts: BTreeMap<(ServerId, ServerId), Zxid>,
     /// The last zxid that each learner has acknowledged.
     acked: BTreeMap<ServerId, Zxid>,
-    /// Learners that a leader has asked to promise its next epoch. The promise includes the end of their history, and
-    /// may wait for their disks.
+    /// Learners that a leader has asked to promise its next epoch. They owe no separate acknowledgement, because the
+    /// promise includes their last zxid. The promise may have to wait for the disk.
     promising: BTreeSet<ServerId>,
-    /// The last zxid that a learner had durably and did not acknowledge, and for how many steps.
+    /// By learner: a zxid that is durable but not yet acknowledged, and for how many steps it has been so.
     owed: BTreeMap<ServerId, (Zxid, u32)>,
 }
 
@@ -44,7 +44,7 @@ impl Invariant for AckOwed {
                     self.acked.insert(server, tip);
                 }
                 Body::Ack { zxid } => drop(self.acked.insert(server, *zxid)),
-                // The leader begins its next epoch, and learns where the history ends.
+                // The promise includes the learner's last zxid, so it also serves as an acknowledgement.
                 Body::AckEpoch(ack) => {
                     self.promising.remove(&server);
                     self.acked.insert(server, ack.lineage.tip());

@@ -2,8 +2,8 @@ use quorate::types::{LogOp, ServerId, Zxid};
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// The committed histories of any two servers are the same sequence, as far as both know it. No server ever drops a
-/// committed entry. (ZAB paper: agreement and total order; PrefixConsistency.)
+/// Of the committed histories of any two servers, one is a prefix of the other. No server ever drops a committed entry.
+/// (ZAB paper: agreement and total order; PrefixConsistency.)
 pub(super) struct Agreement;
 
 impl Invariant for Agreement {

@@ -2,9 +2,9 @@ use quorate::types::{ServerId, Zxid};
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// What any server knows to be committed is durable on a quorum, when it is first known and forever after. New voters may
-/// lack it until the change of voters is complete. Servers with damaged disks count too, because they may have had the
-/// transaction. (ZAB paper, phase 3, step 2.)
+/// Once any server knows that a transaction is committed, the transaction is durable on a quorum, and stays so. New
+/// voters may lack it until the change of voters is complete. Servers with damaged disks count too, because they may
+/// have had the transaction. (ZAB paper, phase 3, step 2.)
 #[derive(Default)]
 pub(super) struct CommittedDurability {
     checked: Zxid,
@@ -12,8 +12,8 @@ pub(super) struct CommittedDurability {
     events: usize,
 }
 
-/// Everything is checked again after this many events, or after four times as many as there are transactions, if that
-/// is more.
+/// The minimum number of events between two checks of all transactions. In a long history, the interval is four events
+/// per transaction.
 const CHECK_ALL_AFTER: usize = 1_000;
 
 impl Invariant for CommittedDurability {

@@ -40,11 +40,11 @@ impl Invariant for HistoryBeforeEpoch {
     }
 }
 
-/// Returns the last zxid from an earlier epoch than `epoch` that `history` holds once the first `steps` operations of
-/// `batch` are applied. Returns `None` if a snapshot hides that zxid.
+/// Returns the last zxid before `epoch` that `history` would contain after the first `steps` operations of `batch`.
+/// Returns `None` if a snapshot hides that zxid.
 fn last_before(history: &History, batch: &WriteBatch, steps: usize, epoch: Epoch) -> Option<Zxid> {
     let first = Zxid::new(epoch, 0);
-    // Backwards: the entry that was appended last counts, unless it was truncated later.
+    // Search backwards for the last such entry that was appended, and that no later operation truncates.
     let mut upto = Zxid::MAX;
     for op in batch.ops.iter().take(steps).rev() {
         match op {

@@ -29,7 +29,8 @@ use quorate::types::ServerId;
 use super::cluster::ServerEventKind;
 use super::{Cluster, ServerEvent};
 
-/// A property that must always hold. It is checked incrementally: for each event, only what the event concerns.
+/// A property that must always hold. It is checked incrementally: each event causes a check of only the state that it
+/// affects.
 pub(crate) trait Invariant: Send {
     /// Returns the name from the literature, or our own if there is none.
     fn name(&self) -> &'static str;

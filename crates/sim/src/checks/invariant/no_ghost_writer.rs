@@ -5,8 +5,9 @@ use quorate::types::ServerId;
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
 /// A server's log has one writer: a running process that has recovered the log, and asks for one write at a time. So
-/// the writes of an older role come before those of a newer one, and a truncation is a barrier. (ZOOKEEPER-4712, -4541,
-/// -4502; SCN-11. `AckConsistent` checks that a newer role acknowledges nothing that an older one left behind.)
+/// when the server changes its role, all writes of the old role come before the writes of the new role, and a
+/// truncation is a barrier. (ZOOKEEPER-4712, -4541, -4502; SCN-11. `AckConsistent` checks that the server does not
+/// acknowledge entries that are left over from its old role.)
 #[derive(Default)]
 pub(super) struct NoGhostWriter {
     /// The servers whose process runs and has recovered the log.

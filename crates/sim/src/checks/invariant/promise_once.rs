@@ -7,7 +7,7 @@ use quorate::zab::{Body, Promise};
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
 /// A voter promises an epoch to only one leader, also across restarts. The promises of a server whose disk was damaged
-/// do not count, because it may have forgotten earlier ones. A server whose data was replaced has a new `DiskId` and
+/// are ignored, because it may have forgotten earlier ones. A server whose data was replaced has a new `DiskId` and
 /// does not know its earlier promises. So promises are checked separately for each `DiskId`. `Leadership` checks that
 /// the epoch still has only one leader in these cases. (ZAB paper, phase 1, step f1; SCN-18, SCN-50.)
 #[derive(Default)]

@@ -3,7 +3,7 @@ use quorate::types::{LogOp, ServerId};
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// Every quorum of a leader's voters shares a server with every quorum that decided before. Otherwise the two
+/// Every quorum of a leader's voters shares a server with every quorum of the previous membership. Otherwise the two
 /// quorums could make different decisions. (ZAB paper: any two quorums intersect.)
 #[derive(Default)]
 pub(super) struct QuorumsOverlap;

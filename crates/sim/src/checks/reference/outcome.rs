@@ -8,8 +8,8 @@ use super::{ReferenceHistory, just_before};
 
 impl ReferenceHistory {
     /// Checks the transaction at `zxid` for a write of `session`, whose client has authenticated with `identities` by
-    /// now. It must do what the write asks for. If it is a refusal, the preceding state must justify it. The last `later`
-    /// identities may have been added too late for the write.
+    /// now. The transaction must do what the write asks for. If it is a refusal, the preceding state must justify it.
+    /// The last `later` identities may have been added too late for the write.
     ///
     /// (ZooKeeper, programmer's guide; `PrepRequestProcessor` turns requests into transactions.)
     pub(in super::super) fn check_outcome(

@@ -1,4 +1,4 @@
-//! What a read must return.
+//! Computes the expected results of reads.
 
 use quorate::tree::TreeLimits;
 use quorate::types::{
@@ -8,8 +8,8 @@ use quorate::types::{
 use super::tree::{ReferenceNode, ReferenceTree};
 
 impl ReferenceTree {
-    /// Returns what a server whose last transaction is `zxid` must show to `caller`. `None` for the usage of quotas,
-    /// which every server counts by itself.
+    /// Returns the expected result of a read by `caller` in the state at `zxid`. Returns `None` for a read of a quota's
+    /// usage, because every server computes the usage locally.
     pub(super) fn read(
         &self,
         caller: &Caller,
@@ -92,7 +92,7 @@ impl ReferenceTree {
     }
 }
 
-/// Returns how much a result counts towards the common limit of several reads.
+/// Returns the size of a result in bytes, as it is counted against `TreeLimits::multi_read_bytes`.
 fn size(found: &ReadResult) -> usize {
     let list = |lengths: &mut dyn Iterator<Item = usize>| lengths.map(|length| length + 16).sum::<usize>();
     match found {

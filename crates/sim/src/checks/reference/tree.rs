@@ -77,9 +77,9 @@ impl ReferenceTree {
                 ctime: WallTime::default(),
                 mtime: WallTime::default(),
                 version: 0,
-                // The reserved children are there, but do not count as created.
+                // The reserved children exist from the start: no transaction has created them.
                 cversion: -children,
-                // Like ZooKeeper's.
+                // In ZooKeeper, too, the config node starts with the ACL version -1.
                 aversion: if path == "/zookeeper/config" { -1 } else { 0 },
                 ephemeral_owner: SessionId::NONE,
                 data_length: 0,

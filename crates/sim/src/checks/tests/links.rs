@@ -1,4 +1,4 @@
-//! What leaders send and learners acknowledge on each link.
+//! Tests the invariants about the entries that leaders send and learners acknowledge on each link.
 
 use quorate::types::SnapshotChunk;
 
@@ -38,7 +38,7 @@ fn an_acknowledgement_of_what_the_leader_did_not_send_is_found() {
     }
     script.sends(B, A, ack(1, 2));
     script.expect_violation("AckConsistent");
-    // The entry is acknowledged on another link than the one on which it was sent.
+    // The entry is acknowledged on one link, but was sent on another.
     let script = committed();
     script.sends_on(2, B, A, ack(1, 1));
     script.expect_violation("AckConsistent");

@@ -60,7 +60,8 @@ fn server_that_starts_before_its_snapshot_is_found() {
     }
 }
 
-/// B has lost a committed entry, and counts as synced again without it.
+/// B has lost a committed entry. Then it writes its current epoch, so the checker treats it as synced although the
+/// entry is still missing.
 fn committed_on_one() -> Script {
     let script = committed();
     script.event(B, &ServerEvent::Damaged);

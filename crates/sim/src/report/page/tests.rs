@@ -15,7 +15,7 @@ fn data_of(page: &str) -> Value {
     serde_json::from_str(data).unwrap()
 }
 
-/// Returns a list of the data whose items are strings or lists of numbers.
+/// Returns the list `name` from the page's data. Its items are strings or lists of numbers.
 fn list<T: DeserializeOwned>(data: &Value, name: &str) -> Vec<T> {
     serde_json::from_value(data[name].clone()).unwrap()
 }
@@ -243,8 +243,8 @@ fn names_in(source: &str) -> BTreeSet<String> {
     literals_in(source).filter(|word| is_name(word)).map(str::to_owned).collect()
 }
 
-/// Returns the names of all invariants of the simulator. Every string literal in its code that looks like a name counts, except
-/// in the page, the message descriptions and the models.
+/// Returns the names of all invariants of the simulator. Every string literal in its code that looks like a name is
+/// included, except in the page, the message descriptions and the models.
 fn invariants() -> BTreeSet<String> {
     let sim = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut folders = vec![sim.clone()];

@@ -73,7 +73,8 @@ fn damaged_snapshot_is_an_error_without_a_digest() {
 #[test]
 fn missing_epoch_is_found_by_the_digest() {
     let copy = Copy::new("3.8", "epoch");
-    // The first transaction of the next epoch creates a session. Its digest is that of another tree.
+    // The first transaction of the next epoch creates a session. Its digest does not match the tree, as if earlier
+    // transactions were missing.
     let mut transaction = BytesMut::new();
     transaction.put_i64(7);
     transaction.put_i32(1);

@@ -32,7 +32,7 @@ impl Write for Received {
     }
 }
 
-/// Returns the error of a mirror whose leader sends this.
+/// Returns the error of a mirror whose leader sends the bytes `sends`.
 fn refusal(sends: &[u8]) -> io::Error {
     ZooKeeperMirror::join(Cursor::new(sends.to_vec()), io::sink()).unwrap_err()
 }

@@ -85,7 +85,7 @@ fn lines(database: &Database) -> BTreeMap<String, String> {
         );
         (shown.to_owned(), line)
     });
-    // These are computed by each server, and not part of its log.
+    // Leave out the quota statistics: each server computes them itself, and they are not in the log.
     nodes.filter(|(path, _)| !path.ends_with("/zookeeper_stats")).collect()
 }
 

@@ -74,7 +74,7 @@ fn total_of_outstanding_requests_is_the_sum_over_all_connections() {
     ann.update(&mut ann_connection);
     bob.update(&mut bob_connection);
     check(&[2, 1]);
-    // Closing drops the outstanding requests, without any activity.
+    // Closing drops the outstanding requests but records no `Activity`. The registry must still notice the change.
     ann_connection.take_activity();
     ann_connection.close();
     ann.update(&mut ann_connection);

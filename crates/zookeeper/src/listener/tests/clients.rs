@@ -221,7 +221,8 @@ async fn four_letter_words_are_answered_for_clients_and_for_the_program() {
 #[tokio::test]
 async fn four_letter_words_query_the_node_only_for_what_they_show() {
     let servers = Servers::start(1, ServeOptions::default).await;
-    // While this task does not wait, nothing else runs. So a response that is ready at once was made without the node.
+    // The runtime has one thread, so the node runs only while this task awaits. So a response that is ready at once was
+    // made without the node.
     for word in [Word::Ruok, Word::Envi, Word::Gtmk, Word::Stmk] {
         assert!(servers.services[0].word(word).now_or_never().is_some(), "{word} queries the node");
     }

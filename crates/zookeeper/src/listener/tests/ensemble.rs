@@ -19,7 +19,7 @@ use quorate::storage::MemoryStorage;
 use quorate::transport::Hub;
 use quorate::types::{Acl, ClusterId, ServerId, SessionId};
 
-/// A timeout in milliseconds for sessions and handshakes. It does not pass during a test, even on a busy machine.
+/// A timeout in milliseconds for sessions and handshakes. It does not expire during a test, even on a busy machine.
 pub(super) const LONG: u32 = 60 * 60 * 1_000;
 
 pub(super) struct Servers {

@@ -55,7 +55,7 @@ async fn silent_connection_is_closed() {
     tokio::spawn(driver);
     let mut silent = Client::dial(service.local_addr()).await.stream;
     let mut slow = Client::dial(service.local_addr()).await.stream;
-    // The server may have closed it already.
+    // The server may have closed the connection already.
     let _ = slow.write_all(&[0, 0, 0]).await;
     assert_eq!(silent.read(&mut [0; 1]).await.unwrap_or(0), 0);
     assert_eq!(slow.read(&mut [0; 1]).await.unwrap_or(0), 0);
