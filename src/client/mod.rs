@@ -15,12 +15,14 @@
 //! executed.
 
 mod call;
+mod created;
 mod driver;
 mod error;
 mod machine;
 mod mailbox;
 mod options;
 mod owned_node;
+mod owned_writes;
 mod queued_call;
 mod reads;
 mod shared;
@@ -46,14 +48,16 @@ use futures::future::select;
 
 pub use crate::types::digest_identity;
 pub use call::Call;
+pub use created::Created;
 pub use driver::ClientDriver;
 pub use error::ClientError;
 pub use options::ClientOptions;
 pub(crate) use owned_node::OwnedNode;
 pub use reads::{ChildList, ChildPages, NodeData, ReadCall, WatchableRead, Watched};
 pub use state::{SessionState, SessionStates};
-pub use watch::{OneShotWatch, WatchItem, WatchStream};
-pub use writes::{Create, CreateIfAbsent, Created, Delete, DeleteTree, Multi, SetAcl, SetData};
+pub use subscription::WatchItem;
+pub use watch::{OneShotWatch, WatchStream};
+pub use writes::{Create, CreateIfAbsent, Delete, DeleteTree, Multi, SetAcl, SetData};
 
 use machine::SessionMachine;
 use mailbox::Mailbox;

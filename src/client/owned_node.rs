@@ -1,13 +1,11 @@
-use bytes::Bytes;
 use futures::channel::mpsc::UnboundedSender;
 use futures::channel::oneshot;
 
-use super::call::Call;
-use super::queued_call::Operation;
+use super::queued_call::OutcomeSender;
 use super::watch::Dropped;
-use super::{Client, ClientError, Created};
+use super::{ClientError, Created};
 
-use crate::types::{Acl, CreateMode, ExpectedVersion, RequestPath, Write};
+use crate::types::RequestPath;
 
 /// An ephemeral node that is deleted when this value is dropped.
 ///
@@ -45,28 +43,12 @@ impl OwnedNode {
         deleted.await.unwrap_or(Err(ClientError::Stopped))?.accepted().map(|_| ())
     }
 
-    /// Replaces the node by another ephemeral one, at `path`, in one transaction. If this fails, or the caller stops
-    /// waiting, neither node is left.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the session ends, or if the quorum refuses. It refuses with
-    /// [`NoNode`](crate::ErrorCode::NoNode) if another client has deleted the node.
-    pub(crate) async fn replace(
-        mut self,
-        client: &Client,
-        path: RequestPath,
-        data: &[u8],
-    ) -> Result<Self, ClientError> {
-        let delete = Write::Delete { path: (&self.created.path).into(), expected: ExpectedVersion::Any };
-        let create = create(path, data, CreateMode::EPHEMERAL);
-        let new = client.own(Write::Multi(vec![delete, create])).await?;
-        // The transaction has deleted the node.
+    /// Drops the handle without deleting the node.
+    pub(super) fn forget(mut self) {
         self.dropped = None;
-        Ok(new)
     }
 
-    fn release(&mut self, done: Option<super::queued_call::OutcomeSender>) {
+    fn release(&mut self, done: Option<OutcomeSender>) {
         if let Some(dropped) = self.dropped.take() {
             let path = RequestPath::from(&self.created.path);
             // Fails only if the driver was dropped. Then the session expires by itself.
@@ -79,29 +61,4 @@ impl Drop for OwnedNode {
     fn drop(&mut self) {
         self.release(None);
     }
-}
-
-impl Client {
-    /// Returns a number that this client has not used yet.
-    pub(crate) fn unused_number(&self) -> u64 {
-        self.shared().unused_number()
-    }
-
-    /// Creates a node that is deleted when the result is dropped. `mode` is one of the ephemeral modes.
-    pub(crate) fn create_owned(&self, path: RequestPath, data: &[u8], mode: CreateMode) -> Call<OwnedNode> {
-        self.own(create(path, data, mode))
-    }
-
-    /// Executes `write`, which creates one node.
-    fn own(&self, write: Write) -> Call<OwnedNode> {
-        Call::new(self.clone(), Operation::Own(write), |outcome| match (outcome.result, outcome.owned) {
-            (Ok(_), Some(owned)) => Ok(owned),
-            (Err(refusal), _) => Err(refusal.into()),
-            (Ok(_), None) => Err(ClientError::UnexpectedAnswer),
-        })
-    }
-}
-
-fn create(path: RequestPath, data: &[u8], mode: CreateMode) -> Write {
-    Write::Create { path, data: Some(Bytes::copy_from_slice(data)), acl: Acl::open(), mode }
 }

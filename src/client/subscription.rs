@@ -1,7 +1,19 @@
 use super::mailbox::Mailbox;
-use super::watch::WatchItem;
 
 use crate::types::{RequestPath, WatchEvent, WatchEventKind, WatchMode, WatchTarget, Zxid};
+
+/// An item of a [`WatchStream`](super::WatchStream).
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum WatchItem {
+    /// A change.
+    Event(WatchEvent),
+    /// Events up to this zxid may be missing: the client was disconnected for longer than the servers remember
+    /// changes, or the reader was too slow. Read the state again. The events after this zxid follow.
+    Lost {
+        /// The last zxid whose events may be missing.
+        through: Zxid,
+    },
+}
 
 /// A persistent watch: which events its stream has received, and which it still needs.
 #[derive(Debug)]

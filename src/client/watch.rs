@@ -7,9 +7,9 @@ use futures::channel::mpsc::UnboundedSender;
 use futures::channel::oneshot;
 use futures::{FutureExt as _, Stream};
 
-use super::ClientError;
 use super::mailbox::Mailbox;
 use super::queued_call::OutcomeSender;
+use super::{ClientError, WatchItem};
 
 use crate::types::{RequestPath, WatchEvent, WatchEventKind, WatchTarget, Zxid};
 
@@ -44,19 +44,6 @@ impl Drop for OneShotWatch {
             let _sent = self.dropped.unbounded_send(Dropped::OneShot(self.kind, self.path.clone()));
         }
     }
-}
-
-/// An item of a [`WatchStream`].
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum WatchItem {
-    /// A change.
-    Event(WatchEvent),
-    /// Events up to this zxid may be missing: the client was disconnected for longer than the servers remember
-    /// changes, or the reader was too slow. Read the state again. The events after this zxid follow.
-    Lost {
-        /// The last zxid whose events may be missing.
-        through: Zxid,
-    },
 }
 
 /// A persistent watch, as a `Stream`. After a reconnect it continues where it left off, without gaps or repeated

@@ -5,22 +5,13 @@ use bytes::Bytes;
 
 use super::call::Call;
 use super::queued_call::{CallOutcome, Operation};
-use super::{Client, ClientError};
+use super::{Client, ClientError, Created};
 
 use crate::peer::Answer;
 use crate::types::{
     Acl, CreateMode, ErrorCode, ExpectedVersion, Lifetime, RequestPath, Stat, Ttl, Write, WriteResult,
     ZnodePath,
 };
-
-/// The result of a create.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Created {
-    /// The path of the new node. For a sequential node it includes the number.
-    pub path: ZnodePath,
-    /// The stat of the new node.
-    pub stat: Stat,
-}
 
 /// A create request. Sent when awaited. By default the node is persistent, and open to everyone.
 #[must_use = "nothing is created unless it is awaited"]

@@ -2,8 +2,11 @@ use std::time::Duration;
 
 use thiserror::Error;
 
+use crate::election::ElectionConfig;
+use crate::quorum::Quorum;
 use crate::session::MAX_UNACKNOWLEDGED_ANSWERS;
 use crate::types::{ClusterId, ServerId, VersionRange};
+use crate::zab::ZabConfig;
 
 use super::{Ensemble, EnsembleError};
 
@@ -278,6 +281,39 @@ impl PeerConfig {
             return Err(ConfigError::TooManyRequests);
         }
         Ok(())
+    }
+
+    pub(super) fn election_config(&self) -> ElectionConfig {
+        ElectionConfig {
+            server: self.server,
+            quorum: Quorum::from(&self.ensemble.voters()),
+            peers: self
+                .ensemble
+                .members()
+                .map(|(server, _)| server)
+                .filter(|server| *server != self.server)
+                .collect(),
+            finalize_wait: self.timing.finalize_wait,
+            notification_min: self.timing.notification_min,
+            notification_max: self.timing.notification_max,
+        }
+    }
+
+    pub(super) fn zab_config(&self) -> ZabConfig {
+        let timing = &self.timing;
+        ZabConfig {
+            server: self.server,
+            voters: self.ensemble.voters(),
+            members: self.ensemble.members().map(|(server, _)| server).collect(),
+            standalone: self.standalone,
+            heartbeat: timing.tick / 2,
+            init_timeout: timing.tick.saturating_mul(timing.init_limit),
+            sync_timeout: timing.sync_timeout(),
+            window: self.limits.log_window,
+            chunk: self.limits.snapshot_chunk,
+            last_counter: self.limits.last_counter,
+            levels: self.levels,
+        }
     }
 }
 

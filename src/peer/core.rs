@@ -6,7 +6,6 @@ use crate::types::{Now, Recovered, SeededRng};
 use crate::zab::Zab;
 
 use super::members::Members;
-use super::protocol::zab_config;
 use super::{Output, PeerConfig, PeerEvent, ReplicatedState};
 
 /// How long deferred work pauses before the next step: the resolution of [`Time`](crate::types::Time).
@@ -39,7 +38,7 @@ impl Core {
     ) -> Self {
         let lineage = state.as_ref().map(|state| state.lineage.clone()).unwrap_or_default();
         Self {
-            zab: Zab::new(zab_config(&config), recovered, lineage, rng.fork()),
+            zab: Zab::new(config.zab_config(), recovered, lineage, rng.fork()),
             state: state.unwrap_or_else(|| ReplicatedState::new(&config)),
             members: Members::new(&config.ensemble),
             config,

@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use twox_hash::XxHash3_64;
 
+use crate::tree::Tree;
 use crate::types::{Membership, ServerId, ZnodePath, Zxid};
 
-use super::core::Core;
-use super::{Ensemble, Message, Output, Peer};
+use super::{Ensemble, Message, Output, Peer, PeerConfig};
 
 /// The node with the members in effect.
 pub(super) const CONFIG: &str = "/zookeeper/config";
@@ -110,31 +110,30 @@ impl Members {
     }
 
     /// Reads the members from the znodes `CONFIG` and `NEXT`.
-    fn read(&mut self, core: &Core) {
-        let text = |path| core.state.tree.data(path).and_then(|data| String::from_utf8(data.to_vec()).ok());
+    fn read(&mut self, config: &PeerConfig, tree: &Tree, membership: &Membership) {
+        let text = |path| tree.data(path).and_then(|data| String::from_utf8(data.to_vec()).ok());
         let next: Option<Ensemble> = text(NEXT).and_then(|text| text.parse().ok());
         let current = text(CONFIG).and_then(|text| Configuration::parse(&text));
         let mut known = Ensemble::default();
         // A standalone server may have the data of a larger ensemble, but has left it.
-        known.extend(current.iter().filter(|_| !core.config.standalone).map(|current| &*current.members));
+        known.extend(current.iter().filter(|_| !config.standalone).map(|current| &*current.members));
         // After a backup was restored, or the server left its ensemble, ZAB's voters differ from those listed in the
         // znodes. The content of `/zookeeper/config` is then ignored.
-        let Membership { voters, previous, .. } = core.zab.membership();
+        let Membership { voters, previous, .. } = membership;
         let decides = |members: &Ensemble| {
             let listed = members.voters();
             listed == *voters || Some(&listed) == previous.as_ref()
         };
         let current =
             current.filter(|current| decides(&current.members) || next.as_ref().is_some_and(decides));
-        let configured = &core.config.ensemble;
+        let configured = &config.ensemble;
         let is_old =
-            |current: &Configuration| current.lists.get(&core.config.server) == Some(&hash_of(configured));
-        if core.config.standalone || !current.as_ref().is_some_and(is_old) {
+            |current: &Configuration| current.lists.get(&config.server) == Some(&hash_of(configured));
+        if config.standalone || !current.as_ref().is_some_and(is_old) {
             known.extend([configured]);
         }
-        known.extend(next.iter().filter(|_| !core.config.standalone));
-        let version =
-            core.state.tree.lookup(CONFIG).map_or(Zxid::ZERO, |(stat, _)| stat.mzxid.max(stat.pzxid));
+        known.extend(next.iter().filter(|_| !config.standalone));
+        let version = tree.lookup(CONFIG).map_or(Zxid::ZERO, |(stat, _)| stat.mzxid.max(stat.pzxid));
         self.received.take_if(|(received, _)| *received <= version);
         known.extend(self.received.as_ref().map(|(_, members)| &**members));
         *self = Self {
@@ -155,19 +154,18 @@ fn addresses(ensemble: &Ensemble) -> BTreeMap<ServerId, String> {
 impl Peer {
     /// Reads the members again, because `CONFIG`, `NEXT` or the voters have changed.
     pub(super) fn refresh_members(&mut self) {
-        let mut members = std::mem::take(&mut self.core.members);
+        let is_serving = self.is_serving();
+        let members = &mut self.core.members;
         let before = Arc::clone(&members.known);
-        members.read(&self.core);
+        members.read(&self.core.config, &self.core.state.tree, self.core.zab.membership());
         let leader = self.core.zab.leader().filter(|leader| members.known.member(*leader).is_none());
-        if !self.is_serving() || leader.is_some() {
+        if !is_serving || leader.is_some() {
             // Keep the servers that were known before, because the leader may be one of them. Either the znodes are
             // outdated and do not list the leader, or the leader was removed and has not handed over yet.
             let mut known = (*before).clone();
             known.extend([&*members.known]);
             members.known = Arc::new(known);
         }
-        self.core.members = members;
-        let members = &mut self.core.members;
         if members.known == before {
             return;
         }

@@ -150,7 +150,7 @@ impl Peer {
         }
         let replay_to = recovered.prev_log_zxid();
         let mut rng = SeededRng::new(config.seed);
-        let election = Election::new(protocol::election_config(&config), rng.fork());
+        let election = Election::new(config.election_config(), rng.fork());
         let mut core = Core::new(config, recovered, state, now, rng);
         let mut peer = Self {
             election,

@@ -4,14 +4,13 @@
 use std::time::Duration;
 
 use crate::codec;
-use crate::election::{ElectionConfig, ElectionOutput, Vote};
-use crate::quorum::Quorum;
+use crate::election::{ElectionOutput, Vote};
 use crate::types::{EnsembleId, Epoch, Now, ServerId, Time, Zxid};
-use crate::zab::{JoinRefusal, StepDownReason, ZabConfig, ZabEvent, ZabOutput};
+use crate::zab::{JoinRefusal, StepDownReason, ZabEvent, ZabOutput};
 
 use super::leader::Leader;
 use super::leader_messages::{LeaderRequest, UrgentReply};
-use super::{Halt, LearnerLag, Message, Output, Peer, PeerConfig, PeerEvent, Role, UnsupportedLevel};
+use super::{Halt, LearnerLag, Message, Output, Peer, PeerEvent, Role, UnsupportedLevel};
 
 /// The minimum time between two reports of the same server, if it is unknown or belongs to another ensemble.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
@@ -387,36 +386,4 @@ impl Peer {
             })
             .collect()
     }
-}
-
-pub(super) fn election_config(config: &PeerConfig) -> ElectionConfig {
-    ElectionConfig {
-        server: config.server,
-        quorum: Quorum::from(&config.ensemble.voters()),
-        peers: others(config).collect(),
-        finalize_wait: config.timing.finalize_wait,
-        notification_min: config.timing.notification_min,
-        notification_max: config.timing.notification_max,
-    }
-}
-
-pub(super) fn zab_config(config: &PeerConfig) -> ZabConfig {
-    let timing = &config.timing;
-    ZabConfig {
-        server: config.server,
-        voters: config.ensemble.voters(),
-        members: config.ensemble.members().map(|(server, _)| server).collect(),
-        standalone: config.standalone,
-        heartbeat: timing.tick / 2,
-        init_timeout: timing.tick.saturating_mul(timing.init_limit),
-        sync_timeout: timing.sync_timeout(),
-        window: config.limits.log_window,
-        chunk: config.limits.snapshot_chunk,
-        last_counter: config.limits.last_counter,
-        levels: config.levels,
-    }
-}
-
-fn others(config: &PeerConfig) -> impl Iterator<Item = ServerId> + '_ {
-    config.ensemble.members().map(|(server, _)| server).filter(|server| *server != config.server)
 }

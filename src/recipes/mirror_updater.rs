@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use crate::client::{Client, ClientError, NodeData, SessionState, SessionStates, WatchItem, WatchStream};
 use crate::types::{ErrorCode, WatchEvent, WatchEventKind, ZnodePath};
 
-use super::mirror::{FoundNodes, MirrorChange, MirrorCopy};
+use super::mirror_copy::{FoundNodes, MirrorChange, MirrorCopy};
 
 /// How many names of children one request returns.
 const PAGE: u32 = 1_000;

@@ -1,6 +1,8 @@
+use std::io;
+
 use thiserror::Error;
 
-use super::{InvalidServers, Refused};
+use super::InvalidServers;
 use crate::client::ClientError;
 
 /// Why [`Client::connect`](crate::Client::connect) failed. No session was opened.
@@ -55,4 +57,37 @@ impl ConnectError {
     pub(super) fn is_temporary(&self) -> bool {
         matches!(self, Self::Unreachable { .. })
     }
+}
+
+/// Why the connection of a remote client ended. Its session continues until it expires.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum ServeError {
+    /// The connection was lost.
+    #[error("the connection was lost: {0}")]
+    Lost(#[from] io::Error),
+    /// The client was too slow, or sent nothing for too long.
+    #[error("the client is silent, or does not read its replies")]
+    Silent,
+    /// The client uses another protocol.
+    #[error("this is not a quorate client")]
+    NotQuorate,
+    /// The client was refused.
+    #[error("refused the client: {0}")]
+    Refused(Refused),
+    /// The client sent something invalid.
+    #[error("the client sent an invalid message: {0}")]
+    Invalid(String),
+}
+
+/// Why a server refuses a greeting.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Error)]
+#[non_exhaustive]
+pub enum Refused {
+    /// There is no version of the protocol that both sides support.
+    #[error("client and server support no common version of the protocol; upgrade the older one")]
+    Version,
+    /// The server has a reason that this client does not know.
+    #[error("the server refuses this client for an unknown reason; upgrade the client")]
+    Other,
 }

@@ -1,7 +1,6 @@
-use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-use super::{ConnectError, ServeError};
+use super::{ConnectError, Refused, ServeError};
 use crate::transport::tcp::greeting::{ANSWER_LEN, GREETING_LEN, Greeting};
 use crate::types::VersionRange;
 
@@ -10,18 +9,6 @@ pub const GREETING_START: [u8; 4] = *b"QRT-";
 
 /// The protocol for clients.
 const PROTOCOL: Greeting = Greeting { magic: *b"QRT-user", versions: VersionRange::new(1, 1) };
-
-/// Why a server refuses a greeting.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Error)]
-#[non_exhaustive]
-pub enum Refused {
-    /// There is no version of the protocol that both sides support.
-    #[error("client and server support no common version of the protocol; upgrade the older one")]
-    Version,
-    /// The server has a reason that this client does not know.
-    #[error("the server refuses this client for an unknown reason; upgrade the client")]
-    Other,
-}
 
 /// Sends the greeting of a client, and waits until the server has accepted it.
 pub(super) async fn greet(

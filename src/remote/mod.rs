@@ -27,10 +27,10 @@ mod tests;
 pub use accept_tls::{ClientTls, ClientTlsConfig, TlsError};
 pub use address::{InvalidServers, Servers};
 pub use connect::ConnectOptions;
-pub use error::ConnectError;
-pub use greeting::{GREETING_START, Refused};
+pub use error::{ConnectError, Refused, ServeError};
+pub use greeting::GREETING_START;
 pub(crate) use serve::CONNECTIONS;
-pub use serve::{RemoteClients, ServeError};
+pub use serve::RemoteClients;
 pub use tls::ClientCertificates;
 
 use greeting::{greet, receive_greeting};

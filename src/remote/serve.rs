@@ -9,7 +9,6 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
 use parking_lot::Mutex;
-use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -17,7 +16,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::message::{ClientMessage, has_too_many_items, refuse_if_too_long};
-use super::{ClientTls, Refused, receive_greeting};
+use super::{ClientTls, ServeError, receive_greeting};
 use crate::codec;
 use crate::node::{Deliveries, Delivery, Node, Requests};
 use crate::peer::{CloseReason, Connected, Request};
@@ -81,27 +80,6 @@ pub struct RemoteClients {
     /// Held while a slow request is decoded, and during the pause that follows. The pause is three times the decoding
     /// time, so the server spends at most a quarter of its time decoding such requests.
     long_requests: tokio::sync::Mutex<()>,
-}
-
-/// Why the connection of a remote client ended. Its session continues until it expires.
-#[derive(Debug, Error)]
-#[non_exhaustive]
-pub enum ServeError {
-    /// The connection was lost.
-    #[error("the connection was lost: {0}")]
-    Lost(#[from] io::Error),
-    /// The client was too slow, or sent nothing for too long.
-    #[error("the client is silent, or does not read its replies")]
-    Silent,
-    /// The client uses another protocol.
-    #[error("this is not a quorate client")]
-    NotQuorate,
-    /// The client was refused.
-    #[error("refused the client: {0}")]
-    Refused(Refused),
-    /// The client sent something invalid.
-    #[error("the client sent an invalid message: {0}")]
-    Invalid(String),
 }
 
 impl RemoteClients {

@@ -89,7 +89,7 @@ impl Answers {
             answer => answer,
         };
         let recorded = RecordedAnswer { zxid, answer };
-        let (digest, len) = digest::answer_digest(scratch, request.id, &recorded);
+        let (digest, len) = digest::answer_digest(scratch, request.id, recorded.zxid, &recorded.answer);
         self.len += len;
         self.digest = self.digest.wrapping_add(digest);
         self.kept.push_back(StoredAnswer { number: request.id, len, digest, recorded });
@@ -139,8 +139,9 @@ impl Answers {
     /// Computes the digest again from the answers.
     pub(super) fn compute_digest(&self) -> u64 {
         let mut scratch = Vec::new();
-        let answers =
-            self.iter().map(|(number, recorded)| digest::answer_digest(&mut scratch, number, recorded).0);
+        let answers = self.iter().map(|(number, recorded)| {
+            digest::answer_digest(&mut scratch, number, recorded.zxid, &recorded.answer).0
+        });
         answers.fold(digest::numbers_digest(self.last, self.acknowledged), u64::wrapping_add)
     }
 

@@ -5,9 +5,7 @@
 use twox_hash::XxHash3_64;
 
 use crate::codec;
-use crate::types::{Password, RequestId, SessionId, Stat, WriteResult};
-
-use super::answers::RecordedAnswer;
+use crate::types::{Password, Refusal, RequestId, SessionId, Stat, WriteResult, Zxid};
 
 /// Returns the digest of a session without its answers.
 pub(super) fn session_digest(id: SessionId, timeout_millis: u32, password: &Password) -> u64 {
@@ -34,12 +32,13 @@ pub(super) fn numbers_digest(last: RequestId, acknowledged: RequestId) -> u64 {
 pub(super) fn answer_digest(
     scratch: &mut Vec<u8>,
     number: RequestId,
-    recorded: &RecordedAnswer,
+    zxid: Zxid,
+    answer: &Result<WriteResult, Refusal>,
 ) -> (u64, usize) {
     scratch.clear();
     put_u64(scratch, number.number());
-    put_u64(scratch, recorded.zxid.as_u64());
-    match &recorded.answer {
+    put_u64(scratch, zxid.as_u64());
+    match answer {
         Ok(result) => put_result(scratch, result),
         Err(refusal) => {
             #[expect(clippy::expect_used, reason = "two numbers are never longer than a record may be")]

@@ -3,8 +3,6 @@ use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
-use super::EnsembleId;
-
 /// The id of a server, unique in its ensemble. ZooKeeper's `myid`.
 ///
 /// Among candidates with equally fresh histories, the one with the largest id becomes leader.
@@ -66,6 +64,39 @@ impl fmt::Display for ClusterId {
 impl fmt::Debug for ClusterId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "C{:x}", self.0)
+    }
+}
+
+/// The random id of an ensemble.
+///
+/// The leader that founds the ensemble generates the id, and every server stores the id with its data. So the histories
+/// of two ensembles never mix, even if their servers have the same configuration.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct EnsembleId(u64);
+
+impl EnsembleId {
+    /// Creates the id with this number.
+    #[must_use]
+    pub const fn new(number: u64) -> Self {
+        Self(number)
+    }
+
+    /// Returns the number.
+    #[must_use]
+    pub const fn number(self) -> u64 {
+        self.0
+    }
+}
+
+impl fmt::Display for EnsembleId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+impl fmt::Debug for EnsembleId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "E{self}")
     }
 }
 

@@ -3,40 +3,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Epoch, ServerId};
-
-/// The random id of an ensemble.
-///
-/// The leader that founds the ensemble generates the id, and every server stores the id with its data. So the histories
-/// of two ensembles never mix, even if their servers have the same configuration.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct EnsembleId(u64);
-
-impl EnsembleId {
-    /// Creates the id with this number.
-    #[must_use]
-    pub const fn new(number: u64) -> Self {
-        Self(number)
-    }
-
-    /// Returns the number.
-    #[must_use]
-    pub const fn number(self) -> u64 {
-        self.0
-    }
-}
-
-impl fmt::Display for EnsembleId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}", self.0)
-    }
-}
-
-impl fmt::Debug for EnsembleId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "E{self}")
-    }
-}
+use super::{EnsembleId, Epoch, ServerId};
 
 /// The random id of a server's data.
 ///

@@ -45,12 +45,11 @@ pub use checks::{CoveragePoint, OracleCounters, RegisterCounters};
 pub use faults::{CoreShape, Fault, FaultKind, FinalFaults, Outage, Plan, Topology};
 pub use machine::{
     Actor, Executor, ExecutorCounters, ExecutorLimits, FrameFault, JoinHandle, Killed, Latency, LinkFaults,
-    Network, NetworkCounters, Rate, SimClock, SimTransport, Sleep, Step, StorageConfig, disk,
+    Network, NetworkCounters, Rate, SimClock, SimSleep, SimTransport, Step, StorageConfig, disk,
 };
-pub use report::{Case, Failure, KeptEvents, Page, ParseCaseError, Trace, TraceEvent};
+pub use report::{Case, Failure, KeptEvents, Mode, Page, ParseCaseError, Trace, TraceEvent};
 pub use search::{
-    Mode, Shrink, Shrunk, Swarm, SwarmReport, Sweep, SweepPoint, SweepReport, learner_scenario,
-    quorum_scenario,
+    Shrink, Shrunk, Swarm, SwarmReport, Sweep, SweepPoint, SweepReport, learner_scenario, quorum_scenario,
 };
 pub use stress::Stress;
 pub use world::{

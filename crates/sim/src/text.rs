@@ -38,33 +38,6 @@ pub(crate) mod time {
     }
 }
 
-/// The faults of a plan, sorted by time.
-pub(crate) mod faults {
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    use quorate::types::Time;
-
-    use crate::Fault;
-
-    #[derive(Serialize, Deserialize)]
-    struct Planned(#[serde(with = "super::time")] Time, Fault);
-
-    pub(crate) fn serialize<S: Serializer>(
-        faults: &[(Time, Fault)],
-        serializer: S,
-    ) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(faults.iter().map(|(at, fault)| Planned(*at, *fault)))
-    }
-
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
-        deserializer: D,
-    ) -> Result<Vec<(Time, Fault)>, D::Error> {
-        let mut faults = Vec::<Planned>::deserialize(deserializer)?;
-        faults.sort_by_key(|Planned(at, _)| *at);
-        Ok(faults.into_iter().map(|Planned(at, fault)| (at, fault)).collect())
-    }
-}
-
 /// The servers whose bits are set, as a list of their ids.
 pub(crate) mod servers {
     use serde::de::Error as _;

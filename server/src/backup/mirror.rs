@@ -10,8 +10,8 @@ use std::time::Duration;
 use quorate::node::{Clock as _, SystemClock};
 use quorate::types::{HostPort, ServerLine};
 use quorate_zookeeper::files::ZooKeeperMirror;
-use thiserror::Error;
 
+use super::MirrorError;
 use super::import::write;
 use super::new_data::{refuse_data, replace_data, report};
 use crate::config::{Directories, Plan};
@@ -36,45 +36,6 @@ pub struct MirrorOptions {
     /// The configuration file of the new server
     #[arg(value_name = "ZOO_CFG")]
     config: PathBuf,
-}
-
-/// Why there is no complete copy of a running ZooKeeper ensemble.
-#[derive(Debug, Error)]
-#[non_exhaustive]
-pub enum MirrorError {
-    /// No server returned the list of servers.
-    #[error(
-        "{0} does not answer as a ZooKeeper server; check the address, and whether the ensemble has a quorum"
-    )]
-    Unreachable(String),
-    /// The list of servers is missing or empty.
-    #[error(
-        "the node /zookeeper/config of {0} lists no servers: it is a single server, or older than version 3.5. Stop it and run quorate \
-         import"
-    )]
-    NoServers(String),
-    /// The leader sent data that the mirror cannot process, such as a damaged packet or a changed list of servers.
-    #[error(
-        "the ZooKeeper leader at {leader} cannot be mirrored: {source}. If this repeats, stop ZooKeeper and run quorate import"
-    )]
-    Protocol {
-        /// The quorum port.
-        leader: HostPort,
-        /// The cause.
-        source: io::Error,
-    },
-    /// ZooKeeper or this command was stopped at a moment when newer data could exist.
-    #[error(
-        "there is no complete copy, because ZooKeeper may have newer data. Start ZooKeeper and this command again, and stop ZooKeeper's \
-         leader last; or run quorate import for the server that led last"
-    )]
-    Incomplete,
-    /// The copy does not match ZooKeeper's own digest.
-    #[error(
-        "the data differs from the digest that ZooKeeper computed, so its servers have become different from each other. Compare them, and \
-         run quorate import for the one that is right"
-    )]
-    Differs,
 }
 
 /// Follows a running ZooKeeper ensemble until it is stopped, or until a signal arrives. Then imports its data into a quorate

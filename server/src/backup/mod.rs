@@ -7,12 +7,14 @@
 mod command;
 mod import;
 mod mirror;
+mod mirror_error;
 mod new_data;
 mod schedule;
 
 pub use command::{BackupOptions, main};
 pub use import::{ImportOptions, import};
-pub use mirror::{MirrorError, MirrorOptions, mirror};
+pub use mirror::{MirrorOptions, mirror};
+pub use mirror_error::MirrorError;
 pub use new_data::{RecoverOptions, RestoreOptions, recover, restore};
 pub(crate) use schedule::run_schedule;
 

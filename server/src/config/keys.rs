@@ -2,7 +2,7 @@
 
 use strsim::levenshtein;
 
-use super::settings::flag;
+use super::properties::parse_flag;
 
 /// The keys that have an effect here, each with an example value. Names of families (`server.1`) end with a dot.
 const IMPLEMENTED: &[(&str, &str)] = &[
@@ -177,7 +177,7 @@ pub(super) fn example(key: &str) -> Option<&'static str> {
 /// quorate does not have.
 pub(super) fn check_unused(key: &str, value: &str) -> KeyCheck {
     if UNSUPPORTED_PROTECTION.contains(&key) {
-        return match flag(value) {
+        return match parse_flag(value) {
             Some(false) => KeyCheck::Warn(format!("`{key}` is off; quorate does not support it anyway")),
             _ => KeyCheck::Refuse {
                 error: "quorate does not support this, and ignoring it would weaken your security".to_owned(),

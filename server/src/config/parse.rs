@@ -12,7 +12,7 @@ use super::zoo_cfg::{
     BackupSettings, ClientAuth, Clients, EnsembleServer, KeyFiles, Listen, PeerSecurity, SecureListen,
     StorageSettings, ZooCfg,
 };
-use super::{Entry, HostPort, Problem, Properties, ensemble};
+use super::{Entry, HostPort, InvalidConfig, Problem, Properties, Warning, ensemble};
 
 /// The default listen backlog. It is large because all clients connect at once when a server restarts. A client that
 /// does not fit into the backlog waits a whole second before it tries again.
@@ -24,9 +24,38 @@ const LARGEST_MAX_BUFFER: i64 = 4 << 20;
 /// One hour. A longer tick is surely a mistake.
 const MAX_TICK: i64 = 3_600_000;
 
+impl ZooCfg {
+    /// Returns `dynamicConfigFile`: the file with the `server.` lines, if they are in a separate one.
+    #[must_use]
+    pub fn dynamic_file(properties: &Properties) -> Option<PathBuf> {
+        let last = properties.entries().iter().rev().find(|entry| entry.key == "dynamicConfigFile")?;
+        (!last.value.is_empty()).then(|| PathBuf::from(&last.value))
+    }
+
+    /// Parses and validates the settings. `dynamic` are the settings of the [`dynamic_file`](Self::dynamic_file), if there is one.
+    ///
+    /// # Errors
+    ///
+    /// Returns all problems that were found.
+    pub fn read(
+        file: &str,
+        properties: &Properties,
+        dynamic: Option<&Properties>,
+    ) -> Result<(Self, Vec<Warning>), InvalidConfig> {
+        let mut settings = Settings::new(file, properties);
+        settings.entry("dynamicConfigFile");
+        let cfg = parse_zoo_cfg(&mut settings, dynamic);
+        let (problems, warnings) = settings.finish();
+        match cfg {
+            Some(cfg) if problems.is_empty() => Ok((cfg, warnings)),
+            _ => Err(InvalidConfig(problems)),
+        }
+    }
+}
+
 /// Parses all settings and adds the problems to `settings`. Returns `None` if `dataDir` is missing. A returned configuration is valid
 /// only if there are no problems.
-pub(super) fn parse_zoo_cfg(settings: &mut Settings, dynamic: Option<&Properties>) -> Option<ZooCfg> {
+fn parse_zoo_cfg(settings: &mut Settings, dynamic: Option<&Properties>) -> Option<ZooCfg> {
     let (servers, standalone) = ensemble::parse_ensemble(settings, dynamic);
     let data_dir = data_dir(settings);
     let (tick, (session_min, session_max)) = times(settings);

@@ -152,6 +152,15 @@ fn flush(units: &mut Vec<u16>, plain: &mut String) {
     units.clear();
 }
 
+/// Parses `true`, `yes`, `false` or `no`, in upper or lower case. ZooKeeper accepts only one of the two pairs, depending on the key.
+pub(super) fn parse_flag(value: &str) -> Option<bool> {
+    match value.to_ascii_lowercase().as_str() {
+        "true" | "yes" => Some(true),
+        "false" | "no" => Some(false),
+        _ => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,6 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use super::properties::parse_flag;
 use super::{Entry, Problem, Properties, Warning, keys};
 
 /// The settings of a file while they are parsed. Reading a setting marks it as used; [`finish`](Self::finish) checks the unused ones.
@@ -104,7 +105,7 @@ impl Settings {
 
     pub(super) fn flag(&mut self, key: &str) -> Option<bool> {
         let entry = self.entry(key)?;
-        match flag(&entry.value) {
+        match parse_flag(&entry.value) {
             Some(flag) => Some(flag),
             None => {
                 self.problem(Problem::at(
@@ -143,14 +144,5 @@ impl Settings {
         self.problems.sort_by_key(|problem| (problem.line.is_none(), problem.line));
         self.warnings.sort_by_key(|warning| warning.place.as_ref().map(|place| place.line));
         (self.problems, self.warnings)
-    }
-}
-
-/// Parses `true`, `yes`, `false` or `no`, in upper or lower case. ZooKeeper accepts only one of the two pairs, depending on the key.
-pub(super) fn flag(value: &str) -> Option<bool> {
-    match value.to_ascii_lowercase().as_str() {
-        "true" | "yes" => Some(true),
-        "false" | "no" => Some(false),
-        _ => None,
     }
 }

@@ -6,9 +6,6 @@ use std::time::Duration;
 use quorate::types::{HostPort, ServerLine};
 use quorate_zookeeper::words::WordSet;
 
-use super::settings::Settings;
-use super::{InvalidConfig, Properties, Warning, parse};
-
 /// A parsed `zoo.cfg`: typed, complete and free of contradictions. It depends only on the file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ZooCfg {
@@ -184,33 +181,4 @@ pub struct BackupSettings {
     pub interval: Duration,
     /// `backup.retainCount`: how many backups of this server are kept.
     pub kept: usize,
-}
-
-impl ZooCfg {
-    /// Returns `dynamicConfigFile`: the file with the `server.` lines, if they are in a separate one.
-    #[must_use]
-    pub fn dynamic_file(properties: &Properties) -> Option<PathBuf> {
-        let last = properties.entries().iter().rev().find(|entry| entry.key == "dynamicConfigFile")?;
-        (!last.value.is_empty()).then(|| PathBuf::from(&last.value))
-    }
-
-    /// Parses and validates the settings. `dynamic` are the settings of the [`dynamic_file`](Self::dynamic_file), if there is one.
-    ///
-    /// # Errors
-    ///
-    /// Returns all problems that were found.
-    pub fn read(
-        file: &str,
-        properties: &Properties,
-        dynamic: Option<&Properties>,
-    ) -> Result<(Self, Vec<Warning>), InvalidConfig> {
-        let mut settings = Settings::new(file, properties);
-        settings.entry("dynamicConfigFile");
-        let cfg = parse::parse_zoo_cfg(&mut settings, dynamic);
-        let (problems, warnings) = settings.finish();
-        match cfg {
-            Some(cfg) if problems.is_empty() => Ok((cfg, warnings)),
-            _ => Err(InvalidConfig(problems)),
-        }
-    }
 }

@@ -8,11 +8,11 @@ use std::time::Duration;
 use futures::channel::mpsc;
 use proptest::prelude::*;
 
+use super::super::WatchItem;
 use super::super::machine::{DriverAction, SessionMachine};
 use super::super::mailbox::Mailbox;
 use super::super::queued_call::{Operation, QueuedCall, WatchStart};
 use super::super::subscription::Subscription;
-use super::super::watch::WatchItem;
 use super::world::{event, zxid};
 
 use crate::peer::{Answer, Connected, Reply, Request, WatchRequest};

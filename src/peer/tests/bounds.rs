@@ -371,7 +371,7 @@ fn limits_larger_than_a_frame_are_invalid() {
     config.timing.sync_limit = config.timing.init_limit;
     config.timing.tick = Duration::MAX;
     assert_eq!(config.validate(), Ok(()));
-    let _does_not_overflow = crate::peer::protocol::zab_config(&config);
+    let _does_not_overflow = config.zab_config();
 }
 
 #[test]

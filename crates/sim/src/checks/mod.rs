@@ -4,6 +4,7 @@ mod cluster;
 mod coverage;
 mod history;
 mod invariant;
+mod kept_writes;
 mod leases;
 mod ledger;
 mod linear;

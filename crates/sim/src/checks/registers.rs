@@ -7,7 +7,6 @@ use quorate::client::{Client, ClientError};
 use quorate::types::{ErrorCode, SeededRng};
 
 use crate::checks::linear::{self, Call, Model, Verdict};
-use crate::{Failure, World};
 
 /// The number of nodes that are used as registers.
 const REGISTERS: u64 = 2;
@@ -129,14 +128,6 @@ impl Registers {
         if let Some(call) = state.calls.get_mut(&register).and_then(|calls| calls.get_mut(index)) {
             call.returned = answer.map(|answer| (clock, answer));
         }
-    }
-}
-
-impl World {
-    /// Checks that the recorded history of each register is linearizable.
-    pub(crate) fn check_registers(&self) -> Result<RegisterCounters, Failure> {
-        let checked = self.inner().registers.check();
-        checked.map_err(|what| Failure::Violated { at: self.now(), invariant: "Linearizable", what })
     }
 }
 

@@ -1,4 +1,5 @@
 use super::*;
+use crate::{Failure, World};
 
 /// Records these calls, one after the other, each on one register.
 fn recorded(calls: &[(u64, Operation, Answer)]) -> Registers {

@@ -5,7 +5,6 @@ use strum::VariantArray;
 
 use quorate::types::{SeededRng, ServerId, Time};
 
-use crate::text;
 use crate::{Fault, Latency, LinkFaults, Rate, WorldConfig};
 
 /// A kind of fault that a [`Plan`] can contain.
@@ -116,7 +115,7 @@ pub struct Plan {
     /// The faults that all links have from the start.
     pub links: LinkFaults,
     /// The faults, sorted by time.
-    #[serde(with = "text::faults")]
+    #[serde(with = "faults_text")]
     pub faults: Vec<(Time, Fault)>,
     /// The servers whose disks may lose durable data: fewer than a majority.
     pub victims: Vec<ServerId>,
@@ -395,6 +394,33 @@ impl Drawing<'_> {
 
 fn index_below(rng: &mut SeededRng, length: usize) -> usize {
     usize::try_from(rng.below(length as u64)).unwrap_or(0)
+}
+
+/// The faults of a plan, sorted by time.
+mod faults_text {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use quorate::types::Time;
+
+    use crate::Fault;
+
+    #[derive(Serialize, Deserialize)]
+    struct Planned(#[serde(with = "crate::text::time")] Time, Fault);
+
+    pub(super) fn serialize<S: Serializer>(
+        faults: &[(Time, Fault)],
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(faults.iter().map(|(at, fault)| Planned(*at, *fault)))
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Vec<(Time, Fault)>, D::Error> {
+        let mut faults = Vec::<Planned>::deserialize(deserializer)?;
+        faults.sort_by_key(|Planned(at, _)| *at);
+        Ok(faults.into_iter().map(|Planned(at, fault)| (at, fault)).collect())
+    }
 }
 
 #[cfg(test)]

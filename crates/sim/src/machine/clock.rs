@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use quorate::node::Clock;
 use quorate::types::{Now, Time, WallTime};
 
-use crate::machine::executor::{Executor, Sleep};
+use crate::machine::executor::{Executor, SimSleep};
 
 /// The initial time of all wall clocks, 2026-01-01, in milliseconds since the Unix epoch.
 const WALL_ZERO: i64 = 1_767_225_600_000;
@@ -146,7 +146,7 @@ impl State {
 struct LocalSleep {
     clock: SimClock,
     deadline: Time,
-    sleep: Option<Sleep>,
+    sleep: Option<SimSleep>,
     /// The number of clock changes when `sleep` was created.
     changes: u64,
     /// The key of the waker in `sleepers`, which is woken when the clock changes.

@@ -172,12 +172,12 @@ impl Executor {
     }
 
     /// Waits until virtual time reaches `deadline`.
-    pub fn sleep_until(&self, deadline: Time) -> Sleep {
-        Sleep { executor: self.clone(), deadline, key: None }
+    pub fn sleep_until(&self, deadline: Time) -> SimSleep {
+        SimSleep { executor: self.clone(), deadline, key: None }
     }
 
     /// Waits for `duration` of virtual time.
-    pub fn sleep(&self, duration: Duration) -> Sleep {
+    pub fn sleep(&self, duration: Duration) -> SimSleep {
         self.sleep_until(self.now() + duration)
     }
 
@@ -361,13 +361,13 @@ pub struct Killed;
 /// The future of [`Executor::sleep_until`] and [`Executor::sleep`].
 #[derive(Debug)]
 #[must_use = "a sleep does nothing unless awaited"]
-pub struct Sleep {
+pub struct SimSleep {
     executor: Executor,
     deadline: Time,
     key: Option<(Time, u64)>,
 }
 
-impl Future for Sleep {
+impl Future for SimSleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
@@ -390,7 +390,7 @@ impl Future for Sleep {
     }
 }
 
-impl Drop for Sleep {
+impl Drop for SimSleep {
     fn drop(&mut self) {
         if let Some(key) = self.key {
             let timer = self.executor.lock().timers.remove(&key);

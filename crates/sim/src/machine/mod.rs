@@ -1,5 +1,6 @@
 //! Simulated machines: processors, clocks, networks and disks.
 
+mod client_links;
 mod clock;
 mod connector;
 pub mod disk;
@@ -12,14 +13,16 @@ mod ready;
 #[cfg(feature = "tokio")]
 mod remote;
 mod storage;
+#[cfg(feature = "tokio")]
+mod tokio_timers;
 
+pub(crate) use client_links::ClientLinks;
 pub use clock::SimClock;
-pub(crate) use connector::ClientLinks;
-pub use executor::{Actor, Executor, ExecutorCounters, ExecutorLimits, JoinHandle, Killed, Sleep, Step};
+pub use executor::{Actor, Executor, ExecutorCounters, ExecutorLimits, JoinHandle, Killed, SimSleep, Step};
 pub use link::{FrameFault, Latency, LinkFaults, Rate};
 pub(crate) use machine::Machine;
 pub use machine::StorageConfig;
 pub use network::{Network, NetworkCounters, SimTransport};
-#[cfg(feature = "tokio")]
-pub(crate) use remote::{RemoteServer, TokioTimers};
 pub(crate) use storage::SimStorage;
+#[cfg(feature = "tokio")]
+pub(crate) use tokio_timers::TokioTimers;

@@ -1,6 +1,6 @@
 //! Connects simulated clients through the protocol for clients in other processes.
 
-use std::future::{Future, poll_fn};
+use std::future::Future;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,18 +8,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either, select};
 use futures::{FutureExt as _, StreamExt as _, stream};
-use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, ReadHalf, WriteHalf};
-use tokio::runtime::{Builder, Runtime};
 
 use quorate::hooks::{Attempts, Dial, RemoteConnector, Stream};
 use quorate::node::{Connection, Connector, OpenError};
 use quorate::peer::SessionRequest;
 use quorate::remote::{ConnectError, RemoteClients};
-use quorate::types::{SeededRng, ServerId, Time, ZnodePath};
+use quorate::types::{SeededRng, ServerId, ZnodePath};
 
-use crate::machine::ClientLinks;
-use crate::{Actor, Executor};
+use crate::Actor;
+use crate::machine::{ClientLinks, TokioTimers};
 
 /// How many bytes each end of a connection buffers.
 const BUFFER_LEN: usize = 64 << 10;
@@ -139,39 +137,4 @@ async fn read_piece(from: &mut ReadHalf<DuplexStream>, rng: &mut SeededRng) -> i
     let len = from.read(&mut piece).await?;
     piece.truncate(len);
     Ok(piece.into())
-}
-
-/// Tokio's timers, driven by virtual time. The code for remote clients uses them.
-pub(crate) struct TokioTimers {
-    runtime: Runtime,
-    executor: Executor,
-    /// The virtual time to which the timers were last advanced.
-    now: Mutex<Time>,
-}
-
-impl TokioTimers {
-    pub(crate) fn new(executor: Executor) -> io::Result<Self> {
-        let runtime = Builder::new_current_thread().enable_time().start_paused(true).build()?;
-        Ok(Self { runtime, now: Mutex::new(executor.now()), executor })
-    }
-
-    /// Wraps `future` so that the tokio timers that it creates run on virtual time.
-    fn provide_to<F: Future>(self: &Arc<Self>, future: F) -> impl Future<Output = F::Output> + use<F> {
-        let (timers, mut future) = (Arc::clone(self), Box::pin(future));
-        poll_fn(move |context| {
-            let _entered = timers.runtime.enter();
-            future.as_mut().poll(context)
-        })
-    }
-
-    /// Moves the timers to the current virtual time, and fires those that are due.
-    fn advance(&self) {
-        let (mut now, current) = (self.now.lock(), self.executor.now());
-        let passed = current.since(*now);
-        *now = current;
-        drop(now);
-        if !passed.is_zero() {
-            self.runtime.block_on(tokio::time::advance(passed));
-        }
-    }
 }

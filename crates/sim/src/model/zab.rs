@@ -4,9 +4,33 @@ use quorate::zab::ZabRole;
 use super::ghost::Ghost;
 use super::intern::{Interner, fingerprint_of_numbers};
 use super::replica::{Input, Replica, Replicas};
-use super::search::{Model, Violation, get, set};
+use super::search::{Model, ModelReport, Violation, get, search, set};
 use super::voter_lists::VoterLists;
 use super::zab_bounds::ZabBounds;
+
+impl ZabBounds {
+    /// Searches every behaviour within the bounds, and checks these properties in every state:
+    ///
+    /// - *Agreement*: all servers apply the same transaction at one zxid, and it was proposed;
+    /// - *CommittedIsDurable*: a transaction that any server has applied stays on the disks of a quorum, of the old or of the new voters;
+    /// - *LogsAgree*: disks that both hold one zxid hold the same entries up to it;
+    /// - *OneLeaderPerEpoch*: no two servers are ever established in one epoch;
+    /// - *LeadersAreComplete*: an established leader has applied everything that any server has applied of earlier epochs;
+    /// - *EpochsFollowHistory*: a disk that records an epoch as its current one holds the history that the epoch began with;
+    /// - *AcknowledgedIsDurable*: a server reports epochs and entries only after they are on its disk;
+    /// - *AppliedIsDurable*: a server applies only transactions that are on its own disk;
+    /// - *VotesAreHonest*: the history that a server would report in an election is the same after a restart;
+    /// - *WritesAreValid*: no server requests a write that does not fit the content of its disk;
+    /// - *NobodyIsAccused*: no server reports that another misbehaves, as all are correct;
+    /// - *SilenceEndsRoles*, *DeadlinesAreInFuture*: a server that receives nothing gives up its role, unless it leads and needs no other voter; after
+    ///   each step the next deadline has not passed yet;
+    /// - *RecoveryEnds*: from every state, once all faults end and the voter with the most recent history is elected, all servers reach one history and
+    ///   the same voters, and no change of the voters is left incomplete.
+    pub fn check(&self) -> ModelReport {
+        let mut model = ZabModel::new(self);
+        search(&mut model, self.limit)
+    }
+}
 
 /// An event of the model.
 #[derive(Clone, Copy, Debug)]

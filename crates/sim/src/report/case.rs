@@ -9,7 +9,20 @@ use thiserror::Error;
 use quorate::types::{ServerId, Time};
 
 use crate::text::{duration, time};
-use crate::{CoreShape, FinalFaults, Mode, Plan, Stress, Workload, WorldConfig};
+use crate::{CoreShape, FinalFaults, Plan, Stress, Workload, WorldConfig};
+
+/// What a [`Swarm`](crate::Swarm) checks in addition to the invariants.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Mode {
+    /// Safety under faults, and that a healed quorum makes progress.
+    #[default]
+    Safety,
+    /// Liveness while the other servers are permanently broken: a quorum elects a leader, commits writes, answers all clients, and comes to rest.
+    Liveness,
+    /// That a healthy ensemble absorbs one [`Stress`]. No other faults happen.
+    Stress,
+}
 
 /// A world and everything that happens to it: all that [`Swarm`](crate::Swarm) draws from a seed. Unlike the seed, a case can be made smaller and
 /// written to a file. Its text is TOML. It lists what differs from the [defaults](Self::quiet), and parses back to the same case.

@@ -6,7 +6,7 @@ mod page;
 mod trace;
 pub(crate) mod wording;
 
-pub use case::{Case, ParseCaseError};
+pub use case::{Case, Mode, ParseCaseError};
 pub use failure::Failure;
 pub use page::Page;
 pub(crate) use trace::hash_value;

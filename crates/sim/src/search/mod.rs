@@ -5,5 +5,5 @@ mod swarm;
 mod sweep;
 
 pub use shrink::{Shrink, Shrunk};
-pub use swarm::{Mode, Swarm, SwarmReport};
+pub use swarm::{Swarm, SwarmReport};
 pub use sweep::{Sweep, SweepPoint, SweepReport, learner_scenario, quorum_scenario};

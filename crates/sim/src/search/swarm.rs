@@ -1,8 +1,6 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
 use quorate::peer::{Limits, Timing};
 use quorate::storage::RecoveryPolicy;
 use quorate::types::{SeededRng, ServerId, Time};
@@ -10,7 +8,7 @@ use quorate::types::{SeededRng, ServerId, Time};
 use crate::faults::maintenance;
 use crate::machine::disk::DiskLoss;
 use crate::{
-    Case, CoreShape, Failure, FaultKind, FinalFaults, JoinHandle, KeptEvents, Latency, Plan,
+    Case, CoreShape, Failure, FaultKind, FinalFaults, JoinHandle, KeptEvents, Latency, Mode, Plan,
     RegisterCounters, StorageConfig, Stress, Topology, TraceEvent, Workload, World, WorldConfig,
     WorldCounters,
 };
@@ -21,19 +19,6 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long clients continue to work after the last fault.
 const EXTRA_WORK_TIME: Duration = Duration::from_secs(10);
-
-/// What a [`Swarm`] checks in addition to the invariants.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Mode {
-    /// Safety under faults, and that a healed quorum makes progress.
-    #[default]
-    Safety,
-    /// Liveness while the other servers are permanently broken: a quorum elects a leader, commits writes, answers all clients, and comes to rest.
-    Liveness,
-    /// That a healthy ensemble absorbs one [`Stress`]. No other faults happen.
-    Stress,
-}
 
 /// Random worlds. Each seed selects its own ensemble, limits, clients, fault kinds and rates.
 ///

@@ -18,7 +18,7 @@ use quorate::types::{
 use crate::checks::{Checker, Registers};
 use crate::text::duration;
 use crate::world::world::WeakWorld;
-use crate::{Failure, JoinHandle, Process, World};
+use crate::{Failure, JoinHandle, Process, RegisterCounters, World};
 
 /// Random clients that use all operations on a few shared paths. The oracle of the world checks their replies. The
 /// clients themselves check only two properties that the oracle cannot: that a conditional write is executed exactly
@@ -467,6 +467,14 @@ fn ignore_refusal<T>(result: Result<T, ClientError>) -> Result<(), ClientError> 
     match result {
         Ok(_) | Err(ClientError::Refused(_)) => Ok(()),
         Err(error) => Err(error),
+    }
+}
+
+impl World {
+    /// Checks that the recorded history of each register is linearizable.
+    pub(crate) fn check_registers(&self) -> Result<RegisterCounters, Failure> {
+        let checked = self.inner().registers.check();
+        checked.map_err(|what| Failure::Violated { at: self.now(), invariant: "Linearizable", what })
     }
 }
 

@@ -23,7 +23,7 @@ use crate::text::{LimitsText, TimingText, duration};
 use crate::world::workload::ActiveClients;
 use crate::{
     Actor, Executor, Failure, JoinHandle, KeptEvents, Latency, LinkFaults, Network, Process, SimClock,
-    SimServer, Sleep, Step, StorageConfig, Trace, WorldCounters,
+    SimServer, SimSleep, Step, StorageConfig, Trace, WorldCounters,
 };
 
 /// The configuration of a [`World`].
@@ -214,7 +214,7 @@ impl World {
     }
 
     /// Waits for `duration` of virtual time.
-    pub fn sleep(&self, duration: Duration) -> Sleep {
+    pub fn sleep(&self, duration: Duration) -> SimSleep {
         self.inner.executor.sleep(duration)
     }
 

@@ -1,10 +1,12 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{BufMut as _, Bytes, BytesMut};
 use quorate::types::{Acl, Lifetime, SessionId, Ttl, WallTime, Zxid};
 
+use super::digest::TreeDigest;
 use super::transaction::{Change, Transaction};
+use crate::record::Record as _;
 use crate::record::record_fields;
 
 /// The state of a ZooKeeper server: its znodes and sessions.
@@ -225,5 +227,30 @@ impl Database {
         }
         self.acls.insert(acl.clone());
         acl
+    }
+
+    /// Computes the digest: the sum of one checksum for each node. Nodes below `/zookeeper` are excluded.
+    pub(super) fn digest(&self, zxid: Zxid) -> TreeDigest {
+        let mut stat = BytesMut::new();
+        let mut value = 0_i64;
+        for (path, node) in self.nodes().iter().filter(|(path, _)| !path.starts_with("/zookeeper/")) {
+            let mut checksum = crc32fast::Hasher::new();
+            checksum.update(path.as_bytes());
+            checksum.update(node.data.as_deref().unwrap_or_default());
+            stat.clear();
+            for zxid in [node.stat.czxid, node.stat.mzxid, node.stat.pzxid] {
+                zxid.encode(&mut stat);
+            }
+            for time in [node.stat.ctime, node.stat.mtime] {
+                time.encode(&mut stat);
+            }
+            for version in [node.stat.version, node.stat.cversion, node.stat.aversion] {
+                stat.put_i32(version);
+            }
+            node.stat.owner.encode(&mut stat);
+            checksum.update(&stat);
+            value = value.wrapping_add(i64::from(checksum.finalize()));
+        }
+        TreeDigest { zxid, value }
     }
 }

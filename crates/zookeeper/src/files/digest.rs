@@ -1,7 +1,5 @@
-use bytes::{BufMut as _, BytesMut};
 use quorate::Zxid;
 
-use super::database::Database;
 use crate::record::{Decoder, Record as _};
 
 /// The version of the digest that all releases since 3.6 compute.
@@ -15,35 +13,10 @@ const LEN: usize = 12;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct TreeDigest {
     pub(super) zxid: Zxid,
-    value: i64,
+    pub(super) value: i64,
 }
 
 impl TreeDigest {
-    /// Computes the digest: the sum of one checksum for each node. Nodes below `/zookeeper` are excluded.
-    pub(super) fn compute(zxid: Zxid, database: &Database) -> Self {
-        let mut stat = BytesMut::new();
-        let mut value = 0_i64;
-        for (path, node) in database.nodes().iter().filter(|(path, _)| !path.starts_with("/zookeeper/")) {
-            let mut checksum = crc32fast::Hasher::new();
-            checksum.update(path.as_bytes());
-            checksum.update(node.data.as_deref().unwrap_or_default());
-            stat.clear();
-            for zxid in [node.stat.czxid, node.stat.mzxid, node.stat.pzxid] {
-                zxid.encode(&mut stat);
-            }
-            for time in [node.stat.ctime, node.stat.mtime] {
-                time.encode(&mut stat);
-            }
-            for version in [node.stat.version, node.stat.cversion, node.stat.aversion] {
-                stat.put_i32(version);
-            }
-            node.stat.owner.encode(&mut stat);
-            checksum.update(&stat);
-            value = value.wrapping_add(i64::from(checksum.finalize()));
-        }
-        Self { zxid, value }
-    }
-
     /// Returns whether the remaining bytes of `input` are exactly one digest.
     pub(super) fn is_next(input: &Decoder) -> bool {
         input.remaining() == LEN && input.clone().int() == Ok(VERSION)

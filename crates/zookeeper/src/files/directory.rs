@@ -41,7 +41,7 @@ pub(super) fn load(data_dir: &Path, log_dir: &Path) -> Result<Loaded, ReadError>
         {
             return Err(ReadError::missing(&logs, last_zxid, end.zxid));
         }
-        let digest_matches = digest.map(|digest| digest == TreeDigest::compute(last_zxid, &database));
+        let digest_matches = digest.map(|digest| digest == database.digest(last_zxid));
         // A server that is far behind receives a snapshot instead of transactions. Its log then has a gap before that
         // snapshot, which can span whole epochs. Only the digest reveals such a gap. So if a newer snapshot was
         // unreadable, accept this older one only if the digest matches.

@@ -115,8 +115,7 @@ impl ZooKeeperMirror {
     ///
     /// Returns an error if a node cannot exist in quorate.
     pub fn finish(self, now: WallTime) -> Result<Imported, ReadError> {
-        let digest_matches =
-            self.digest.map(|digest| digest == TreeDigest::compute(self.last_zxid, &self.database));
+        let digest_matches = self.digest.map(|digest| digest == self.database.digest(self.last_zxid));
         Imported::new(self.database, self.last_zxid, digest_matches, now)
     }
 

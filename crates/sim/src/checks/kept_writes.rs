@@ -1,0 +1,291 @@
+//! Checks worlds in which operators damage more data directories than a quorum tolerates: on any number of servers,
+//! the directory is not mounted, is empty, or is an older copy. Even then, an acknowledged write that is on any disk
+//! must stay on a disk. At the end it must be served, or kept where an operator can find it.
+
+use std::collections::BTreeSet;
+use std::io::BufRead as _;
+use std::time::Duration;
+
+use quorate::client::ClientError;
+use quorate::hooks;
+use quorate::types::{ServerId, Time};
+
+use crate::checks::ledger::LedgerState;
+use crate::{Failure, World};
+
+impl World {
+    /// Writes to the ledger until `end`, while there is a quorum.
+    pub(crate) async fn write_to_ledger(&self, end: Time) {
+        let ledger = &self.inner().ledger;
+        let mut client = self.client();
+        while self.now() < end {
+            let number = {
+                let mut state = ledger.0.lock();
+                state.next += 1;
+                state.next
+            };
+            let write = async { client.create(format!("/w-{number:08}"), "").await };
+            match self.timeout(Duration::from_secs(1), write).await {
+                Some(Ok(_)) => drop(ledger.0.lock().acknowledged.insert(number)),
+                Some(Err(ClientError::Refused(_))) => self.sleep(Duration::from_millis(20)).await,
+                // Continue with a new client. The session may no longer exist on any server, or the old client may have
+                // seen a later zxid than any server has.
+                Some(Err(_)) | None => client = self.client(),
+            }
+            self.sleep(Duration::from_millis(5)).await;
+        }
+    }
+
+    /// Returns the acknowledged writes that are durable on some disk, in a file for which `counts` is true.
+    pub(crate) fn writes_on_disks(&self, counts: impl Fn(ServerId, &str) -> bool) -> BTreeSet<u32> {
+        let acknowledged = self.inner().ledger.0.lock().acknowledged.clone();
+        let mut on_disks = BTreeSet::new();
+        if acknowledged.is_empty() {
+            return on_disks;
+        }
+        for server in self.servers() {
+            let files = self.with_machine(server.id(), |machine| machine.disk.durable_files());
+            for (name, bytes) in files.unwrap_or_default() {
+                if counts(server.id(), &name) {
+                    on_disks.extend(if name.starts_with("snapshot") {
+                        numbers(&without_checksums(&bytes))
+                    } else {
+                        // A torn record may contain the name of a write, but no server can read it.
+                        numbers(hooks::complete_log_records(&bytes))
+                    });
+                }
+            }
+        }
+        on_disks.retain(|number| acknowledged.contains(number));
+        on_disks
+    }
+
+    /// Checks that the disks still hold all acknowledged writes that they held at the last call of this function or of
+    /// [`accept_disk_contents`](Self::accept_disk_contents).
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Failure::Violated`] if a write has disappeared. All later calls return the same error.
+    pub(crate) fn check_disks_keep_writes(&self) -> Result<(), Failure> {
+        let on_disks = self.writes_on_disks(|_, _| true);
+        let complete = self.writes_on_disks(|_, file| !is_unfinished(file));
+        let mut state = self.inner().ledger.0.lock();
+        let LedgerState { on_disks: before, lost, acknowledged, .. } = &mut *state;
+        let missing: Vec<_> = before.difference(&on_disks).collect();
+        if let Some(first) = missing.first()
+            && lost.is_none()
+        {
+            let (count, all) = (missing.len(), acknowledged.len());
+            let what = format!(
+                "{count} of {all} acknowledged writes are no longer on any disk; the first is w-{first:08}"
+            );
+            *lost = Some(Failure::Violated { at: self.now(), invariant: "DisksKeep", what });
+        }
+        before.extend(complete);
+        lost.clone().map_or(Ok(()), Err)
+    }
+
+    /// Makes the current contents of the disks the baseline for the next check. Called after an operator has changed a
+    /// disk.
+    pub(crate) fn accept_disk_contents(&self) {
+        let on_disks = self.writes_on_disks(|_, file| !is_unfinished(file));
+        self.inner().ledger.0.lock().on_disks = on_disks;
+    }
+
+    /// Checks at the end that each write on a disk is served, or kept for the operator: in a file that a server has
+    /// reported, or at a server that does not serve. Skips this check if there is no leader, or if the nodes cannot be
+    /// listed.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Failure::Violated`] if a write is neither.
+    pub(crate) async fn check_writes_served_or_kept(&self) -> Result<(), Failure> {
+        self.check_disks_keep_writes()?;
+        let Some(leader) = self.current_leader() else { return Ok(()) };
+        let client = self.process().client_of(&[leader.id()], self.client_options());
+        let listed = async { client.children("/").linearizable().await };
+        let Some(Ok(served)) = self.timeout(Duration::from_secs(10), listed).await else { return Ok(()) };
+        let serves: BTreeSet<_> = self
+            .servers()
+            .iter()
+            .filter(|server| server.status().is_some_and(|status| status.serving))
+            .map(crate::SimServer::id)
+            .collect();
+        let reported = self.inner().ledger.0.lock().reported.clone();
+        let kept = self.writes_on_disks(|server, file| reported.contains(file) || !serves.contains(&server));
+        let is_served = |number: &u32| served.names.iter().any(|name| **name == *format!("w-{number:08}"));
+        let missing: Vec<_> = self
+            .writes_on_disks(|_, _| true)
+            .into_iter()
+            .filter(|number| !kept.contains(number) && !is_served(number))
+            .collect();
+        let Some(first) = missing.first() else { return Ok(()) };
+        let what = format!(
+            "{} acknowledged writes are on a disk, but neither served nor kept for the operator; the first is w-{first:08}",
+            missing.len()
+        );
+        Err(Failure::Violated { at: self.now(), invariant: "ServedOrKept", what })
+    }
+}
+
+/// Returns whether a file is a snapshot that is still being written, or that was received but has not replaced the history.
+/// A restart removes such a file, like a torn record.
+fn is_unfinished(file: &str) -> bool {
+    file.starts_with("snapshot") && file.contains('.')
+}
+
+/// Returns the contents of a snapshot file without the checksum after each 64 KiB, which can be in the middle of a name.
+fn without_checksums(file: &[u8]) -> Vec<u8> {
+    const HEADER: usize = 40;
+    const BLOCK: usize = 64 << 10;
+    let blocks = file.get(HEADER..).unwrap_or_default().chunks(BLOCK + 4);
+    blocks.map(|block| block.get(..BLOCK).unwrap_or(block)).collect::<Vec<_>>().concat()
+}
+
+/// Returns the numbers of the writes whose nodes are named in a file: `w-` and eight digits.
+fn numbers(mut bytes: &[u8]) -> BTreeSet<u32> {
+    let mut numbers = BTreeSet::new();
+    // The file may have megabytes, and the standard library searches for a byte much faster than we could search for a
+    // name.
+    while bytes.skip_until(b'w').is_ok_and(|skipped| skipped > 0) {
+        let digits = bytes.strip_prefix(b"-").and_then(|name| name.get(..8));
+        let number = digits.and_then(|digits| std::str::from_utf8(digits).ok()?.parse::<u32>().ok());
+        numbers.extend(number);
+    }
+    numbers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Fault, SimServer, WorldConfig};
+
+    const SOON: Duration = Duration::from_secs(3);
+
+    fn run(test: impl AsyncFnOnce(&World, &[SimServer])) {
+        let world = World::new(5);
+        let servers = world.servers();
+        world.run(test(&world, &servers)).unwrap();
+        world.end();
+    }
+
+    fn violated(found: &Result<(), Failure>) -> &'static str {
+        match found {
+            Err(Failure::Violated { invariant, .. }) => invariant,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn servers_wait_for_missing_directories() {
+        run(async |world, servers| {
+            world.write_to_ledger(world.now() + SOON).await;
+            let written = world.inner().ledger.len();
+            assert!(written > 100);
+            for server in servers {
+                world.apply(Fault::Unmount(server.id()));
+                server.restart();
+            }
+            world.write_to_ledger(world.now() + SOON).await;
+            assert_eq!(world.inner().ledger.len(), written, "no server serves");
+            for server in servers {
+                world.apply(Fault::Mount(server.id()));
+                server.restart();
+            }
+            world.write_to_ledger(world.now() + SOON).await;
+            assert!(world.inner().ledger.len() > written);
+            let listed = world.client().children("/").linearizable().await.unwrap();
+            assert!(listed.names.len() > world.inner().ledger.len(), "all is served again");
+        });
+    }
+
+    #[test]
+    fn directory_is_not_mounted_again_if_its_server_votes_without_it() {
+        run(async |world, servers| {
+            world.write_to_ledger(world.now() + SOON).await;
+            world.apply(Fault::Unmount(servers[0].id()));
+            servers[0].restart();
+            world.sleep(SOON).await;
+            assert!(!world.mount(servers[0].id()), "it has acknowledged writes since");
+        });
+    }
+
+    #[test]
+    fn writes_are_found_in_snapshots_of_any_chunk_size() {
+        let mut config = WorldConfig { voters: 1, ..WorldConfig::default() };
+        config.limits.snapshot_every = 64;
+        config.limits.snapshot_chunk = 1_000;
+        let world = World::with(5, config);
+        world
+            .run(async {
+                // The first block of the file, 64 KiB, ends in the middle of the names.
+                world.client().create("/large", vec![0; 63_000]).await.unwrap();
+                world.write_to_ledger(world.now() + SOON).await;
+                let found = world.writes_on_disks(|_, file| file.starts_with("snapshot"));
+                let last = *found.last().unwrap();
+                assert!(last > 200, "{last}");
+                assert!(found.into_iter().eq(1..=last));
+            })
+            .unwrap();
+        world.end();
+    }
+
+    #[test]
+    fn torn_record_does_not_hold_its_write() {
+        run(async |world, servers| {
+            world.write_to_ledger(world.now() + Duration::from_secs(1)).await;
+            let server = servers[0].id();
+            servers[0].crash();
+            let in_log = || world.writes_on_disks(|of, file| of == server && file.starts_with("log-"));
+            let last = *in_log().last().unwrap();
+            let disk = world.with_machine(server, |machine| machine.disk.clone()).unwrap();
+            let (file, log) =
+                disk.durable_files().into_iter().find(|(file, _)| file.starts_with("log-")).unwrap();
+            let name = format!("w-{last:08}");
+            let name_at = log.windows(name.len()).rposition(|bytes| bytes == name.as_bytes()).unwrap();
+            disk.put_file(&file, &log[..name_at + name.len()]);
+            assert_eq!(in_log().last(), Some(&(last - 1)));
+        });
+    }
+
+    #[test]
+    fn received_snapshot_holds_writes_but_need_not_be_kept() {
+        run(async |world, servers| {
+            let disk = world.with_machine(servers[0].id(), |machine| machine.disk.clone()).unwrap();
+            let check_with = |file: &str| {
+                disk.wipe();
+                disk.put_file(file, &[&[0; 40][..], b"w-00000007"].concat());
+                world.check_disks_keep_writes()
+            };
+            servers[0].crash();
+            world.inner().ledger.0.lock().acknowledged.insert(7);
+            assert_eq!(check_with("snapshot-1.received"), Ok(()));
+            disk.wipe();
+            assert_eq!(world.check_disks_keep_writes(), Ok(()));
+            assert_eq!(check_with("snapshot-1"), Ok(()));
+            assert_eq!(check_with("snapshot-2.received"), Ok(()));
+            disk.wipe();
+            assert_eq!(violated(&world.check_disks_keep_writes()), "DisksKeep");
+        });
+    }
+
+    #[test]
+    fn write_lost_from_all_disks_is_found_unless_people_removed_it() {
+        run(async |world, servers| {
+            world.write_to_ledger(world.now() + SOON).await;
+            world.accept_disk_contents();
+            assert_eq!(world.check_disks_keep_writes(), Ok(()));
+            for server in servers {
+                server.crash();
+                world.with_machine(server.id(), |machine| machine.disk.wipe());
+            }
+            assert_eq!(violated(&world.check_disks_keep_writes()), "DisksKeep");
+        });
+        run(async |world, servers| {
+            world.write_to_ledger(world.now() + SOON).await;
+            world.inner().checker().disable();
+            servers.iter().for_each(SimServer::wipe_disk);
+            assert_eq!(world.check_disks_keep_writes(), Ok(()));
+        });
+    }
+}

@@ -1,0 +1,43 @@
+use std::io;
+
+use quorate::types::HostPort;
+use thiserror::Error;
+
+/// Why there is no complete copy of a running ZooKeeper ensemble.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum MirrorError {
+    /// No server returned the list of servers.
+    #[error(
+        "{0} does not answer as a ZooKeeper server; check the address, and whether the ensemble has a quorum"
+    )]
+    Unreachable(String),
+    /// The list of servers is missing or empty.
+    #[error(
+        "the node /zookeeper/config of {0} lists no servers: it is a single server, or older than version 3.5. Stop it and run quorate \
+         import"
+    )]
+    NoServers(String),
+    /// The leader sent data that the mirror cannot process, such as a damaged packet or a changed list of servers.
+    #[error(
+        "the ZooKeeper leader at {leader} cannot be mirrored: {source}. If this repeats, stop ZooKeeper and run quorate import"
+    )]
+    Protocol {
+        /// The quorum port.
+        leader: HostPort,
+        /// The cause.
+        source: io::Error,
+    },
+    /// ZooKeeper or this command was stopped at a moment when newer data could exist.
+    #[error(
+        "there is no complete copy, because ZooKeeper may have newer data. Start ZooKeeper and this command again, and stop ZooKeeper's \
+         leader last; or run quorate import for the server that led last"
+    )]
+    Incomplete,
+    /// The copy does not match ZooKeeper's own digest.
+    #[error(
+        "the data differs from the digest that ZooKeeper computed, so its servers have become different from each other. Compare them, and \
+         run quorate import for the one that is right"
+    )]
+    Differs,
+}

@@ -1,0 +1,57 @@
+//! The writes that create an [`OwnedNode`].
+
+use bytes::Bytes;
+
+use super::call::Call;
+use super::queued_call::Operation;
+use super::{Client, ClientError, OwnedNode};
+
+use crate::types::{Acl, CreateMode, ExpectedVersion, RequestPath, Write};
+
+impl Client {
+    /// Returns a number that this client has not used yet.
+    pub(crate) fn unused_number(&self) -> u64 {
+        self.shared().unused_number()
+    }
+
+    /// Creates a node that is deleted when the result is dropped. `mode` is one of the ephemeral modes.
+    pub(crate) fn create_owned(&self, path: RequestPath, data: &[u8], mode: CreateMode) -> Call<OwnedNode> {
+        self.own(create(path, data, mode))
+    }
+
+    /// Executes `write`, which creates one node.
+    fn own(&self, write: Write) -> Call<OwnedNode> {
+        Call::new(self.clone(), Operation::Own(write), |outcome| match (outcome.result, outcome.owned) {
+            (Ok(_), Some(owned)) => Ok(owned),
+            (Err(refusal), _) => Err(refusal.into()),
+            (Ok(_), None) => Err(ClientError::UnexpectedAnswer),
+        })
+    }
+}
+
+impl OwnedNode {
+    /// Replaces the node by another ephemeral one, at `path`, in one transaction. If this fails, or the caller stops
+    /// waiting, neither node is left.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the session ends, or if the quorum refuses. It refuses with
+    /// [`NoNode`](crate::ErrorCode::NoNode) if another client has deleted the node.
+    pub(crate) async fn replace(
+        self,
+        client: &Client,
+        path: RequestPath,
+        data: &[u8],
+    ) -> Result<Self, ClientError> {
+        let delete = Write::Delete { path: (&self.created().path).into(), expected: ExpectedVersion::Any };
+        let create = create(path, data, CreateMode::EPHEMERAL);
+        let new = client.own(Write::Multi(vec![delete, create])).await?;
+        // The transaction has deleted the node.
+        self.forget();
+        Ok(new)
+    }
+}
+
+fn create(path: RequestPath, data: &[u8], mode: CreateMode) -> Write {
+    Write::Create { path, data: Some(Bytes::copy_from_slice(data)), acl: Acl::open(), mode }
+}

@@ -1,0 +1,180 @@
+//! Checks the borders between the files of all crates: no import cycles, and one meaning for each public type name.
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by panicking")]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+
+use syn::visit::{self, Visit};
+use syn::{Attribute, Item, UseTree, Visibility};
+
+/// The source folder of each library.
+const LIBRARIES: [&str; 3] = ["src", "crates/sim/src", "crates/zookeeper/src"];
+
+/// The source folder of the program.
+const PROGRAM: &str = "server/src";
+
+#[test]
+fn files_import_each_other_only_where_the_architecture_gives_a_reason() {
+    let found: BTreeSet<_> =
+        LIBRARIES.into_iter().chain([PROGRAM]).flat_map(|folder| Crate::read(folder).cycles()).collect();
+    let architecture = read("ARCHITECTURE.md");
+    let rows = architecture.lines().skip_while(|line| !line.starts_with("| import cycle |")).skip(2);
+    let explained: BTreeSet<_> =
+        rows.map_while(|row| Some(row.split('|').nth(1)?.trim().replace('`', ""))).collect();
+    assert_eq!(found, explained, "the cycles in the code (left) differ from those in ARCHITECTURE.md");
+}
+
+#[test]
+fn no_two_public_types_have_the_same_name() {
+    let mut files = BTreeMap::<String, Vec<String>>::new();
+    for module in LIBRARIES.into_iter().flat_map(|folder| Crate::read(folder).modules.into_values()) {
+        for name in module.public_types {
+            files.entry(name).or_default().push(module.file.clone());
+        }
+    }
+    assert!(files.contains_key("Zxid"), "the public types were not found");
+    files.retain(|_, files| files.len() > 1);
+    assert!(files.is_empty(), "{files:#?}");
+}
+
+/// The segments of a path such as `super::core::Core`.
+type Segments = Vec<String>;
+
+/// The files of a crate, by module path, without its tests.
+#[derive(Default)]
+struct Crate {
+    modules: BTreeMap<Segments, Module>,
+}
+
+impl Crate {
+    fn read(folder: &str) -> Self {
+        let mut this = Self::default();
+        let mut unread = vec![(Segments::new(), format!("{folder}/lib.rs"))];
+        while let Some((path, file)) = unread.pop() {
+            let syntax = syn::parse_file(&read(&file)).unwrap();
+            let mut module = Module { file, ..Module::default() };
+            module.visit_file(&syntax);
+            for child in &module.children {
+                let child = append(&path, child);
+                let stem = format!("{folder}/{}", child.join("/"));
+                let files = [format!("{stem}.rs"), format!("{stem}/mod.rs")];
+                unread.push((child, files.into_iter().find(|file| root().join(file).exists()).unwrap()));
+            }
+            this.modules.insert(path, module);
+        }
+        this
+    }
+
+    /// Returns each group of files that import each other, directly or indirectly.
+    fn cycles(&self) -> BTreeSet<String> {
+        let mut reachable: BTreeMap<_, _> =
+            self.modules.keys().map(|module| (module, self.imports_of(module))).collect();
+        // Warshall's algorithm for the transitive closure.
+        for via in self.modules.keys() {
+            let onward = reachable[via].clone();
+            for targets in reachable.values_mut().filter(|targets| targets.contains(via)) {
+                targets.extend(onward.iter().cloned());
+            }
+        }
+        let cycle_of = |module: &Segments| {
+            let members = reachable[module].iter().filter(|other| reachable[other].contains(module));
+            members.map(|member| self.modules[member].file.as_str()).collect::<Vec<_>>().join(", ")
+        };
+        self.modules.keys().map(cycle_of).filter(|cycle| !cycle.is_empty()).collect()
+    }
+
+    /// Returns the modules whose items `module` uses, except for itself and its ancestors.
+    fn imports_of(&self, module: &Segments) -> BTreeSet<Segments> {
+        let Module { uses, paths, .. } = &self.modules[module];
+        let targets = uses.iter().chain(paths).filter_map(|path| self.resolve(module.clone(), path));
+        targets.filter(|target| !module.starts_with(target)).collect()
+    }
+
+    /// Returns the module that defines the item at `path`, as seen from `module`. Follows re-exports. Returns `None` for
+    /// local names and for items of other crates.
+    fn resolve(&self, mut module: Segments, path: &[String]) -> Option<Segments> {
+        for (at, segment) in path.iter().enumerate() {
+            let Module { children, uses, .. } = &self.modules[&module];
+            match segment.as_str() {
+                "crate" => module.clear(),
+                "super" => drop(module.pop()),
+                "self" => {}
+                _ if children.contains(segment) => module.push(segment.clone()),
+                _ if at == 0 => return None,
+                _ => match uses.iter().find(|used| used.last() == Some(segment)) {
+                    Some(re_export) => return self.resolve(module, re_export),
+                    None => break,
+                },
+            }
+        }
+        Some(module)
+    }
+}
+
+/// The declarations and references of one file.
+#[derive(Default)]
+struct Module {
+    file: String,
+    /// The submodules that have their own files.
+    children: Vec<String>,
+    /// The paths in `use` declarations.
+    uses: Vec<Segments>,
+    /// The qualified paths in types and expressions.
+    paths: Vec<Segments>,
+    public_types: Vec<String>,
+}
+
+impl Module {
+    fn add_uses(&mut self, prefix: &[String], tree: &UseTree) {
+        match tree {
+            UseTree::Path(path) => self.add_uses(&append(prefix, &path.ident), &path.tree),
+            UseTree::Group(group) => group.items.iter().for_each(|tree| self.add_uses(prefix, tree)),
+            UseTree::Name(name) => self.uses.push(append(prefix, &name.ident)),
+            UseTree::Rename(rename) => self.uses.push(append(prefix, &rename.ident)),
+            UseTree::Glob(_) => self.uses.push(prefix.to_vec()),
+        }
+    }
+}
+
+impl Visit<'_> for Module {
+    fn visit_item(&mut self, item: &Item) {
+        match item {
+            Item::Mod(module) if module.attrs.iter().any(is_for_tests) => return,
+            Item::Mod(module) if module.content.is_none() => self.children.push(module.ident.to_string()),
+            Item::Use(import) => self.add_uses(&[], &import.tree),
+            Item::Struct(syn::ItemStruct { vis: Visibility::Public(_), ident, .. })
+            | Item::Enum(syn::ItemEnum { vis: Visibility::Public(_), ident, .. })
+            | Item::Trait(syn::ItemTrait { vis: Visibility::Public(_), ident, .. })
+            | Item::Type(syn::ItemType { vis: Visibility::Public(_), ident, .. }) => {
+                self.public_types.push(ident.to_string());
+            }
+            _ => {}
+        }
+        visit::visit_item(self, item);
+    }
+
+    fn visit_path(&mut self, path: &syn::Path) {
+        if path.segments.len() > 1 {
+            self.paths.push(path.segments.iter().map(|segment| segment.ident.to_string()).collect());
+        }
+        visit::visit_path(self, path);
+    }
+}
+
+fn is_for_tests(attribute: &Attribute) -> bool {
+    attribute.path().is_ident("cfg")
+        && attribute.meta.require_list().is_ok_and(|list| list.tokens.to_string().contains("test"))
+}
+
+fn append(path: &[String], segment: &impl ToString) -> Segments {
+    [path, &[segment.to_string()]].concat()
+}
+
+fn read(file: &str) -> String {
+    fs::read_to_string(root().join(file)).unwrap()
+}
+
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+}
