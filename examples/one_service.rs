@@ -90,11 +90,11 @@ async fn run() -> Result {
     };
     let mut processes = (1..=13).map(start).collect::<Result<BTreeMap<_, _>>>()?;
     let mut lines = BufReader::new(lines).lines();
-    // Waits for a job that `is_meant` accepts. Returns the process that has done it.
-    let mut wait = |is_meant: &dyn Fn(&str, &str, &str) -> bool| loop {
+    // Waits for a job that `is_wanted` accepts. Returns the process that has done it.
+    let mut wait = |is_wanted: &dyn Fn(&str, &str, &str) -> bool| loop {
         let line = lines.next().ok_or("all processes have ended")??;
         match line.split(' ').collect::<Vec<_>>()[..] {
-            [name, members, pause] if is_meant(name, members, pause) => return Result::Ok(name.to_owned()),
+            [name, members, pause] if is_wanted(name, members, pause) => return Result::Ok(name.to_owned()),
             [_, _, _] => {}
             _ => return Err(line.into()),
         }

@@ -78,9 +78,9 @@ fn run(kills: usize) -> Result<()> {
     let kill = |mut server: Child| server.kill().and_then(|()| server.wait()).map(drop);
     let (mut acknowledged, mut times) = (BTreeSet::new(), Vec::new());
     let servers = (0..3).map(|n| start(n, "new")).collect::<Result<BTreeMap<_, _>>>().map(RefCell::new)?;
-    // Waits for a write after `after`, in `epoch` or later, by a server that `is_meant` accepts. Returns the time, the
+    // Waits for a write after `after`, in `epoch` or later, by a server that `is_wanted` accepts. Returns the time, the
     // server and the epoch.
-    let mut wait = |after: Instant, epoch: u32, is_meant: &dyn Fn(usize, &str) -> bool| {
+    let mut wait = |after: Instant, epoch: u32, is_wanted: &dyn Fn(usize, &str) -> bool| {
         while after.elapsed() < TIMEOUT {
             for (number, server) in servers.borrow_mut().iter_mut() {
                 let Some(status) = server.try_wait()? else { continue };
@@ -91,7 +91,7 @@ fn run(kills: usize) -> Result<()> {
             let [write, server, role, of] = words[..] else { return Err(line.into()) };
             let (server, of): (usize, u32) = (server.parse()?, of.parse()?);
             acknowledged.insert(write.to_owned());
-            if now >= after && of >= epoch && is_meant(server, role) {
+            if now >= after && of >= epoch && is_wanted(server, role) {
                 return Result::Ok((now, server, of));
             }
         }

@@ -5,7 +5,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// A word or phrase, and what to write instead.
-const PRIVATE_WORDS: [(&str, &str); 22] = [
+const PRIVATE_WORDS: &[(&str, &str)] = &[
+    ("anew", "again, restart"),
+    ("come to life", "start, recover"),
+    ("on the word of", "proposed by"),
+    ("to be awaited", "sent when awaited"),
+    ("came to nothing", "failed"),
     ("reign", "leadership, term or epoch"),
     ("reigns", "leadership, term or epoch"),
     ("heed", "handle"),
@@ -43,6 +48,28 @@ fn collect(directory: &Path, files: &mut Vec<PathBuf>) {
     }
 }
 
+/// Returns the words of a line in lower case, with a space before and after each. Names are split into their words.
+fn separate_words(line: &str) -> String {
+    let mut words = String::from(" ");
+    let mut previous = ' ';
+    for letter in line.chars().chain([' ']) {
+        let ends_word = !letter.is_alphanumeric() || (letter.is_uppercase() && previous.is_lowercase());
+        if ends_word && previous.is_alphanumeric() {
+            words.push(' ');
+        }
+        if letter.is_alphanumeric() {
+            words.extend(letter.to_lowercase());
+        }
+        previous = letter;
+    }
+    words
+}
+
+#[test]
+fn names_are_split_into_words() {
+    assert_eq!(separate_words("NewReign::begin_anew(MAX_LEN)"), " new reign begin anew max len ");
+}
+
 #[test]
 fn sources_and_documents_use_no_private_words() {
     let mut files = Vec::new();
@@ -51,9 +78,7 @@ fn sources_and_documents_use_no_private_words() {
     let mut found = Vec::new();
     for file in files {
         for (number, line) in fs::read_to_string(&file).unwrap().lines().enumerate() {
-            let words: Vec<_> =
-                line.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()).collect();
-            let line = format!(" {} ", words.join(" ").to_lowercase());
+            let line = separate_words(line);
             for (word, better) in PRIVATE_WORDS {
                 if line.contains(&format!(" {word} ")) {
                     found.push(format!("{}:{}: `{word}`; better: {better}", file.display(), number + 1));

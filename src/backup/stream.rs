@@ -51,7 +51,7 @@ impl Node {
             feature_level: state.status.feature_level,
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
-        let start = (self.clone(), Next::Facts(facts.clone(), state.reader));
+        let start = (self.clone(), NextPart::Facts(facts.clone(), state.reader));
         Ok(Backup { facts, bytes: stream::try_unfold(start, encode_next).boxed() })
     }
 }
@@ -108,28 +108,30 @@ impl fmt::Debug for Backup {
 }
 
 /// What comes next in the file.
-enum Next {
+enum NextPart {
     Facts(BackupFacts, StateReader),
     State(StateReader),
     Nothing,
 }
 
 /// Returns the next bytes of the file, and what follows them.
-async fn encode_next((node, next): (Node, Next)) -> Result<Option<(Bytes, (Node, Next))>, BackupError> {
+async fn encode_next(
+    (node, next): (Node, NextPart),
+) -> Result<Option<(Bytes, (Node, NextPart))>, BackupError> {
     let (bytes, next) = match next {
-        Next::Facts(facts, reader) => {
+        NextPart::Facts(facts, reader) => {
             let mut bytes = BytesMut::from(&magic()[..]);
             bytes.extend_from_slice(&encode(&Record::Facts(facts))?);
-            (bytes.freeze(), Next::State(reader))
+            (bytes.freeze(), NextPart::State(reader))
         }
-        Next::State(reader) => {
+        NextPart::State(reader) => {
             let (reader, part) = node.read_state(reader).await?;
             match part.map_err(removed)? {
-                Some(part) => (encode(&Record::Part(part))?, Next::State(reader)),
-                None => (encode(&Record::End)?, Next::Nothing),
+                Some(part) => (encode(&Record::Part(part))?, NextPart::State(reader)),
+                None => (encode(&Record::End)?, NextPart::Nothing),
             }
         }
-        Next::Nothing => return Ok(None),
+        NextPart::Nothing => return Ok(None),
     };
     Ok(Some((bytes, (node, next))))
 }

@@ -44,7 +44,7 @@ pub struct ClientDriver {
     failures: u32,
     /// How many servers in a row have refused the client because they lack transactions that it has seen, or belong to
     /// another ensemble.
-    other_histories: usize,
+    history_refusals: usize,
     /// When a server last sent a delivery that was not a refusal.
     last_delivery: Time,
     /// When the last heartbeat was sent, or the connection was opened.
@@ -93,7 +93,7 @@ impl ClientDriver {
             connection: ConnectionState::Disconnected { retry_at: now },
             server: 0,
             failures: 0,
-            other_histories: 0,
+            history_refusals: 0,
             last_delivery: now,
             last_heartbeat: now,
             valid_until: None,
@@ -191,12 +191,12 @@ impl ClientDriver {
             session = ?self.session.id(), server = self.server,
             "a server was restored to an older state, or belongs to another ensemble"
         );
-        let servers = self.other_histories + 1;
+        let servers = self.history_refusals + 1;
         if servers >= self.servers.len() {
             return Err(SessionEnd { state: self.session.ended(), error: ClientError::OtherHistory });
         }
         self.disconnect(now);
-        self.other_histories = servers;
+        self.history_refusals = servers;
         Ok(())
     }
 
@@ -322,8 +322,8 @@ impl ClientDriver {
 
     /// Drops the connection. The next server is tried after a delay.
     fn disconnect(&mut self, now: Time) {
-        self.session.detached();
-        self.other_histories = 0;
+        self.session.disconnected();
+        self.history_refusals = 0;
         self.server = (self.server + 1) % self.servers.len().max(1);
         self.failures = self.failures.saturating_add(1);
         let delay = self.retry_delay();

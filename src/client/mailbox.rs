@@ -7,10 +7,10 @@ use parking_lot::{Mutex, MutexGuard};
 /// A bounded queue from the driver to one reader. The writer never waits. While the queue is full, each new item
 /// replaces the previous one in an extra slot. The reader gets that item after all others.
 #[derive(Debug)]
-pub(super) struct Mailbox<T>(Arc<Mutex<Inner<T>>>);
+pub(super) struct Mailbox<T>(Arc<Mutex<MailboxState<T>>>);
 
 #[derive(Debug)]
-struct Inner<T> {
+struct MailboxState<T> {
     queue: VecDeque<T>,
     capacity: usize,
     last: Option<T>,
@@ -20,7 +20,8 @@ struct Inner<T> {
 
 impl<T> Mailbox<T> {
     pub(super) fn new(capacity: usize) -> Self {
-        let inner = Inner { queue: VecDeque::new(), capacity, last: None, closed: false, reader: None };
+        let inner =
+            MailboxState { queue: VecDeque::new(), capacity, last: None, closed: false, reader: None };
         Self(Arc::new(Mutex::new(inner)))
     }
 
@@ -60,7 +61,7 @@ impl<T> Mailbox<T> {
         Arc::strong_count(&self.0) == 1
     }
 
-    fn wake(mut inner: MutexGuard<'_, Inner<T>>) {
+    fn wake(mut inner: MutexGuard<'_, MailboxState<T>>) {
         let reader = inner.reader.take();
         drop(inner);
         if let Some(reader) = reader {

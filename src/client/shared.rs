@@ -16,10 +16,10 @@ use crate::types::{SessionId, Time, Zxid};
 
 /// State that the handles of a client share with its driver: the window of calls, and the state of the session.
 #[derive(Debug)]
-pub(super) struct Shared(Mutex<Inner>);
+pub(super) struct Shared(Mutex<SharedState>);
 
 #[derive(Debug)]
-struct Inner {
+struct SharedState {
     window: Window,
     next_number: u64,
     abandoned: bool,
@@ -53,7 +53,7 @@ struct StateListener {
 
 impl Shared {
     pub(super) fn new(window: Load) -> Self {
-        Self(Mutex::new(Inner {
+        Self(Mutex::new(SharedState {
             window: Window::new(window),
             next_number: 0,
             abandoned: false,

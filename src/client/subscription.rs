@@ -62,7 +62,7 @@ impl Subscription {
     }
 
     /// Handles the loss of the connection. All events up to `events_through` had arrived on it.
-    pub(super) fn detached(&mut self, events_through: Zxid) {
+    pub(super) fn disconnected(&mut self, events_through: Zxid) {
         if !std::mem::replace(&mut self.is_live, false) {
             return;
         }

@@ -57,8 +57,8 @@ impl Subscriptions {
     }
 
     /// Handles the loss of the connection. All events up to `events_through` had arrived on it.
-    pub(super) fn detached(&mut self, events_through: Zxid) {
-        self.all.values_mut().for_each(|subscription| subscription.detached(events_through));
+    pub(super) fn disconnected(&mut self, events_through: Zxid) {
+        self.all.values_mut().for_each(|subscription| subscription.disconnected(events_through));
     }
 
     /// Ends all streams.

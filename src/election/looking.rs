@@ -191,7 +191,13 @@ impl Looking {
     }
 
     /// Returns whether `voter` is looking and votes for this server in `round`. `vote` is the vote for this server.
-    pub(super) fn backs(&self, config: &ElectionConfig, round: u64, vote: Vote, voter: ServerId) -> bool {
+    pub(super) fn has_vote_of(
+        &self,
+        config: &ElectionConfig,
+        round: u64,
+        vote: Vote,
+        voter: ServerId,
+    ) -> bool {
         if voter == config.server {
             return true;
         }

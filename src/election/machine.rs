@@ -146,7 +146,7 @@ impl Election {
     ///
     /// Drops notifications from unknown servers and from this server itself, and those that contradict themselves.
     pub fn handle_notification(&mut self, now: Time, from: ServerId, notification: Notification) {
-        if self.config.peers.binary_search(&from).is_err() || !notification.is_sane(from) {
+        if self.config.peers.binary_search(&from).is_err() || !notification.is_valid(from) {
             return;
         }
         self.gone.remove(&from);
@@ -355,14 +355,16 @@ impl Election {
             return;
         };
         let config = &self.config;
-        let backs = |voter| looking.backs(config, self.round, vote, voter);
-        if !config.quorum.is_reached(backs) {
+        let has_vote_of = |voter| looking.has_vote_of(config, self.round, vote, voter);
+        if !config.quorum.is_reached(has_vote_of) {
             looking.lead_at = None;
             return;
         }
         let counts = |voter| config.quorum.weight(voter) > 0;
-        let is_unanimous =
-            config.quorum.voters().all(|voter| !counts(voter) || backs(voter) || self.gone.contains(&voter));
+        let is_unanimous = config
+            .quorum
+            .voters()
+            .all(|voter| !counts(voter) || has_vote_of(voter) || self.gone.contains(&voter));
         let at = *looking.lead_at.get_or_insert(now + config.finalize_wait);
         if is_unanimous || at <= now {
             self.decide(ServerState::Leading, vote, self.round);

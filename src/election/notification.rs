@@ -46,7 +46,7 @@ pub struct Notification {
 impl Notification {
     /// Returns whether a correct server `from` can have sent this notification. If not, the receiver drops the whole
     /// notification.
-    pub(super) fn is_sane(&self, from: ServerId) -> bool {
+    pub(super) fn is_valid(&self, from: ServerId) -> bool {
         let own_candidate = self.candidate.is_none_or(|candidate| candidate.sid == from);
         let vote_fits = match self.state {
             ServerState::Looking => true,

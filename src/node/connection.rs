@@ -13,7 +13,7 @@ use super::channel::{Receiver, SendError, Sender, channel};
 use super::delivery::{Delivery, delivery_size, event_size};
 use super::unsent::{Budget, Unsent};
 
-/// When this many bytes wait for a client, its requests wait too.
+/// When this many bytes wait to be sent to a client, the server stops reading its requests.
 const PAUSE_REQUESTS_AT: usize = 1 << 20;
 
 /// How many heartbeats of a client may wait for the server. If the server stops processing them, the client disconnects

@@ -449,16 +449,16 @@ impl Driver {
 
     /// Disconnects the clients with the most waiting bytes if too many bytes wait for all clients together.
     fn free_memory(&mut self, now: Now) {
-        let mut excess = self.shared.unsent.excess();
-        if excess == 0 {
+        let mut bytes_to_free = self.shared.unsent.bytes_to_free();
+        if bytes_to_free == 0 {
             return;
         }
         let mut clients: Vec<_> = self.clients.iter().map(|(id, client)| (client.unsent(), *id)).collect();
         clients.sort_unstable();
-        while excess > 0
+        while bytes_to_free > 0
             && let Some((unsent, client)) = clients.pop()
         {
-            excess = excess.saturating_sub(unsent);
+            bytes_to_free = bytes_to_free.saturating_sub(unsent);
             if let Some(outbound) = self.clients.remove(&client) {
                 tracing::info!(
                     server = %self.server, ?client, unsent,

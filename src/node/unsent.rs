@@ -38,7 +38,7 @@ impl Budget {
 
     /// Returns how many bytes must be freed: 0 if the total is within the limit. Otherwise returns the excess plus an
     /// eighth of the limit, so that the limit is not reached again at once.
-    pub(super) fn excess(&self) -> usize {
+    pub(super) fn bytes_to_free(&self) -> usize {
         let used = self.used.load(Ordering::Acquire);
         if used > self.limit { used - self.limit + self.limit / 8 } else { 0 }
     }

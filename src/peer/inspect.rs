@@ -61,13 +61,13 @@ pub struct WatchReport {
 /// The position at which the lists of an inspection continue.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ListCursor {
-    place: Place,
+    place: ListPosition,
     /// Omits paths that not every client could find.
     is_public: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Place {
+enum ListPosition {
     /// After this session.
     Sessions(Option<SessionId>),
     /// In the list of this session's ephemerals: after the given one, or at the start if there is none.
@@ -83,7 +83,7 @@ impl ListCursor {
     #[must_use]
     pub fn start(detail: Detail) -> Option<Self> {
         let is_public = detail == Detail::PublicLists;
-        (detail != Detail::Counts).then_some(Self { place: Place::Sessions(None), is_public })
+        (detail != Detail::Counts).then_some(Self { place: ListPosition::Sessions(None), is_public })
     }
 }
 
@@ -122,7 +122,7 @@ impl Peer {
         {
             left -= 1;
             place = match at {
-                Place::Sessions(after) => match self.core.state.sessions.next_after(after) {
+                ListPosition::Sessions(after) => match self.core.state.sessions.next_after(after) {
                     Some((session, known)) => {
                         inspection.sessions.push(SessionReport {
                             session,
@@ -130,27 +130,29 @@ impl Peer {
                             is_attached: self.clients.of_session(session).is_some(),
                             ephemerals: Vec::new(),
                         });
-                        Some(Place::Ephemerals(session, None))
+                        Some(ListPosition::Ephemerals(session, None))
                     }
-                    None => Some(Place::Watches(None)),
+                    None => Some(ListPosition::Watches(None)),
                 },
-                Place::Ephemerals(session, after) => {
+                ListPosition::Ephemerals(session, after) => {
                     let (paths, next) = self.core.state.tree.ephemerals_page(session, after, left);
                     left = left.saturating_sub(paths.iter().map(cost).sum());
                     if let Some(report) = inspection.sessions.last_mut() {
                         report.ephemerals.extend(paths.into_iter().filter(is_shown));
                     }
-                    Some(next.map_or(Place::Sessions(Some(session)), |next| {
-                        Place::Ephemerals(session, Some(next))
+                    Some(next.map_or(ListPosition::Sessions(Some(session)), |next| {
+                        ListPosition::Ephemerals(session, Some(next))
                     }))
                 }
-                Place::Watches(after) => self.clients.watches().next_client_after(after).map(|client| {
-                    if let Some(session) = self.clients.session_of(client) {
-                        inspection.watches.push(WatchReport { session, paths: Vec::new() });
-                    }
-                    Place::Paths(client, None)
-                }),
-                Place::Paths(client, after) => {
+                ListPosition::Watches(after) => {
+                    self.clients.watches().next_client_after(after).map(|client| {
+                        if let Some(session) = self.clients.session_of(client) {
+                            inspection.watches.push(WatchReport { session, paths: Vec::new() });
+                        }
+                        ListPosition::Paths(client, None)
+                    })
+                }
+                ListPosition::Paths(client, after) => {
                     let mut rest = self.clients.watches().paths_after(client, after.as_ref());
                     let mut paths = Vec::new();
                     while left > 0
@@ -163,7 +165,9 @@ impl Peer {
                     if let Some(report) = inspection.watches.last_mut() {
                         report.paths.extend(paths.into_iter().filter(is_shown));
                     }
-                    Some(last.map_or(Place::Watches(Some(client)), |last| Place::Paths(client, Some(last))))
+                    Some(last.map_or(ListPosition::Watches(Some(client)), |last| {
+                        ListPosition::Paths(client, Some(last))
+                    }))
                 }
             };
         }

@@ -96,7 +96,7 @@ impl Members {
     }
 
     /// Returns the members in effect, as far as this server knows.
-    pub(super) fn shown(&self) -> &Arc<Ensemble> {
+    pub(super) fn in_effect(&self) -> &Arc<Ensemble> {
         match (&self.received, &self.current) {
             (Some((_, members)), _) => members,
             (None, Some(current)) => &current.members,
@@ -106,7 +106,7 @@ impl Members {
 
     /// Returns whether the ensemble has a list of members, and `server` is not in it.
     pub(super) fn is_removed(&self, server: ServerId) -> bool {
-        self.current.is_some() && self.shown().member(server).is_none()
+        self.current.is_some() && self.in_effect().member(server).is_none()
     }
 
     /// Reads the members from the znodes `CONFIG` and `NEXT`.
@@ -183,7 +183,7 @@ impl Peer {
 
     /// Sends the members to a server that does not know the last change.
     pub(super) fn send_members(&mut self, to: ServerId) {
-        let (version, members) = (self.core.members.version, (**self.core.members.shown()).clone());
+        let (version, members) = (self.core.members.version, (**self.core.members.in_effect()).clone());
         let message = Message::Members { version, members };
         self.core.emit(Output::Send { to, lane: message.lane(), message });
     }

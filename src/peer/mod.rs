@@ -288,7 +288,7 @@ impl Peer {
             self.next_tick,
             expiry,
             self.replica.apply_queue.next_step(),
-            self.clients.next_budget(),
+            self.clients.deferred_work_due(),
             self.clients.heartbeats_due(),
         ];
         due.into_iter().flatten().min()
@@ -299,7 +299,7 @@ impl Peer {
     pub fn status(&self, now: Now) -> Status {
         Status {
             server: self.core.config.server,
-            members: Arc::clone(self.core.members.shown()),
+            members: Arc::clone(self.core.members.in_effect()),
             next_members: self.core.members.next.clone(),
             role: self.role,
             serving: self.is_serving(),
@@ -334,8 +334,8 @@ impl Peer {
     #[must_use]
     pub fn final_batch(&self) -> Option<WriteBatch> {
         let committed = self.core.zab.committed();
-        let knows = committed > Zxid::ZERO && self.core.zab.is_settled() && !self.halted;
-        knows.then(|| WriteBatch { ops: vec![LogOp::Committed(committed)] })
+        let is_recordable = committed > Zxid::ZERO && self.core.zab.is_settled() && !self.halted;
+        is_recordable.then(|| WriteBatch { ops: vec![LogOp::Committed(committed)] })
     }
 
     /// Returns the replicated state.

@@ -20,7 +20,7 @@ impl Peer {
         if let Message::Election { ensemble, members, notification } = &message
             && notification.wants_answer
             && *members < self.core.members.version
-            // A server of another ensemble would replace its own members with these.
+            // Never send the members to a server of another ensemble: it would adopt them.
             && self.core.zab.ensemble().zip(*ensemble).is_none_or(|(own, other)| own == other)
         {
             self.send_members(from);

@@ -3,7 +3,7 @@ use std::time::Duration;
 use crate::client::Client;
 use crate::types::{PathError, ZnodePath};
 
-use super::place::{Kinds, LOCK, Place, within};
+use super::place::{LOCK, NameMarkers, Place, within};
 use super::{Guard, RecipeError};
 
 /// A lock that one client holds at a time, in the order of arrival.
@@ -74,7 +74,11 @@ impl Lock {
     }
 
     /// Joins with a node of the kind `own`, and waits until no node of the kinds `blocking` is in front.
-    pub(super) async fn acquire_as(&self, own: Kinds, blocking: Kinds) -> Result<Guard, RecipeError> {
+    pub(super) async fn acquire_as(
+        &self,
+        own: NameMarkers,
+        blocking: NameMarkers,
+    ) -> Result<Guard, RecipeError> {
         let place = Place::join(&self.client, &self.path, own, &self.name).await?;
         place.wait_for_turn(blocking).await?;
         Ok(Guard::new(place))
@@ -83,8 +87,8 @@ impl Lock {
     /// Like [`acquire_as`](Self::acquire_as), but returns `None` instead of waiting.
     pub(super) async fn try_acquire_as(
         &self,
-        own: Kinds,
-        blocking: Kinds,
+        own: NameMarkers,
+        blocking: NameMarkers,
     ) -> Result<Option<Guard>, RecipeError> {
         let place = Place::join(&self.client, &self.path, own, &self.name).await?;
         if place.previous(blocking).await?.is_none() {

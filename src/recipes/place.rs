@@ -77,16 +77,16 @@ pub async fn contenders(client: &Client, path: &str) -> Result<Vec<Contender>, R
 
 /// Kinds of nodes that contend with each other. A kind is the marker in a node's name just before the sequence number,
 /// such as `-lock-`. This library creates nodes of the first kind in the list; other libraries create the rest.
-pub(super) type Kinds = &'static [&'static str];
+pub(super) type NameMarkers = &'static [&'static str];
 
 /// The markers in the node names of Curator's and kazoo's locks.
-pub(super) const LOCK: Kinds = &["-lock-", "__lock__"];
+pub(super) const LOCK: NameMarkers = &["-lock-", "__lock__"];
 
 /// All kinds that [`contenders`] finds.
-const ALL: Kinds = &["-lock-", "__lock__", "-__WRIT__", "-__READ__", "__rlock__", "-lease-"];
+const ALL: NameMarkers = &["-lock-", "__lock__", "-__WRIT__", "-__READ__", "__rlock__", "-lease-"];
 
 /// The marker in the node names of members of groups and barriers.
-pub(super) const MEMBER: Kinds = &["-member-"];
+pub(super) const MEMBER: NameMarkers = &["-member-"];
 
 /// A contender's own node below `parent`. Dropping the place deletes the node.
 #[derive(Debug)]
@@ -101,7 +101,7 @@ impl Place {
     pub(super) async fn join(
         client: &Client,
         parent: &ZnodePath,
-        kinds: Kinds,
+        kinds: NameMarkers,
         name: &str,
     ) -> Result<Self, RecipeError> {
         // If there is no session yet, wait for it with `sync`, which respects the client's timeout. `connected` alone
@@ -148,7 +148,7 @@ impl Place {
     }
 
     /// Waits until no contender of these kinds is in front. Wakes only when the nearest one leaves.
-    pub(super) async fn wait_for_turn(&self, blocking: Kinds) -> Result<(), RecipeError> {
+    pub(super) async fn wait_for_turn(&self, blocking: NameMarkers) -> Result<(), RecipeError> {
         while let Some(previous) = self.previous(blocking).await? {
             wait_until_deleted(&self.client, &previous).await?;
         }
@@ -156,7 +156,7 @@ impl Place {
     }
 
     /// Waits until fewer than `limit` contenders of these kinds are in front. Wakes whenever a contender joins or leaves.
-    pub(super) async fn wait_for_fewer(&self, limit: usize, kinds: Kinds) -> Result<(), RecipeError> {
+    pub(super) async fn wait_for_fewer(&self, limit: usize, kinds: NameMarkers) -> Result<(), RecipeError> {
         loop {
             let found = if_exists(self.client.children(&self.parent).watch().await)?;
             let found = found.ok_or_else(|| self.removed())?;
@@ -168,19 +168,19 @@ impl Place {
     }
 
     /// Returns the nearest contender of these kinds in front of this one.
-    pub(super) async fn previous(&self, blocking: Kinds) -> Result<Option<ZnodePath>, RecipeError> {
+    pub(super) async fn previous(&self, blocking: NameMarkers) -> Result<Option<ZnodePath>, RecipeError> {
         let names = names(&self.client, &self.parent).await?;
         let previous = self.in_front(&names, blocking)?.pop();
         Ok(previous.map(|name| self.parent.join(name)).transpose()?)
     }
 
     /// Returns how many contenders of these kinds are in front of this one.
-    pub(super) async fn count_in_front(&self, kinds: Kinds) -> Result<usize, RecipeError> {
+    pub(super) async fn count_in_front(&self, kinds: NameMarkers) -> Result<usize, RecipeError> {
         Ok(self.in_front(&names(&self.client, &self.parent).await?, kinds)?.len())
     }
 
     /// Selects the contenders of these kinds in front of this one, the nearest last.
-    fn in_front<'a>(&self, names: &'a [Box<str>], kinds: Kinds) -> Result<Vec<&'a str>, RecipeError> {
+    fn in_front<'a>(&self, names: &'a [Box<str>], kinds: NameMarkers) -> Result<Vec<&'a str>, RecipeError> {
         let own = self.path().name();
         if !names.iter().any(|name| **name == *own) {
             return Err(self.removed());
@@ -299,7 +299,7 @@ pub(super) fn if_exists<T>(found: Result<T, ClientError>) -> Result<Option<T>, C
 }
 
 /// Returns the names of these kinds with their numbers, in order. Ignores all others.
-pub(super) fn sorted<'a>(names: &'a [Box<str>], kinds: Kinds) -> Vec<(u64, &'a str)> {
+pub(super) fn sorted<'a>(names: &'a [Box<str>], kinds: NameMarkers) -> Vec<(u64, &'a str)> {
     let numbered = |name: &'a str| {
         let (start, number) = sequence(name)?;
         kinds.iter().any(|kind| start.ends_with(kind)).then_some((number, name))

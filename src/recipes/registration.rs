@@ -84,7 +84,7 @@ impl Registration {
     {
         let (updates, receiver) = mpsc::unbounded();
         let (stop, stopped) = oneshot::channel();
-        let keeper = Keeper {
+        let keeper = RegistrationState {
             open: Box::new(move || {
                 open().map(|client| client.map_err(|error| RecipeError::NoClient(error.to_string()))).boxed()
             }),
@@ -144,7 +144,7 @@ struct Update {
 }
 
 /// The state of the driver.
-struct Keeper {
+struct RegistrationState {
     open: Box<dyn FnMut() -> BoxFuture<'static, Result<Client, RecipeError>> + Send>,
     client: Option<Client>,
     path: ZnodePath,
@@ -158,7 +158,7 @@ struct Keeper {
     sessions: BTreeSet<SessionId>,
 }
 
-impl Keeper {
+impl RegistrationState {
     async fn drive(
         mut self,
         stopped: oneshot::Receiver<oneshot::Sender<Infallible>>,

@@ -4,17 +4,17 @@ use std::time::Duration;
 use crate::client::Client;
 use crate::types::PathError;
 
-use super::place::{Kinds, within};
+use super::place::{NameMarkers, within};
 use super::{Guard, Lock, RecipeError};
 
 /// The markers that Curator and kazoo put in the node names of readers.
-const READERS: Kinds = &["-__READ__", "__rlock__"];
+const READERS: NameMarkers = &["-__READ__", "__rlock__"];
 
 /// The markers that Curator and kazoo put in the node names of writers. A reader waits only for writers.
-const WRITERS: Kinds = &["-__WRIT__", "__lock__"];
+const WRITERS: NameMarkers = &["-__WRIT__", "__lock__"];
 
 /// The markers of both writers and readers. A writer waits for both.
-const ALL: Kinds = &["-__WRIT__", "__lock__", "-__READ__", "__rlock__"];
+const ALL: NameMarkers = &["-__WRIT__", "__lock__", "-__READ__", "__rlock__"];
 
 /// A lock that several clients can hold to read, or one client to write. They get it in the order of arrival.
 ///

@@ -3,11 +3,11 @@ use std::time::Duration;
 use crate::client::Client;
 use crate::types::{PathError, ZnodePath};
 
-use super::place::{Kinds, Place, within};
+use super::place::{NameMarkers, Place, within};
 use super::{Guard, Lock, RecipeError};
 
 /// The marker in the node names of Curator's permits.
-const PERMIT: Kinds = &["-lease-"];
+const PERMIT: NameMarkers = &["-lease-"];
 
 /// A fixed number of permits, each of which one client can hold. Clients that wait get them in the order of arrival.
 ///

@@ -29,17 +29,17 @@ const WAITING_REQUESTS: usize = 64;
 const BATCH_LEN: usize = 64 << 10;
 
 /// How long a connection may be silent. If a server does not answer heartbeats, the client itself disconnects much earlier.
-const SILENCE: Duration = Duration::from_secs(24 * 60 * 60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// How long a server may read nothing while the client sends.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How often each server must fail for the same reason before [`Client::connect`](crate::Client::connect) gives up.
-const FAILURES: u32 = 3;
+const MIN_FAILURES: u32 = 3;
 
 /// How long the failures must last before the client gives up. A server that is full, or that restarts behind a proxy, also
 /// closes connections without an answer.
-const PATIENCE: Duration = Duration::from_secs(3);
+const MIN_FAILURE_DURATION: Duration = Duration::from_secs(3);
 
 /// Connects a client to a server in another process. Each connection is a task.
 #[derive(Clone)]
@@ -122,7 +122,7 @@ impl Attempts {
         let failures = self.failures.lock();
         let are_permanent = failures.len() == servers
             && failures.values().all(|(error, count, since)| {
-                !error.is_temporary() && *count >= FAILURES && since.elapsed() >= PATIENCE
+                !error.is_temporary() && *count >= MIN_FAILURES && since.elapsed() >= MIN_FAILURE_DURATION
             });
         failures.values().next().filter(|_| are_permanent).map(|(error, ..)| error.clone())
     }
@@ -202,7 +202,7 @@ impl RemoteConnector {
         let replies = Mutex::new(outbound);
         let lost = tokio::select! {
             biased;
-            reason = self.receive(FrameReader::new(read, SILENCE), &replies) => return reason,
+            reason = self.receive(FrameReader::new(read, IDLE_TIMEOUT), &replies) => return reason,
             lost = self.send(write, request, inbound, &replies) => lost,
         };
         if let Err(error) = lost {

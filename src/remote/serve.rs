@@ -53,7 +53,7 @@ const SLOW: Duration = Duration::from_millis(1);
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
 /// How long a client with a session may be silent. This is only a fallback: the session expires much earlier.
-const SILENCE: Duration = Duration::from_secs(24 * 60 * 60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// How long to wait after the system has failed to accept a connection, for example because no file descriptor is left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -206,7 +206,7 @@ impl RemoteClients {
         unanswered: &Unanswered,
     ) -> Result<(), ServeError> {
         // No short timeout is needed: when a silent client's session expires, the node closes the connection.
-        frames.set_idle_timeout(SILENCE);
+        frames.set_idle_timeout(IDLE_TIMEOUT);
         let mut is_slow = false;
         loop {
             let frame = match frames.next().await {
@@ -322,7 +322,7 @@ async fn send(
     unanswered: &Unanswered,
     opened: impl FnOnce(&Connected),
 ) -> Result<(), ServeError> {
-    let (mut opened, mut patience) = (Some(opened), HANDSHAKE_TIMEOUT);
+    let (mut opened, mut write_timeout) = (Some(opened), HANDSHAKE_TIMEOUT);
     let mut batch = BytesMut::new();
     loop {
         let mut next = deliveries.next().await;
@@ -331,7 +331,7 @@ async fn send(
             refuse_if_too_long(&mut delivery);
             match &delivery {
                 Delivery::Connected(connected) => {
-                    patience = Duration::from_millis(connected.timeout_millis.into());
+                    write_timeout = Duration::from_millis(connected.timeout_millis.into());
                     if let Some(opened) = opened.take() {
                         opened(connected);
                     }
@@ -347,7 +347,7 @@ async fn send(
             deliveries.set_unsent_len(batch.len());
             let written = tokio::select! {
                 biased;
-                written = timeout(patience, write.write_buf(&mut batch)) => written,
+                written = timeout(write_timeout, write.write_buf(&mut batch)) => written,
                 () = poll_fn(|context| deliveries.poll_cut_off(context)) => return Err(ServeError::Silent),
             };
             if written.map_err(|_| ServeError::Silent)?? == 0 {

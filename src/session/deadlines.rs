@@ -27,14 +27,14 @@ pub fn negotiate_timeout(requested_millis: u32, min: Duration, max: Duration) ->
 /// gap. The guard must be longer than the longest pause between two calls of an idle leader, so call
 /// [`advance_clock`](Self::advance_clock) with every heartbeat.
 ///
-/// *Patience.* A leader that is always late, on a machine with too little processor time, still receives messages from
+/// *Limit.* A leader that is always late, on a machine with too little processor time, still receives messages from
 /// its clients, and must expire dead sessions. A stall that moves the deadlines is called *excused*. The lengths of
-/// excused stalls are added up, and time without stalls reduces the sum again. While the sum exceeds the patience,
+/// excused stalls are added up, and time without stalls reduces the sum again. While the sum exceeds `max_excused`,
 /// further stalls are not excused.
 pub struct SessionDeadlines {
     stall_guard: Duration,
-    patience: Duration,
-    /// The sum of excused stalls, minus the time that has passed without stalls. At most twice the patience.
+    max_excused: Duration,
+    /// The sum of excused stalls, minus the time that has passed without stalls. At most twice `max_excused`.
     excused: Duration,
     /// The latest `now` that was passed to any method.
     latest: Option<Time>,
@@ -57,12 +57,12 @@ struct SessionDeadline {
 
 impl SessionDeadlines {
     /// Creates an empty table, for a new leader. A gap of more than `stall_guard` between two calls is a stall. Stalls
-    /// are excused up to `patience`.
+    /// are excused up to `max_excused`.
     #[must_use]
-    pub fn new(stall_guard: Duration, patience: Duration) -> Self {
+    pub fn new(stall_guard: Duration, max_excused: Duration) -> Self {
         Self {
             stall_guard,
-            patience,
+            max_excused,
             excused: Duration::ZERO,
             latest: None,
             stalled: Duration::ZERO,
@@ -78,9 +78,9 @@ impl SessionDeadlines {
             let gap = now.since(latest);
             if gap <= self.stall_guard {
                 self.excused = self.excused.saturating_sub(gap);
-            } else if self.excused <= self.patience {
+            } else if self.excused <= self.max_excused {
                 self.stalled = self.stalled.saturating_add(gap);
-                self.excused = self.excused.saturating_add(gap).min(self.patience.saturating_mul(2));
+                self.excused = self.excused.saturating_add(gap).min(self.max_excused.saturating_mul(2));
             }
         }
         self.latest = self.latest.max(Some(now));
@@ -166,11 +166,11 @@ impl SessionDeadlines {
 /// Prints the sessions in order, so that equal values print alike.
 impl fmt::Debug for SessionDeadlines {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { stall_guard, patience, excused, latest, stalled, entries, queue } = self;
+        let Self { stall_guard, max_excused, excused, latest, stalled, entries, queue } = self;
         let entries: BTreeMap<_, _> = entries.iter().collect();
         f.debug_struct("SessionDeadlines")
             .field("stall_guard", stall_guard)
-            .field("patience", patience)
+            .field("max_excused", max_excused)
             .field("excused", excused)
             .field("latest", latest)
             .field("stalled", stalled)

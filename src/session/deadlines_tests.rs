@@ -3,7 +3,7 @@ use proptest::prelude::*;
 use super::*;
 
 const GUARD: Duration = Duration::from_millis(1_000);
-const PATIENCE: Duration = Duration::from_millis(10_000);
+const MAX_EXCUSED: Duration = Duration::from_millis(10_000);
 const NOBODY: [u64; 0] = [];
 
 fn id(number: u64) -> SessionId {
@@ -35,7 +35,7 @@ fn a_timeout_is_negotiated_within_the_bounds() {
 
 #[test]
 fn a_session_expires_at_its_deadline_and_not_before() {
-    let mut deadlines = SessionDeadlines::new(GUARD, PATIENCE);
+    let mut deadlines = SessionDeadlines::new(GUARD, MAX_EXCUSED);
     deadlines.insert(at(100), id(1), millis(500));
     assert_eq!(deadlines.next_deadline(), Some(at(600)));
     assert_eq!(deadlines.poll_expired(Time::from_micros(599_999)), None);
@@ -46,7 +46,7 @@ fn a_session_expires_at_its_deadline_and_not_before() {
 
 #[test]
 fn sessions_expire_in_the_order_of_their_deadlines_and_then_of_their_ids() {
-    let mut deadlines = SessionDeadlines::new(GUARD, PATIENCE);
+    let mut deadlines = SessionDeadlines::new(GUARD, MAX_EXCUSED);
     for (number, timeout) in [(4, 300), (3, 300), (9, 100), (1, 400)] {
         deadlines.insert(at(0), id(number), millis(timeout));
     }
@@ -56,7 +56,7 @@ fn sessions_expire_in_the_order_of_their_deadlines_and_then_of_their_ids() {
 
 #[test]
 fn touch_restarts_the_full_timeout() {
-    let mut deadlines = SessionDeadlines::new(GUARD, PATIENCE);
+    let mut deadlines = SessionDeadlines::new(GUARD, MAX_EXCUSED);
     deadlines.insert(at(0), id(1), millis(500));
     assert!(deadlines.touch(at(499), id(1)));
     assert_eq!(expired(&mut deadlines, at(998)), NOBODY);
@@ -66,7 +66,7 @@ fn touch_restarts_the_full_timeout() {
 
 #[test]
 fn touch_with_an_earlier_time_does_not_shorten_the_deadline() {
-    let mut deadlines = SessionDeadlines::new(GUARD, PATIENCE);
+    let mut deadlines = SessionDeadlines::new(GUARD, MAX_EXCUSED);
     deadlines.insert(at(400), id(1), millis(500));
     deadlines.touch(at(100), id(1));
     assert_eq!(expired(&mut deadlines, at(899)), NOBODY);
@@ -75,7 +75,7 @@ fn touch_with_an_earlier_time_does_not_shorten_the_deadline() {
 
 #[test]
 fn touch_does_not_revive_an_expired_session() {
-    let mut deadlines = SessionDeadlines::new(GUARD, PATIENCE);
+    let mut deadlines = SessionDeadlines::new(GUARD, MAX_EXCUSED);
     deadlines.insert(at(0), id(1), millis(500));
     assert_eq!(expired(&mut deadlines, at(500)), [1]);
     assert!(!deadlines.touch(at(500), id(1)));
@@ -86,7 +86,7 @@ fn touch_does_not_revive_an_expired_session() {
 
 #[test]
 fn a_closed_session_does_not_expire() {
-    let mut deadlines = SessionDeadlines::new(GUARD, PATIENCE);
+    let mut deadlines = SessionDeadlines::new(GUARD, MAX_EXCUSED);
     deadlines.insert(at(0), id(1), millis(500));
     deadlines.touch(at(300), id(1));
     deadlines.remove(id(1));
@@ -96,7 +96,7 @@ fn a_closed_session_does_not_expire() {
 
 #[test]
 fn inserting_a_session_again_restarts_the_full_timeout() {
-    let mut deadlines = SessionDeadlines::new(GUARD, PATIENCE);
+    let mut deadlines = SessionDeadlines::new(GUARD, MAX_EXCUSED);
     deadlines.insert(at(0), id(1), millis(500));
     deadlines.insert(at(400), id(1), millis(500));
     assert_eq!(deadlines.len(), 1);
@@ -106,7 +106,7 @@ fn inserting_a_session_again_restarts_the_full_timeout() {
 
 #[test]
 fn stall_of_the_leader_does_not_expire_sessions() {
-    let mut deadlines = SessionDeadlines::new(GUARD, PATIENCE);
+    let mut deadlines = SessionDeadlines::new(GUARD, MAX_EXCUSED);
     deadlines.insert(at(0), id(1), millis(2_000));
     deadlines.advance_clock(at(1_000));
     // The leader was suspended for five seconds, and its timer fires first when it resumes.
@@ -125,7 +125,7 @@ fn first_call_after_a_stall_detects_it() {
         },
         |deadlines, now| deadlines.insert(now, id(2), millis(9_000)),
     ] {
-        let mut deadlines = SessionDeadlines::new(GUARD, PATIENCE);
+        let mut deadlines = SessionDeadlines::new(GUARD, MAX_EXCUSED);
         deadlines.insert(at(0), id(1), millis(2_000));
         wake(&mut deadlines, at(5_000));
         assert_eq!(expired(&mut deadlines, at(5_000)), NOBODY);
@@ -135,7 +135,7 @@ fn first_call_after_a_stall_detects_it() {
 
 #[test]
 fn a_gap_within_the_guard_is_no_stall() {
-    let mut deadlines = SessionDeadlines::new(GUARD, PATIENCE);
+    let mut deadlines = SessionDeadlines::new(GUARD, MAX_EXCUSED);
     deadlines.insert(at(0), id(1), millis(900));
     assert_eq!(expired(&mut deadlines, at(1_000)), [1]);
     deadlines.insert(at(1_000), id(2), millis(900));
@@ -145,7 +145,7 @@ fn a_gap_within_the_guard_is_no_stall() {
 #[test]
 fn leader_that_is_always_late_still_expires_dead_sessions() {
     for gap in [1_001, 1_500, 4_000, 11_000] {
-        let mut deadlines = SessionDeadlines::new(GUARD, PATIENCE);
+        let mut deadlines = SessionDeadlines::new(GUARD, MAX_EXCUSED);
         deadlines.insert(at(0), id(1), millis(5_000));
         let mut now = at(0);
         while expired(&mut deadlines, now) == NOBODY {
@@ -160,7 +160,7 @@ fn leader_that_is_always_late_still_expires_dead_sessions() {
 
 #[test]
 fn stall_is_excused_again_after_a_punctual_period() {
-    let mut deadlines = SessionDeadlines::new(GUARD, PATIENCE);
+    let mut deadlines = SessionDeadlines::new(GUARD, MAX_EXCUSED);
     let mut now = at(0);
     for _ in 0..5 {
         deadlines.insert(now, id(1), millis(2_000));
@@ -175,7 +175,7 @@ fn stall_is_excused_again_after_a_punctual_period() {
 
 #[test]
 fn largest_timeout_does_not_overflow_the_deadline() {
-    let mut deadlines = SessionDeadlines::new(GUARD, PATIENCE);
+    let mut deadlines = SessionDeadlines::new(GUARD, MAX_EXCUSED);
     deadlines.insert(at(5), id(1), Duration::MAX);
     assert_eq!(expired(&mut deadlines, at(10)), NOBODY);
     assert_eq!(deadlines.next_deadline(), Some(Time::from_micros(u64::MAX)));
@@ -210,7 +210,7 @@ proptest! {
     /// whole list.
     #[test]
     fn deadlines_match_a_list_model(steps in proptest::collection::vec((pause(), step()), 0..200)) {
-        let mut deadlines = SessionDeadlines::new(GUARD, PATIENCE);
+        let mut deadlines = SessionDeadlines::new(GUARD, MAX_EXCUSED);
         let mut model: Vec<(Time, u64, Duration)> = Vec::new();
         let mut now = at(10);
         let mut latest = None;
@@ -222,9 +222,9 @@ proptest! {
                 let gap = latest.map_or(Duration::ZERO, |latest| now.since(latest));
                 if gap <= GUARD {
                     excused = excused.saturating_sub(gap);
-                } else if excused <= PATIENCE {
+                } else if excused <= MAX_EXCUSED {
                     model.iter_mut().for_each(|(deadline, ..)| *deadline += gap);
-                    excused = (excused + gap).min(2 * PATIENCE);
+                    excused = (excused + gap).min(2 * MAX_EXCUSED);
                 }
                 latest = Some(now);
             }

@@ -20,10 +20,10 @@ const BULK: QueueLimit = QueueLimit { frames: 65_536, bytes: 64 << 20 };
 /// (64 MiB) of each sender; further frames are dropped. Clones share the same network.
 #[derive(Clone)]
 pub struct Hub {
-    shared: Arc<Shared>,
+    shared: Arc<HubShared>,
 }
 
-struct Shared {
+struct HubShared {
     cluster: ClusterId,
     network: Mutex<Network>,
     dropped: AtomicU64,
@@ -40,7 +40,7 @@ impl Hub {
     /// Creates the network of an ensemble, without servers.
     #[must_use]
     pub fn new(cluster: ClusterId) -> Self {
-        let shared = Shared { cluster, network: Mutex::default(), dropped: AtomicU64::new(0) };
+        let shared = HubShared { cluster, network: Mutex::default(), dropped: AtomicU64::new(0) };
         Self { shared: Arc::new(shared) }
     }
 

@@ -286,7 +286,7 @@ impl Zab {
         self.core.dirty = true;
         let Some(mut purge) = history.set_snapshot(zxid) else { return };
         if let RoleState::Leader(leader) = &self.role {
-            purge = leader.oldest_need().map_or(purge, |needed| needed.min(purge));
+            purge = leader.oldest_needed_zxid().map_or(purge, |needed| needed.min(purge));
         }
         if purge > history.log_start() {
             history.purge(purge);

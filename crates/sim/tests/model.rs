@@ -156,7 +156,7 @@ fn disk_that_reports_writes_of_a_peer_too_early_is_detected() {
 #[test]
 fn peers_that_never_start_to_serve_are_detected() {
     let bounds = PeerBounds { flaw: Some(PeerFlaw::NeverPersisted), ..PeerBounds::new(3) };
-    assert_violates(&bounds.check(), "PeersComeToLife");
+    assert_violates(&bounds.check(), "PeersRecover");
 }
 
 #[test]

@@ -10,7 +10,7 @@ use super::browser::BrowseError;
 
 /// Sends a backup that contains everything acknowledged before the request.
 pub(super) async fn send(State(admin): State<Arc<Admin>>, headers: HeaderMap) -> Response {
-    if !admin.is_own_user(&headers) {
+    if !admin.has_valid_key(&headers) {
         let text = "the key is missing or belongs to another server: run `quorate backup` as the user of this server, with its own configuration\n";
         return (StatusCode::UNAUTHORIZED, text).into_response();
     }

@@ -40,7 +40,7 @@ impl Key {
     }
 
     /// Returns whether this `Authorization` header value matches the key. Compares in constant time.
-    pub(crate) fn is_proved_by(&self, authorization: &str) -> bool {
+    pub(crate) fn matches_header(&self, authorization: &str) -> bool {
         self.authorization().as_bytes().ct_eq(authorization.as_bytes()).into()
     }
 }

@@ -37,7 +37,7 @@ pub(super) async fn change(
     headers: HeaderMap,
     Json(change): Json<MemberChange>,
 ) -> Response {
-    if !admin.is_own_user(&headers) {
+    if !admin.has_valid_key(&headers) {
         let text = "to change the members, run `quorate join`, `remove` or `replace` as the server's user\n";
         return (StatusCode::UNAUTHORIZED, text).into_response();
     }

@@ -114,9 +114,9 @@ impl Admin {
     }
 
     /// Returns whether the request has the `Key`, which proves that its sender runs as the same user as the server.
-    fn is_own_user(&self, headers: &HeaderMap) -> bool {
+    fn has_valid_key(&self, headers: &HeaderMap) -> bool {
         let authorization = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-        self.key.as_ref().is_some_and(|key| key.is_proved_by(authorization.unwrap_or_default()))
+        self.key.as_ref().is_some_and(|key| key.matches_header(authorization.unwrap_or_default()))
     }
 
     /// Returns all routes.

@@ -6,7 +6,7 @@ use quorate::backup::NewEnsemble;
 use quorate::node::{Clock as _, SystemClock};
 use quorate_zookeeper::files::{self, Imported};
 
-use super::new_data::{refuse_data, replace_data, report};
+use super::new_data::{ensure_no_data, replace_data, report};
 use crate::config::{Directories, Plan};
 use crate::run::{Failure, file_system, hold_client_ports};
 
@@ -38,7 +38,7 @@ pub async fn import(options: &ImportOptions) -> ExitCode {
         }
     };
     let create = |plan: &Plan, new: &Directories| {
-        refuse_data(plan)?;
+        ensure_no_data(plan)?;
         write(read(options, &plan.directories)?, plan, new)
     };
     report(replace_data(&options.config, create))

@@ -13,7 +13,7 @@ use quorate_zookeeper::files::ZooKeeperMirror;
 
 use super::MirrorError;
 use super::import::write;
-use super::new_data::{refuse_data, replace_data, report};
+use super::new_data::{ensure_no_data, replace_data, report};
 use crate::config::{Directories, Plan};
 use crate::run::{Failure, signals};
 use crate::shell::client::{Client, ConnectString};
@@ -48,7 +48,7 @@ pub fn mirror(options: &MirrorOptions) -> ExitCode {
         drop(open);
     });
     let create = |plan: &Plan, new: &Directories| {
-        refuse_data(plan)?;
+        ensure_no_data(plan)?;
         let clock = SystemClock::new().map_err(|source| Failure::System { what: "clock", source })?;
         let ensemble = ZooKeeper::find(&options.servers)?;
         let copy = ensemble.follow(&signal)?;

@@ -34,7 +34,7 @@ pub struct RecoverOptions {
 /// Restores a backup as the data of a stopped server that has none.
 pub fn restore(options: &RestoreOptions) -> ExitCode {
     let create = |plan: &Plan, new: &Directories| {
-        refuse_data(plan)?;
+        ensure_no_data(plan)?;
         let facts = backup::restore(&options.file, file_system(new)?, &plan.storage)?;
         Ok(format!("Restored {}.\n", describe(&facts)))
     };
@@ -56,7 +56,7 @@ pub fn recover(options: &RecoverOptions) -> ExitCode {
 }
 
 /// Fails if the server has data.
-pub(super) fn refuse_data(plan: &Plan) -> Result<(), Failure> {
+pub(super) fn ensure_no_data(plan: &Plan) -> Result<(), Failure> {
     match each(&plan.directories).find(|dir| has_data(dir)) {
         Some(dir) => Err(Failure::DataExists { dir }),
         None => Ok(()),
@@ -99,12 +99,12 @@ pub(super) fn replace_data(
 ) -> Result<String, Failure> {
     let plan = load(config)?.plan;
     let _pid = PidFile::hold(&plan.directories.data)?;
-    let new = renamed(&plan.directories, "new");
+    let new = with_suffix(&plan.directories, "new");
     // An interrupted attempt may have left these directories behind.
     remove(&new)?;
     let mut text = create(&plan, &new)?;
     let now = Timestamp::now().strftime("%Y%m%dT%H%M%SZ");
-    let old = renamed(&plan.directories, &format!("before-{now}"));
+    let old = with_suffix(&plan.directories, &format!("before-{now}"));
     for ((current, old), new) in each(&plan.directories).zip(each(&old)).zip(each(&new)) {
         let exchange = || {
             if current.exists() {
@@ -131,7 +131,7 @@ pub(super) fn replace_data(
 }
 
 /// Returns the directories with `suffix` after their names.
-fn renamed(directories: &Directories, suffix: &str) -> Directories {
+fn with_suffix(directories: &Directories, suffix: &str) -> Directories {
     let rename = |dir: &PathBuf| {
         let mut name = dir.clone().into_os_string();
         name.push(format!(".{suffix}"));

@@ -97,14 +97,14 @@ pub async fn dump_to(
     Ok(dumped)
 }
 
-type Node = Result<Option<(Line, bool)>, ClientError>;
+type NodeRead = Result<Option<(Line, bool)>, ClientError>;
 
 /// Returns the children of a node, in the order of their names.
 async fn children(
     client: &Client,
     parent: &str,
     has_chroot: bool,
-) -> Result<BoxStream<'static, Node>, ClientError> {
+) -> Result<BoxStream<'static, NodeRead>, ClientError> {
     let mut names = match client.children(parent).await {
         Ok(children) => children.names,
         Err(error) if error.is(ErrorCode::NoNode) => Vec::new(),
@@ -122,7 +122,7 @@ async fn children(
 }
 
 /// Reads a node. Returns its line and whether it has children, or `None` if it does not exist.
-async fn read(client: Client, path: String) -> Node {
+async fn read(client: Client, path: String) -> NodeRead {
     let reads =
         futures::try_join!(client.get(path.as_str()).into_future(), client.acl(path.as_str()).into_future());
     match reads {

@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 
 use super::words::send_four_letter_word;
 use crate::config::{Clients, ZooCfg};
-use crate::run::{Failure, Holder, Loaded, find_holder, is_held_by, load};
+use crate::run::{Failure, Holder, Loaded, contains_pid, find_holder, load};
 
 const LOG_FILE: &str = "quorate.log";
 /// How often `start` and `stop` check the state of the server.
@@ -212,7 +212,7 @@ async fn wait_until_listening(child: &mut Child, loaded: &Loaded) -> bool {
         if let Ok(Some(_)) | Err(_) = child.try_wait() {
             return false;
         }
-        if child.id().is_some_and(|pid| is_held_by(&cfg.data_dir, pid))
+        if child.id().is_some_and(|pid| contains_pid(&cfg.data_dir, pid))
             && accepts_clients(&plan.clients).await
         {
             return true;

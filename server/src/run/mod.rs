@@ -25,7 +25,7 @@ pub use failure::Failure;
 pub(crate) use files::file_system;
 pub use load::{Loaded, load};
 pub use logging::LogFormat;
-pub(crate) use pid_file::is_held_by;
+pub(crate) use pid_file::contains_pid;
 pub use pid_file::{Holder, PidFile, find_holder};
 pub(crate) use quorum_thread::EVENT_INTERVAL;
 pub use server::Server;

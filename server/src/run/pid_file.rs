@@ -94,7 +94,7 @@ pub fn find_holder(data_dir: &Path) -> io::Result<Holder> {
 
 /// Returns whether the pid file in `data_dir` contains this process id. Takes no lock, because that would make a server
 /// that is just starting fail to lock the file.
-pub(crate) fn is_held_by(data_dir: &Path, pid: u32) -> bool {
+pub(crate) fn contains_pid(data_dir: &Path, pid: u32) -> bool {
     fs::read_to_string(path(data_dir)).is_ok_and(|text| text.trim().parse() == Ok(pid))
 }
 
@@ -144,9 +144,9 @@ mod tests {
         let dir = std::env::temp_dir().join(format!("quorate-pid-file-{}", std::process::id()));
         assert_eq!(find_holder(&dir).unwrap(), Holder::None);
         let mut pid_file = PidFile::hold(&dir).unwrap();
-        assert!(!is_held_by(&dir, std::process::id()), "the ports are not bound yet");
+        assert!(!contains_pid(&dir, std::process::id()), "the ports are not bound yet");
         pid_file.write().unwrap();
-        assert!(is_held_by(&dir, std::process::id()));
+        assert!(contains_pid(&dir, std::process::id()));
         assert_eq!(find_holder(&dir).unwrap(), Holder::Process(std::process::id()));
         // Simulates a server in a container: outside of the container, its process id belongs to another process.
         let other_process = std::process::Command::new("sleep").arg("60").spawn();

@@ -293,13 +293,13 @@ impl SessionMachine {
     }
 
     /// Handles the loss of the connection. Unanswered calls are sent again on the next one.
-    pub(super) fn detached(&mut self) {
+    pub(super) fn disconnected(&mut self) {
         self.sent = 0;
         self.chores.clear();
         self.chores_sent.clear();
         self.heartbeats.clear();
         self.restoring = 0;
-        self.subscriptions.detached(self.events_through);
+        self.subscriptions.disconnected(self.events_through);
     }
 
     /// Returns the next request to send, and its tag.

@@ -129,7 +129,7 @@ impl Model {
                 assert_eq!(self.session.reply(reply), DriverAction::Continue);
             }
             Step::Break => {
-                self.session.detached();
+                self.session.disconnected();
                 self.requests.clear();
                 self.registered.clear();
                 self.connect();

@@ -123,7 +123,7 @@ impl Model {
     }
 
     fn reconnect(&mut self) {
-        self.session.detached();
+        self.session.disconnected();
         self.watched = false;
         self.requests.clear();
         self.connect();

@@ -30,12 +30,12 @@ impl Driver {
         for count in 0..MAX_INPUTS {
             // End the turn after `WORK_SLICE`, so that the answers reach the clients' queues. Backpressure depends on
             // this: a client's requests are paused only once its queue is too long.
-            let is_much = self.peer.work_done() - work_before >= WORK_SLICE;
+            let is_slice_used = self.peer.work_done() - work_before >= WORK_SLICE;
             let time = if count > 0 { self.clock.now().time } else { started };
-            if is_much || time.since(std::mem::replace(&mut previous, time)) >= SLOW_REQUEST {
+            if is_slice_used || time.since(std::mem::replace(&mut previous, time)) >= SLOW_REQUEST {
                 self.requests.end_run();
             }
-            self.slice_over = is_much || time.since(started) >= TIME_SLICE;
+            self.slice_over = is_slice_used || time.since(started) >= TIME_SLICE;
             if self.slice_over {
                 return true;
             }

@@ -70,7 +70,7 @@ impl Clients {
         request: SessionRequest,
     ) -> Option<LeaderRequest> {
         let SessionRequest { resume, timeout_millis, last_seen, identities, accepts_read_only: _ } = request;
-        let refusal = if self.table.knows(client) {
+        let refusal = if self.table.contains(client) {
             Some(CloseReason::Overloaded)
         } else if !is_serving || (resume.is_none() && last_seen > core.state.applied) {
             // For a resumed session, the leader checks `last_seen` instead.

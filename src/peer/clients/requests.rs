@@ -116,7 +116,7 @@ impl Clients {
         let Some((leader_request, size)) = leader_request else {
             // If no other request is queued, this one is answered at once. It needs no budget, because the host can
             // measure how long this call takes.
-            if !may_answer || self.table.get(id).is_some_and(Client::sets_many_watches) {
+            if !may_answer || self.table.get(id).is_some_and(Client::first_restores_watches) {
                 self.answer_ready_requests(core, id);
             } else if is_first
                 && let Some(pending) = self.table.get_mut(id).and_then(|client| client.pop_ready())

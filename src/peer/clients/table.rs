@@ -94,7 +94,7 @@ impl ClientTable {
     }
 
     /// Returns whether a client that is attached or connecting has this id.
-    pub(super) fn knows(&self, client: ClientId) -> bool {
+    pub(super) fn contains(&self, client: ClientId) -> bool {
         self.connecting.contains_key(&client) || self.attached.contains_key(&client)
     }
 
@@ -244,7 +244,7 @@ impl Client {
     }
 
     /// Returns whether the first request restores watches, of which there can be many.
-    pub(super) fn sets_many_watches(&self) -> bool {
+    pub(super) fn first_restores_watches(&self) -> bool {
         self.queue
             .front()
             .is_some_and(|first| matches!(first.body, PendingBody::Watch(WatchRequest::Restore { .. })))

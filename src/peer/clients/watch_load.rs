@@ -14,7 +14,7 @@ use super::super::core::Core;
 use super::super::{CloseReason, PeerEvent};
 use super::Clients;
 
-/// The server disconnects nobody until it has applied transactions for this long while one waits.
+/// How long the server must have worked on a backlog of transactions before it disconnects any watcher.
 const GRACE: Duration = Duration::from_millis(50);
 
 /// A client is *busy* if it is expected to get more events than this until the server has caught up. That is twice the

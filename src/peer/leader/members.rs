@@ -141,7 +141,7 @@ impl Leader {
     /// Does the next step of a change in progress. Returns whether there was something to do.
     pub(in super::super) fn continue_member_change(&mut self, core: &mut Core) -> bool {
         let Some(next) = core.members.next.clone() else { return false };
-        if self.members.proposed > core.state.applied || !self.has_epoch(core) {
+        if self.members.proposed > core.state.applied || !self.epoch_accepts_proposals(core) {
             return false;
         }
         let (membership, voters) = (core.zab.membership(), next.voters());
@@ -149,7 +149,7 @@ impl Leader {
             return false;
         }
         if membership.voters == voters {
-            return self.knows_lists(core) && self.complete(core, &next).is_ok();
+            return self.quorum_reported_lists(core) && self.complete(core, &next).is_ok();
         }
         if self.members.is_attempted {
             return self.undo(core);
@@ -179,7 +179,7 @@ impl Leader {
     pub(in super::super) fn adopt_list(&mut self, core: &mut Core) {
         let is_idle = core.members.next.is_none() && self.members.proposed <= core.state.applied;
         let is_due = is_idle && core.now.time >= self.members.next_adoption;
-        if !is_due || !self.knows_lists(core) || core.zab.membership().previous.is_some() {
+        if !is_due || !self.quorum_reported_lists(core) || core.zab.membership().previous.is_some() {
             return;
         }
         let edited = self.edited_lists(core);
@@ -233,14 +233,17 @@ impl Leader {
 
     /// Returns whether a quorum of servers have reported their configured lists. The next change records the hashes of
     /// these lists, so a list from before that change cannot be adopted afterwards.
-    fn knows_lists(&self, core: &Core) -> bool {
+    fn quorum_reported_lists(&self, core: &Core) -> bool {
         core.zab.quorum().is_reached(|server| self.members.lists.contains_key(&server))
     }
 
     /// Proposes the first step of a change, or the last one if the voters stay the same.
     fn begin(&mut self, core: &mut Core, members: &Ensemble) -> Result<(), ErrorCode> {
         let membership = core.zab.membership();
-        if members.voters() == membership.voters && membership.previous.is_none() && self.knows_lists(core) {
+        if members.voters() == membership.voters
+            && membership.previous.is_none()
+            && self.quorum_reported_lists(core)
+        {
             return self.complete(core, members);
         }
         (self.members.waiting_since, self.members.is_attempted) = (None, false);

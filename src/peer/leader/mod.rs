@@ -100,7 +100,7 @@ impl Leader {
         request: LeaderRequest,
     ) -> Option<LeaderRequest> {
         let needs_epoch = !matches!(request, LeaderRequest::Touch(_) | LeaderRequest::Heartbeats { .. });
-        if needs_epoch && !self.has_epoch(core) {
+        if needs_epoch && !self.epoch_accepts_proposals(core) {
             self.awaiting_epoch.push((from, request));
             return None;
         }
@@ -110,7 +110,7 @@ impl Leader {
     /// Removes and returns the next request from the queue of expensive writes, if it can be handled now.
     pub(super) fn next_expensive(&mut self, core: &Core) -> Option<(ServerId, LeaderRequest)> {
         self.expensive.check_followers(core.now.time, &core.zab);
-        if self.has_epoch(core) { self.expensive.next(&core.config.limits) } else { None }
+        if self.epoch_accepts_proposals(core) { self.expensive.next(&core.config.limits) } else { None }
     }
 
     /// Removes and returns the requests that waited for the epoch that has begun.
@@ -212,7 +212,7 @@ impl Leader {
     /// Returns when the next sessions are to be closed. None are closed while the next epoch is starting: the requests
     /// that wait for it may show that a session is alive.
     pub(super) fn next_expiry(&self, core: &Core) -> Option<Time> {
-        if self.has_epoch(core) { self.sessions.next_expiry() } else { None }
+        if self.epoch_accepts_proposals(core) { self.sessions.next_expiry() } else { None }
     }
 
     /// Returns whether there is capacity for writes of this server's own clients (`own`), or for those of other
@@ -238,7 +238,7 @@ impl Leader {
     }
 
     /// Returns whether the epoch has zxids left, and no request waits for the next one.
-    fn has_epoch(&self, core: &Core) -> bool {
+    fn epoch_accepts_proposals(&self, core: &Core) -> bool {
         self.awaiting_epoch.is_empty() && core.zab.next_zxid().is_some()
     }
 

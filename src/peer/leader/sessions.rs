@@ -175,7 +175,7 @@ impl Leader {
     }
 
     fn has_capacity_to_close(&self, core: &Core) -> bool {
-        self.has_epoch(core) && self.proposed.has_room_to_close(&core.config.limits)
+        self.epoch_accepts_proposals(core) && self.proposed.has_room_to_close(&core.config.limits)
     }
 
     /// Proposes the end of a closing session (SCN-54). If the session has more than `limit` ephemerals, proposes only

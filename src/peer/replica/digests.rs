@@ -24,13 +24,13 @@ const MAX_OPEN: usize = 64;
 /// The comparisons that this server takes part in.
 #[derive(Debug, Default)]
 pub(super) struct Checkpoints {
-    open: VecDeque<Checkpoint>,
+    open: VecDeque<PendingComparison>,
     /// The last zxid at which a quorum had the same state as this server.
     verified: Option<Zxid>,
 }
 
 #[derive(Debug)]
-struct Checkpoint {
+struct PendingComparison {
     zxid: Zxid,
     own: Option<Digest>,
     /// The digest that a quorum has.
@@ -49,7 +49,7 @@ impl Checkpoints {
     }
 
     /// Removes and returns a comparison for which both digests are known.
-    fn take_complete(&mut self) -> Option<Checkpoint> {
+    fn take_complete(&mut self) -> Option<PendingComparison> {
         let at = self.open.iter().position(|open| open.own.is_some() && open.quorum.is_some())?;
         self.open.remove(at)
     }
@@ -64,7 +64,7 @@ impl Replica {
         open.retain(|open| open.quorum.is_some());
         let is_accepted = zxid >= core.state.applied && open.len() < MAX_OPEN;
         if is_accepted {
-            open.push_back(Checkpoint { zxid, own: None, quorum: None });
+            open.push_back(PendingComparison { zxid, own: None, quorum: None });
         }
         is_accepted
     }
@@ -72,7 +72,7 @@ impl Replica {
     /// Returns the digest of the current state if the leader asked for it.
     pub(in super::super) fn reach_checkpoint(&mut self, core: &mut Core) -> Option<LeaderRequest> {
         let zxid = core.state.applied;
-        let is_due = |open: &&mut Checkpoint| open.zxid == zxid && open.own.is_none();
+        let is_due = |open: &&mut PendingComparison| open.zxid == zxid && open.own.is_none();
         let checkpoint = self.checkpoints.open.iter_mut().find(is_due)?;
         let digest = Digest::new(&core.state);
         checkpoint.own = Some(digest);
@@ -98,7 +98,7 @@ impl Replica {
     ///
     /// Returns an error if this server has a different state.
     pub(in super::super) fn check_state(&mut self) -> Result<(), Halt> {
-        while let Some(Checkpoint { zxid, own: Some(own), quorum: Some(quorum) }) =
+        while let Some(PendingComparison { zxid, own: Some(own), quorum: Some(quorum) }) =
             self.checkpoints.take_complete()
         {
             if own == quorum {

@@ -72,7 +72,7 @@ struct MembershipRef {
 }
 
 /// The result of reading the control file.
-pub(super) enum Loaded {
+pub(super) enum LoadedControl {
     /// The newest record.
     Intact(ControlFile),
     /// A record or the membership is unreadable in both copies, so a newer record may have been lost. `None` if no
@@ -118,7 +118,7 @@ impl ControlFile {
     }
 
     /// Reads the newest record.
-    pub(super) fn load(file: Arc<dyn File>) -> io::Result<Loaded> {
+    pub(super) fn load(file: Arc<dyn File>) -> io::Result<LoadedControl> {
         let mut newest: Option<(u64, Control, MembershipRef)> = None;
         let mut all_slots_readable = true;
         for slot in 0..2 {
@@ -137,13 +137,15 @@ impl ControlFile {
             }
             all_slots_readable &= readable;
         }
-        let Some((sequence, mut record, members)) = newest else { return Ok(Loaded::MaybeOutdated(None)) };
+        let Some((sequence, mut record, members)) = newest else {
+            return Ok(LoadedControl::MaybeOutdated(None));
+        };
         let membership = read_membership(&*file, members)?;
         let is_intact = all_slots_readable && membership.is_some();
         let members = membership.as_ref().map_or_else(MembershipRef::default, |_| members);
         record.membership = membership.unwrap_or_default();
         let opened = Self { file, sequence, record, members };
-        Ok(if is_intact { Loaded::Intact(opened) } else { Loaded::MaybeOutdated(Some(opened)) })
+        Ok(if is_intact { LoadedControl::Intact(opened) } else { LoadedControl::MaybeOutdated(Some(opened)) })
     }
 
     /// Makes the membership durable, in the slot that the newest record does not refer to.

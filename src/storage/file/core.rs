@@ -156,7 +156,7 @@ impl Core {
             // The newest snapshot is always verified, because a recovery needs it. Older ones are verified only once:
             // reading all of them at every purge would cost several times as much I/O as writing a snapshot.
             let is_known = !kept.is_empty() && verified.contains(&candidate);
-            if kept.len() < keep && (is_known || self.is_whole(candidate)) {
+            if kept.len() < keep && (is_known || self.is_snapshot_intact(candidate)) {
                 kept.push(candidate);
             }
         }
@@ -318,7 +318,7 @@ impl Core {
     }
 
     /// Returns whether every byte is as it was written. If the snapshot cannot be read, it counts as damaged.
-    fn is_whole(&self, zxid: Zxid) -> bool {
+    fn is_snapshot_intact(&self, zxid: Zxid) -> bool {
         let is_wanted = || !self.closing.load(Ordering::Relaxed);
         matches!(self.open_snapshot(zxid), Ok(Some(reader)) if reader.verify_while(is_wanted).unwrap_or(false))
     }

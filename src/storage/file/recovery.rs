@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::control::{BLOCK_STRIDE, BLOCKS, CONTROL, Control, ControlFile, Loaded, NEW_CONTROL};
+use super::control::{BLOCK_STRIDE, BLOCKS, CONTROL, Control, ControlFile, LoadedControl, NEW_CONTROL};
 use super::index::Index;
 use super::io_error;
 use super::log::{ActiveSegment, CONFLICT, Log, create_segment};
@@ -35,7 +35,7 @@ pub(super) fn format(fs: Arc<dyn FileSystem>, options: &FileStorageOptions) -> R
         return Err(not_empty());
     }
     if !files.names.iter().any(|name| name == CONTROL) {
-        return recovery.start_anew(&files, None).map(drop);
+        return recovery.initialise_directory(&files, None).map(drop);
     }
     // There is a control file, but no data. A server may have opened the empty directory with `SyncBeforeVoting` and
     // never reached a leader. Only in that case can the directory still be formatted.
@@ -81,7 +81,7 @@ impl Recovery<'_> {
         self.check_versions(&files)?;
         let (control_file, mut control) = match self.load_control(&files)? {
             Some((file, control)) => (file, control),
-            None => self.start_anew(&files, Some(self.suspicion_of_loss()?))?,
+            None => self.initialise_directory(&files, Some(self.empty_directory_reason()?))?,
         };
         self.finish_reset(&control, &files)?;
         // Listed again: the steps above may have created and renamed files.
@@ -166,11 +166,11 @@ impl Recovery<'_> {
             Err(error) => return Err(to_error(error)),
         };
         let (file, what) = match loaded {
-            Some(Loaded::Intact(file)) => (Some(file), None),
-            Some(Loaded::MaybeOutdated(Some(file))) => {
+            Some(LoadedControl::Intact(file)) => (Some(file), None),
+            Some(LoadedControl::MaybeOutdated(Some(file))) => {
                 (Some(file), Some("a newer record may have been lost"))
             }
-            Some(Loaded::MaybeOutdated(None)) => (None, Some("no record can be read")),
+            Some(LoadedControl::MaybeOutdated(None)) => (None, Some("no record can be read")),
             None if self.holds_nothing(files)? => return Ok(None),
             None if files.segments.is_empty() && self.options.recovery == RecoveryPolicy::Strict => {
                 let snapshot = files.snapshots.last().map(|at| self.fs.display(&snapshot_name(*at)));
@@ -232,7 +232,7 @@ impl Recovery<'_> {
     }
 
     /// Returns why a server with an empty directory must not vote. Fails if it must not even start.
-    fn suspicion_of_loss(&self) -> Result<String, StorageError> {
+    fn empty_directory_reason(&self) -> Result<String, StorageError> {
         match self.options.if_empty {
             IfEmpty::Refuse => Err(StorageError::Unformatted(self.fs.display(""))),
             IfEmpty::SyncBeforeVoting => {
@@ -241,7 +241,7 @@ impl Recovery<'_> {
         }
     }
 
-    fn start_anew(
+    fn initialise_directory(
         &self,
         files: &Files,
         maybe_lost: Option<String>,
@@ -273,19 +273,19 @@ impl Recovery<'_> {
     /// Older snapshots are usually most of the data, so they are not read now. A purge verifies them before it relies on them.
     fn survey(&self, control: &Control, files: &Files) -> Result<Survey, StorageError> {
         let with = |snapshots| survey(&*self.fs, self.options, control, &files.segments, snapshots);
-        let snapshots = self.sound_snapshots(files, 1)?;
+        let snapshots = self.complete_snapshots(files, 1)?;
         let survey = with(&snapshots)?;
         if survey.outline.newest_snapshot() == snapshots.last().copied() {
             return Ok(survey);
         }
         // The newest snapshot does not belong to this log. The server may have to start from an older one, so verify
         // all of them.
-        let verified = self.sound_snapshots(files, usize::MAX)?;
+        let verified = self.complete_snapshots(files, usize::MAX)?;
         if verified == snapshots { Ok(survey) } else { with(&verified) }
     }
 
     /// Returns the complete snapshots of this server. Only the newest `verified` of them are checked byte by byte.
-    fn sound_snapshots(&self, files: &Files, verified: usize) -> Result<BTreeSet<Zxid>, StorageError> {
+    fn complete_snapshots(&self, files: &Files, verified: usize) -> Result<BTreeSet<Zxid>, StorageError> {
         let mut sound = BTreeSet::new();
         for zxid in files.snapshots.iter().rev() {
             let name = snapshot_name(*zxid);
@@ -310,7 +310,7 @@ impl Recovery<'_> {
             if survey.is_lost() {
                 survey.restart();
             }
-        } else if let Some(what) = survey.doubt.take() {
+        } else if let Some(what) = survey.last_record_damage.take() {
             control.maybe_lost = Some(what);
         } else if survey.tip() < control.floor {
             let what = format!("the log ends at {}, but it reached {} once", survey.tip(), control.floor);
@@ -410,7 +410,7 @@ impl Recovery<'_> {
 
         survey.outline.accepted = control.accepted;
         survey.outline.current = control.current;
-        survey.drop_strays();
+        survey.drop_foreign_snapshots();
         let recovered = Recovered {
             accepted_epoch: control.accepted,
             current_epoch: control.current,
@@ -455,7 +455,7 @@ impl Recovery<'_> {
         if survey.cut {
             file.set_len(segment.end).map_err(&to_error)?;
         }
-        for (from, to) in [(0, SEGMENT_HEADER_LEN), (survey.unproved, segment.end)] {
+        for (from, to) in [(0, SEGMENT_HEADER_LEN), (survey.maybe_unsynced_from, segment.end)] {
             copy_in_place(&**file, from, to).map_err(&to_error)?;
         }
         file.sync_data().map_err(&to_error)?;

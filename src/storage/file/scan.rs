@@ -41,9 +41,9 @@ pub(super) enum Tail {
     /// Parts of the last write. It was not finished, and so not acknowledged.
     Torn,
     /// A record that was written completely and damaged later. It may have been acknowledged.
-    Rotten,
+    DamagedLastRecord,
     /// A damaged or missing record with later records after it. A torn write does not explain that.
-    Followed,
+    DamagedInMiddle,
 }
 
 impl SegmentReader {
@@ -109,10 +109,10 @@ impl SegmentReader {
         })?;
         Ok(match (anything, torn) {
             (false, _) => Tail::Clean,
-            _ if proved => Tail::Followed,
+            _ if proved => Tail::DamagedInMiddle,
             (true, true) => Tail::Torn,
-            (true, false) if later => Tail::Followed,
-            (true, false) => Tail::Rotten,
+            (true, false) if later => Tail::DamagedInMiddle,
+            (true, false) => Tail::DamagedLastRecord,
         })
     }
 

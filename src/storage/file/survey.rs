@@ -35,13 +35,13 @@ pub(super) struct Survey {
     pub(super) chain: u32,
     /// The offset in the last segment after which the data may not be durable. The header of the last record shows that
     /// everything before this offset was synced.
-    pub(super) unproved: u64,
+    pub(super) maybe_unsynced_from: u64,
     /// Whether there is data after the end that must be removed.
     pub(super) cut: bool,
     /// Damage that a power cut does not explain.
     pub(super) problem: Option<Problem>,
     /// Damage to the last record, which may have been acknowledged.
-    pub(super) doubt: Option<String>,
+    pub(super) last_record_damage: Option<String>,
 }
 
 /// What is wrong, and where.
@@ -57,14 +57,14 @@ pub(super) fn survey(
     options: &FileStorageOptions,
     control: &Control,
     numbers: &[u64],
-    sound_snapshots: &BTreeSet<Zxid>,
+    complete_snapshots: &BTreeSet<Zxid>,
 ) -> Result<Survey, StorageError> {
     let numbers: Vec<u64> =
         numbers.iter().copied().filter(|number| *number >= control.first_segment).collect();
     let mut surveyor = Surveyor {
         options,
         truncating: control.truncating,
-        sound_snapshots,
+        complete_snapshots,
         survey: Survey { committed: control.committed, ..Survey::default() },
         broken_head: None,
     };
@@ -189,7 +189,7 @@ impl Survey {
     }
 
     /// Removes the snapshots that do not belong to this history from the outline.
-    pub(super) fn drop_strays(&mut self) {
+    pub(super) fn drop_foreign_snapshots(&mut self) {
         let strays: Vec<Zxid> = self.outline.snapshots().filter(|at| !self.outline.contains(*at)).collect();
         for stray in strays {
             self.outline.drop_snapshot(stray);
@@ -211,7 +211,7 @@ impl Survey {
 struct Surveyor<'a> {
     options: &'a FileStorageOptions,
     truncating: Option<Zxid>,
-    sound_snapshots: &'a BTreeSet<Zxid>,
+    complete_snapshots: &'a BTreeSet<Zxid>,
     survey: Survey,
     /// The header of the invalid record at the end of the last segment, if the header itself is valid.
     broken_head: Option<Head>,
@@ -231,7 +231,7 @@ impl Surveyor<'_> {
         let mut reader = SegmentReader::new(file.clone(), PIECE_LEN);
         let seed = self.seed(header.number);
         let mut segment = Segment::new(header.number, header.start, header.chain, file);
-        self.survey.unproved = SEGMENT_HEADER_LEN;
+        self.survey.maybe_unsynced_from = SEGMENT_HEADER_LEN;
         self.broken_head = None;
         while self.truncating != Some(self.survey.tip()) {
             match reader.slot(seed, segment.end)? {
@@ -249,7 +249,7 @@ impl Surveyor<'_> {
                     }
                     self.survey.chain = chain;
                     self.survey.committed = self.survey.committed.max(head.committed);
-                    self.survey.unproved = u64::from(head.durable);
+                    self.survey.maybe_unsynced_from = u64::from(head.durable);
                     segment.add_record(head.zxid, segment.end, end);
                     self.add_entry(head.id(), payload);
                 }
@@ -260,7 +260,7 @@ impl Surveyor<'_> {
     }
 
     fn add_entry(&mut self, EntryId { zxid, leadership }: EntryId, payload: Bytes) {
-        if self.sound_snapshots.contains(&zxid) {
+        if self.complete_snapshots.contains(&zxid) {
             self.survey.entries.clear();
         } else {
             self.survey.entries.push_back(LogEntry { zxid, leadership, payload });
@@ -283,15 +283,15 @@ impl Surveyor<'_> {
         match reader.classify_tail(seed, last.end, self.broken_head)? {
             Tail::Clean => {}
             Tail::Torn => survey.cut = true,
-            Tail::Rotten => {
+            Tail::DamagedLastRecord => {
                 survey.cut = true;
-                survey.doubt = Some(format!(
+                survey.last_record_damage = Some(format!(
                     "{}, byte {}: the last record is damaged, and it may have been acknowledged",
                     segment_name(last.number),
                     last.end
                 ));
             }
-            Tail::Followed => {
+            Tail::DamagedInMiddle => {
                 let what = "a record is damaged or missing, and sound ones follow".to_owned();
                 survey.problem = Some(survey.problem_at_end(what));
             }
@@ -304,7 +304,7 @@ impl Surveyor<'_> {
             let what = "the log's segments are missing".to_owned();
             self.survey.problem = Some(Problem { file: "the directory".to_owned(), offset: 0, what });
         }
-        for zxid in self.sound_snapshots {
+        for zxid in self.complete_snapshots {
             self.survey.outline.add_snapshot(*zxid);
         }
         self.survey.outline.add_committed(self.survey.committed);

@@ -229,7 +229,8 @@ impl Leader {
     /// Returns whether this server's disk has hung for the init timeout on entries that a follower has acknowledged.
     ///
     /// If only a bare quorum follows, nothing is committed without this disk. But the followers may reach voters that
-    /// this server does not reach, and form a quorum with them. That is not certain, so the timeout is the longer one.
+    /// this server does not reach, and form a quorum with them. Stepping down may not help, so the leader waits for the
+    /// init timeout instead of the shorter sync timeout.
     fn blocks_commits(&self, core: &Core) -> bool {
         let is_ahead = |learner: &LearnerLink| !learner.observer && learner.acked > core.history.durable();
         core.is_disk_hung_for(core.timeouts().init)

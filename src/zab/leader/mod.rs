@@ -350,7 +350,7 @@ impl Leader {
     }
 
     /// Returns the oldest zxid that a learner still needs: either the snapshot at that zxid, or the log after it.
-    pub(super) fn oldest_need(&self) -> Option<Zxid> {
+    pub(super) fn oldest_needed_zxid(&self) -> Option<Zxid> {
         let needs = self.learners.values().filter_map(|learner| match &learner.phase {
             SyncPhase::Snapshot(transfer) => Some(transfer.zxid),
             SyncPhase::Streaming(sent) => Some(*sent),

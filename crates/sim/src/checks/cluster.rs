@@ -212,7 +212,10 @@ impl Cluster {
     /// # Errors
     ///
     /// Returns a text that lists these servers.
-    pub(crate) fn check_needed(&self, holds: impl Fn(ServerId) -> bool) -> Result<(), String> {
+    pub(crate) fn check_intersects_every_quorum(
+        &self,
+        holds: impl Fn(ServerId) -> bool,
+    ) -> Result<(), String> {
         match &self.quorum {
             Some(quorum) if self.is_joint && !quorum.is_reached(|server| !holds(server)) => Ok(()),
             _ => self.check_quorum(holds),

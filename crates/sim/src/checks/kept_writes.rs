@@ -36,8 +36,8 @@ impl World {
         }
     }
 
-    /// Returns the acknowledged writes that are durable on some disk, in a file for which `counts` is true.
-    pub(crate) fn writes_on_disks(&self, counts: impl Fn(ServerId, &str) -> bool) -> BTreeSet<u32> {
+    /// Returns the acknowledged writes that are durable on some disk, in a file for which `includes_file` is true.
+    pub(crate) fn writes_on_disks(&self, includes_file: impl Fn(ServerId, &str) -> bool) -> BTreeSet<u32> {
         let acknowledged = self.inner().ledger.0.lock().acknowledged.clone();
         let mut on_disks = BTreeSet::new();
         if acknowledged.is_empty() {
@@ -46,7 +46,7 @@ impl World {
         for server in self.servers() {
             let files = self.with_machine(server.id(), |machine| machine.disk.durable_files());
             for (name, bytes) in files.unwrap_or_default() {
-                if counts(server.id(), &name) {
+                if includes_file(server.id(), &name) {
                     on_disks.extend(if name.starts_with("snapshot") {
                         numbers(&without_checksums(&bytes))
                     } else {

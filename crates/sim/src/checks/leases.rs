@@ -22,12 +22,12 @@ pub(crate) struct Leases {
     /// If a leader does not run for longer than this duration, the gap is a stall.
     stall_guard: Duration,
     /// A stall is excused if the excused stalls before it add up to at most this duration.
-    patience: Duration,
-    state: Arc<Mutex<State>>,
+    max_excused: Duration,
+    state: Arc<Mutex<LeasesState>>,
 }
 
 #[derive(Default)]
-struct State {
+struct LeasesState {
     servers: BTreeMap<ServerId, Leadership>,
     timeouts: BTreeMap<SessionId, Duration>,
 }
@@ -56,9 +56,9 @@ struct AwakeClock {
 
 impl AwakeClock {
     /// Returns the time of this clock when the server's own clock shows `now`.
-    fn at(&mut self, now: Time, stall_guard: Duration, patience: Duration) -> Time {
+    fn at(&mut self, now: Time, stall_guard: Duration, max_excused: Duration) -> Time {
         let gap = self.latest.map_or(Duration::ZERO, |latest| now.since(latest));
-        if gap > stall_guard && self.stalled <= patience {
+        if gap > stall_guard && self.stalled <= max_excused {
             self.stalled += gap;
         }
         self.latest = self.latest.max(Some(now));
@@ -67,8 +67,8 @@ impl AwakeClock {
 }
 
 impl Leases {
-    pub(crate) fn new(stall_guard: Duration, patience: Duration) -> Self {
-        Self { stall_guard, patience, state: Arc::default() }
+    pub(crate) fn new(stall_guard: Duration, max_excused: Duration) -> Self {
+        Self { stall_guard, max_excused, state: Arc::default() }
     }
 
     /// Forgets a server whose process has ended.
@@ -79,7 +79,7 @@ impl Leases {
     pub(crate) fn input(&self, server: ServerId, now: Time, input: &Input) {
         let mut state = self.state.lock();
         let leadership = state.servers.entry(server).or_default();
-        let now = leadership.clock.at(now, self.stall_guard, self.patience);
+        let now = leadership.clock.at(now, self.stall_guard, self.max_excused);
         match input {
             Input::Request(request) => {
                 if let Some(session) = leadership.clients.get(&request.client) {
@@ -96,9 +96,9 @@ impl Leases {
 
     pub(crate) fn output(&self, at: Time, server: ServerId, now: Time, output: &Output, checker: &Checker) {
         let mut state = self.state.lock();
-        let State { servers, timeouts } = &mut *state;
+        let LeasesState { servers, timeouts } = &mut *state;
         let leadership = servers.entry(server).or_default();
-        let now = leadership.clock.at(now, self.stall_guard, self.patience);
+        let now = leadership.clock.at(now, self.stall_guard, self.max_excused);
         match output {
             Output::Connected(connected) => {
                 leadership.clients.insert(connected.client, connected.session);
@@ -128,7 +128,7 @@ impl Leases {
     pub(crate) fn turn(&self, server: ServerId, now: Time) {
         let mut state = self.state.lock();
         let leadership = state.servers.entry(server).or_default();
-        leadership.clock.at(now, self.stall_guard, self.patience);
+        leadership.clock.at(now, self.stall_guard, self.max_excused);
         let reported = leadership.unconfirmed.drain(..).map(|(_, session, now)| (session, now));
         leadership.reported.extend(reported);
     }

@@ -46,11 +46,11 @@ use crate::Failure;
 /// Checks the invariants of one world, and keeps the first violation as the world's failure. A clone is another handle.
 #[derive(Clone)]
 pub(crate) struct Checker {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<CheckerState>>,
     failed: Arc<AtomicBool>,
 }
 
-struct State {
+struct CheckerState {
     cluster: Cluster,
     invariants: Vec<Box<dyn Invariant>>,
     /// For each [`ServerEventKind`], the indices of the invariants that handle it.
@@ -75,7 +75,7 @@ impl Checker {
             handlers.map(|(place, _)| place).collect()
         });
         let handlers = handlers.collect();
-        let state = State {
+        let state = CheckerState {
             cluster,
             invariants,
             handlers,
@@ -103,7 +103,8 @@ impl Checker {
     /// Handles an event at a server: checks the invariants and updates the [`Cluster`].
     pub(crate) fn handle_event(&self, at: Time, server: ServerId, event: &ServerEvent<'_>) {
         let mut state = self.state.lock();
-        let State { cluster, invariants, handlers, failure, is_disabled, checks, waiting } = &mut *state;
+        let CheckerState { cluster, invariants, handlers, failure, is_disabled, checks, waiting } =
+            &mut *state;
         if *is_disabled {
             return cluster.update(server, event);
         }
@@ -131,7 +132,7 @@ impl Checker {
     /// Checks all invariants completely, at the end of a run. During the run, some of them check only what changed.
     pub(crate) fn finish(&self, at: Time) {
         let mut state = self.state.lock();
-        let State { cluster, invariants, failure, is_disabled, .. } = &mut *state;
+        let CheckerState { cluster, invariants, failure, is_disabled, .. } = &mut *state;
         if failure.is_some() || *is_disabled {
             return;
         }

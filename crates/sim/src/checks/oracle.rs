@@ -24,10 +24,10 @@ use crate::checks::{Checker, Cluster, ServerEvent};
 pub(crate) struct Oracle {
     /// The maximum number of requests of one client that may wait.
     max_requests: usize,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<OracleState>>,
 }
 
-struct State {
+struct OracleState {
     reference: ReferenceHistory,
     servers: BTreeMap<ServerId, Replica>,
     owners: Ownership,
@@ -72,7 +72,7 @@ impl ConnectedClient {
 
 impl Oracle {
     pub(crate) fn new(limits: &Limits, coverage: Coverage) -> Self {
-        let state = State {
+        let state = OracleState {
             reference: ReferenceHistory::new(coverage),
             servers: BTreeMap::new(),
             owners: Ownership::default(),
@@ -101,7 +101,7 @@ impl Oracle {
 
     pub(crate) fn input(&self, server: ServerId, input: &Input) {
         let mut state = self.state.lock();
-        let State { servers, owners, reference, .. } = &mut *state;
+        let OracleState { servers, owners, reference, .. } = &mut *state;
         let replica = servers.entry(server).or_default();
         match input {
             Input::Connect(client, request) => {
@@ -215,7 +215,7 @@ impl Oracle {
         ) -> CheckResult,
     ) {
         let mut state = self.state.lock();
-        let State { reference, servers, owners, counters } = &mut *state;
+        let OracleState { reference, servers, owners, counters } = &mut *state;
         let replica = servers.entry(server).or_default();
         let checked = checker.with_cluster(|cluster| {
             reference.replay(&cluster.ghost)?;

@@ -179,7 +179,7 @@ impl ReferenceHistory {
         if let Some(point) = coverage_point(*session, txn, &changes) {
             self.coverage.sometimes(point);
         }
-        let counts = (self.tree.population() as u64, self.live_sessions);
+        let counts = (self.tree.node_count() as u64, self.live_sessions);
         let repeated = matches!(txn, Txn::Repeated);
         self.entries.push(Entry {
             zxid,

@@ -21,11 +21,11 @@ const MAX_STEPS: usize = 200_000;
 /// without using zxids. A clone is another handle.
 #[derive(Clone, Default)]
 pub(crate) struct Registers {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<RegistersState>>,
 }
 
 #[derive(Default)]
-struct State {
+struct RegistersState {
     clock: u64,
     calls: BTreeMap<u64, Vec<Call<Operation, Answer>>>,
 }

@@ -18,11 +18,11 @@ use crate::checks::{Checker, Ghost};
 #[derive(Clone)]
 pub(crate) struct SessionCheck {
     checker: Checker,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<SessionCheckState>>,
 }
 
 #[derive(Default)]
-struct State {
+struct SessionCheckState {
     connections: u64,
     /// The session that each connection asks to resume, until it is answered.
     resuming: BTreeMap<u64, SessionId>,
@@ -73,7 +73,7 @@ struct SessionState {
 
 impl SessionCheck {
     pub(crate) fn new(checker: Checker) -> Self {
-        Self { checker, state: Arc::new(Mutex::new(State::default())) }
+        Self { checker, state: Arc::new(Mutex::new(SessionCheckState::default())) }
     }
 
     /// Registers a new connection of a client, which has left its previous one. Returns the number of the connection.
@@ -101,7 +101,7 @@ impl SessionCheck {
             Request::Read { level: ReadLevel::Local, .. } | Request::Heartbeat => Order::Immediate,
             _ => Order::Sequential,
         };
-        let State { attached, sessions, .. } = &mut *self.state.lock();
+        let SessionCheckState { attached, sessions, .. } = &mut *self.state.lock();
         let Some(attached) = attached.get_mut(&connection) else { return };
         let known = sessions.get_mut(&attached.session);
         let is_new_write = known.is_some_and(|known| known.record_sent(request));
@@ -150,7 +150,7 @@ impl SessionState {
     }
 }
 
-impl State {
+impl SessionCheckState {
     /// Returns the session that is reported as expired.
     fn reported_as_expired(&self, connection: u64, delivery: &Delivery) -> Option<SessionId> {
         let attached = self.attached.get(&connection).map(|attached| attached.session);

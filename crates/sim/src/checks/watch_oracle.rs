@@ -93,8 +93,8 @@ impl WatchOracle {
                 };
                 let received = sorted(received.clone());
                 let missed = sorted(missed_by(identities).into());
-                let all = |fewer| received != sorted(missed_by(fewer).into());
-                if received != missed && fewer(identities, added).all(all) {
+                let all = |identity_prefixes| received != sorted(missed_by(identity_prefixes).into());
+                if received != missed && identity_prefixes(identities, added).all(all) {
                     let what =
                         format!("{client:?} missed {missed:?} since {since}, but received {received:?}");
                     return Err(("WatchNotLost", what));
@@ -163,7 +163,10 @@ impl WatchOracle {
                     missed.collect::<BTreeSet<_>>()
                 };
                 let missed = missed_by(identities);
-                if received != missed && fewer(identities, added).all(|fewer| received != missed_by(fewer)) {
+                if received != missed
+                    && identity_prefixes(identities, added)
+                        .all(|identity_prefixes| received != missed_by(identity_prefixes))
+                {
                     let what = format!(
                         "after a reconnect, {client:?} had missed {missed:?}, but received {received:?}"
                     );
@@ -290,7 +293,7 @@ impl ClientWatches {
 }
 
 /// Returns the prefixes of `identities` that omit between 1 and `added` identities, shortest first.
-fn fewer(identities: &[Identity], added: usize) -> impl Iterator<Item = &[Identity]> {
+fn identity_prefixes(identities: &[Identity], added: usize) -> impl Iterator<Item = &[Identity]> {
     let all = identities.len();
     (all.saturating_sub(added)..all).filter_map(|known| identities.get(..known))
 }

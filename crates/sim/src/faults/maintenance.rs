@@ -90,10 +90,10 @@ fn restore_directories(rng: &mut SeededRng, topology: &Topology, plan: &mut Plan
         rotate(rng, &mut servers);
         let count = 1 + usize::try_from(rng.below(servers.len() as u64)).unwrap_or(0);
         for server in servers.iter().take(count) {
-            // The first fault must be a restored copy, because `exceeds_quorums` recognises such a plan by that fault.
+            // The first fault must be a restored copy, because `exceeds_fault_tolerance` recognises such a plan by that fault.
             match rng.below(5) {
-                0 if plan.exceeds_quorums() => unmount_temporarily(rng, plan, *server, at),
-                1 if plan.exceeds_quorums() => {
+                0 if plan.exceeds_fault_tolerance() => unmount_temporarily(rng, plan, *server, at),
+                1 if plan.exceeds_fault_tolerance() => {
                     push_with_restart(rng, plan, Fault::WipeDisk(*server), *server, at)
                 }
                 _ => push_with_restart(rng, plan, Fault::RestoreDirectory(*server), *server, at),
@@ -149,7 +149,7 @@ mod tests {
             let plan = Swarm::default().case(seed).plan;
             let is_copied = plan.faults.iter().any(|(_, fault)| matches!(fault, Fault::CopyDirectory(_)));
             assert!(
-                !is_copied || plan.exceeds_quorums(),
+                !is_copied || plan.exceeds_fault_tolerance(),
                 "seed {seed} is checked as if a quorum had kept its disks"
             );
             let faults = plan.faults;

@@ -160,7 +160,7 @@ impl Plan {
 
     /// Returns whether more data may be lost than a quorum tolerates. Then the invariants do not hold, and only the data on the disks is
     /// checked.
-    pub(crate) fn exceeds_quorums(&self) -> bool {
+    pub(crate) fn exceeds_fault_tolerance(&self) -> bool {
         self.faults.iter().any(|(_, fault)| matches!(fault, Fault::RestoreDirectory(_)))
     }
 }

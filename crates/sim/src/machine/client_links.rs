@@ -28,13 +28,13 @@ pub(crate) struct ClientLinks {
     pub(super) executor: Executor,
     trace: Trace,
     check: SessionCheck,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<ClientLinksState>>,
     /// Set if the clients connect as if they were in another process than the servers.
     #[cfg(feature = "tokio")]
     pub(super) timers: Option<Arc<TokioTimers>>,
 }
 
-struct State {
+struct ClientLinksState {
     rng: SeededRng,
     latency: Latency,
     blocked: bool,
@@ -45,7 +45,7 @@ struct State {
     sessions: BTreeSet<SessionId>,
 }
 
-impl State {
+impl ClientLinksState {
     fn new(latency: Latency, rng: SeededRng) -> Self {
         Self {
             rng,
@@ -68,7 +68,7 @@ impl ClientLinks {
         latency: Latency,
         rng: SeededRng,
     ) -> Self {
-        let state = Arc::new(Mutex::new(State::new(latency, rng)));
+        let state = Arc::new(Mutex::new(ClientLinksState::new(latency, rng)));
         Self {
             client,
             executor,
@@ -89,7 +89,8 @@ impl ClientLinks {
     /// Returns links of the same client that take no time and are never broken or blocked.
     #[cfg(feature = "tokio")]
     pub(super) fn perfect(&self) -> Self {
-        let state = State::new(Latency::fixed(std::time::Duration::ZERO), SeededRng::seed_from_u64(0));
+        let state =
+            ClientLinksState::new(Latency::fixed(std::time::Duration::ZERO), SeededRng::seed_from_u64(0));
         Self { state: Arc::new(Mutex::new(state)), ..self.clone() }
     }
 
@@ -224,7 +225,7 @@ impl ClientLinks {
     pub(super) fn delay<T>(&self, item: T) -> impl Future<Output = T> {
         let duration = {
             let mut state = self.state.lock();
-            let State { rng, latency, .. } = &mut *state;
+            let ClientLinksState { rng, latency, .. } = &mut *state;
             latency.draw(rng)
         };
         let sleep = self.executor.sleep(duration);

@@ -24,14 +24,14 @@ const TRUE_RATE: u64 = 1_000_000;
 #[derive(Clone)]
 pub struct SimClock {
     executor: Executor,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<SimClockState>>,
 }
 
 impl SimClock {
     /// Creates accurate clocks.
     #[must_use]
     pub fn new(executor: Executor) -> Self {
-        let state = State {
+        let state = SimClockState {
             base: executor.now(),
             local: executor.now(),
             rate: TRUE_RATE,
@@ -72,7 +72,7 @@ impl SimClock {
         self.change(|state| state.rate = millionths.max(1_000));
     }
 
-    fn change(&self, change: impl FnOnce(&mut State)) {
+    fn change(&self, change: impl FnOnce(&mut SimClockState)) {
         let global = self.executor.now();
         let mut state = self.state.lock();
         state.local = state.at(global).time;
@@ -103,7 +103,7 @@ impl fmt::Debug for SimClock {
     }
 }
 
-struct State {
+struct SimClockState {
     /// Virtual time of the last change.
     base: Time,
     /// The monotonic clock at `base`.
@@ -117,7 +117,7 @@ struct State {
     sleepers: BTreeMap<u64, Waker>,
 }
 
-impl State {
+impl SimClockState {
     fn at(&self, global: Time) -> Now {
         let passed = global.as_micros().saturating_sub(self.base.as_micros());
         let local = match self.rate {

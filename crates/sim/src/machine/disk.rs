@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use serde::{Deserialize, Serialize};
 
-use self::state::{Change, FileData, NameChange, State, full, sectors, stopped};
+use self::state::{Change, FileData, NameChange, SimDiskState, full, sectors, stopped};
 use quorate::storage::fs::{DirLock, File, FileSystem};
 use quorate::types::SeededRng;
 
@@ -27,7 +27,7 @@ pub const SECTOR: usize = 512;
 /// same disk.
 #[derive(Clone, Debug, Default)]
 pub struct SimDisk {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<SimDiskState>>,
 }
 
 /// Which unsynced changes a power loss undoes.
@@ -295,9 +295,9 @@ impl SimDisk {
         &self,
         incarnation: Option<u64>,
         kind: OperationKind,
-        tear: impl FnOnce(&mut State),
-        fail: impl FnOnce(&mut State),
-        work: impl FnOnce(&mut State) -> io::Result<T>,
+        tear: impl FnOnce(&mut SimDiskState),
+        fail: impl FnOnce(&mut SimDiskState),
+        work: impl FnOnce(&mut SimDiskState) -> io::Result<T>,
     ) -> io::Result<T> {
         let mut state = self.state.lock();
         state.check(incarnation)?;

@@ -55,13 +55,13 @@ impl fmt::Display for Actor {
 /// [failure](Failure::ForeignWake), because what other threads do cannot be replayed.
 #[derive(Clone)]
 pub struct Executor {
-    shared: Arc<Shared>,
+    shared: Arc<ExecutorShared>,
 }
 
-struct Shared {
+struct ExecutorShared {
     /// The virtual time, in microseconds. Outside of the lock because every event reads it.
     now: AtomicU64,
-    state: Mutex<State>,
+    state: Mutex<ExecutorState>,
     woken: Arc<Woken>,
 }
 
@@ -70,7 +70,7 @@ impl Executor {
     /// the order in which they were woken.
     #[must_use]
     pub fn new(rng: SeededRng, shuffle: bool) -> Self {
-        let state = State {
+        let state = ExecutorState {
             rng,
             shuffle,
             tasks: BTreeMap::new(),
@@ -84,7 +84,7 @@ impl Executor {
             thread: None,
         };
         let (now, woken) = (AtomicU64::new(Time::ZERO.as_micros()), Arc::default());
-        Self { shared: Arc::new(Shared { now, state: Mutex::new(state), woken }) }
+        Self { shared: Arc::new(ExecutorShared { now, state: Mutex::new(state), woken }) }
     }
 
     /// Sets the limits beyond which [`step`](Self::step) fails.
@@ -250,7 +250,7 @@ impl Executor {
         self.move_to(&mut self.lock(), until);
     }
 
-    fn move_to(&self, state: &mut State, time: Time) {
+    fn move_to(&self, state: &mut ExecutorState, time: Time) {
         let now = self.now();
         if time > now {
             state.time_passed(time.since(now));
@@ -281,7 +281,7 @@ impl Executor {
         Ok(Step::Polled(actor))
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, ExecutorState> {
         self.shared.state.lock()
     }
 }
@@ -441,7 +441,7 @@ impl Group {
     }
 }
 
-struct State {
+struct ExecutorState {
     rng: SeededRng,
     shuffle: bool,
     tasks: BTreeMap<TaskId, Task>,
@@ -457,7 +457,7 @@ struct State {
     thread: Option<ThreadId>,
 }
 
-impl State {
+impl ExecutorState {
     fn number(&mut self) -> u64 {
         let number = self.next_number;
         self.next_number += 1;

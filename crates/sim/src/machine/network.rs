@@ -23,14 +23,14 @@ const INBOX_FRAMES: usize = 100_000;
 pub struct Network {
     executor: Executor,
     trace: Trace,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<NetworkState>>,
 }
 
 impl Network {
     /// Creates a network without faults.
     #[must_use]
     pub fn new(executor: Executor, trace: Trace, rng: SeededRng) -> Self {
-        let state = State {
+        let state = NetworkState {
             rng,
             incarnations: 0,
             inboxes: BTreeMap::new(),
@@ -207,9 +207,9 @@ impl Network {
     }
 
     /// Schedules the arrival of a frame.
-    fn schedule(&self, state: &mut State, frame: Frame) {
+    fn schedule(&self, state: &mut NetworkState, frame: Frame) {
         let now = self.executor.now();
-        let State { rng, links, defaults, counters, .. } = state;
+        let NetworkState { rng, links, defaults, counters, .. } = state;
         let link = links.entry((frame.from, frame.to)).or_insert_with(|| Link::new(*defaults));
         let faults = link.faults;
         let last = link.last_arrival.entry(frame.lane).or_default();
@@ -402,7 +402,7 @@ impl Link {
     }
 }
 
-struct State {
+struct NetworkState {
     rng: SeededRng,
     incarnations: u64,
     inboxes: BTreeMap<ServerId, Inbox>,
@@ -421,7 +421,7 @@ struct PlannedFault {
     crash: Box<dyn FnOnce(ServerId) + Send>,
 }
 
-impl State {
+impl NetworkState {
     fn link(&mut self, from: ServerId, to: ServerId) -> &mut Link {
         self.links.entry((from, to)).or_insert_with(|| Link::new(self.defaults))
     }

@@ -109,7 +109,7 @@ enum Event {
 
 /// History variables: facts that no server observes, used to check properties.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-struct Ghost {
+struct ElectionGhost {
     /// Votes that were sent: voter, round and candidate.
     votes_sent: BTreeSet<(u64, u64, u64)>,
     /// Decisions to lead: leader and round.
@@ -119,7 +119,7 @@ struct Ghost {
 struct ElectionModel<'a> {
     bounds: &'a ElectionBounds,
     voters: Voters,
-    ghosts: Interner<Ghost>,
+    ghosts: Interner<ElectionGhost>,
     queues: Interner<Vec<u32>>,
     /// The sender and the receiver of each link.
     links: Vec<(u64, u64)>,
@@ -245,7 +245,7 @@ impl<'a> ElectionModel<'a> {
 
     fn check_decision(
         &self,
-        ghost: &mut Ghost,
+        ghost: &mut ElectionGhost,
         server: u64,
         leader: u64,
         round: u64,
@@ -312,7 +312,7 @@ impl Model for ElectionModel<'_> {
         let down = self.voters.down();
         let mut state = vec![down; self.servers()];
         let bounds = self.bounds;
-        state.push(self.ghosts.intern(Ghost::default()));
+        state.push(self.ghosts.intern(ElectionGhost::default()));
         state.extend([bounds.deadlines, bounds.losses, bounds.repeats]);
         state.extend([
             bounds.crashes,

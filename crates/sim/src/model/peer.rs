@@ -70,7 +70,7 @@ impl PeerBounds {
     /// - *WritesAreValid*: no server requests a write that does not fit the content of its disk;
     /// - *NobodyIsAccused*, *NoServerHalts*: no server reports that another misbehaves, as all are correct, and none stops permanently;
     /// - *DeadlinesAreInFuture*: after each step the next deadline has not passed yet;
-    /// - *PeersComeToLife*: after the last fault and deviation, all servers reach one leader and one state, the client's write is executed, and the
+    /// - *PeersRecover*: after the last fault and deviation, all servers reach one leader and one state, the client's write is executed, and the
     ///   change of the voters is complete or undone.
     pub fn check(&self) -> ModelReport {
         search(&mut PeerModel::new(self), self.limit)
@@ -115,7 +115,7 @@ enum Client {
 
 /// History variables: facts that no server observes, used to check properties.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-struct Ghost {
+struct PeerGhost {
     /// The digest of the state at each zxid.
     states: BTreeMap<Zxid, u64>,
     leaders: BTreeMap<Epoch, usize>,
@@ -127,7 +127,7 @@ struct PeerModel<'a> {
     bounds: &'a PeerBounds,
     processes: Processes,
     clients: Interner<Client>,
-    ghosts: Interner<Ghost>,
+    ghosts: Interner<PeerGhost>,
     queues: Interner<Vec<Packet>>,
     /// The sender, the receiver and the lane of each queue. The urgent lane of a link comes directly before the other.
     links: Vec<(usize, usize, Lane)>,
@@ -430,7 +430,7 @@ impl Model for PeerModel<'_> {
         let bounds = self.bounds;
         let mut state: Vec<u32> =
             (1..=bounds.servers).map(|server| self.processes.never_started(server)).collect();
-        state.extend([self.clients.intern(Client::Free(0)), self.ghosts.intern(Ghost::default())]);
+        state.extend([self.clients.intern(Client::Free(0)), self.ghosts.intern(PeerGhost::default())]);
         state.extend([0, bounds.delays.unwrap_or_default(), bounds.deadlines, bounds.crashes, 0]);
         let empty = self.queues.intern(Vec::new());
         state.resize(state.len() + self.links.len(), empty);
@@ -537,7 +537,7 @@ impl Model for PeerModel<'_> {
         fingerprint_of_numbers(state)
     }
 
-    const RECOVERY_PROPERTY: &'static str = "PeersComeToLife";
+    const RECOVERY_PROPERTY: &'static str = "PeersRecover";
 
     fn describe(&mut self, state: &[u32], event: Event) -> String {
         match event {

@@ -16,7 +16,7 @@ use crate::Actor;
 /// another handle to the same trace.
 #[derive(Clone, Default)]
 pub struct Trace {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<TraceState>>,
 }
 
 /// Which events a trace keeps. All events are hashed in any case.
@@ -159,7 +159,7 @@ impl fmt::Display for TraceEvent {
 }
 
 #[derive(Default)]
-struct State {
+struct TraceState {
     hash: u64,
     count: u64,
     keep: KeptEvents,

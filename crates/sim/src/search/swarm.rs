@@ -228,7 +228,7 @@ impl Case {
     fn run_and_check(&self, world: &World) -> Result<RegisterCounters, Failure> {
         world.schedule(&self.plan);
         let working = self.workload.start(world, self.clients, self.work_until);
-        if self.plan.exceeds_quorums() {
+        if self.plan.exceeds_fault_tolerance() {
             world.inner().checker().disable();
             world.run(self.check_disks_keep_writes(world))??;
             return Ok(RegisterCounters::default());

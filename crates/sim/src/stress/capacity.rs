@@ -144,9 +144,9 @@ impl Trial<'_> {
         demand(second.as_ref() == Err(&first), || format!("a write that got {first:?} then gets {second:?}"))
     }
 
-    /// Runs a few clients of the leader, each with `lanes` multis in flight. Each multi is just below the cost at which
+    /// Runs a few clients of the leader, each with `concurrency` multis in flight. Each multi is just below the cost at which
     /// the leader treats a write as expensive.
-    async fn flood_leader(&mut self, depth: usize, operations: usize, lanes: usize) -> Outcome {
+    async fn flood_leader(&mut self, depth: usize, operations: usize, concurrency: usize) -> Outcome {
         let clients: Vec<_> = (0..self.between(3, 4)).map(|_| self.client_of(self.leader.id())).collect();
         let path =
             &self.client_of(self.leader.id()).create("/d".repeat(depth), "").with_parents().await?.path;
@@ -159,8 +159,8 @@ impl Trial<'_> {
             }
             Ok(())
         };
-        let lanes = clients.iter().flat_map(|client| (0..lanes).map(|_| lane(client)));
-        self.run_with_bystanders(SMALL_WRITE_TIME, async { try_join_all(lanes).await.map(drop) }).await
+        let concurrency = clients.iter().flat_map(|client| (0..concurrency).map(|_| lane(client)));
+        self.run_with_bystanders(SMALL_WRITE_TIME, async { try_join_all(concurrency).await.map(drop) }).await
     }
 }
 

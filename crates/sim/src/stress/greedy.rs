@@ -68,9 +68,9 @@ impl Trial<'_> {
     async fn list_without_reading(&self, connection: &mut Connection) -> Outcome {
         let list = read_request(Read::Children { path: "/long".into() });
         let (first, mut sent) = (1_000, 0);
-        let patience = Duration::from_secs(3);
+        let timeout = Duration::from_secs(3);
         while let Some(result) =
-            self.world.timeout(patience, connection.send(first + sent, list.clone())).await
+            self.world.timeout(timeout, connection.send(first + sent, list.clone())).await
         {
             result?;
             sent += 1;

@@ -38,15 +38,16 @@ impl Trial<'_> {
     pub(super) async fn overload(&mut self, bytes_per_milli: u64) -> Outcome {
         // Few large values, or many small ones.
         let len = 100 << self.between(0, 10);
-        let lanes = (1_000_000 / len).clamp(10, 100);
+        let concurrency = (1_000_000 / len).clamp(10, 100);
         // A leader receives the requests of a learner in batches, which must fit into `Limits::outstanding`.
         let mut servers = vec![self.learner.id(); self.between(1, 3)];
         servers.extend(vec![self.leader.id(); self.between(0, 7)]);
         let clients: Vec<_> = servers.into_iter().map(|server| self.client_of(server)).collect();
         // A small write waits at most for the transfer of all others, to the leader and from it.
-        let limit = Duration::from_millis(2 * (clients.len() * lanes * (len + 100)) as u64 / bytes_per_milli);
+        let limit =
+            Duration::from_millis(2 * (clients.len() * concurrency * (len + 100)) as u64 / bytes_per_milli);
         self.run_with_bystanders(limit + SMALL_WRITE_TIME, async {
-            try_join_all(clients.iter().map(|client| overwrite(client, len, lanes, 1))).await.map(drop)
+            try_join_all(clients.iter().map(|client| overwrite(client, len, concurrency, 1))).await.map(drop)
         })
         .await?;
         let queued = self.world.network().counters().most_queued;
@@ -198,8 +199,8 @@ impl Trial<'_> {
     }
 }
 
-/// Overwrites a new node with `len` bytes, in `lanes` concurrent sequences of `times` writes each.
-async fn overwrite(client: &Client, len: usize, lanes: usize, times: usize) -> Outcome {
+/// Overwrites a new node with `len` bytes, in `concurrency` concurrent sequences of `times` writes each.
+async fn overwrite(client: &Client, len: usize, concurrency: usize, times: usize) -> Outcome {
     let path = client.create("/value-", "").sequential().await?.path;
     let lane = |_| async {
         for _ in 0..times {
@@ -207,5 +208,5 @@ async fn overwrite(client: &Client, len: usize, lanes: usize, times: usize) -> O
         }
         Ok(())
     };
-    try_join_all((0..lanes).map(lane)).await.map(drop)
+    try_join_all((0..concurrency).map(lane)).await.map(drop)
 }

@@ -128,7 +128,7 @@ impl Process {
             checker.with_cluster(|cluster| {
                 let news = cluster.ghost.after_first(known);
                 known += news.len();
-                ends.extend(news.iter().filter_map(|(zxid, payload)| Some((ended_by(payload)?, *zxid))));
+                ends.extend(news.iter().filter_map(|(zxid, payload)| Some((closed_by(payload)?, *zxid))));
             });
             if links.sessions().iter().all(|session| ends.contains_key(session)) {
                 return Poll::Ready(());
@@ -155,7 +155,7 @@ impl fmt::Debug for Process {
 }
 
 /// Returns the session that a transaction closes, if it closes one.
-fn ended_by(payload: &[u8]) -> Option<SessionId> {
+fn closed_by(payload: &[u8]) -> Option<SessionId> {
     let LoggedTransaction::V1(transaction) = codec::decode::<LoggedTransaction>(payload).ok()?;
     matches!(transaction.txn, Txn::CloseSession { .. }).then_some(transaction.session)
 }

@@ -112,10 +112,10 @@ impl Default for WorldConfig {
 /// ```
 #[derive(Clone)]
 pub struct World {
-    inner: Arc<Inner>,
+    inner: Arc<WorldParts>,
 }
 
-pub(crate) struct Inner {
+pub(crate) struct WorldParts {
     seed: u64,
     pub(crate) config: WorldConfig,
     pub(crate) ensemble: Ensemble,
@@ -130,11 +130,11 @@ pub(crate) struct Inner {
     pub(crate) coverage: Coverage,
     pub(crate) active_clients: ActiveClients,
     pub(crate) ledger: Ledger,
-    state: Mutex<State>,
+    state: Mutex<WorldState>,
     running: AtomicBool,
 }
 
-pub(crate) struct State {
+pub(crate) struct WorldState {
     pub(crate) rng: SeededRng,
     pub(crate) machines: BTreeMap<ServerId, Machine>,
     pub(crate) processes: BTreeMap<u64, ClientLinks>,
@@ -168,9 +168,9 @@ impl World {
             })
             .collect();
         let coverage = Coverage::new();
-        let state = State { rng, machines, processes: BTreeMap::new(), faults: BTreeMap::new() };
+        let state = WorldState { rng, machines, processes: BTreeMap::new(), faults: BTreeMap::new() };
         let world = Self {
-            inner: Arc::new(Inner {
+            inner: Arc::new(WorldParts {
                 seed,
                 oracle: Oracle::new(&config.limits, coverage.clone()),
                 coverage,
@@ -460,7 +460,7 @@ impl World {
         }
     }
 
-    pub(crate) fn inner(&self) -> &Inner {
+    pub(crate) fn inner(&self) -> &WorldParts {
         &self.inner
     }
 
@@ -468,7 +468,7 @@ impl World {
         WeakWorld { inner: Arc::downgrade(&self.inner) }
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, WorldState> {
         self.inner.state.lock()
     }
 
@@ -524,7 +524,7 @@ impl fmt::Debug for World {
     }
 }
 
-impl Inner {
+impl WorldParts {
     pub(crate) fn executor(&self) -> &Executor {
         &self.executor
     }
@@ -537,7 +537,7 @@ impl Inner {
 /// A weak handle, for objects that the world itself owns.
 #[derive(Clone)]
 pub(crate) struct WeakWorld {
-    inner: Weak<Inner>,
+    inner: Weak<WorldParts>,
 }
 
 impl WeakWorld {

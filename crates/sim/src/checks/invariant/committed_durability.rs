@@ -62,7 +62,7 @@ fn check_all(cluster: &Cluster) -> Result<(), String> {
             while log.next_if(|(held, _)| held < zxid).is_some() {}
             (zxid <= in_snapshot || log.peek() == Some(&(*zxid, payload))).then_some(*server)
         }));
-        let held = cluster.check_needed(|server| holders.contains(&server));
+        let held = cluster.check_intersects_every_quorum(|server| holders.contains(&server));
         held.map_err(|held| format!("{zxid} was committed, but is now {held}"))?;
     }
     Ok(())

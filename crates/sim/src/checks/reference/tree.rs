@@ -18,7 +18,7 @@ pub(super) struct ReferenceTree {
     /// zxids of their creation and deletion.
     owned: BTreeMap<SessionId, BTreeMap<String, Zxid>>,
     past_owned: BTreeMap<SessionId, Vec<(String, Zxid, Zxid)>>,
-    population: usize,
+    node_count: usize,
     /// The number of nodes from each zxid on.
     populations: Vec<(Zxid, usize)>,
 }
@@ -100,8 +100,8 @@ impl ReferenceTree {
     }
 
     /// Returns the current number of nodes.
-    pub(super) fn population(&self) -> usize {
-        self.population
+    pub(super) fn node_count(&self) -> usize {
+        self.node_count
     }
 
     /// Returns the latest version of the node at `path`.
@@ -350,10 +350,10 @@ impl ReferenceTree {
     fn put(&mut self, path: &str, since: Zxid, node: Option<ReferenceNode>) {
         let node = node.map(Arc::new);
         let before = self.latest(path).is_some();
-        self.population = self.population + usize::from(node.is_some()) - usize::from(before);
+        self.node_count = self.node_count + usize::from(node.is_some()) - usize::from(before);
         match self.populations.last_mut() {
-            Some((at, population)) if *at == since => *population = self.population,
-            _ if node.is_some() != before => self.populations.push((since, self.population)),
+            Some((at, node_count)) if *at == since => *node_count = self.node_count,
+            _ if node.is_some() != before => self.populations.push((since, self.node_count)),
             _ => {}
         }
         if let Some(versions) = self.nodes.get_mut(path) {

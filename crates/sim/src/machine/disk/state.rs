@@ -7,7 +7,7 @@ use super::{DiskFault, DiskLoss, FaultCounters, OperationKind, SECTOR};
 use quorate::types::SeededRng;
 
 #[derive(Debug, Default)]
-pub(super) struct State {
+pub(super) struct SimDiskState {
     pub(super) files: BTreeMap<u64, FileData>,
     pub(super) names: BTreeMap<String, u64>,
     pub(super) durable_names: BTreeMap<String, u64>,
@@ -55,7 +55,7 @@ pub(super) enum NameChange {
     Remove { name: String },
 }
 
-impl State {
+impl SimDiskState {
     pub(super) fn check(&self, incarnation: Option<u64>) -> io::Result<()> {
         if self.stopped || incarnation.is_some_and(|incarnation| incarnation != self.incarnation) {
             Err(stopped())
@@ -108,7 +108,7 @@ impl State {
 
     /// Frees the files that are neither open nor reachable by a name, now or after a power loss.
     pub(super) fn drop_unnamed(&mut self) {
-        let State { files, names, durable_names, pending_names, .. } = self;
+        let SimDiskState { files, names, durable_names, pending_names, .. } = self;
         files.retain(|file, data| {
             Arc::strong_count(&data.open) > 1
                 || names.values().chain(durable_names.values()).any(|named| named == file)

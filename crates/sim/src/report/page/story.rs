@@ -13,7 +13,7 @@ use crate::{Actor, Fault, TraceEvent};
 #[derive(Default)]
 pub(super) struct Story {
     pub(super) messages: Vec<Message>,
-    pub(super) states: Vec<State>,
+    pub(super) states: Vec<ServerPeriod>,
     pub(super) marks: Vec<Mark>,
     pub(super) disk_writes: Vec<DiskWrite>,
     pub(super) faults: Faults,
@@ -47,7 +47,7 @@ pub(super) enum Fate {
 
 /// The state of a server from `at` on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct State {
+pub(super) struct ServerPeriod {
     pub(super) server: ServerId,
     pub(super) at: Time,
     pub(super) role: Role,
@@ -96,7 +96,7 @@ struct Pending {
     in_flight: BTreeMap<(ServerId, ServerId, u64), Vec<usize>>,
     /// The last message with each hash. If it arrives once more, the network has duplicated it.
     last: BTreeMap<(ServerId, ServerId, u64), usize>,
-    states: BTreeMap<ServerId, State>,
+    states: BTreeMap<ServerId, ServerPeriod>,
     disk_writes: BTreeMap<ServerId, usize>,
     /// The server that each client is connected to.
     attached: BTreeMap<u64, ServerId>,
@@ -237,8 +237,8 @@ impl Story {
         });
     }
 
-    fn change(&mut self, server: ServerId, at: Time, change: impl FnOnce(&mut State)) {
-        let unknown = State {
+    fn change(&mut self, server: ServerId, at: Time, change: impl FnOnce(&mut ServerPeriod)) {
+        let unknown = ServerPeriod {
             server,
             at,
             role: Role::Down,
@@ -250,9 +250,9 @@ impl Story {
             applied: Zxid::ZERO,
         };
         let before = self.pending.states.get(&server).copied();
-        let mut state = State { at, ..before.unwrap_or(unknown) };
+        let mut state = ServerPeriod { at, ..before.unwrap_or(unknown) };
         change(&mut state);
-        if before.is_none_or(|before| State { at, ..before } != state) {
+        if before.is_none_or(|before| ServerPeriod { at, ..before } != state) {
             self.pending.states.insert(server, state);
             self.states.push(state);
         }
