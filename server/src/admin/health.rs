@@ -28,7 +28,7 @@ async fn live(State(admin): State<Arc<Admin>>) -> (StatusCode, &'static str) {
 async fn ready(State(admin): State<Arc<Admin>>) -> (StatusCode, &'static str) {
     match timeout(STATUS_TIMEOUT, admin.node.status()).await {
         Ok(Ok(status)) if status.serving => (StatusCode::OK, "ready\n"),
-        Ok(Ok(_)) => (StatusCode::SERVICE_UNAVAILABLE, "there is no quorum in reach, or the disk hangs\n"),
+        Ok(Ok(_)) => (StatusCode::SERVICE_UNAVAILABLE, "no quorum is reachable, or the disk hangs\n"),
         _ => (StatusCode::SERVICE_UNAVAILABLE, "the server does not answer\n"),
     }
 }
