@@ -1,3 +1,5 @@
+mod acls;
+mod limits;
 mod listing;
 mod model;
 mod properties;

@@ -1,6 +1,6 @@
-use crate::types::{AclEntry, ChangeKind, ChildCursor, Permissions, RequestPath};
+use crate::types::{AclEntry, ChangeKind, ChildCursor, Permissions};
 
-use super::super::node::{Kind, NewNode, Revision};
+use super::super::node::Revision;
 use super::*;
 
 #[test]
@@ -262,54 +262,6 @@ fn other_writes_report_errors_in_zookeepers_order() {
 }
 
 #[test]
-fn the_superuser_may_do_everything() {
-    let mut leader = TestLeader::new();
-    let root = Caller { session: session(9), identities: vec![Identity::new("super", "")] };
-    assert_eq!(leader.refused(&set("/zookeeper/config", "x")), ErrorCode::NoAuth);
-    assert!(leader.write_as(&root, &set("/zookeeper/config", "x")).is_ok());
-}
-
-#[test]
-fn readers_see_acls_without_password_hashes_and_others_see_none() {
-    let mut leader = TestLeader::new();
-    let ann = digest_caller(1, "ann:secret");
-    let read = AclEntry { permissions: Permissions::READ, identity: Identity::anyone() };
-    let own = AclEntry { permissions: Permissions::ALL, identity: Identity::new("auth", "") };
-    leader.create("/a");
-    leader.write_as(&ann, &set_acl("/a", Acl::new([own.clone(), read]))).unwrap();
-    let acl = |leader: &TestLeader, caller: &Caller| match leader
-        .tree
-        .read(caller, &Read::Acl { path: "/a".into() })
-    {
-        Ok(ReadResult::Acl { acl, .. }) => Ok(acl.entries()[0].identity.to_string()),
-        Err(code) => Err(code),
-        other => panic!("{other:?}"),
-    };
-    assert_eq!(acl(&leader, &ann).unwrap(), "digest:ann:secret");
-    assert_eq!(acl(&leader, &anyone()).unwrap(), "digest:ann:x");
-    leader.write_as(&ann, &set_acl("/a", Acl::new([own]))).unwrap();
-    assert_eq!(acl(&leader, &anyone()), Err(ErrorCode::NoAuth));
-    for read in [
-        Read::Get { path: "/a".into() },
-        Read::Exists { path: "/a".into() },
-        Read::Children { path: "/a".into() },
-    ] {
-        assert_eq!(leader.read(&read), Err(ErrorCode::NoAuth));
-    }
-}
-
-#[test]
-fn data_limit_applies_to_one_write_and_to_a_whole_multi() {
-    let mut leader = TestLeader::with_limits(TreeLimits { data_len: 4, ..TreeLimits::default() });
-    assert_eq!(leader.refused(&create_with("/a", "12345")), ErrorCode::BadArguments);
-    leader.write(&create_with("/a", "1234")).unwrap();
-    assert_eq!(leader.refused(&set("/a", "12345")), ErrorCode::BadArguments);
-    let both = Write::Multi(vec![create_with("/b", "123"), create_with("/c", "12")]);
-    assert_eq!(leader.write(&both), Err(Refusal { code: ErrorCode::BadArguments, operation: Some(1) }));
-    assert!(!leader.has("/b") && leader.outstanding.is_empty());
-}
-
-#[test]
 fn multi_sees_its_own_effects_and_is_atomic() {
     let mut leader = TestLeader::new();
     let all = Write::Multi(vec![
@@ -360,41 +312,6 @@ fn delete_tree_removes_children_first_in_one_transaction() {
     );
     assert_eq!(leader.stat("/").pzxid, leader.zxid);
     assert!(leader.has("/other") && !leader.has("/t"));
-}
-
-#[test]
-fn delete_tree_needs_permission_for_every_node() {
-    let mut leader = TestLeader::new();
-    for path in ["/t", "/t/a", "/t/a/x"] {
-        leader.create(path);
-    }
-    leader.write(&set_acl("/t/a", Acl::read_only())).unwrap();
-    assert_eq!(leader.refused(&delete_tree("/t", 9)), ErrorCode::NoAuth);
-    // Deleting a node needs DELETE permission on its parent, not on the node itself.
-    leader.write(&delete_tree("/t/a/x", 9)).unwrap_err();
-    leader.write(&set_acl("/t", Acl::open())).unwrap();
-    assert!(leader.has("/t/a/x"));
-}
-
-#[test]
-fn changes_contain_the_acls_that_decide_who_sees_them() {
-    let mut leader = TestLeader::new();
-    leader.create("/p");
-    leader.write(&create("/p/c", CreateMode::PERSISTENT)).unwrap();
-    leader.write(&set_acl("/p/c", Acl::read_only())).unwrap();
-    leader.changes.clear();
-    leader.write(&delete("/p/c")).unwrap();
-    let expected = Change {
-        zxid: leader.zxid,
-        path: path("/p/c"),
-        kind: ChangeKind::Deleted { parent_acl: Acl::open() },
-        acl: Acl::read_only(),
-    };
-    assert_eq!(leader.changes, [expected]);
-    leader.changes.clear();
-    leader.write(&set_acl("/p", Acl::open())).unwrap();
-    leader.write(&check("/p", ExpectedVersion::Any)).unwrap();
-    assert!(leader.changes.is_empty(), "nobody watches ACLs");
 }
 
 #[test]
@@ -518,102 +435,6 @@ fn child_pages_continue_where_the_previous_one_ended() {
 }
 
 #[test]
-fn read_multi_answers_each_read_and_limits_their_number() {
-    let mut leader = TestLeader::with_limits(TreeLimits { multi_reads: 3, ..TreeLimits::default() });
-    leader.create("/a");
-    let get = |path: &str| Read::Exists { path: path.into() };
-    let multi = Read::Multi(vec![get("/a"), get("/b"), Read::Multi(Vec::new())]);
-    let expected =
-        vec![Ok(ReadResult::Stat(leader.stat("/a"))), Err(ErrorCode::NoNode), Err(ErrorCode::BadArguments)];
-    assert_eq!(leader.read(&multi), Ok(ReadResult::Multi(expected)));
-    assert_eq!(leader.read(&Read::Multi(vec![get("/a"); 4])), Err(ErrorCode::BadArguments));
-}
-
-#[test]
-fn read_multi_limits_the_size_of_all_results_but_single_reads_are_unlimited() {
-    let mut leader = TestLeader::with_limits(TreeLimits { multi_read_bytes: 100, ..TreeLimits::default() });
-    leader.create("/p");
-    leader.write(&create_with("/p/forty", "a text of forty bytes, no more, no less.")).unwrap();
-    leader.write(&create("/p/ephemeral", CreateMode::EPHEMERAL)).unwrap();
-    let (path, child) = (RequestPath::from("/p"), RequestPath::from("/p/forty"));
-    // Sizes: "forty" and "ephemeral" have 14 letters together, "world:anyone" 11, "/p/ephemeral" 12.
-    for (read, bytes) in [
-        (Read::Get { path: child }, 40),
-        (Read::Children { path: path.clone() }, 14 + 2 * 16),
-        (Read::ChildrenPage { path: path.clone(), after: None, limit: 1 }, 5 + 16),
-        (Read::Acl { path: path.clone() }, 11 + 16),
-        (Read::Ephemerals { prefix: path }, 12 + 16),
-    ] {
-        let fit = 100 / bytes;
-        let most = leader.read(&Read::Multi(vec![read.clone(); fit]));
-        assert_eq!(most, Ok(ReadResult::Multi(vec![leader.read(&read); fit])), "{fit} of {read:?}");
-        let refused = leader.read(&Read::Multi(vec![read.clone(); fit + 1]));
-        assert_eq!(refused, Err(ErrorCode::BadArguments), "{} of {read:?}", fit + 1);
-        leader.tree.limits.multi_read_bytes = 1;
-        assert!(leader.read(&read).is_ok(), "{read:?} alone");
-        leader.tree.limits.multi_read_bytes = 100;
-    }
-    // A failed read has an empty result. But if the limit is exceeded, the whole request is refused, including earlier
-    // results.
-    let nothing = Read::Get { path: "/none".into() };
-    assert!(leader.read(&Read::Multi(vec![nothing.clone(); 1_000])).is_ok());
-    let mut reads = vec![nothing];
-    reads.extend(vec![Read::Get { path: "/p/forty".into() }; 3]);
-    assert_eq!(leader.read(&Read::Multi(reads)), Err(ErrorCode::BadArguments));
-}
-
-#[test]
-fn read_multi_returns_the_largest_data_once_but_not_many_times() {
-    let mut leader = TestLeader::new();
-    let data = Some(Bytes::from(vec![7; 1 << 20]));
-    let write = Write::Create { path: "/a".into(), data, acl: Acl::open(), mode: CreateMode::PERSISTENT };
-    leader.write(&write).unwrap();
-    let get = Read::Get { path: "/a".into() };
-    assert!(leader.read(&Read::Multi(vec![get.clone()])).is_ok());
-    // Compare only the error: a failure message with the answer would be as large as the refused answer.
-    assert_eq!(leader.read(&Read::Multi(vec![get; 16_384])).err(), Some(ErrorCode::BadArguments));
-}
-
-#[test]
-fn visited_nodes_are_counted_even_if_the_read_fails() {
-    let mut leader = TestLeader::new();
-    leader.create("/a");
-    for number in 0..100 {
-        leader.write(&create(&format!("/a/{number}"), CreateMode::EPHEMERAL)).unwrap();
-    }
-    let visited = |leader: &TestLeader, read: &Read| {
-        let mut visited = 0;
-        let result = leader.tree.read_counting(&anyone(), read, &mut visited);
-        assert_eq!(result, leader.read(read));
-        (visited, result.is_ok())
-    };
-    let children = Read::Children { path: "/a".into() };
-    let below = Read::CountDescendants { path: "/a".into() };
-    assert_eq!(visited(&leader, &Read::Get { path: "/a".into() }), (1, true));
-    assert_eq!(visited(&leader, &Read::Get { path: "/none".into() }), (1, false));
-    assert_eq!(visited(&leader, &children), (101, true));
-    assert_eq!(visited(&leader, &Read::ChildrenPage { path: "/a".into(), after: None, limit: 7 }), (8, true));
-    assert_eq!(visited(&leader, &below), (1, true), "the count is stored");
-    assert_eq!(visited(&leader, &Read::CountDescendants { path: "/".into() }), (1, true));
-    assert_eq!(
-        visited(&leader, &Read::Ephemerals { prefix: "/none".into() }),
-        (401, true),
-        "none has the prefix"
-    );
-    assert_eq!(
-        visited(&leader, &Read::Multi(vec![children.clone(), below, Read::Multi(vec![])])),
-        (103, true)
-    );
-
-    leader.tree.limits.multi_read_bytes = 4_000;
-    assert_eq!(
-        visited(&leader, &Read::Multi(vec![children; 4])),
-        (203, false),
-        "the third one exceeds the limit"
-    );
-}
-
-#[test]
 fn missing_data_differs_from_empty_data() {
     let mut leader = TestLeader::new();
     let data = |leader: &TestLeader| match leader.read(&Read::Get { path: "/a".into() }) {
@@ -628,87 +449,6 @@ fn missing_data_differs_from_empty_data() {
     leader.tree.apply(zxid, session(7), time, &txn, &mut leader.changes).unwrap();
     assert_eq!(data(&leader), None);
     assert_ne!(leader.tree.digest(), digest, "the digest distinguishes them");
-}
-
-#[test]
-fn path_of_half_a_million_elements_is_refused() {
-    let mut leader = TestLeader::new();
-    let long = "/a".repeat(500_000);
-    assert_eq!(leader.refused(&create(&long, CreateMode::PERSISTENT)), ErrorCode::TooExpensive);
-    assert_eq!(leader.refused(&delete(&long)), ErrorCode::TooExpensive);
-    assert_eq!(leader.read(&Read::Get { path: long.as_str().into() }), Err(ErrorCode::NoNode));
-    assert!(leader.tree.lookup(&long).is_none());
-}
-
-#[test]
-fn path_that_is_both_long_and_deep_is_refused() {
-    let mut leader = TestLeader::new();
-    let name = format!("/{}", "n".repeat(55));
-    assert_eq!(leader.refused(&delete(&name.repeat(500))), ErrorCode::NoNode);
-    assert_eq!(leader.refused(&delete(&name.repeat(3_000))), ErrorCode::TooExpensive);
-}
-
-#[test]
-fn longest_sequential_node_that_can_be_created_can_be_deleted() {
-    let mut leader = TestLeader::with_limits(TreeLimits { request_work: 3_000, ..TreeLimits::default() });
-    for depth in 1..=600 {
-        leader.create(&"/d".repeat(depth));
-    }
-    let mode = CreateMode { sequential: true, ..CreateMode::PERSISTENT };
-    let longest = (1..=5_000).rev().find_map(|len| {
-        leader.write(&create(&format!("{}/{}", "/d".repeat(600), "n".repeat(len)), mode)).ok()
-    });
-    let Some(WriteResult::Created { path, .. }) = longest else { panic!("{longest:?}") };
-    assert!(path.name().len() < 5_000, "longer names are refused");
-    leader.write(&delete(path.as_str())).unwrap();
-}
-
-#[test]
-fn many_outstanding_changes_limit_a_multi_of_recursive_deletes_but_not_a_single_one() {
-    let mut leader = TestLeader::with_limits(TreeLimits { request_work: 100, ..TreeLimits::default() });
-    let mut prepare = |write: &Write| {
-        leader.advance();
-        let prepared =
-            leader.tree.prepare(&mut leader.outstanding, &anyone(), leader.zxid, leader.time, write);
-        prepared.err().map(|refusal| refusal.code)
-    };
-    for number in 0..2_000 {
-        assert_eq!(prepare(&create(&format!("/{number}"), CreateMode::PERSISTENT)), None);
-    }
-    let [first, second] = ["/0", "/1"].map(|path| Write::DeleteTree { path: path.into(), limit: 1 });
-    assert_eq!(prepare(&Write::Multi(vec![first.clone(), second])), Some(ErrorCode::TooExpensive));
-    assert_eq!(prepare(&first), None);
-}
-
-#[test]
-fn ephemerals_with_very_long_paths_are_not_listed() {
-    let mut leader = TestLeader::new();
-    let parent = format!("/{}", "p".repeat(900_000));
-    leader.create(&parent);
-    let mut list_after_creating = |numbers: std::ops::Range<u32>| {
-        for number in numbers {
-            leader.write(&create(&format!("{parent}/{number}"), CreateMode::EPHEMERAL)).unwrap();
-        }
-        leader.read(&Read::Ephemerals { prefix: "/other".into() })
-    };
-    assert_eq!(list_after_creating(0..8), Ok(ReadResult::Ephemerals(Vec::new())));
-    assert_eq!(list_after_creating(8..9), Err(ErrorCode::TooExpensive));
-}
-
-#[test]
-fn deep_tree_is_read_saved_and_dropped_without_recursion() {
-    let mut leader = TestLeader::new();
-    let mut at = leader.tree.root;
-    for _ in 0..50_000 {
-        let new = NewNode { name: "d", data: None, kind: Kind::Persistent, zxid: zxid(1), time: leader.time };
-        at = leader.tree.insert(at, new, &Acl::open()).unwrap();
-    }
-    // Adding each new node to the usage of all its ancestors would take long. A restore computes the usage of all nodes
-    // in one pass.
-    let digest = leader.tree.digest();
-    leader.tree = restore(&snapshot(&mut leader.tree, 1 << 16));
-    assert_eq!(leader.read(&Read::CountDescendants { path: "/d".into() }), Ok(ReadResult::Count(49_999)));
-    assert_eq!(leader.tree.digest(), digest);
 }
 
 #[test]
