@@ -58,6 +58,9 @@ async fn write(options: &DumpOptions) -> Result<String, Box<dyn Error>> {
         )
         .into());
     }
+    if written == 0 {
+        return Err(format!("{top} does not exist, so nothing was written; check the path").into());
+    }
     Ok(format!("{written} nodes were written"))
 }
 

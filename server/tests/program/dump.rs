@@ -41,6 +41,17 @@ async fn node_named_zookeeper_below_a_chroot_is_dumped() {
 }
 
 #[tokio::test]
+async fn dump_of_a_missing_node_fails() {
+    let dir = TempDir::new();
+    let mut server = TestServer::standalone(&dir, "");
+    server.run();
+    Client::connect(server.client).await;
+    let dump = run(&server, &["dump", "/missing"]).await;
+    let message = String::from_utf8_lossy(&dump.stderr);
+    assert!(!dump.status.success() && message.contains("/missing does not exist"), "{dump:?}");
+}
+
+#[tokio::test]
 async fn dumped_tree_is_loaded_into_another_server() {
     let (dir, other_dir) = (TempDir::new(), TempDir::new());
     let mut server = TestServer::standalone(&dir, "");
