@@ -1,8 +1,8 @@
-//! Runs two scenarios of a quorum again and again, each time with a fault at another point:
+//! Runs two scenarios of a quorum again and again, each time with a fault at a different point:
 //! `cargo run --release --features sim --example crash_sweep`.
 //!
-//! At every disk operation that changes something, it tries a crash and an error before, during and after the
-//! operation, and a full disk. At every frame between servers, it tries to lose the frame, to duplicate it, and to
+//! At every disk operation that changes something, the sweep injects a crash and an I/O error before, during and after
+//! the operation, and a full disk. At every frame between servers, it tries to lose the frame, to duplicate it, and to
 //! crash the sender before and after it sends the frame. `--stride N` runs only every N-th point, `--seed S` uses
 //! another seed.
 

@@ -1,7 +1,7 @@
 //! A custom storage: a journal in one file, and a `MemoryStorage` with the state that the journal describes.
 //!
-//! The conformance suite checks it in one line. Then a quorum keeps its data in it, stops, and recovers it. Unlike
-//! `FileStorage`, this journal never gets shorter, and treats damage in the middle of the file as its end.
+//! The conformance suite checks it in one line. Then a server stores its data in the journal, stops, and recovers the
+//! data. Unlike `FileStorage`, this journal is never compacted, and recovery truncates it at the first damaged record.
 
 use std::fs::{File, create_dir_all, remove_dir_all};
 use std::io::{Read as _, Write as _};
@@ -89,7 +89,7 @@ impl Storage for Journal {
 
     async fn write(&self, batch: WriteBatch) -> Result<(), StorageError> {
         let mut file = self.file.lock().await;
-        // This rejects operations that do not fit the state.
+        // `MemoryStorage` rejects invalid operations, so they never reach the journal.
         self.memory.write(batch.clone()).await?;
         let records = batch.ops.into_iter().flat_map(|op| match op {
             // One record for each entry: the size of a record is limited, that of a batch is not.

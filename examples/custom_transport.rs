@@ -45,7 +45,7 @@ type Incoming = (ServerId, Receiver<Bytes>);
 struct End {
     server: ServerId,
     wires: Wires,
-    /// The urgent queues, then the bulk queues, each with its sender.
+    /// The urgent queues, then the bulk queues, each with the id of the sending server.
     queues: Mutex<[Vec<Incoming>; 2]>,
     arrived: Arc<AtomicWaker>,
     turn: AtomicUsize,

@@ -11,7 +11,7 @@ use quorate::Time;
 use quorate::client::{ClientError, SessionState};
 use quorate_sim::{Failure, World};
 
-/// Lets the holder of a lock lose its session. Returns the time at which the session ended.
+/// Expires the session of a lock holder. Returns the time at which the session ended.
 async fn loses_its_lock(world: &World) -> Time {
     let holder = world.process();
     let client = holder.client();

@@ -1,4 +1,5 @@
-//! A worker outside of the quorum holds a lock, writes and watches, while each server in turn is killed with SIGKILL and restarted.
+//! A worker in its own process holds a lock, and writes and watches a node, while each server in turn is killed with
+//! SIGKILL and restarted.
 //!
 //! The worker must keep its session and its lock. Each write must be executed once, and the watch must report each of them. Runs for a minute, or
 //! for `-- --minutes N`.

@@ -1,9 +1,9 @@
 //! Explores every behaviour of the production election, of the production ZAB and of whole peers within given bounds. (For five
 //! servers: every delay-bounded schedule.)
 //!
-//! `cargo run --release --features sim --example model_check` runs all cases. Arguments select the cases whose names contain one
-//! of them. A search that needs more than 9 GB of memory runs only if its full name is given. Exits with 0 only if nothing is
-//! violated, all searches are complete, and every planted flaw is found.
+//! `cargo run --release --features sim --example model_check` runs all cases. Arguments select the cases by a substring
+//! of their names. A search that needs more than 9 GB of memory runs only if its full name is given. Exits with 0 only
+//! if nothing is violated, all searches are complete, and every planted flaw is found.
 //!
 //! For the properties and the results see docs/model-checking.md.
 

@@ -1,7 +1,8 @@
 //! A service of 13 processes: three embed the servers of the quorum, ten do not. One of the 13 is the active worker. This program kills it, and
 //! prints how long the take-over took.
 //!
-//! `run_service` has all that the service needs: a lock, a list of members, live configuration and one active worker.
+//! `run_service` contains all of the service's coordination: a lock, a list of members, live configuration and one
+//! active worker.
 #![expect(clippy::disallowed_methods, reason = "this program measures real time")]
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
@@ -25,7 +26,7 @@ async fn run_service(client: Client, name: &str, dir: &Path) -> Result {
     let guard = Lock::new(&client, "/service/lock")?.named(name).acquire().await?;
     prepare(dir)?;
     guard.release().await?;
-    // The list of members. A process leaves it when it ends.
+    // Group membership. A process leaves the group when its session ends.
     let group = Group::new(&client, "/service/members")?;
     let _membership = group.join(&name).await?;
     // Live configuration: the pause between two jobs in milliseconds, 50 until someone sets it.

@@ -1,6 +1,6 @@
 //! Runs simulated worlds with random faults: `cargo run --release --features sim --example soak -- --seeds 1000`.
 //!
-//! | flag | meaning |
+//! | flag | meaning (default) |
 //! |---|---|
 //! | `--mode safety\|liveness\|stress` | what each world is checked for (safety) |
 //! | `--stress KIND` | stress mode with only the seeds that draw this kind, such as `HungDisk` |
@@ -9,9 +9,9 @@
 //! | `--minutes M` | stop after this many minutes of real time |
 //! | `--jobs J` | how many worlds run at the same time (1) |
 //! | `--span SECONDS` | how long faults are injected in each world, in virtual time (8; 5 in liveness mode) |
-//! | `--remote` | clients connect as if they were in other processes than the servers |
+//! | `--remote` | clients connect as remote clients, not in-process |
 //! | `--verbose` | print a line for every seed |
-//! | `--twice` | run every seed twice and compare the hashes |
+//! | `--twice` | run every seed twice and compare the trace hashes |
 //! | `--all-points` | fail unless all coverage points were reached, except very rare ones |
 //! | `--trace` | write an HTML page for every run; without `--seeds`, run one seed |
 //! | `--print` | print every event; without `--seeds`, run one seed |
@@ -22,7 +22,7 @@
 //!
 //! On a terminal, a progress line is shown. The program exits with 0 only if no seed failed.
 //!
-//! Each failure is printed with the command that repeats it. The first failures are also shrunk: the smallest case
+//! Each failure is printed with the command that reproduces it. The first failures are also shrunk: the smallest case
 //! that fails in the same way is written to a file, together with an HTML page that shows what happened.
 
 #[path = "soak/evidence.rs"]
@@ -139,7 +139,7 @@ fn main() -> ExitCode {
     if totals.failed.is_empty() && !uncovered { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Counts down the running jobs when a job ends, even by a panic.
+/// Decrements the count of running jobs when a job ends, even by a panic.
 struct Ended<'a>(&'a AtomicU64);
 
 impl Drop for Ended<'_> {
@@ -170,7 +170,7 @@ fn print_report(options: &Options, report: &SwarmReport, totals: &mut Totals) {
     }
 }
 
-/// Prints the command that repeats a failure, and writes the pages and cases that were requested.
+/// Prints the command that reproduces a failure, and writes the pages and cases that were requested.
 fn write_evidence(options: &Options, case: &Case, report: &SwarmReport, failed: usize) {
     let evidence = &options.evidence;
     let diverged = matches!(report.failure, Some(Failure::Diverged { .. }));

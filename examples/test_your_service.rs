@@ -3,8 +3,8 @@
 //!
 //! The code under test is ordinary async code that takes a `Client` and a `Clock`: a job that holds a lock while it books entries in a
 //! store outside of the quorum. The naive version continues until it notices that it has lost the lock. If it was paused or cut off while
-//! another process took the lock, that is too late. The fenced version sends the store a token, the zxid that created its lock, and the
-//! store refuses every token older than the newest one it has seen.
+//! another process took the lock, that is too late. The fenced version sends the store a fencing token: the zxid that
+//! created the lock node. The store refuses every token older than the newest one it has seen.
 //!
 //! Run it with `cargo run --release --features sim --example test_your_service`.
 
@@ -53,7 +53,7 @@ impl Store {
     }
 }
 
-/// The code under test. It books entries while it holds the lock, and returns their number.
+/// The code under test. It books entries while it holds the lock, and returns how many it booked.
 struct Job {
     name: &'static str,
     client: Client,

@@ -22,7 +22,8 @@ type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 /// How long to wait for anything that must happen.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Starts a server, and a client of it. `args` are the data directory and all addresses. If `new`, the data is created first.
+/// Starts a server, and a client of it. `args` are the data directory and all addresses. If `new`, the storage is
+/// formatted first.
 fn start(number: usize, new: bool, args: &[String]) -> Result<(Node, Client)> {
     let (dir, server) = (format!("{}/{number}", args[0]), ServerId::new(number as u64));
     let options = FileStorageOptions::new(ClusterId::new(3), server, IfEmpty::Refuse);
@@ -60,7 +61,7 @@ async fn write(writer: usize, node: Node, client: Client) -> Result<()> {
 /// Starts the servers, then kills and restarts one at a time. If this fails, the servers exit with this process.
 fn run(kills: usize) -> Result<()> {
     let dir = env::temp_dir().join(format!("quorate-processes-{}", process::id()));
-    // These ports are below the range for outgoing connections, so they are still free after a restart. The first of the
+    // These ports are below the ephemeral port range, so they are still free after a restart. The first of the
     // four stays bound, so that no other run picks the same ones.
     let bind = |port| TcpListener::bind(format!("127.0.0.1:{port}")).ok();
     let mut fours = (0..5_000).map(|n| 10_000 + (process::id() + n) % 5_000 * 4).map(|port| port..port + 4);

@@ -158,8 +158,8 @@ impl Writer for BufferWriter<'_> {
     }
 }
 
-/// The smallest length of a payload that shares the memory of its frame. A shorter one would keep a buffer alive that
-/// is many times its size.
+/// Payloads of at least this length share the memory of their frame. Shorter ones are copied, because sharing could
+/// keep a much larger buffer alive.
 const MIN_SHARED_LEN: usize = 16 << 10;
 
 fn config() -> impl bincode::config::Config {

@@ -27,12 +27,14 @@ pub fn complete_log_records(file: &[u8]) -> &[u8] {
     storage::complete_records(file)
 }
 
-/// Shifts all times in an election so that `now` becomes `to`. Elections that differ only in their times become equal.
+/// Shifts all timestamps in an election so that `now` becomes `to`. Elections that differ only by a clock offset become
+/// equal.
 pub fn shift_election_clock(election: &mut Election, now: Time, to: Time) {
     election.shift_clock(now, to);
 }
 
-/// Shifts all times so that the current one becomes `to`. States that differ only in their times become equal.
+/// Shifts all timestamps in `zab` so that its current time becomes `to`. States that differ only by a clock offset
+/// become equal.
 pub fn shift_zab_clock(zab: &mut Zab, to: Time) {
     zab.shift_clock(to);
 }

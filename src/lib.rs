@@ -25,7 +25,7 @@
 //!   after a reconnect where it left off, or reports that events were lost.
 //! * *Sessions* end when they are closed, or when the client is silent for the session timeout. Their ephemeral nodes
 //!   are deleted in the same transaction, or in several if there are very many.
-//! * *All decisions* are made by pure state machines, so that a run can be repeated from its seed. See
+//! * *All decisions* are made by pure state machines, so that a run can be reproduced from its seed. See
 //!   `ARCHITECTURE.md`.
 //!
 //! # Quick start

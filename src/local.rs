@@ -18,8 +18,8 @@ use crate::types::{ClusterId, ServerId};
 /// Servers in this process that keep their data in memory, for first steps and tests.
 ///
 /// A dedicated thread runs the servers and their clients, so calls can be awaited on any executor. Dropping the
-/// ensemble stops everything: calls fail from then on, and the thread ends. Only a clone of a [`Node`] keeps its server
-/// running.
+/// ensemble stops everything: calls fail from then on, and the thread ends. The exception is a server whose [`Node`]
+/// was cloned: it runs until the clone is dropped.
 ///
 /// ```
 /// use futures::executor::block_on;
@@ -82,7 +82,7 @@ impl LocalEnsemble {
     ///
     /// Returns an error if the ensemble was started with zero servers.
     pub fn client(&self) -> Result<Client, ClientError> {
-        // The seed only spreads the reconnects of many clients over time.
+        // A fixed seed is enough: it is only used for the jitter of reconnect delays.
         let options = ClientOptions::new([0; 32]);
         let (client, driver) = Client::new(&self.nodes, self.clock.clone(), options)?;
         // If the thread has ended, the driver is dropped, and the calls of the client fail.

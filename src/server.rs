@@ -1,4 +1,4 @@
-//! Layer 9: [`Server`], a server of the quorum in your own process, in a few lines. Requires the feature `tokio`.
+//! Layer 9: [`Server`], the simplest way to embed a server in your own process. Requires the feature `tokio`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,7 +16,7 @@ use crate::storage::{FileStorage, FileStorageOptions, IfEmpty};
 use crate::transport::tcp::{Security, TcpTransport, TlsConfig, TransportError};
 use crate::types::{ClusterId, ServerId};
 
-/// A running server of the quorum, with its data in a directory, and TCP between the servers.
+/// A running server of the ensemble. It stores its data in a directory and connects to the other servers over TCP.
 ///
 /// Each of your processes starts one. Dropping it stops the server. For another storage, transport or executor, use [`Node`].
 ///
@@ -24,9 +24,9 @@ use crate::types::{ClusterId, ServerId};
 /// use quorate::{Server, ServerOptions};
 ///
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-/// // Each process has its own number and directory, and the same list of addresses.
+/// // Each process has its own server id and directory, and the same list of addresses.
 /// let options = ServerOptions::new("data/1", 1, ["10.0.0.1:7100", "10.0.0.2:7100", "10.0.0.3:7100"]);
-/// // The first start of each server is `Server::create`.
+/// // For the first start of each server, call `Server::create` instead.
 /// let server = Server::start(options).await?;
 /// let client = server.client()?;
 /// client.create("/hello", "world").await?;
@@ -61,12 +61,13 @@ pub struct ServerOptions {
     pub client_tls: Option<ClientTlsConfig>,
     /// How many remote clients may be connected, 500 by default; see [`RemoteClients::with_limit`].
     pub connections: usize,
-    /// The id of the ensemble. Ensembles that could reach each other by mistake need different ones.
+    /// The id of the ensemble. Ensembles that could reach each other by mistake need different ids.
     pub cluster: ClusterId,
 }
 
 impl ServerOptions {
-    /// Returns the default options for server `number`. `peers` lists the addresses of all servers, starting with server 1.
+    /// Returns the default options for the server whose id is `number`. `peers` lists the addresses of all servers,
+    /// starting with server 1.
     pub fn new(
         dir: impl Into<PathBuf>,
         number: u64,
@@ -122,8 +123,8 @@ impl Server {
         Self::start(options).await
     }
 
-    /// Starts a server. Calls of its clients wait until a quorum of the servers runs. If the directory is empty, the server first waits for
-    /// the data of the others.
+    /// Starts a server. Client calls wait until a quorum of the servers is running. If the directory is empty, the
+    /// server does not vote until it has synchronised with a leader.
     ///
     /// Call this within a tokio runtime that has I/O and time enabled and lives as long as the server.
     ///
@@ -162,7 +163,7 @@ impl Server {
     ///
     /// Returns an error if the client's options are invalid. The default options, which this uses, are valid.
     pub fn client(&self) -> Result<Client, ClientError> {
-        // A fixed seed is enough. It only spreads retries over time, and this client retries within its own process.
+        // A fixed seed is enough. It is only used for retry jitter, which does not matter for an in-process client.
         self.client_with(ClientOptions::new([0; 32]))
     }
 

@@ -17,7 +17,7 @@ const RECORDED: u64 = 2_000_000;
 pub struct Evidence {
     /// The folder for pages and cases.
     pub folder: PathBuf,
-    /// The start and the end of the time that pages show.
+    /// The interval of virtual time that pages show.
     pub window: (Time, Time),
     /// How long to shrink a failure, in real time; zero disables it.
     pub shrink: Duration,
@@ -30,13 +30,13 @@ impl Default for Evidence {
     }
 }
 
-/// Returns the file name for a case that was read from a file, and the command that repeats it.
+/// Returns the output file stem for the case in `file`, and the command that reproduces the run.
 pub fn of_file(file: &Path) -> (String, String) {
     let stem = file.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
     (format!("{stem}-again"), command(&format!("--plan {} --trace", file.display())))
 }
 
-/// Returns the file name for a seed, and the command that repeats it with this flag.
+/// Returns the output file stem for a seed, and the command that reproduces the run, with `flag` appended.
 pub fn of_seed(case: &Case, fault_duration: Option<Duration>, flag: &str) -> (String, String) {
     let (prefix, mode) = match case.mode {
         Mode::Safety => ("seed", ""),

@@ -25,7 +25,7 @@ pub struct Options {
     pub jobs: u64,
     /// How long faults are injected in each world, in virtual time.
     pub fault_duration: Option<Duration>,
-    /// Whether clients connect as if they were in other processes than the servers.
+    /// Whether clients connect as remote clients, not in-process.
     pub remote: bool,
     /// Whether a line is printed for every seed.
     pub verbose: bool,

@@ -29,8 +29,8 @@ Examples:
   quorate status zoo.cfg        Show whether it is the leader or a follower
   quorate shell ls /            List the children of the root on the server at localhost:2181
   quorate members zoo.cfg       List the servers of the ensemble; see also join, remove and replace
-  quorate backup zoo.cfg FILE   Save everything that the running ensemble has
-  quorate import zoo.cfg        Continue with the data of a ZooKeeper server; see also mirror
+  quorate backup zoo.cfg FILE   Save a backup of the running ensemble
+  quorate import zoo.cfg        Import the data of a stopped ZooKeeper server; see also mirror
   quorate lock /locks/build     Show who holds this lock, and who waits for it
   quorate up                    Run three servers on this machine, for development
 
@@ -39,7 +39,7 @@ A zoo.cfg for one server:
   dataDir=/var/lib/quorate
   clientPort=2181
 
-For an ensemble of three, add these lines on every server, and write each server's own number to its dataDir/myid:
+For an ensemble of three, add these lines on every server, and write each server's own id to its dataDir/myid:
   initLimit=10
   syncLimit=5
   server.1=zk1.example:2888:3888
@@ -75,24 +75,26 @@ enum Command {
     /// Run zkCli's commands on a server, interactively or one at a time
     ///
     /// Options come before the command and have one dash, as in zkCli: -server host:port (default localhost:2181;
-    /// separate several servers with commas; a path at the end becomes the root), -timeout in milliseconds (default
+    /// separate several servers with commas; a trailing path is the chroot), -timeout in milliseconds (default
     /// 30000), and -r to accept a read-only server. Without a command, the shell reads commands from the terminal or
     /// a pipe; `help` lists them.
     Shell(ShellArgs),
     /// Show the servers of the running ensemble
     ///
-    /// Prints them as in ZooKeeper's dynamic configuration. If one is being added or replaced, prints the new list too.
+    /// Prints them as in ZooKeeper's dynamic configuration. If a server is being added or replaced, prints the new list
+    /// too.
     Members(ConfigFile),
     /// Add servers to the running ensemble, or change their roles or addresses
     ///
-    /// First start the new server, with a zoo.cfg that has its own line and those of the members. Then run this on the machine of
-    /// a member, as its user. The new server receives the data, and then votes. If it does not answer within seconds, nothing is
-    /// changed. Clients stay connected. The files of the other members need no change, but update them so that they do not
-    /// mislead anyone.
+    /// First start the new server, with a zoo.cfg that lists it and all current members. Then run this command on a
+    /// member's machine, as the OS user that runs the member. The new server receives the data, and then votes. If it
+    /// does not answer within seconds, nothing is changed. Clients stay connected. The zoo.cfg files of the other
+    /// members need no change, but update them so that they do not mislead anyone.
     Join(JoinOptions),
     /// Remove servers from the running ensemble
     ///
-    /// Run this on the machine of a member, as its user. A removed server no longer serves clients; stop it, and delete its data.
+    /// Run this on a member's machine, as the OS user that runs the member. A removed server no longer serves clients;
+    /// stop it, and delete its data.
     Remove(RemoveOptions),
     /// Replace a server of the running ensemble by a new one, in one step
     ///
@@ -100,8 +102,8 @@ enum Command {
     Replace(ReplaceOptions),
     /// Save a backup of the running ensemble to a file
     ///
-    /// Contains everything at one moment: nodes, ACLs and sessions. Run this as the server's user, on its machine. Only that user can
-    /// read the file. To let the server save backups by itself, set backup.dir in its configuration.
+    /// The backup is a point-in-time copy of all nodes, ACLs and sessions. Run this on a server's machine, as the OS
+    /// user that runs the server. Only that user can read the file. For scheduled backups, set backup.dir in zoo.cfg.
     Backup(BackupOptions),
     /// Restore a backup as the data of a new ensemble
     ///
@@ -111,27 +113,27 @@ enum Command {
     ///
     /// The server must be stopped. Its old data is kept beside the new. The old members cannot join the new ensemble.
     Recover(RecoverOptions),
-    /// Write a tree as lines of JSON, for people and scripts
+    /// Export a tree as JSON Lines, for people and scripts
     ///
     /// One line for each node: path, data, ACL. Leaves out the ensemble's own /zookeeper, unless it is the given path. The nodes are read one after the
-    /// other; use `backup` for everything at one moment.
+    /// other; use `backup` for a point-in-time copy.
     Dump(DumpOptions),
-    /// Create nodes from lines of JSON
+    /// Create nodes from JSON Lines
     ///
     /// Reads what `dump` writes. Replaces the data and the ACLs of nodes that exist, and deletes none. Ignores ephemeral nodes.
     Load(LoadOptions),
-    /// Continue with the data of a ZooKeeper server
+    /// Import the data of a stopped ZooKeeper server
     ///
     /// Reads the directory version-2 of ZooKeeper 3.4 to 3.9 and changes nothing there. Stop all ZooKeeper servers, and run this only for
-    /// the one that led last. Then start this server first; the others get the data from it. Clients keep their sessions, ephemeral nodes and
-    /// locks.
+    /// the one that led last. Then start the quorate server of ZOO_CFG first; the others get the data from it. Clients
+    /// keep their sessions, ephemeral nodes and locks.
     Import(ImportOptions),
-    /// Follow a running ZooKeeper ensemble, and continue with its data when it stops
+    /// Follow a running ZooKeeper ensemble, and import its data when it stops
     ///
     /// Receives the data from ZooKeeper's leader, as an observer does. To switch, stop the other ZooKeeper servers
-    /// first, and the leader last. Then this command writes the data and ends. Start this server first; the others get
-    /// the data from it. Clients keep their sessions, ephemeral nodes and locks. On SIGINT or SIGTERM, the command
-    /// writes ZooKeeper's data as of that moment.
+    /// first, and the leader last. Then this command writes the data and exits. Start the quorate server of ZOO_CFG
+    /// first; the others get the data from it. Clients keep their sessions, ephemeral nodes and locks. On SIGINT or
+    /// SIGTERM, the command writes ZooKeeper's data as of that moment.
     Mirror(MirrorOptions),
     /// Show which client holds a lock, and which ones wait for it
     ///

@@ -20,9 +20,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The options of `quorate lock` and `quorate leader`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Options {
-    /// The path that the clients pass to the lock or the leadership
+    /// The path of the lock or leader election
     path: String,
-    /// Servers to ask, separated by commas; a path at the end becomes the root
+    /// Servers to ask, separated by commas; a trailing path is the chroot
     #[arg(long, value_name = "HOST:PORT", default_value = "localhost:2181")]
     server: String,
     /// Print one JSON document

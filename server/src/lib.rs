@@ -8,9 +8,9 @@
 //! | [`members`] | shows and changes the members of the running ensemble |
 //! | [`backup`] | saves backups, restores them, and recovers the data of a lost ensemble |
 //! | [`admin`] | the admin server (HTTP): a page for people, ZooKeeper's commands, metrics, health |
-//! | [`observe`] | counts and measures what a server does, and keeps the last ten minutes |
+//! | [`observe`] | collects a server's metrics, and keeps ten minutes of samples |
 //! | [`up`] | runs a whole ensemble on this machine, for development |
-//! | [`dump`] | writes a tree as lines of JSON, and creates nodes from them |
+//! | [`dump`] | exports a tree as JSON Lines, and creates nodes from such a dump |
 //! | [`holders`] | shows who holds a lock or leads, and who waits |
 //! | [`process`] | controls servers in the background: `start`, `stop`, `restart`, `status` |
 //! | [`shell`] | zkCli's commands, interactive or one at a time |

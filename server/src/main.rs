@@ -1,6 +1,7 @@
 //! The `quorate` program. All of its code is in the library.
 
-/// Returns memory to the system soon after a burst of requests. The system's own allocator may keep gigabytes.
+/// mimalloc releases memory to the system soon after a burst of requests. The system's own allocator may keep
+/// gigabytes.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -30,7 +30,7 @@ pub struct RemoveOptions {
     /// The configuration file of a running member
     #[arg(value_name = "ZOO_CFG")]
     config: PathBuf,
-    /// The numbers of the servers to remove
+    /// The ids of the servers to remove
     #[arg(value_name = "NUMBER", required = true, value_parser = number)]
     servers: Vec<u64>,
 }
@@ -41,7 +41,7 @@ pub struct ReplaceOptions {
     /// The configuration file of a running member
     #[arg(value_name = "ZOO_CFG")]
     config: PathBuf,
-    /// The number of the server to remove
+    /// The id of the server to remove
     #[arg(value_name = "NUMBER", value_parser = number)]
     old: u64,
     /// The new server, as in the configuration: server.4=zk4.example:2888:3888
@@ -77,7 +77,7 @@ pub async fn replace(options: ReplaceOptions) -> ExitCode {
         let (old, new) = (ServerId::new(options.old), parse(&options.new)?);
         if new.member(old).is_some() {
             return Err(format!(
-                "the new server has the number {old} too; give it its own, because server {old} may have confirmed writes that the new one lacks"
+                "the new server has the id {old} too; give it a different id, because the old server {old} may have acknowledged writes that the new one lacks"
             )
             .into());
         }
@@ -87,10 +87,7 @@ pub async fn replace(options: ReplaceOptions) -> ExitCode {
 }
 
 fn number(text: &str) -> Result<u64, &'static str> {
-    text.strip_prefix("server.")
-        .unwrap_or(text)
-        .parse()
-        .map_err(|_| "write the number of the server, for example 4")
+    text.strip_prefix("server.").unwrap_or(text).parse().map_err(|_| "write the server id, for example 4")
 }
 
 fn parse(servers: &str) -> Result<Ensemble, Box<dyn Error>> {

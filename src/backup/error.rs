@@ -17,7 +17,7 @@ pub enum BackupError {
     /// The server has no leader, so it may not have the newest data.
     #[error("the server is not connected to a quorum, so its data may be outdated; back up another server")]
     NotServing,
-    /// The server removed the data while it was being read.
+    /// The server removed a snapshot or log entries that the backup had not read yet.
     #[error(
         "the server removed data that the backup still needed, because its disk is full, it has received a snapshot, or \
          the backup took more than an hour; start the backup again"
@@ -32,7 +32,7 @@ pub enum BackupError {
          was changed"
     )]
     Newer(u8),
-    /// The backup comes from an ensemble with another release.
+    /// The backup has a feature level that this release does not support.
     #[error(transparent)]
     FeatureLevel(#[from] UnsupportedLevel),
     /// The backup ends too early.

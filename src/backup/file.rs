@@ -7,8 +7,8 @@ use super::{BackupError, BackupFacts};
 
 use crate::storage::fs::{File, FileSystem as _, OsFileSystem};
 
-/// How many bytes are written between two syncs. If a server's log is on the same disk, its syncs wait for the syncs of
-/// the backup. So each sync of the backup must be short.
+/// How many bytes are written between two syncs. If a server's log is on the same disk, the log's syncs wait for those
+/// of the backup. So each sync of the backup must be short.
 const SYNC_DISTANCE: u64 = 256 << 10;
 
 /// A backup file that is being written, for example from the bytes of a [`Backup`](super::Backup).
@@ -122,7 +122,7 @@ impl Read for ReadBack<'_> {
     }
 }
 
-/// Reads a whole backup and returns the facts about it.
+/// Verifies a whole backup and returns its metadata.
 ///
 /// # Errors
 ///

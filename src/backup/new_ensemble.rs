@@ -23,10 +23,10 @@ const SKIPPED_EPOCHS: u32 = 1 << 20;
 /// `options` name the server and its ensemble, which may have other ids than those in the backup. At first this server
 /// is the only voter. The others must start without data and without the right to vote
 /// ([`IfEmpty::SyncBeforeVoting`]). They get the data from this server, and then vote if they are configured to. The
-/// servers of the old ensemble are refused.
+/// new ensemble refuses servers that still have the old ensemble's data.
 ///
-/// If this is interrupted, the directory contains the data of a server that does not vote. Remove it and repeat the
-/// call. Do not call this on the thread of an async executor, because it waits for the disk.
+/// If this is interrupted, the directory contains the data of a server that does not vote. Remove the directory and
+/// retry. Do not call this on the thread of an async executor, because it waits for the disk.
 ///
 /// # Errors
 ///
@@ -108,8 +108,8 @@ impl NewEnsemble {
         self.write(vec![LogOp::Append(entries)])
     }
 
-    /// Founds the ensemble. From now on, the server votes. `epoch` is the last known epoch of the old ensemble. The new
-    /// ensemble starts at a much later epoch, because clients may have seen epochs after `epoch`.
+    /// Completes the new ensemble, with this server as its only voter. `epoch` is the last known epoch of the old
+    /// ensemble. The new ensemble starts at a much later epoch, because clients may have seen epochs after `epoch`.
     ///
     /// # Errors
     ///
@@ -159,8 +159,8 @@ fn first_entry(epoch: Epoch, leadership: LeadershipId) -> Result<LogEntry, Backu
     Ok(LogEntry { zxid: Zxid::new(epoch, 1), leadership, payload })
 }
 
-/// Returns the result of a storage call. The storage must have no threads, so that the future is ready at its first
-/// poll.
+/// Returns the result of a storage call. The storage must have been opened with `open_inline`, so that the future is
+/// ready at its first poll.
 pub(super) fn complete<T>(call: impl Future<Output = Result<T, StorageError>>) -> Result<T, StorageError> {
     call.now_or_never()
         .unwrap_or_else(|| Err(StorageError::Refused("the storage has not answered".to_owned())))

@@ -1,4 +1,5 @@
-//! The format of a backup: eight bytes with its name and version, then records, each in a frame of [`codec`].
+//! The format of a backup: eight magic bytes with the format's name and version, then records, each in a frame of
+//! [`codec`].
 //!
 //! | records | each contains |
 //! |---|---|
@@ -23,7 +24,7 @@ const NAME: &[u8; 7] = b"QRTBAK\0";
 /// The version of the format.
 const VERSION: u8 = 1;
 
-/// Facts about a backup. They are at its beginning.
+/// The metadata of a backup, stored in its first record.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct BackupFacts {
     /// The configured id of the ensemble.
@@ -67,15 +68,15 @@ pub(super) struct RecordReader<R> {
     /// The zxid and the offset that the next snapshot chunk must have. `None` before the first chunk and after the
     /// last.
     snapshot: Option<(Zxid, u64)>,
-    /// The last transaction so far.
+    /// The last zxid covered by the snapshot and the log entries read so far.
     tip: Zxid,
-    /// The last entry so far.
+    /// The last log entry read so far.
     last: Option<EntryId>,
     is_complete: bool,
 }
 
 impl<R: Read> RecordReader<R> {
-    /// Reads the beginning of a backup.
+    /// Reads and checks the magic bytes and the metadata record.
     pub(super) fn new(mut input: R) -> Result<Self, BackupError> {
         let mut magic = [0; NAME.len() + 1];
         let found = fill(&mut input, &mut magic)?;

@@ -57,7 +57,7 @@ impl Node {
 }
 
 impl Backup {
-    /// Returns facts about the backup.
+    /// Returns the metadata of the backup.
     #[must_use]
     pub fn facts(&self) -> &BackupFacts {
         &self.facts

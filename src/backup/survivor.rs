@@ -10,7 +10,7 @@ use crate::storage::fs::FileSystem;
 use crate::storage::{FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy, Storage as _, StorageError};
 use crate::types::{DiskState, Epoch, Recovered, Zxid};
 
-/// The data of a stopped server whose ensemble has lost its majority for good. It is only read, and never changed.
+/// The data of a stopped server whose ensemble has lost its majority for good. The data is only read, never changed.
 ///
 /// If several servers are left, recover the one with the largest [epoch](Self::epoch) and, among those, the largest
 /// [zxid](Self::last).

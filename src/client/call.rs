@@ -46,7 +46,7 @@ enum CallState {
         call: QueuedCall,
         answer: OutcomeReceiver,
     },
-    /// Issued under this number. It continues whether it is polled or not.
+    /// Issued. `number` is the id with which the call can be withdrawn. The call continues whether it is polled or not.
     Issued {
         shared: Arc<Shared>,
         number: u64,

@@ -184,8 +184,8 @@ impl ClientDriver {
         Ok(true)
     }
 
-    /// Disconnects from a server that lacks transactions that the client has seen. Ends the session if all servers in a
-    /// row have refused the client for this reason.
+    /// Disconnects from a server that lacks transactions that the client has seen. Ends the session if every server,
+    /// one after the other, has refused the client for this reason.
     fn handle_other_history(&mut self, now: Time) -> Result<(), SessionEnd> {
         tracing::warn!(
             session = ?self.session.id(), server = self.server,
@@ -238,8 +238,8 @@ impl ClientDriver {
     }
 
     /// Returns when the client ends the session by itself: four thirds of the session timeout after the last delivery
-    /// from a server. `None` if it never does. Only the leader expires sessions, and it may have received a message of
-    /// the client after that delivery. The extra third allows for this.
+    /// from a server. `None` if it never does. Only the leader expires sessions, and it may have received a message
+    /// from the client after that delivery. The extra third allows for this.
     ///
     /// Without [`expire_locally`](ClientOptions::expire_locally), this deadline applies only while the client closes
     /// the session, and only if no other call waits for an answer.
@@ -311,7 +311,7 @@ impl ClientDriver {
         self.shared.set_state(SessionState::Connected, self.session.id());
     }
 
-    /// If the time until which the session is valid has changed, passes it to the handles.
+    /// Publishes the session's `valid_until` to the `Client` handles, if it has changed.
     fn report_validity(&mut self) {
         let valid_until = self.session.valid_until();
         if valid_until != self.valid_until {
@@ -335,7 +335,7 @@ impl ClientDriver {
     }
 
     /// Returns the delay before the next attempt to connect: very short while there are servers that were not tried
-    /// yet, then longer and longer. The random part keeps the clients of a failed server from reconnecting all at
+    /// yet, then with exponential backoff. Jitter keeps the clients of a failed server from reconnecting all at
     /// once.
     fn retry_delay(&mut self) -> Duration {
         let rounds = self.failures.saturating_sub(u32::try_from(self.servers.len()).unwrap_or(u32::MAX));

@@ -4,8 +4,8 @@ use crate::types::{ErrorCode, InvalidTtl, Refusal};
 
 /// Why a call failed.
 ///
-/// There is no "connection lost" error: a call waits until the client is connected again. Then it is sent again
-/// without harm: a write has a number in its session and is executed once, and a read is simply repeated.
+/// There is no "connection lost" error: a call waits until the client is connected again. Then the call is retried,
+/// which is safe: a write keeps its request id and is executed only once, and a read is simply repeated.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
 pub enum ClientError {
@@ -35,8 +35,8 @@ pub enum ClientError {
     /// Any other write may still be executed. Other calls are not affected.
     #[error("no answer within the timeout; a write may still be executed")]
     TimedOut,
-    /// All servers of the client have stopped, and none of its connectors can lead to another. A write that was under
-    /// way may have been executed. The session expires by itself.
+    /// All servers of the client have stopped, and none of its connectors can be pointed at a restarted server. A write
+    /// that was under way may have been executed. The session expires by itself.
     #[error(
         "all servers of the client have stopped; open another client, or keep a `NodeConnector` and \
          point it at the restarted server"

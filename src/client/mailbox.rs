@@ -4,8 +4,8 @@ use std::task::{Context, Poll, Waker};
 
 use parking_lot::{Mutex, MutexGuard};
 
-/// A bounded queue from the driver to one reader. The writer never waits. While the queue is full, each new item
-/// replaces the previous one in an extra slot. The reader gets that item after all others.
+/// A bounded queue from the driver to one reader. The writer never waits. While the queue is full, new items go to a
+/// single overflow slot, which keeps only the latest. The reader gets that item after all others.
 #[derive(Debug)]
 pub(super) struct Mailbox<T>(Arc<Mutex<MailboxState<T>>>);
 
@@ -25,7 +25,7 @@ impl<T> Mailbox<T> {
         Self(Arc::new(Mutex::new(inner)))
     }
 
-    /// Adds an item. If the queue is full, stores `fold(item)` in the extra slot instead.
+    /// Adds an item. If the queue is full, stores `fold(item)` in the overflow slot instead.
     pub(super) fn push(&self, item: T, fold: impl FnOnce(T) -> T) {
         let mut inner = self.0.lock();
         if inner.last.is_some() || inner.queue.len() >= inner.capacity {

@@ -4,8 +4,8 @@
 //!
 //! - Calls are executed and answered in the order in which they were issued. One exception: if a write is refused with
 //!   `Throttled` because too many requests are waiting, the writes issued after it may still be executed.
-//! - A broken connection never fails a call. Every write has a number in its session. After a reconnect the client
-//!   sends unanswered writes again under their old numbers, and the quorum executes each write once.
+//! - A broken connection never fails a call. Every write has a request id, unique in its session. After a reconnect the
+//!   client resends unanswered writes with the same ids, and the quorum executes each write once.
 //! - Watches survive reconnects. A one-shot watch also reports a change that happened while the client was
 //!   disconnected. A persistent watch reports all such changes, or reports that events were lost.
 //! - The end of a session is never silent: every call fails, every watch ends, and no new session takes its place.
@@ -119,7 +119,7 @@ impl Client {
     /// A client of `&node`, or of [`node.connector()`](crate::node::Node::connector), does not keep that server
     /// running. When the last [`Node`](crate::node::Node) is dropped, the server stops, and the client moves to its
     /// other servers. If it has none, its calls fail with [`ServersStopped`](ClientError::ServersStopped). A client
-    /// that is given the `Node` itself keeps it running until the session ends.
+    /// that is given the `Node` itself keeps the server running until the session ends.
     ///
     /// # Errors
     ///
@@ -171,7 +171,7 @@ impl Client {
         Self { timeout: Some(timeout), ..self.clone() }
     }
 
-    /// Waits until the client is connected to a server and has a session. Returns the session.
+    /// Waits until the client is connected to a server and has a session. Returns the session id.
     ///
     /// # Errors
     ///
@@ -207,7 +207,7 @@ impl Client {
     /// timeout. The timeout is measured on the client's clock, so this works even if no server can be reached. If there
     /// is no session yet, first waits for one.
     ///
-    /// A process or machine that was suspended notices the loss only after it continues. Only [fencing
+    /// A process or machine that was suspended notices the loss only after it resumes. Only [fencing
     /// tokens](crate::recipes::Guard::token) protect against what it does until then.
     pub async fn session_lost(&self) {
         let (shared, clock) = (&self.handle.shared, &self.handle.clock);
@@ -239,7 +239,8 @@ impl Client {
         self.handle.shared.last_seen()
     }
 
-    /// Creates a node with a copy of `data`. With [`sequential`](Create::sequential), a number is appended to `path`.
+    /// Creates a node with a copy of `data`. With [`sequential`](Create::sequential), a sequence number is appended to
+    /// `path`.
     ///
     /// ```
     /// # use quorate::client::{Client, ClientError};
@@ -365,7 +366,7 @@ impl Client {
         })
     }
 
-    /// Proves an identity to the servers, now and after every reconnect. The only scheme is `digest`, with
+    /// Authenticates the client, now and after every reconnect. The only scheme is `digest`, with
     /// credentials of the form `user:password`. A client of a remote server sends them over the network, so use TLS.
     /// Credentials of more than 4 KiB are refused with `BadArguments`.
     pub fn add_auth(&self, scheme: &str, credentials: &str) -> Call<()> {
@@ -376,7 +377,7 @@ impl Client {
         Call::new(self.clone(), operation, |outcome| outcome.accepted().map(|_| ()))
     }
 
-    /// Returns the identities that this connection has proved.
+    /// Returns the authenticated identities of this connection.
     pub fn who_am_i(&self) -> Call<Vec<Identity>> {
         Call::new(self.clone(), Operation::Request(Request::WhoAmI), |outcome| match outcome.accepted()? {
             Answer::Identities(identities) => Ok(identities),
@@ -418,7 +419,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Watches the node and everything below it. Such a watch reports no changes of lists of children.
+    /// Watches the node and everything below it. Such a watch reports no `ChildrenChanged` events.
     pub fn recursive(self) -> Self {
         Self { mode: WatchMode::PersistentRecursive, ..self }
     }

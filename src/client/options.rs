@@ -35,7 +35,7 @@ pub struct ClientOptions {
     pub expire_locally: bool,
     /// Identities that need no credentials, such as the client's address.
     pub identities: Vec<Identity>,
-    /// The seed of the random part of the delays: fresh entropy in production, a fixed value in tests.
+    /// The seed for the jitter of retry delays: fresh entropy in production, a fixed value in tests.
     pub seed: [u8; 32],
 }
 

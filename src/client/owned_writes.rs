@@ -9,7 +9,7 @@ use super::{Client, ClientError, OwnedNode};
 use crate::types::{Acl, CreateMode, ExpectedVersion, RequestPath, Write};
 
 impl Client {
-    /// Returns a number that this client has not used yet.
+    /// Returns a new id, unique within this client.
     pub(crate) fn unused_number(&self) -> u64 {
         self.shared().unused_number()
     }

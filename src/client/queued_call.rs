@@ -26,7 +26,7 @@ pub(super) struct QueuedCall {
 impl QueuedCall {
     pub(super) fn new(operation: Operation) -> (Self, OutcomeReceiver) {
         let size = match &operation {
-            // A write that is too large is refused at once, and takes no space.
+            // An oversized write counts as 0 bytes, because the server refuses it at once.
             Operation::Request(Request::Write { write, .. }) | Operation::Own(write) => {
                 check_write_size(write, &[]).unwrap_or(0)
             }
@@ -40,7 +40,7 @@ impl QueuedCall {
 /// What a call asks for.
 #[derive(Debug)]
 pub(super) enum Operation {
-    /// A request to the server. The session numbers the writes.
+    /// A request to the server. A write gets its request id later, from the `SessionMachine`.
     Request(Request),
     /// The creation of a node that is deleted when the [`OwnedNode`] is dropped.
     Own(Write),

@@ -181,7 +181,7 @@ pub struct ChildPages {
     state: PageState,
 }
 
-/// The names of a page, and the position of the next one.
+/// The child names in one page, and the cursor for the next page.
 type Page = (Vec<Box<str>>, Option<ChildCursor>);
 
 #[derive(Debug)]

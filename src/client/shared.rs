@@ -69,7 +69,7 @@ impl Shared {
         }))
     }
 
-    /// Issues a call; this fixes its place in the order. Returns its number, for [`withdraw`](Self::withdraw).
+    /// Issues a call; this fixes its place in the order. Returns the call's id, for [`withdraw`](Self::withdraw).
     pub(super) fn issue(&self, call: QueuedCall) -> Result<u64, ClientError> {
         let mut inner = self.0.lock();
         if let Some(error) = &inner.ended {
@@ -95,7 +95,7 @@ impl Shared {
         driver.into_iter().for_each(Waker::wake);
     }
 
-    /// Returns a number that this client has not used yet.
+    /// Returns a new id, unique within this client.
     pub(super) fn unused_number(&self) -> u64 {
         let mut inner = self.0.lock();
         inner.next_number += 1;
@@ -175,7 +175,7 @@ impl Shared {
         }
     }
 
-    /// Frees the space of calls that were answered.
+    /// Frees the window space of calls that were answered.
     pub(super) fn free(&self, answered: Load) {
         self.0.lock().window.free(answered);
     }

@@ -79,7 +79,7 @@ impl Drop for WatchStream {
     }
 }
 
-/// Something that its owner has dropped. The driver removes it at the server.
+/// A watch or node whose handle was dropped. The driver removes the watch or node at the server.
 #[derive(Debug)]
 pub(super) enum Dropped {
     /// One-shot watches of this kind at this path.

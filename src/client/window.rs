@@ -12,12 +12,12 @@ pub(super) struct Window {
     under_way: Load,
     /// Calls that have entered the window and that the driver has not taken yet.
     entered: VecDeque<QueuedCall>,
-    /// Calls that wait for space, by their numbers.
+    /// Calls that wait for space, by call id. Ids increase in the order of issue.
     waiting: BTreeMap<u64, QueuedCall>,
     next_number: u64,
 }
 
-/// A number of calls, and the bytes in them.
+/// A count of calls, and their total size in bytes.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(super) struct Load {
     pub(super) calls: usize,
@@ -42,7 +42,7 @@ impl Window {
         }
     }
 
-    /// Adds a call. Returns its number, with which it can be withdrawn as long as it waits for space.
+    /// Adds a call. Returns an id with which the call can be withdrawn as long as it waits for space.
     pub(super) fn issue(&mut self, call: QueuedCall) -> u64 {
         self.next_number += 1;
         self.waiting.insert(self.next_number, call);

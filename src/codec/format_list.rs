@@ -1,4 +1,4 @@
-//! Finds changes that would break the exchange of records with other releases.
+//! Detects encoding changes that would break compatibility with other releases.
 
 use std::fmt::{Debug, Write as _};
 use std::path::Path;

@@ -12,13 +12,13 @@ pub struct ElectionConfig {
     pub quorum: Quorum,
     /// All other members, including observers. Notifications from any other server are dropped.
     pub peers: Vec<ServerId>,
-    /// How long a candidate with the votes of a quorum waits for a better candidate. It does not wait if all voters
-    /// vote for it.
+    /// The finalise wait: how long a candidate with the votes of a quorum waits for a better candidate. It does not
+    /// wait if all voters vote for it.
     pub finalize_wait: Duration,
     /// The first interval after which a looking server sends its notification again. The interval doubles up to
-    /// `notification_max`, and each one is extended by a random time of up to half its length.
+    /// `notification_max`, and random jitter extends each one by up to half.
     pub notification_min: Duration,
-    /// The largest such interval, without the random extension.
+    /// The longest resend interval, before jitter is added.
     pub notification_max: Duration,
 }
 

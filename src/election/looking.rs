@@ -14,7 +14,8 @@ const MAX_UNANSWERED: u32 = 3;
 pub(super) struct Looking {
     /// The server itself as a candidate, or `None` if it votes for nobody.
     pub(super) candidate: Option<Vote>,
-    /// The candidate that this server would be as a voter, or `None` if it may have lost data.
+    /// This server's epoch and last zxid, as a vote for itself. Unlike `candidate`, it is set on non-voters too. `None`
+    /// if the server may have lost data.
     history: Option<Vote>,
     /// When this server entered its current round.
     pub(super) since: Time,
@@ -114,7 +115,7 @@ impl Looking {
         })
     }
 
-    /// Returns the servers that this server hears.
+    /// Returns the servers that this server hears: those from which it has a recent notification.
     pub(super) fn heard(&self) -> impl Iterator<Item = ServerId> + '_ {
         self.reports.keys().copied()
     }
@@ -145,7 +146,7 @@ impl Looking {
     }
 
     /// Returns the candidate to vote for at `now`: the one with the largest vote. The choice is between this server and
-    /// the peers that have links to it in both directions and a history at least as new as its own.
+    /// the peers that have links to it in both directions and a history at least as new as this server's.
     ///
     /// A candidate that reaches no quorum after its grace period is passed over, if another one seems to reach one.
     pub(super) fn best_candidate(&self, config: &ElectionConfig, round: u64, now: Time) -> Option<Vote> {

@@ -29,8 +29,8 @@ pub struct Election {
     /// their votes.
     gone: BTreeSet<ServerId>,
     events: VecDeque<ElectionOutput>,
-    /// The peers to notify, and whether to ask each for an answer. The notification is made when it is polled, so it is
-    /// never outdated.
+    /// The peers to notify, and whether to ask each for an answer. The notification is built only in `poll_output`, so
+    /// it is never outdated.
     pending: BTreeMap<ServerId, bool>,
 }
 
@@ -131,8 +131,8 @@ impl Election {
         self.pending.clear();
     }
 
-    /// Makes the server in `vote` the leader without an election, because the previous leader has named it as its
-    /// successor. If the successor cannot lead, [`start`](Self::start) an election.
+    /// Makes the server in `vote` the leader without an election, because the previous leader has named that server as
+    /// its successor. If the successor cannot lead, [`start`](Self::start) an election.
     pub fn appoint(&mut self, vote: Vote) {
         self.round = self.round.saturating_add(1);
         self.pending.clear();
@@ -222,7 +222,8 @@ impl Election {
         self.update(now, None);
     }
 
-    /// Sets the vote that this server reports from now on. It contains the new epoch and is equal on all members.
+    /// Sets the vote that this server reports from now on. The vote contains the new epoch and is the same on all
+    /// members.
     ///
     /// Call this on the leader when its epoch is established, and on a learner after UPTODATE. A server that joins
     /// later then finds a quorum of equal votes (ZOOKEEPER-1732). Has no effect while looking.
@@ -451,9 +452,9 @@ impl Election {
     }
 }
 
-/// Support for model checking: elections that differ only in their times become equal.
+/// Support for model checking: normalises timestamps, so that states that differ only by a clock offset become equal.
 impl Election {
-    /// Moves all times of the machine from `now` to `to`, a fixed instant that is at least a grace period after zero.
+    /// Shifts all timestamps so that `now` becomes `to`, a fixed instant that is at least a grace period after zero.
     ///
     /// Each deadline stays as far ahead as it was. The age of each start time is capped at the grace period. This
     /// changes nothing, because ages are only compared with that period. The random number generator is reset, but it

@@ -12,7 +12,7 @@ pub struct MissingVoters {
     /// Voters that have no data or may have lost some. They wait for a leader that supplies it, and their votes do not
     /// count.
     pub without_data: Vec<ServerId>,
-    /// The number of all voters.
+    /// The total number of voters.
     pub voter_count: usize,
 }
 

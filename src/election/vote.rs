@@ -33,7 +33,7 @@ pub struct Vote {
 }
 
 impl Vote {
-    /// Returns how fresh the candidate's history is: the vote without the candidate.
+    /// Returns how fresh the candidate's history is: its epoch and last zxid.
     pub(super) fn freshness(&self) -> (Epoch, Zxid) {
         (self.epoch, self.zxid)
     }

@@ -11,7 +11,7 @@ use crate::types::Time;
 pub(crate) struct Alarm(Option<(Time, Sleep)>);
 
 impl Alarm {
-    /// Sets the alarm to this deadline, if there is one. Returns whether it has already passed.
+    /// Sets the alarm to this deadline, if there is one. Returns whether the deadline has already passed.
     pub(crate) fn set(
         &mut self,
         context: &mut Context<'_>,

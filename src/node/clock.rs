@@ -20,8 +20,8 @@ pub type Sleep = Pin<Box<dyn Future<Output = ()> + Send + 'static>>;
 ///
 /// MUST:
 ///
-/// 1. `now().time` never goes back. `now().wall` may: it sets the times of znodes, and decides when containers and TTL nodes are
-///    deleted.
+/// 1. `now().time` never goes back. `now().wall` may: it is used for the timestamps of znodes, and decides when
+///    containers and TTL nodes are deleted.
 /// 2. The future of `sleep_until` is ready as soon as `now().time` has reached the deadline, and not before. If the deadline has
 ///    passed, it is ready at once.
 /// 3. Dropping that future ends the wait and releases everything that belongs to it.

@@ -11,7 +11,7 @@ const MAX_DEFAULT_OUTBOUND: usize = 1 << 24;
 pub struct NodeConfig {
     /// The configuration of the server's [`Peer`](crate::peer::Peer).
     pub peer: PeerConfig,
-    /// How many connections of clients may be open.
+    /// How many client connections may be open.
     pub connections: usize,
     /// How many requests of one connection may wait until the server processes them.
     pub inbound: usize,
@@ -22,14 +22,15 @@ pub struct NodeConfig {
     /// many ephemerals, or restoring watches can each cause a large burst of events. So the default is large enough for
     /// the bursts that the peer's limits allow. Unused capacity costs no memory.
     pub outbound: usize,
-    /// How many bytes of memory all deliveries that wait for one client may use. If a further delivery exceeds this limit, the client is
-    /// disconnected as well. An empty queue accepts a delivery of any length.
+    /// The memory limit for one client's queued deliveries, in bytes. If a further delivery exceeds this limit, the
+    /// client is disconnected as well. An empty queue accepts a delivery of any length.
     ///
     /// Names, paths, lists and the queue's own entries are counted. The data of nodes is not, because it is shared with the tree.
     pub outbound_len: usize,
-    /// How many bytes may wait for all clients together: those that [`outbound_len`](Self::outbound_len) counts, and those that
-    /// listeners have encoded but not sent yet. When there are more, the clients with the most waiting bytes are disconnected as
-    /// [`Overloaded`](crate::peer::CloseReason::Overloaded), and their waiting deliveries are dropped.
+    /// The limit on unsent bytes, summed over all clients: those that [`outbound_len`](Self::outbound_len) counts, and
+    /// those that listeners have encoded but not sent yet. When there are more, the clients with the most waiting bytes
+    /// are disconnected as [`Overloaded`](crate::peer::CloseReason::Overloaded), and their waiting deliveries are
+    /// dropped.
     pub unsent_len: usize,
     /// How many events may wait for one reader of [`events`](super::Node::events).
     pub events: usize,

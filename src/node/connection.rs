@@ -34,12 +34,12 @@ pub trait Connector: Send + Sync {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// The server has stopped: its future has ended or was dropped. The connector may lead to a restarted server later; see
-    /// [`NodeConnector::set_node`](super::NodeConnector::set_node).
+    /// The server has stopped: its future has ended or was dropped. The connector may be pointed at a restarted server
+    /// later; see [`NodeConnector::set_node`](super::NodeConnector::set_node).
     #[error("the server has stopped; connect to another, or start it again")]
     Stopped,
-    /// The server has stopped, and this connector can never lead to another node. A [`Client`](crate::client::Client) removes the
-    /// connector, and ends when it has no other.
+    /// The server has stopped, and this connector can never be pointed at a restarted one. A
+    /// [`Client`](crate::client::Client) removes the connector, and ends when it has no other.
     #[error(
         "the server has stopped, and this connector cannot reach a restarted one; create a new connector"
     )]
@@ -179,7 +179,7 @@ impl Requests {
         self.start_send(tag, request)
     }
 
-    /// Returns `Ready` when the queue has space for a request. Otherwise the task is woken as soon as it has.
+    /// Returns `Ready` when the queue has space for a request. Otherwise the task is woken as soon as there is space.
     ///
     /// # Errors
     ///
@@ -206,14 +206,14 @@ impl Requests {
 
 /// The connection is closed. Requests without an answer may or may not have been executed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
-#[error("the connection to the server is closed; attach again")]
+#[error("the connection to the server is closed; connect again")]
 pub struct Disconnected;
 
 /// The half of a [`Connection`] that receives deliveries; also a `Stream`.
 #[derive(Debug)]
 pub struct Deliveries {
     queue: Option<Receiver<(usize, Queued)>>,
-    /// Events that were taken from the queue together, and how many of them were returned.
+    /// Events that were taken from the queue together, and the index of the next one to return.
     events: Option<(Arc<[WatchEvent]>, usize)>,
     unsent: Arc<Unsent>,
     /// How many bytes of `unsent` were taken from the queue and not sent to the client yet.
@@ -227,7 +227,8 @@ impl Deliveries {
         StreamExt::next(self).await
     }
 
-    /// Sets how many bytes were taken from the queue and not sent to the client yet. They continue to count as waiting.
+    /// Sets how many bytes were taken from the queue and not sent to the client yet. They still count towards
+    /// backpressure and the memory limits.
     pub fn set_unsent_len(&mut self, len: usize) {
         match len.checked_sub(self.unsent_len) {
             Some(more) => self.unsent.add(more),
@@ -309,8 +310,8 @@ pub struct ServerEnd {
     pub outbound: Outbound,
 }
 
-/// The requests of a client, as a `Stream` that ends when the client is gone. While too many bytes wait for the client, it returns only
-/// heartbeats.
+/// The requests of a client, as a `Stream` that ends when the client is gone. While the client's backlog of unsent
+/// bytes is too large, the stream yields only heartbeats.
 #[derive(Debug)]
 pub struct Inbound {
     client: ClientId,
@@ -405,8 +406,8 @@ impl Outbound {
     }
 
     /// Closes the connection. The waiting deliveries still arrive, and then the reason, even if the queue is full. The
-    /// deliveries are dropped only if this client's backlog is large enough to pause its requests, and more than half of
-    /// the limit for all clients is used.
+    /// deliveries are dropped only if this client's backlog is large enough to pause its requests, and more than half
+    /// of the memory budget shared by all clients is used.
     pub fn close(self, reason: CloseReason) {
         // The reason is set only once, because `close` consumes `self`.
         let _first = self.reason.set(reason);
@@ -424,7 +425,7 @@ impl Outbound {
         self.queue.is_closed()
     }
 
-    /// Makes the client's next requests wait, or lets them continue.
+    /// Pauses or resumes reading the client's requests. Heartbeats are still read.
     pub(super) fn hold_requests(&self, is_held: bool) {
         self.unsent.set_held(is_held);
     }

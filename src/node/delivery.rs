@@ -59,7 +59,8 @@ fn written_size(written: &WriteResult) -> usize {
 
 fn found_size(found: &ReadResult) -> usize {
     match found {
-        // The list is shared with the tree, but the tree may replace it while this delivery waits.
+        // The list is counted although it is shared with the tree, because the tree may replace its list while this
+        // delivery waits.
         ReadResult::Children { names, .. } => names.encoded_len(),
         ReadResult::ChildrenPage { names, .. } => {
             names.iter().map(|name| size_of::<Box<str>>() + name.len()).sum()

@@ -40,10 +40,10 @@ use crate::types::{ClientId, Lane, Now, PersistId, ServerId, Time};
 /// How many inputs a turn takes from one source before it carries out the peer's outputs.
 const MAX_INPUTS: usize = 1_024;
 
-/// How long a turn may process requests. A read takes time in proportion to the size of its result, and meanwhile no message is
-/// processed. With this limit, a heartbeat waits at most for this time plus one request, and not for all waiting
-/// requests. (Reads that are queued behind a write are not covered: the peer itself answers them in batches.) After
-/// this time, the driver also yields to other tasks of the executor.
+/// How long a turn may process requests. A read takes time in proportion to the size of its result, and meanwhile no
+/// message from another server is processed. With this limit, a heartbeat waits at most for this time plus one request,
+/// and not for all waiting requests. (Reads that are queued behind a write are not covered: the peer itself answers
+/// them in batches.) After this time, the driver also yields to other tasks of the executor.
 const TIME_SLICE: Duration = Duration::from_millis(2);
 
 /// How often the storage is asked to free space while the disk is full.
@@ -129,10 +129,11 @@ pub(super) struct Driver {
     status_waiters: Vec<(Box<Status>, oneshot::Sender<Status>)>,
 }
 
-/// The number and the result of a storage call that has ended.
+/// The id and the result of a storage call that has ended.
 type EndedCall = (u64, Result<Completion, StorageError>);
 
-/// The next part of a state, or `None` at its end, and the reader for the rest.
+/// The result of one read for a backup: the reader, handed back for the next read, and the part that was read (`None`
+/// at the end).
 pub(super) type StateRead = (StateReader, Result<Option<StatePart>, StorageError>);
 
 /// The result of a successful storage call.
@@ -447,7 +448,7 @@ impl Driver {
         }
     }
 
-    /// Disconnects the clients with the most waiting bytes if too many bytes wait for all clients together.
+    /// Disconnects the clients with the largest backlogs if the total of unsent bytes exceeds its limit.
     fn free_memory(&mut self, now: Now) {
         let mut bytes_to_free = self.shared.unsent.bytes_to_free();
         if bytes_to_free == 0 {
@@ -462,7 +463,7 @@ impl Driver {
             if let Some(outbound) = self.clients.remove(&client) {
                 tracing::info!(
                     server = %self.server, ?client, unsent,
-                    "a client was disconnected: too many bytes wait for all clients together"
+                    "a client was disconnected: the unsent bytes of all clients exceed the limit"
                 );
                 outbound.cut_off();
             }
@@ -479,7 +480,8 @@ impl Driver {
             self.wrote_final_batch = true;
             self.call_storage(now, "writing the commit position", |storage| async move {
                 if let Err(error) = storage.write(batch).await {
-                    // Harmless: an earlier position is in the log.
+                    // Harmless: the log has an earlier commit position, and the server learns the rest from the next
+                    // leader.
                     tracing::warn!(%error, "the last commit position could not be written");
                 }
                 Ok(Completion::Done)

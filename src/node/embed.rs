@@ -13,11 +13,11 @@ use crate::transport::tcp::{Security, TcpConfig, TcpTransport, TransportError};
 use crate::types::ServerId;
 
 impl Node {
-    /// Prepares a server with the usual choices: files in `dir`, TCP between all `peers`, majority quorums and the system clock. For
-    /// anything else, call [`start`](Self::start), as this function does.
+    /// Prepares a server with the usual choices: files in `dir`, TCP between all `peers`, majority quorums and the
+    /// system clock. For any other setup, call [`start`](Self::start) directly.
     ///
     /// `options` name the ensemble and this server. The server listens at its own address in `peers` or, if that is a
-    /// host name, at every address of the machine. Either the directory is already [formatted](FileStorage::format), or
+    /// host name, on all interfaces. Either the directory is already [formatted](FileStorage::format), or
     /// `options` must specify how to treat an empty directory.
     ///
     /// Call this within a tokio runtime that has I/O and time enabled and lives as long as the server, because the connections run

@@ -109,7 +109,7 @@ pub(super) fn trace(server: ServerId, event: &PeerEvent) {
         ),
         PeerEvent::TooManyEvents { limit, disconnected } => warn!(
             %server, limit, disconnected,
-            "writes caused too many watch events, so the clients with the most were disconnected; write less \
+            "writes caused too many watch events, so the clients with the most events were disconnected; write less \
              at once, spread the watchers over more servers, or raise `maxWatchEvents` \
              (`Limits::events_per_transaction`)",
         ),

@@ -77,7 +77,7 @@ pub struct Node {
 ///
 /// When the server has stopped, for example because its last [`Node`] was dropped, every [`open`](Connector::open) fails, and a client
 /// tries another of its servers. If you start the server again in the same process, keep a clone of the connector and
-/// [point it to the new node](Self::set_node): the clients follow, with their sessions.
+/// [point it to the new node](Self::set_node): the clients reconnect and keep their sessions.
 #[derive(Clone, Debug)]
 pub struct NodeConnector {
     target: Arc<Mutex<Target>>,
@@ -93,7 +93,7 @@ struct Target {
 struct Shared {
     next_client: AtomicU64,
     open_connections: AtomicUsize,
-    /// Counts and limits the bytes that wait for all clients.
+    /// Counts and limits the unsent bytes, summed over all clients.
     unsent: Arc<Budget>,
     config: NodeConfig,
     clock: Arc<dyn Clock>,
@@ -268,14 +268,14 @@ impl Node {
         Ok(inspection)
     }
 
-    /// Returns the data of a backup, or `None` if the server does not serve.
+    /// Returns the metadata and a reader for a backup, or `None` if the server does not serve.
     pub(crate) async fn stored_state(&self) -> Result<Option<StoredState>, NodeStopped> {
         let (sender, receiver) = oneshot::channel();
         self.command(Command::Backup(sender))?;
         receiver.await.map_err(|_| NodeStopped)
     }
 
-    /// Returns the next part of a state, or `None` at its end, and the reader for the rest.
+    /// Reads the next part of a backup (`None` at the end), and hands the reader back for the next call.
     pub(crate) async fn read_state(&self, reader: StateReader) -> Result<StateRead, NodeStopped> {
         let (sender, receiver) = oneshot::channel();
         self.command(Command::ReadState(reader, sender))?;
@@ -396,7 +396,8 @@ fn send(commands: &mpsc::Sender<Command>, command: Command) -> Result<(), NodeSt
     commands.clone().try_send(command).map_err(|_| NodeStopped)
 }
 
-/// Creates a queue for `capacity` items. `usize::MAX` means no limit, but a channel does not accept so large a number.
+/// Creates a queue for `capacity` items. The capacity is clamped, because callers may pass `usize::MAX` for no limit,
+/// and `mpsc::channel` would panic.
 fn queue<T>(capacity: usize) -> (mpsc::Sender<T>, mpsc::Receiver<T>) {
     mpsc::channel(capacity.min(usize::MAX >> 3))
 }

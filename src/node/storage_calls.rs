@@ -8,7 +8,7 @@ use crate::types::Time;
 /// the whole machine, adds only one check, so the call still gets time to end.
 const CHECKS: u32 = 4;
 
-/// The running calls of the storage, and the limit on how long each may take.
+/// The storage calls in progress, and the limit on how long each may take.
 #[derive(Debug)]
 pub(super) struct StorageCalls {
     limit: Duration,
@@ -29,7 +29,7 @@ impl StorageCalls {
         Self { limit, running: BTreeMap::new(), next_number: 0, next_check: None }
     }
 
-    /// Records the start of a call and returns its number.
+    /// Records the start of a call and returns an id to pass to `end`.
     pub(super) fn begin(&mut self, now: Time, operation: &'static str) -> u64 {
         self.next_number += 1;
         self.running.insert(self.next_number, StorageCall { operation, checks: 0 });

@@ -35,7 +35,7 @@ pub(crate) struct StateReader {
     /// The last transaction that was read.
     after: Zxid,
     end: Zxid,
-    /// A running server keeps the data until this is dropped, for up to an hour.
+    /// Pins the snapshot and the log: a running server does not purge them until this is dropped, for up to an hour.
     _kept: Option<Arc<()>>,
 }
 

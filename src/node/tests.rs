@@ -37,7 +37,7 @@ use crate::types::{
     WatchEventKind, WatchMode, Write, WriteResult, Zxid,
 };
 
-/// A quorum of one.
+/// A test fixture with one server, by default the only member of its ensemble.
 struct World {
     pool: LocalPool,
     clock: ManualClock,

@@ -1,5 +1,5 @@
-//! Counts the bytes that wait to be sent to clients, per client and in total, and decides when the server pauses
-//! reading a client's requests.
+//! Counts the bytes that wait to be sent to clients, per client and in total, and applies backpressure: the server
+//! pauses reading the requests of a client with too many unsent bytes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -24,7 +24,7 @@ pub(super) struct Unsent {
     pause_at: usize,
     /// Whether the server holds back the client's last request, so that the next ones must wait.
     is_held: AtomicBool,
-    /// Wakes the server's end when requests are accepted again.
+    /// Wakes the server's end of the connection when requests are accepted again.
     resumed: AtomicWaker,
     is_cut_off: AtomicBool,
     /// Wakes the client's end when the client is cut off.

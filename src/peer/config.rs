@@ -17,8 +17,8 @@ const MAX_DATA_LEN: usize = 4 << 20;
 /// The feature levels that this version of the library supports.
 pub(crate) const LEVELS: VersionRange = VersionRange::new(1, 1);
 
-/// The highest feature level that a leader of this version introduces. The previous release supports it as well, so an
-/// ensemble can always go back to that release.
+/// The highest feature level to which a leader of this version raises the ensemble. The previous release supports it as
+/// well, so an ensemble can always be downgraded to that release.
 const HIGHEST_INTRODUCED: u16 = 1;
 
 /// The timeouts and intervals of elections, heartbeats and sessions.
@@ -40,8 +40,8 @@ pub struct Timing {
     pub session_min: Duration,
     /// The longest session timeout that a client can get.
     pub session_max: Duration,
-    /// How long a container stays after its last child was deleted. Deleting the container also discards its counter for
-    /// sequential children.
+    /// The grace period between the deletion of a container's last child and that of the container. Deleting the
+    /// container also discards its counter for sequential children.
     pub container_grace: Duration,
     /// How long a server looks for a leader before it serves reads to clients that [accept
     /// this](super::SessionRequest::accepts_read_only). `None` disables this read-only mode.
@@ -77,7 +77,7 @@ impl Default for Timing {
 /// The limits for memory and for the work of a step.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Limits {
-    /// The largest data of a node, and of all nodes in a multi together, in bytes. At most 4 MiB.
+    /// The maximum data size of a node, and of all nodes in a multi together, in bytes. At most 4 MiB.
     pub data_len: usize,
     /// How much work one request may cost, in units of about half a microsecond; see
     /// [`TreeLimits::request_work`](crate::tree::TreeLimits::request_work). The default allows a multi of 3,000
@@ -87,8 +87,8 @@ pub struct Limits {
     /// How many unanswered requests one client may have, not counting heartbeats. At most 1,024.
     pub requests_per_client: usize,
     /// How many bytes of unacknowledged answers the servers keep for one session. They keep the answer to each numbered
-    /// write until the client acknowledges it. Above this, new writes are refused with `Throttled`. The last accepted
-    /// write may exceed it.
+    /// write until the client acknowledges it. Above this, new writes are refused with `Throttled`. The answer to the
+    /// last accepted write may take the total above the limit.
     pub answers_len: usize,
     /// How many requests may wait at a leader before it refuses more with `Throttled`. Requests for new sessions are
     /// counted separately. Their limit is an eighth of this, but at least 64.
@@ -115,13 +115,14 @@ pub struct Limits {
     /// than 64 KiB of paths can register watches. Others are refused with `TooManyWatches`.
     pub watched_len: usize,
     /// How many watch events one transaction may cause on this server. An event counts once for each watch that it
-    /// matches. Above this, the clients with the most events are disconnected as `Overloaded`. They keep their sessions,
-    /// and restore their watches as after any other disconnection. So the persistent watches of ZooKeeper's clients miss
-    /// these events. The writer, and clients with at most four events, stay connected.
+    /// matches. Above this, the clients with the most events are disconnected as `Overloaded`. They keep their
+    /// sessions, and restore their watches as after any other disconnection. ZooKeeper's protocol does not replay
+    /// events for persistent watches, so those watches miss these events. The writer, and clients with at most four
+    /// events, stay connected.
     ///
-    /// The limit also applies to a backlog of transactions that has kept the server busy for 50 ms. Above it, the
-    /// server estimates how many events the backlog has for each client. Clients with more than 2,048 are disconnected,
-    /// except the least busy of them.
+    /// The limit also applies to a backlog of transactions that has kept the server busy for 50 ms. If the backlog
+    /// causes more events than the limit, the server estimates how many events the backlog has for each client. Clients
+    /// with more than 2,048 are disconnected, except the least busy of them.
     pub events_per_transaction: usize,
     /// How many recent changes are kept for clients that resume a watch. Fewer are kept if their paths or ACLs are long.
     pub remembered_changes: usize,
@@ -133,9 +134,9 @@ pub struct Limits {
     /// MiB of data, the servers also take turns to write their snapshots. A server stops waiting for its turn once it
     /// has reached four times the limit.
     pub snapshot_every: u64,
-    /// The largest number of bytes of transactions between two snapshots. A server draws a random limit and waits for
-    /// its turn as for `snapshot_every`, but only until twice this value. If the state is larger than this value,
-    /// the size of the state is used instead. This bounds the log that a server reads when it starts.
+    /// The largest number of bytes of transactions between two snapshots. As with `snapshot_every`, a server draws a
+    /// random limit and waits for its turn. It stops waiting at twice this value. If the state is larger than this
+    /// value, the size of the state is used instead. This bounds the log that a server reads when it starts.
     pub snapshot_len: u64,
     /// The size of a snapshot chunk in bytes. At most 4 MiB.
     pub snapshot_chunk: usize,
@@ -182,7 +183,7 @@ pub struct PeerConfig {
     /// [`Request::ChangeMembers`](super::Request::ChangeMembers) changes that list. You can also edit this field and
     /// restart the servers one by one. The ensemble adopts the edited list once a quorum of the current voters and a
     /// quorum of the new voters are configured with it. A server's configured list is ignored unless it was edited
-    /// after the last change of the members.
+    /// after the last membership change.
     pub ensemble: Ensemble,
     /// Whether this server runs alone. If its data belongs to a larger ensemble, it leaves that ensemble for good.
     pub standalone: bool,
@@ -195,7 +196,7 @@ pub struct PeerConfig {
     /// The feature levels that the server supports. Only tests set it, to simulate other versions of the library.
     #[doc(hidden)]
     pub levels: VersionRange,
-    /// The highest feature level that the server introduces as the leader. Only tests set it.
+    /// The highest feature level to which this server, as the leader, raises the ensemble. Only tests set it.
     #[doc(hidden)]
     pub highest_introduced: u16,
 }

@@ -36,7 +36,8 @@ impl Peer {
         }
     }
 
-    /// Sends pending watch events, and applies held transactions until one has to wait for its client.
+    /// Sends pending watch events, and applies held transactions until one has to wait because its client's earlier
+    /// requests are not answered yet.
     pub(super) fn apply_held(&mut self) {
         while self.apply_first_held() {}
     }
@@ -74,7 +75,8 @@ impl Peer {
         true
     }
 
-    /// Holds a transaction, in order. If too many are held, disconnects the client that they wait for.
+    /// Queues a committed transaction to be applied later. If too many are held, disconnects the client whose deferred
+    /// answers block the queue.
     fn hold(&mut self, held: HeldTransaction) {
         if let Some(leader) = &mut self.leader {
             leader.handle_held(self.core.now.time, held.zxid);

@@ -14,7 +14,7 @@ pub struct Member {
     pub voting: bool,
     /// The weight of its vote. A voter of weight 0 votes, but does not count towards a quorum.
     pub weight: u32,
-    /// The group of the server, if quorums are made of groups.
+    /// The group of the server, if the ensemble uses hierarchical quorums.
     pub group: u32,
 }
 
@@ -111,7 +111,7 @@ impl Ensemble {
         self.addresses.remove(&server);
     }
 
-    /// Gives exactly these servers a vote.
+    /// Makes these servers voters, and all other members observers.
     pub(super) fn set_voters(&mut self, voters: &VoterList) {
         self.members.values_mut().for_each(|member| *member = Member::OBSERVER);
         for Voter { server, weight, group } in voters.iter() {

@@ -20,7 +20,7 @@ pub enum Input {
     /// The process of another server has ended, and all messages from it were passed in before. This is only a hint,
     /// and harmless if it is wrong. With the hint, the servers replace a leader at once, without waiting for a timeout.
     PeerGone(ServerId),
-    /// The batch with this number is durable, and so are all before it.
+    /// The batch with this id is durable, and so are all before it.
     Persisted(PersistId),
     /// The answer to [`Output::ReadLog`](super::Output::ReadLog): entries after the requested zxid.
     LogRead {
@@ -52,7 +52,7 @@ pub enum Input {
         offset: u64,
     },
     /// The storage's disk is full (`true`), or has space again (`false`). While it is full, the storage uses its
-    /// reserve. As long as no quorum has disk space, writes that add data are refused with
+    /// reserved disk space. As long as no quorum has disk space, writes that add data are refused with
     /// [`DiskFull`](crate::types::ErrorCode::DiskFull).
     DiskFull(bool),
     /// A client wants to open or resume a session. The host never uses a `ClientId` twice.
@@ -83,7 +83,7 @@ pub struct SessionRequest {
     pub last_seen: Zxid,
     /// The identities that the connection itself proves, such as its address.
     pub identities: Vec<Identity>,
-    /// Whether the client accepts a server without a leader, which only answers reads, from a state that may be old. See
+    /// Whether the client accepts a server without a leader, which only answers reads, possibly with stale data. See
     /// [`Timing::read_only_after`](super::Timing::read_only_after).
     pub accepts_read_only: bool,
 }
@@ -93,8 +93,8 @@ pub struct SessionRequest {
 pub struct ClientRequest {
     /// The connection that the request came from.
     pub client: ClientId,
-    /// The client's own number for the request, repeated in the reply. Replies are sent in the order of the requests.
-    /// Only replies to [`Local`](ReadLevel::Local) reads and to heartbeats can come earlier.
+    /// An id that the client chooses for the request, repeated in the reply. Replies are sent in the order of the
+    /// requests. Only replies to [`Local`](ReadLevel::Local) reads and to heartbeats can come earlier.
     pub tag: u64,
     /// The request.
     pub request: Request,
@@ -108,8 +108,8 @@ pub enum Request {
     Write {
         /// The change.
         write: Write,
-        /// The session's number for the write. A numbered write is executed at most once, however often it is sent, and
-        /// each time gets the same answer.
+        /// The write's request id within its session. A numbered write is executed at most once, however often it is
+        /// sent, and each time gets the same answer.
         number: Option<NumberedRequest>,
     },
     /// Reads from the tree.
@@ -134,9 +134,11 @@ pub enum Request {
     /// Keeps the session alive. Answered as soon as the leader has acknowledged it, independently of other requests.
     /// The answer guarantees that the session lives for at least its timeout, counted from when the heartbeat was sent.
     Heartbeat,
-    /// Adds an identity that the connection has proved. Only for hosts: they have checked the proof.
+    /// Adds an identity that the connection has proved. Only the host may send this, after it has authenticated the
+    /// client.
     AddIdentity(Identity),
-    /// Adds the identity that these credentials prove. Refused with `BadArguments` above [`Credentials::MAX_LEN`].
+    /// Adds the identity that these credentials prove. Refused with `BadArguments` if they are longer than
+    /// [`Credentials::MAX_LEN`].
     Authenticate(Credentials),
     /// Returns the identities of the connection.
     WhoAmI,

@@ -13,11 +13,11 @@ const BYTES_PER_ITEM: usize = 64;
 /// How much detail an inspection has.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Detail {
-    /// Only numbers. Cheap.
+    /// Only counts and sizes. Cheap.
     Counts,
     /// Also lists, which are built in several steps. Their memory use is proportional to their length.
     Lists,
-    /// Like `Lists`, but omits each path that is below a node that not everyone may read.
+    /// Like `Lists`, but omits paths below a node that is not world-readable.
     PublicLists,
 }
 
@@ -62,7 +62,7 @@ pub struct WatchReport {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ListCursor {
     place: ListPosition,
-    /// Omits paths that not every client could find.
+    /// Whether to omit paths below a node that is not world-readable.
     is_public: bool,
 }
 

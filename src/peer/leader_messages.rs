@@ -16,7 +16,7 @@ use super::{CloseReason, MemberChange};
 pub(super) enum LeaderRequest {
     /// Opens a new session for a client.
     Open { client: ClientId, number: u64, timeout_millis: u32 },
-    /// Resumes the session of a client that has seen `last_seen`.
+    /// Resumes a session. `last_seen` is the largest zxid that the client has seen.
     Resume { client: ClientId, session: SessionId, password: Password, last_seen: Zxid },
     /// Changes the tree.
     Write(ForwardedWrite),

@@ -22,7 +22,7 @@ pub struct MemberChange {
 }
 
 impl MemberChange {
-    /// The maximum length of the new members as text, in bytes.
+    /// The maximum length of the resulting member list as text, in bytes.
     const MAX_LEN: usize = 64 << 10;
 
     /// Adds these servers.
@@ -43,7 +43,7 @@ impl MemberChange {
         Self { add: servers, remove_others: true, ..Self::default() }
     }
 
-    /// Returns the new members if `current` are the members now.
+    /// Returns the member list that results from applying this change to `current`.
     ///
     /// # Errors
     ///

@@ -32,7 +32,7 @@ pub(super) struct Members {
     pub(super) next: Option<Arc<Ensemble>>,
     /// The zxid of the last change of `CONFIG` or `NEXT`.
     pub(super) version: Zxid,
-    /// Newer members that another server has sent, and their version.
+    /// A newer member list received from another server, and its version.
     received: Option<(Zxid, Arc<Ensemble>)>,
     /// The servers that this one exchanges messages with, and their addresses.
     pub(super) known: Arc<Ensemble>,
@@ -85,7 +85,7 @@ pub(super) fn concerns_members(path: &ZnodePath) -> bool {
     [CONFIG, NEXT].contains(&path.as_str())
 }
 
-/// Returns the hash by which a list in a server's own configuration is recognised.
+/// Returns the hash of a server's configured member list, used to detect whether the list was edited.
 pub(super) fn hash_of(list: &Ensemble) -> u64 {
     XxHash3_64::oneshot(list.to_string().as_bytes())
 }
@@ -181,7 +181,7 @@ impl Peer {
         self.send_addresses(all);
     }
 
-    /// Sends the members to a server that does not know the last change.
+    /// Sends the member list to a server that has missed the last membership change.
     pub(super) fn send_members(&mut self, to: ServerId) {
         let (version, members) = (self.core.members.version, (**self.core.members.in_effect()).clone());
         let message = Message::Members { version, members };

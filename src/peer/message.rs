@@ -13,15 +13,15 @@ pub enum Message {
     Election {
         /// The ensemble that the sender's history belongs to. Servers of other ensembles ignore the vote.
         ensemble: Option<EnsembleId>,
-        /// The zxid of the last change of the members that the sender knows.
+        /// The zxid of the last membership change known to the sender.
         members: Zxid,
         /// The vote.
         notification: Notification,
     },
-    /// The members of the ensemble, sent to a server that looks for a leader and does not know the last change. Without
-    /// this message, that server might not know the address of the leader, or that it was removed.
+    /// The members of the ensemble, sent to a server that looks for a leader and has missed the last membership change.
+    /// Without this message, that server might not know that it was removed, or how to reach the leader.
     Members {
-        /// The zxid of the last change that the sender knows.
+        /// The zxid of the last membership change known to the sender.
         version: Zxid,
         /// The members.
         members: Ensemble,

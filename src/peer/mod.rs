@@ -16,7 +16,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `mod` | the calls of the host |
+//! | `mod` | the methods that the host calls |
 //! | `protocol` | election and ZAB: roles, messages, the log |
 //! | `leader_link` | requests to the leader, and its replies |
 //! | `serving` | what a server does while it has a leader; which requests it has capacity for |
@@ -109,7 +109,8 @@ pub struct Peer {
     leader: Option<Leader>,
     /// Replies of the leader that take effect once their zxid is applied.
     leader_replies: VecDeque<DeferredReply>,
-    /// Servers that are unknown or have the history of another ensemble, and when each may be reported again.
+    /// Servers that are unknown or have the history of another ensemble, and the earliest time for the next warning
+    /// about each.
     next_reports: BTreeMap<ServerId, Time>,
 }
 
@@ -328,9 +329,9 @@ impl Peer {
         self.core.work_done()
     }
 
-    /// Returns the final batch for the storage when the host stops the peer in an orderly way. It records how much is
-    /// committed, for the next start. Returns `None` if nothing is committed, if a write is still in flight, or if the
-    /// peer has halted.
+    /// Returns the final batch for the storage when the host stops the peer in an orderly way. It records the commit
+    /// point, for the next start. Returns `None` if nothing is committed, if a write is still in flight, or if the peer
+    /// has halted.
     #[must_use]
     pub fn final_batch(&self) -> Option<WriteBatch> {
         let committed = self.core.zab.committed();

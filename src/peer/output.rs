@@ -23,7 +23,7 @@ pub enum Output {
     /// Make this batch durable, then pass in [`Input::Persisted`](super::Input::Persisted). Only one batch is in flight
     /// at a time. Operations that arise meanwhile become the next batch.
     Persist {
-        /// The number of the batch.
+        /// The id of the batch.
         id: PersistId,
         /// The operations.
         batch: WriteBatch,
@@ -170,10 +170,10 @@ pub struct Connected {
 pub struct Reply {
     /// The client that sent the request.
     pub client: ClientId,
-    /// The client's number for the request.
+    /// The tag of the request, as chosen by the client.
     pub tag: u64,
-    /// For a write, the zxid of its transaction; a repeated write has a new one. For a read, the zxid of the state that
-    /// was read.
+    /// For a write, the zxid of its transaction; a retried write gets a new zxid. For a read, the zxid of the state
+    /// that was read.
     pub zxid: Zxid,
     /// The answer, or why the request was refused.
     pub result: Result<Answer, Refusal>,

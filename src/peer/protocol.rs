@@ -12,7 +12,7 @@ use super::leader::Leader;
 use super::leader_messages::{LeaderRequest, UrgentReply};
 use super::{Halt, LearnerLag, Message, Output, Peer, PeerEvent, Role, UnsupportedLevel};
 
-/// The minimum time between two reports of the same server, if it is unknown or belongs to another ensemble.
+/// The minimum time between two warnings about the same server, if it is unknown or belongs to another ensemble.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Peer {
@@ -112,7 +112,8 @@ impl Peer {
         self.core.zab.poll(!self.clients.has_pending_events())
     }
 
-    /// Hands the leadership over if this leader has lost its vote in a change of the voters. Returns whether it did.
+    /// Hands the leadership over if this leader no longer has voting weight after a membership change. Returns whether
+    /// it did.
     fn hand_over_without_vote(&mut self) -> bool {
         let is_over = self.leader.is_some()
             && !self.clients.has_pending_events()
@@ -268,7 +269,7 @@ impl Peer {
             ZabOutput::SteppedDown { reason: StepDownReason::Conflict(conflict) } => {
                 self.halt(Halt::Conflict(conflict));
             }
-            // The level never decreases, so this server cannot join any leader.
+            // The ensemble's feature level never decreases, so this server cannot join any leader.
             ZabOutput::SteppedDown { reason: StepDownReason::Refused(JoinRefusal::FeatureLevel(level)) }
                 if level > self.core.config.levels.highest =>
             {
@@ -322,7 +323,7 @@ impl Peer {
         }
     }
 
-    /// Sets the vote for the leader of this epoch. All servers that follow it send the same vote (SCN-29).
+    /// Sets the vote for the leader of this epoch. All servers that follow this leader send the same vote (SCN-29).
     fn update_vote(&mut self, leader: ServerId, epoch: Epoch) {
         self.election.set_quorum(self.core.zab.quorum().clone());
         self.election.update_vote(Vote { epoch, zxid: Zxid::new(epoch, 0), sid: leader });

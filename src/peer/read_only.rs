@@ -1,8 +1,8 @@
 //! Reads without a quorum, as in ZooKeeper's read-only mode.
 //!
-//! While a server finds no leader, it can serve clients that accept this. Such a client gets a session that exists only
-//! here, and only as long as its connection. It can read and watch, and everything that needs a leader is refused. All
-//! these clients are disconnected as soon as there is a leader.
+//! While a server finds no leader, it can serve clients that have opted in to read-only mode. Such a client gets a
+//! session that exists only here, and only as long as its connection. It can read and watch, and everything that needs
+//! a leader is refused. All these clients are disconnected as soon as there is a leader.
 
 use crate::session::negotiate_timeout;
 use crate::types::{ErrorCode, Password, SessionId, Time};
@@ -10,7 +10,7 @@ use crate::types::{ErrorCode, Password, SessionId, Time};
 use super::leader_messages::{HeartbeatAck, LeaderRequest};
 use super::{Answer, CloseReason, Connected, Peer, Role};
 
-/// The password of all read-only sessions. It protects nothing, but no other session has it.
+/// The password of all read-only sessions. It is not a secret, but a sentinel that marks a session as read-only.
 pub(super) const PASSWORD: Password = Password::new(*b"read-only client");
 
 impl Connected {
@@ -48,11 +48,12 @@ impl Peer {
                 let session = SessionId::from_u64(core.rng.next_u64());
                 let password = PASSWORD;
                 clients.attach(core, Connected { client, session, password, timeout_millis, resumed: false });
-                // Nobody has to know which read-only sessions are active.
+                // Read-only sessions are not reported to a leader, so clear the set of active sessions, or it would
+                // keep growing.
                 drop(clients.take_active());
             }
             LeaderRequest::Resume { client, .. } => {
-                // A leader that this server cannot reach may expire the session at any time. So its client must not
+                // A leader that this server cannot reach may expire the session at any time. So the client must not
                 // believe that it is connected.
                 clients.refuse_connect(core, client, CloseReason::NotServing);
             }

@@ -97,7 +97,7 @@ impl Peer {
     }
 
     /// Returns whether the server has capacity for a write. While it has none, the host should not read from its
-    /// clients. That slows them down. Otherwise their writes would be refused with `Throttled`.
+    /// clients. Without this backpressure, their writes would be refused with `Throttled`.
     #[must_use]
     pub fn accepts_writes(&self) -> bool {
         match &self.leader {

@@ -12,16 +12,16 @@ pub(super) const MAX_SIZE: usize = codec::MAX_BODY_LEN / 2;
 
 /// An upper limit for the overhead of one operation or one ACL entry, in bytes. For an operation, the overhead is
 /// everything except its path, data and ACL. For an ACL entry, it is everything except its text. The limit holds for
-/// the encoded size. It also holds for a decoder, which counts each number at its full length.
+/// the encoded size. It also holds for the decoder's size accounting, which counts each integer at its full width.
 const OVERHEAD: usize = 96;
 
 /// The lowest cost of an expensive write. Cheaper writes are limited only by their number and size.
 pub(super) const MIN_EXPENSIVE: u64 = 200;
 
-/// The lowest number of reads that makes a multi of reads expensive.
+/// A multi-read with at least this many reads is expensive.
 const MIN_EXPENSIVE_READS: usize = 40;
 
-/// The lowest length of the paths that makes a read or a watch expensive, in bytes.
+/// A read or a watch is expensive if its paths total at least this many bytes.
 const MIN_EXPENSIVE_PATHS_LEN: usize = 32 << 10;
 
 /// Returns the cost of a write if it is expensive.

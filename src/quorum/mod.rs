@@ -32,7 +32,7 @@ pub struct Quorum {
 }
 
 impl Quorum {
-    /// Creates the quorums of more than half of `voters`. A server that occurs twice counts once.
+    /// Creates majority quorums: more than half of `voters`. A server that occurs twice counts once.
     #[must_use]
     pub fn majority(voters: impl IntoIterator<Item = ServerId>) -> Self {
         Self::new(QuorumSystem::majority(voters))
@@ -87,7 +87,7 @@ impl Quorum {
     /// Returns the weight of `server`.
     ///
     /// It is 0 for a server that does not vote, and for a voter that never counts towards a quorum and must not lead.
-    /// While the ensemble changes, it is the larger one of its two weights.
+    /// While the ensemble changes, it is the larger of the server's old and new weights.
     #[must_use]
     pub fn weight(&self, server: ServerId) -> u64 {
         self.system.weight(server)

@@ -11,7 +11,7 @@ pub(super) enum QuorumSystem {
     Majority(Vec<ServerId>),
     /// More than half of the groups that have weight. A group counts if more than half of its weight agrees.
     Groups(Vec<Group>),
-    /// A quorum of each.
+    /// A joint quorum: it needs a quorum of both systems.
     Both(Box<(QuorumSystem, QuorumSystem)>),
 }
 
@@ -135,8 +135,8 @@ fn reached_by_majority<T: Copy>(descending: &[Option<T>]) -> Option<T> {
     descending.get(descending.len() / 2).copied().flatten()
 }
 
-/// Calls `select` with the `len` items in descending order. Few items are sorted on the stack. `filler` can be any
-/// value.
+/// Calls `select` with the `len` items in descending order. Up to 16 items are sorted in an array on the stack.
+/// `filler` only initialises that array, and can be any value.
 fn with_descending<T: Ord + Copy, R>(
     len: usize,
     filler: T,

@@ -92,7 +92,7 @@ pub struct ConfigChanges<T> {
 }
 
 impl<T: DeserializeOwned> ConfigChanges<T> {
-    /// Returns the next value, or `None` after the last error. Dropping the future loses no change.
+    /// Returns the next value, or `None` once an error has ended the stream. Dropping the future loses no change.
     pub async fn next(&mut self) -> Option<Result<Arc<T>, RecipeError>> {
         poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
     }

@@ -30,8 +30,8 @@ pub struct DoubleBarrier {
 }
 
 impl DoubleBarrier {
-    /// Creates a handle to the barrier at `path`, for groups of `count` clients. All clients must use the same number; 0
-    /// counts as 1. Sends nothing. The node and its parents are created as containers when they are needed.
+    /// Creates a handle to the barrier at `path`, for groups of `count` clients. All clients must use the same `count`;
+    /// 0 counts as 1. Sends nothing. The node and its parents are created as containers when they are needed.
     ///
     /// # Errors
     ///

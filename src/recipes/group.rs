@@ -98,7 +98,7 @@ impl GroupMember {
     ///
     /// # Errors
     ///
-    /// Returns [`Undecodable`](RecipeError::Undecodable) if the data is of another type.
+    /// Returns [`Undecodable`](RecipeError::Undecodable) if the data is not valid JSON for `T`.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, RecipeError> {
         serde_json::from_slice(&self.data).map_err(|error| RecipeError::undecodable(&self.path, error))
     }
@@ -109,7 +109,7 @@ impl GroupMember {
 pub struct Members {
     client: Client,
     path: ZnodePath,
-    /// Copies the nodes of the members. `None` before the first use, and after an error.
+    /// Caches the members' nodes. `None` before the first use, and after an error.
     mirror: Option<(Mirror, MirrorChanges)>,
     /// Whether the mirror has changed since `members` was read from it.
     is_stale: bool,
@@ -177,7 +177,7 @@ impl Members {
         Ok(differs)
     }
 
-    /// Returns the members, without looking for changes.
+    /// Returns the cached members, without looking for changes.
     pub(super) fn known(&self) -> &[GroupMember] {
         &self.members
     }

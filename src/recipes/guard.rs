@@ -35,15 +35,15 @@ impl Guard {
         Self { token: place.created_at(), place }
     }
 
-    /// Replaces the guard's node by one of another kind, in one transaction. Keeps the place in the order. Also keeps the
-    /// token, so that it stays smaller than the tokens of the waiting contenders.
+    /// Replaces the guard's node by one with `to` instead of `from` in its name, in one transaction. Keeps its place in
+    /// line. Also keeps the token, so that it stays smaller than the tokens of the waiting contenders.
     pub(super) async fn change_kind(self, from: &str, to: &str, name: &str) -> Result<Self, RecipeError> {
         Ok(Self { place: self.place.change_kind(from, to, name).await?, token: self.token })
     }
 
     /// Returns the fencing token, a number that is larger for each later holder.
     ///
-    /// Pass it to whatever the lock protects, which must refuse numbers smaller than the largest it has seen. Then a
+    /// Pass it to whatever the lock protects, which must refuse tokens smaller than the largest it has seen. Then a
     /// holder that has lost the lock without noticing cannot do harm.
     ///
     /// ```

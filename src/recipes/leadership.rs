@@ -14,7 +14,7 @@ use super::{Contender, Guard, Lock, RecipeError};
 /// The pause after the quorum has refused a candidate because of overload.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Leadership that one client has at a time. The others wait, and lead in the order of their arrival.
+/// Leader election among clients: one client leads at a time. The others wait, and lead in the order of their arrival.
 ///
 /// Processes with Curator's `LeaderSelector` at the same path are candidates too.
 ///
@@ -86,7 +86,7 @@ impl Leadership {
             };
             let term = Term { client: client.clone(), path: guard.path().clone(), token: guard.token() };
             if let Some(result) = run_while_held(&guard, async { work(term).await }).await {
-                // The release continues in the background if this stops waiting for it.
+                // The release continues in the background if a lost session ends this wait.
                 drop(select(pin!(client.session_lost()), pin!(guard.release())).await);
                 return Ok(result);
             }
@@ -103,7 +103,8 @@ impl Leadership {
 
 /// Runs `work`. Returns `None` if the guard was lost before the end. The work is dropped before this returns.
 async fn run_while_held<T>(guard: &Guard, work: impl Future<Output = T>) -> Option<T> {
-    // `select` polls the first future first. So after a pause, lost leadership is noticed before the work continues.
+    // `select` polls the first future first. So after a process pause, lost leadership is noticed before the work
+    // continues.
     match select(pin!(guard.lost()), pin!(work)).await {
         Either::Left(_) => None,
         Either::Right((result, _)) => Some(result),

@@ -11,7 +11,8 @@ use super::{Guard, RecipeError};
 /// The lock is not re-entrant: a client that holds it and acquires it again waits for itself.
 ///
 /// It can be shared with processes that use Curator's `InterProcessMutex` at the same path, or kazoo's `Lock` with
-/// `extra_lock_patterns=["-lock-"]`. But do not use those two together: Curator's lock ignores holders that use kazoo.
+/// `extra_lock_patterns=["-lock-"]`. But do not use Curator and kazoo at the same path: Curator's lock ignores holders
+/// that use kazoo.
 ///
 /// ```
 /// # use quorate::client::Client;
@@ -73,7 +74,8 @@ impl Lock {
         self.try_acquire_as(LOCK, LOCK).await
     }
 
-    /// Joins with a node of the kind `own`, and waits until no node of the kinds `blocking` is in front.
+    /// Creates a contender node whose name has the first marker in `own`. Then waits until no earlier node has a marker
+    /// in `blocking`.
     pub(super) async fn acquire_as(
         &self,
         own: NameMarkers,

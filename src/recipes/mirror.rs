@@ -15,7 +15,7 @@ use super::RecipeError;
 use super::mirror_copy::{MirrorChange, MirrorCopy};
 use super::mirror_updater::{Scope, Updater};
 
-/// A copy of nodes in this process: of one node, of its children too, or of a whole subtree. Reading it sends nothing.
+/// A local cache of one node, of a node and its children, or of a whole subtree. Reading it sends nothing.
 ///
 /// [`MirrorChanges`] keeps the copy up to date, but only while it is polled. The root of the copy need not exist, and can
 /// be deleted and created again. The client must be allowed to read the root; other nodes that it may not read are left
@@ -90,8 +90,8 @@ impl Mirror {
         self.copy.lock().nodes.get(path).cloned()
     }
 
-    /// Returns all nodes. This is cheap. The result does not change afterwards, so do not keep it for long: while it
-    /// exists, the next change has to copy the whole map.
+    /// Returns a point-in-time view of all nodes. This is cheap, because the map is copy-on-write. Do not keep the view
+    /// for long: while it exists, the next change has to copy the whole map.
     #[must_use]
     pub fn nodes(&self) -> Arc<BTreeMap<ZnodePath, NodeData>> {
         Arc::clone(&self.copy.lock().nodes)

@@ -9,10 +9,10 @@
 //! | [`RwLock`] | several readers, or one writer |
 //! | [`Semaphore`] | a fixed number of holders |
 //! | [`MultiLock`] | several locks: all of them, or none |
-//! | [`Mirror`] | a copy of a node, its children or a subtree, which follows all changes |
+//! | [`Mirror`] | a local cache of a node, its children or a subtree, kept up to date by a watch |
 //! | [`Config`] | configuration in a node, decoded again whenever it changes |
 //! | [`SharedValue`], [`Counter`] | a value that several clients change |
-//! | [`Registration`] | a node that exists as long as this process wants it, even if a session is lost |
+//! | [`Registration`] | an ephemeral node that is created again after a session is lost |
 //! | [`Group`] | the members that are present, each with its data |
 //! | [`Registry`] | services and their instances, as Curator registers them |
 //! | [`Queue`] | items that are each processed at least once, by priority, with delays and a bound |

@@ -194,8 +194,8 @@ impl Place {
         RecipeError::Removed(self.path().clone())
     }
 
-    /// Replaces the node, in one transaction, by one with `to` instead of `from` in its name. It keeps its number, and so
-    /// its place in the order. If this fails, or the caller stops waiting, neither node is left.
+    /// Replaces the node, in one transaction, by one with `to` instead of `from` in its name. It keeps its sequence
+    /// number, and so its place in the order. If this fails, or the caller stops waiting, neither node is left.
     pub(super) async fn change_kind(self, from: &str, to: &str, name: &str) -> Result<Self, RecipeError> {
         let removed = self.removed();
         let path = self.parent.join(&self.path().name().replace(from, to))?;
@@ -298,7 +298,7 @@ pub(super) fn if_exists<T>(found: Result<T, ClientError>) -> Result<Option<T>, C
     }
 }
 
-/// Returns the names of these kinds with their numbers, in order. Ignores all others.
+/// Returns the names of these kinds with their sequence numbers, in order. Ignores all others.
 pub(super) fn sorted<'a>(names: &'a [Box<str>], kinds: NameMarkers) -> Vec<(u64, &'a str)> {
     let numbered = |name: &'a str| {
         let (start, number) = sequence(name)?;

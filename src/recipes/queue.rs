@@ -40,9 +40,9 @@ const MAX_SLEEP: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug)]
 pub struct Queue {
     client: Client,
-    /// The items.
+    /// The parent of the items' nodes.
     entries: ZnodePath,
-    /// For each item that a consumer processes, an ephemeral node with the same name.
+    /// The parent of the claims. A consumer claims an item by creating an ephemeral child with the item's name.
     taken: ZnodePath,
     path: ZnodePath,
     priority: u8,
@@ -152,7 +152,7 @@ pub struct Consumer {
     /// Whether the items must be listed again, because the watch may have missed changes.
     must_list: bool,
     entries: BTreeSet<Entry>,
-    /// The names of the items that consumers process.
+    /// The names of the items that consumers have claimed.
     taken: BTreeSet<Box<str>>,
 }
 

@@ -148,7 +148,7 @@ struct RegistrationState {
     open: Box<dyn FnMut() -> BoxFuture<'static, Result<Client, RecipeError>> + Send>,
     client: Option<Client>,
     path: ZnodePath,
-    /// The data with which the node is created again.
+    /// The latest data, kept in case the node has to be created again.
     data: Bytes,
     updates: mpsc::UnboundedReceiver<Update>,
     /// The update that is under way.

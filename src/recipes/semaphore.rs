@@ -11,8 +11,8 @@ const PERMIT: NameMarkers = &["-lease-"];
 
 /// A fixed number of permits, each of which one client can hold. Clients that wait get them in the order of arrival.
 ///
-/// The number is not stored: all clients must use the same one. Processes with Curator's `InterProcessSemaphoreV2` at the
-/// same path share the permits.
+/// The permit count is not stored on the servers: all clients must use the same one. Processes with Curator's
+/// `InterProcessSemaphoreV2` at the same path share the permits.
 ///
 /// Several clients hold permits at the same time, so a larger [token](Guard::token) does not prove that an earlier
 /// permit was lost. To make sure that a write happens only while the permit is held, write through the

@@ -38,7 +38,7 @@ impl SharedValue {
         Ok(Self { client: client.clone(), path: ZnodePath::parse(path)? })
     }
 
-    /// Returns the value, with every update that was complete before this call; `None` if the node does not exist.
+    /// Returns the value, which reflects every update completed before this call; `None` if the node does not exist.
     ///
     /// # Errors
     ///
@@ -87,7 +87,7 @@ impl SharedValue {
 
 /// A number that several clients change. Each addition is applied exactly once, even if the connection breaks.
 ///
-/// The number is stored as text. Processes with kazoo's `Counter` at the same path share it.
+/// The number is stored as text. It is compatible with kazoo's `Counter` at the same path.
 ///
 /// ```
 /// # use quorate::client::Client;
@@ -111,7 +111,7 @@ impl Counter {
         SharedValue::new(client, path).map(Self)
     }
 
-    /// Returns the number, with every addition that was complete before this call.
+    /// Returns the value, which reflects every addition completed before this call.
     ///
     /// # Errors
     ///
@@ -120,7 +120,7 @@ impl Counter {
         self.decode(self.0.get().await?.as_deref())
     }
 
-    /// Adds `amount`, which may be negative. Returns the sum.
+    /// Adds `amount`, which may be negative. Returns the new value.
     ///
     /// # Errors
     ///

@@ -34,7 +34,8 @@ pub struct ClientTlsConfig {
     pub chain: Bytes,
     /// The private key of this server's certificate.
     pub key: Bytes,
-    /// The authorities that may issue client certificates. `None` if clients are not asked for a certificate.
+    /// The certificate authorities (CAs) that may issue client certificates. `None` if clients are not asked for a
+    /// certificate.
     pub client_authorities: Option<Bytes>,
     /// Whether clients must present a certificate. Otherwise it is optional.
     pub require_client_certificate: bool,
@@ -52,12 +53,14 @@ impl fmt::Debug for ClientTlsConfig {
 
 /// A server's side of TLS 1.2 and 1.3 with its clients. The certificates can be replaced while it is in use.
 ///
-/// A client with a certificate from one of the authorities has the identity `x509:` with the subject of the certificate. As in ZooKeeper,
-/// the subject has the format of RFC 2253: `CN=ann,OU=dev,O=example`. A certificate without a subject gives no identity.
+/// A client with a certificate from a trusted CA gets the identity `x509:`, followed by the certificate's subject. As
+/// in ZooKeeper, the subject has the format of RFC 2253: `CN=ann,OU=dev,O=example`. A certificate without a subject
+/// gives no identity.
 ///
 /// If clients may present certificates, TLS sessions are not resumed. So every connection needs a certificate that is valid at that time.
 ///
-/// Handshakes run on separate threads, half as many as there are processors, so that thousands at once do not delay the node.
+/// Handshakes run on separate threads, half as many as there are processors, so that a burst of handshakes does not
+/// delay the node.
 pub struct ClientTls {
     current: RwLock<Arc<ServerConfig>>,
     threads: HandshakeThreads,

@@ -4,10 +4,10 @@ use thiserror::Error;
 
 use crate::types::{PathError, ZnodePath};
 
-/// The port of a server whose address has none: ZooKeeper's client port.
+/// The default for an address without a port: ZooKeeper's client port.
 const DEFAULT_PORT: u16 = 2181;
 
-/// The servers that a client connects to, and the node that it sees as the root.
+/// A parsed connection string: the server addresses and the chroot.
 ///
 /// ```
 /// use quorate::remote::Servers;
@@ -21,7 +21,7 @@ const DEFAULT_PORT: u16 = 2181;
 pub struct Servers {
     /// The addresses, each with a port. Names are resolved at every attempt to connect.
     pub addresses: Vec<String>,
-    /// The client sees only what is below this node, under paths without this prefix.
+    /// The chroot. The client sees only this subtree, and its paths omit this prefix.
     pub root: ZnodePath,
 }
 

@@ -75,7 +75,8 @@ impl Client {
             Arc::new(RemoteConnector::new(server, root.clone(), Arc::clone(&attempts))) as Arc<dyn Connector>
         });
         let mut client_options = options.client;
-        // With a larger window, heartbeats would wait in the network behind writes that the server is not reading yet.
+        // A server buffers at most `WAITING_KIB` of requests per client. With a larger send window, heartbeats would
+        // wait in the network behind writes that the server is not reading yet.
         client_options.window_len = client_options.window_len.min(WAITING_KIB << 10);
         let clock = Arc::new(SystemClock::shared().map_err(|error| system(&error))?);
         let (client, driver) = Self::new(connectors, clock, client_options)?;

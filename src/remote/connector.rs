@@ -31,14 +31,14 @@ const BATCH_LEN: usize = 64 << 10;
 /// How long a connection may be silent. If a server does not answer heartbeats, the client itself disconnects much earlier.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// How long a server may read nothing while the client sends.
+/// The timeout for writing one batch of requests to the connection.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How often each server must fail for the same reason before [`Client::connect`](crate::Client::connect) gives up.
 const MIN_FAILURES: u32 = 3;
 
-/// How long the failures must last before the client gives up. A server that is full, or that restarts behind a proxy, also
-/// closes connections without an answer.
+/// How long the failures must last before the client gives up. A temporary failure can look permanent: a server that is
+/// full, or that restarts behind a proxy, closes connections just like a server with another protocol.
 const MIN_FAILURE_DURATION: Duration = Duration::from_secs(3);
 
 /// Connects a client to a server in another process. Each connection is a task.
@@ -152,7 +152,7 @@ impl Connector for RemoteConnector {
 }
 
 impl RemoteConnector {
-    /// Creates a connector whose client sees `root` as the root.
+    /// Creates a connector with `root` as the client's chroot.
     pub fn new(server: Arc<dyn Dial>, root: ZnodePath, attempts: Arc<Attempts>) -> Self {
         Self { server, chroot: Chroot::new(root), attempts }
     }
@@ -160,7 +160,7 @@ impl RemoteConnector {
     /// Connects, and forwards requests and deliveries until one side closes the connection.
     async fn run(self, request: SessionRequest, end: ServerEnd) {
         let ServerEnd { mut inbound, mut outbound } = end;
-        // Every `select!` is `biased`: polling in random order would keep the simulator from repeating a run.
+        // Every `select!` is `biased`: polling in random order would keep the simulator from reproducing a run.
         let stream = tokio::select! {
             biased;
             stream = self.connect() => stream,

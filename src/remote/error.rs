@@ -47,7 +47,7 @@ pub enum ConnectError {
     /// The client could not be created.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// The operating system provided no entropy or no thread, or there is no tokio runtime with I/O and time.
+    /// Getting entropy or spawning a thread failed, or there is no tokio runtime with I/O and time enabled.
     #[error("the client could not be started: {0}")]
     System(String),
 }

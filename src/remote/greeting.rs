@@ -15,7 +15,8 @@ pub(super) async fn greet(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     server: &str,
 ) -> Result<(), ConnectError> {
-    // With TLS 1.3, the client finishes its handshake before the server has checked its certificate.
+    // With TLS 1.3, the client finishes its handshake before the server has checked the client certificate. So a
+    // rejected certificate shows up here, as an I/O error.
     let tls_failure = |error: &std::io::Error| {
         let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
         Some(ConnectError::Tls { server: server.to_owned(), reason: error.to_string() })

@@ -1,11 +1,12 @@
 //! Layer 8: remote clients, which are in other processes than the servers. Requires the feature `tokio`.
 //!
 //! [`Client::connect`](crate::Client::connect) returns a client with the same guarantees as one in a server's own process. A server accepts
-//! such clients with [`RemoteClients`]. If it also accepts ZooKeeper's clients, both use one port: `quorate-zookeeper` detects which protocol a client
-//! uses.
+//! such clients with [`RemoteClients`]. If the server also accepts ZooKeeper's clients, both kinds share one port:
+//! `quorate-zookeeper` detects which protocol a client uses.
 //!
-//! A connection begins with a greeting, in which both sides name the versions that they support. Then the client sends its
-//! requests, and the server its deliveries, as frames of [`codec`](crate::codec).
+//! A connection begins with a greeting, in which both sides name the versions that they support. Then the client sends
+//! requests, and the server sends deliveries (such as replies and watch events). Both are frames of
+//! [`codec`](crate::codec).
 
 mod accept_tls;
 mod address;

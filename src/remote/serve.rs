@@ -77,8 +77,9 @@ pub struct RemoteClients {
     node: Node,
     connections: usize,
     tls: Option<Arc<ClientTls>>,
-    /// Held while a slow request is decoded, and during the pause that follows. The pause is three times the decoding
-    /// time, so the server spends at most a quarter of its time decoding such requests.
+    /// Throttles requests that are slow to decode. Held while such a request is decoded, and during the pause that
+    /// follows. The pause is three times the decoding time, so the server spends at most a quarter of its time decoding
+    /// such requests.
     long_requests: tokio::sync::Mutex<()>,
 }
 
@@ -90,8 +91,8 @@ impl RemoteClients {
         Self { node: node.clone(), connections: CONNECTIONS, tls: None, long_requests }
     }
 
-    /// Sets how many clients [`accept`](Self::accept) serves at once; 500 by default. Each needs a file descriptor, and the storage needs some too.
-    /// A server whose storage cannot open a file stops.
+    /// Sets how many clients [`accept`](Self::accept) serves at once; 500 by default. Each client needs a file
+    /// descriptor, so leave enough for the storage. A server whose storage cannot open a file stops.
     #[must_use]
     pub fn with_limit(self, connections: usize) -> Self {
         Self { connections, ..self }
@@ -104,7 +105,8 @@ impl RemoteClients {
         Self { tls: Some(tls.into()), ..self }
     }
 
-    /// Accepts clients at `listener` until the future is dropped. That disconnects them; their sessions continue.
+    /// Accepts clients at `listener` until the future is dropped. Dropping it disconnects the clients; their sessions
+    /// continue.
     pub async fn accept(self, listener: TcpListener) {
         let service = Arc::new(self);
         let (mut tasks, mut pending) = (JoinSet::new(), VecDeque::new());

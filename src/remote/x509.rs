@@ -29,8 +29,8 @@ const NAMES: &[(&str, &str)] = &[
 ];
 
 /// Returns the subject of a DER-encoded certificate as text. Uses the format of Java's `X500Principal.getName()`,
-/// because ZooKeeper compares subjects in that format. It lists the parts of the name in reverse order. Returns `None`
-/// if the certificate cannot be parsed.
+/// because ZooKeeper compares subjects in that format. The format lists the parts of the name in reverse order. Returns
+/// `None` if the certificate cannot be parsed.
 pub(super) fn subject(certificate: &[u8]) -> Option<String> {
     let certificate = Vec::<AnyRef<'_>>::from_der(certificate).ok()?;
     let fields: Vec<AnyRef<'_>> = certificate.first()?.decode_as().ok()?;
@@ -45,7 +45,7 @@ pub(super) fn name(name: AnyRef<'_>) -> Option<String> {
     Some(parts.into_iter().rev().map(part).collect::<Option<Vec<_>>>()?.join(","))
 }
 
-/// Returns the attributes of one part, separated by `+`.
+/// Formats one part of a name (an RDN): its attributes, separated by `+`.
 fn part(set: AnyRef<'_>) -> Option<String> {
     set.tag().assert_eq(Tag::Set).ok()?;
     // Java keeps the order of the attributes. Decoding them as a set would sort them.

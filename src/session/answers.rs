@@ -6,8 +6,9 @@ use crate::types::{ErrorCode, NumberedRequest, Refusal, RequestId, Txn, WriteRes
 
 use super::digest;
 
-/// The maximum number of unacknowledged answers to the numbered writes of one session. At this limit, a leader refuses
-/// further writes with [`Throttled`](crate::ErrorCode::Throttled). So no answer is dropped before the client has it.
+/// The maximum number of unacknowledged answers to one session's numbered writes (those with a request id). At this
+/// limit, a leader refuses further writes with [`Throttled`](crate::ErrorCode::Throttled). So no answer is dropped
+/// before the client has it.
 pub const MAX_UNACKNOWLEDGED_ANSWERS: usize = 1024;
 
 /// Upper bound, in bytes, for an encoded answer without its paths. Each operation of a multi adds this amount again.
@@ -25,12 +26,12 @@ pub struct RecordedAnswer {
 /// What the session table knows about a numbered write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WriteStatus<'a> {
-    /// The number is larger than all that were applied: execute the write.
+    /// The request id is larger than that of every applied write: execute the write.
     New,
     /// The write was applied: send this answer again.
     Answered(&'a RecordedAnswer),
-    /// The write was never applied, because a leader had no capacity for it. A write with a larger number was applied
-    /// since. Do not execute this one now, out of order.
+    /// The write was never applied, because a leader had no capacity for it. A write with a larger request id was
+    /// applied since. Do not execute this one now, out of order.
     Skipped,
     /// The client has acknowledged the answer, so it was dropped. Do not execute the write again.
     Forgotten,
@@ -45,11 +46,11 @@ pub(crate) fn answer_len(txn: &Txn) -> usize {
     }
 }
 
-/// The answers to the numbered writes of one session, ordered by number.
+/// The answers to the numbered writes of one session, ordered by request id.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Answers {
     last: RequestId,
-    /// The client has acknowledged all answers below this number.
+    /// The client has acknowledged all answers below this request id.
     acknowledged: RequestId,
     kept: VecDeque<StoredAnswer>,
     len: usize,
@@ -65,8 +66,8 @@ struct StoredAnswer {
 }
 
 impl Answers {
-    /// Drops the answers that the client has acknowledged, and stores `answer` if its number is new. The first answer
-    /// to a number is never replaced.
+    /// Drops the answers that the client has acknowledged, and stores `answer` if its request id is new. The first
+    /// answer for a request id is never replaced.
     pub(super) fn record(
         &mut self,
         request: NumberedRequest,
@@ -95,7 +96,7 @@ impl Answers {
         self.kept.push_back(StoredAnswer { number: request.id, len, digest, recorded });
     }
 
-    /// Drops the answers below this number: the client has them.
+    /// Drops the answers below this request id: the client has them.
     pub(super) fn acknowledge(&mut self, below: RequestId) {
         self.acknowledged = self.acknowledged.max(below);
         while self.kept.front().is_some_and(|oldest| oldest.number < below) {
@@ -121,7 +122,7 @@ impl Answers {
         self.acknowledged
     }
 
-    /// Returns the encoded size, in bytes, of the answers from number `acknowledged` on.
+    /// Returns the encoded size, in bytes, of the answers whose request id is at least `acknowledged`.
     pub(super) fn len_from(&self, acknowledged: RequestId) -> usize {
         let excess = self.kept.iter().take_while(|kept| kept.number < acknowledged).map(|kept| kept.len);
         self.len - excess.sum::<usize>()
@@ -131,12 +132,12 @@ impl Answers {
         self.kept.iter().map(|kept| (kept.number, &kept.recorded))
     }
 
-    /// Returns a digest of the answers, the last number and the acknowledged number.
+    /// Returns a digest of the answers and of the request ids `last` and `acknowledged`.
     pub(super) fn digest(&self) -> u64 {
         self.digest.wrapping_add(digest::numbers_digest(self.last, self.acknowledged))
     }
 
-    /// Computes the digest again from the answers.
+    /// Recomputes the digest from the answers.
     pub(super) fn compute_digest(&self) -> u64 {
         let mut scratch = Vec::new();
         let answers = self.iter().map(|(number, recorded)| {

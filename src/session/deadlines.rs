@@ -6,8 +6,8 @@ use hashbrown::HashMap;
 
 use crate::types::{SessionId, Time};
 
-/// Returns the session timeout in milliseconds: the requested one, limited to `min..=max`. Fractions of a millisecond
-/// in the limits are cut off.
+/// Returns the session timeout in milliseconds: the requested one, clamped to `min..=max`. Fractions of a millisecond
+/// in the limits are truncated.
 #[must_use]
 pub fn negotiate_timeout(requested_millis: u32, min: Duration, max: Duration) -> u32 {
     let millis = |bound: Duration| u32::try_from(bound.as_millis()).unwrap_or(u32::MAX);
@@ -23,7 +23,7 @@ pub fn negotiate_timeout(requested_millis: u32, min: Duration, max: Duration) ->
 ///
 /// *The stall guard.* A leader receives nothing while it is suspended, or while the code that drives it does not call
 /// it. Its clients must not lose their sessions because of such a stall. So every method with a `now` argument compares
-/// it with the time of the previous call. If the gap is longer than the stall guard, all deadlines move by the whole
+/// `now` with the time of the previous call. If the gap is longer than the stall guard, all deadlines move by the whole
 /// gap. The guard must be longer than the longest pause between two calls of an idle leader, so call
 /// [`advance_clock`](Self::advance_clock) with every heartbeat.
 ///

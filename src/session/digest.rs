@@ -18,17 +18,18 @@ pub(super) fn session_digest(id: SessionId, timeout_millis: u32, password: &Pass
     XxHash3_64::oneshot(&bytes)
 }
 
-/// Combines the digest of a session's answers with the session's id, so that equal answers of two sessions differ.
+/// Combines the digest of a session's answers with the session's id, so that equal answers in two sessions hash
+/// differently.
 pub(super) fn answers_digest(id: SessionId, answers: u64) -> u64 {
     XxHash3_64::oneshot_with_seed(id.as_u64(), &answers.to_le_bytes())
 }
 
-/// Returns the digest of the last applied number and the acknowledged number.
+/// Returns the digest of two request ids: the last applied one, and the one below which all answers are acknowledged.
 pub(super) fn numbers_digest(last: RequestId, acknowledged: RequestId) -> u64 {
     XxHash3_64::oneshot([last, acknowledged].map(|number| number.number().to_le_bytes()).as_flattened())
 }
 
-/// Returns the digest of an answer, and its size in bytes. `scratch` is reused memory.
+/// Returns the digest of an answer, and its size in bytes. `scratch` is a reusable buffer.
 pub(super) fn answer_digest(
     scratch: &mut Vec<u8>,
     number: RequestId,

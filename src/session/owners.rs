@@ -8,7 +8,7 @@ use crate::types::{ClientId, ServerId, SessionId};
 /// Tracks which connection, on which server, owns each session. Used by the leader only. A write over any other
 /// connection is refused with [`SessionMoved`](crate::ErrorCode::SessionMoved).
 ///
-/// The previous owner is remembered until the new owner writes. Until then its connection stays open.
+/// The previous owner is remembered until the new owner writes. Until then the previous owner's connection stays open.
 #[derive(Default)]
 pub struct SessionOwners {
     // For look-ups only: nothing depends on the random order of a hash map.
@@ -28,8 +28,8 @@ impl SessionOwners {
         Self::default()
     }
 
-    /// Makes this connection the owner of the session, and remembers the last owner as the previous one. Returns the
-    /// owner before the last one, which is now forgotten. Returns `None` if there is none, or if
+    /// Makes this connection the owner of the session; the owner that it replaces becomes the previous owner. Only one
+    /// previous owner is remembered, so the older one is evicted and returned. Returns `None` if there is none, or if
     /// [`take_previous`](Self::take_previous) has already returned it.
     pub fn set(&mut self, session: SessionId, owner: (ServerId, ClientId)) -> Option<(ServerId, ClientId)> {
         let last = self.owners.insert(session, Owner { current: owner, previous: None })?;

@@ -33,8 +33,8 @@ impl Sessions {
     }
 }
 
-/// A running snapshot. It goes through the table in the order of the ids. Sessions that change before the snapshot
-/// reaches them are saved in their old state.
+/// A point-in-time snapshot that is being written, in session id order. It uses copy-on-write: if a session changes
+/// before the snapshot reaches it, its old state is kept.
 #[derive(Debug)]
 pub(super) struct RunningSnapshot {
     /// The last session that was written.

@@ -12,7 +12,7 @@ use super::SessionRecord;
 
 type Contents = Vec<(SessionId, u32, Password, Option<(RequestId, Vec<(RequestId, String)>)>)>;
 
-/// Everything that is visible of a table.
+/// Returns the observable state of a table.
 fn contents(sessions: &Sessions) -> Contents {
     let answers = |answers: &crate::session::answers::Answers| {
         (

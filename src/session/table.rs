@@ -9,14 +9,14 @@ use super::answers::{Answers, RecordedAnswer, WriteStatus};
 use super::digest;
 use super::snapshot::RunningSnapshot;
 
-/// The timeout that marks a closing session. No open session has it.
+/// The sentinel timeout that marks a closing session. No open session has it.
 const CLOSING: u32 = 0;
 
 /// The replicated session table. It is equal on all replicas at the same zxid.
 ///
-/// Only applied transactions change it. The table also stores the answers to each session's numbered writes. A client
-/// may send such a write again, through any server and after a change of leader: it gets the stored answer, and the
-/// write is not executed twice.
+/// Only applied transactions change it. The table also stores the answers to each session's numbered writes (those with
+/// a request id). A client may send such a write again, through any server and after a change of leader: it gets the
+/// stored answer, and the write is not executed twice.
 #[derive(Debug)]
 pub struct Sessions {
     sessions: BTreeMap<SessionId, Session>,
@@ -63,9 +63,9 @@ impl Sessions {
 
     /// Stores the answer to a numbered write, and drops the answers that the client has acknowledged.
     ///
-    /// Numbers must grow: an answer is ignored if its number, or a larger one, was recorded before. Answers are kept
-    /// until the client acknowledges them, so the leader must refuse writes when there are too many. Does nothing if
-    /// the session does not exist.
+    /// Request ids must increase: an answer is ignored if its request id, or a larger one, was recorded before. Answers
+    /// are kept until the client acknowledges them, so the leader must refuse writes when there are too many. Does
+    /// nothing if the session does not exist.
     pub fn record(
         &mut self,
         id: SessionId,
@@ -74,7 +74,7 @@ impl Sessions {
         answer: Result<WriteResult, Refusal>,
     ) {
         if request.id == RequestId::default() {
-            // Ignore number 0: the first write has number 1. Recording 0 would change the digest without storing an
+            // Ignore request id 0: ids start at 1. Recording 0 would change the digest without storing an
             // answer, so a snapshot could not restore that state.
             return;
         }
@@ -93,7 +93,7 @@ impl Sessions {
     }
 
     /// Returns whether to execute a numbered write, to send its answer again or to refuse it. For a session that does
-    /// not exist, all numbers from 1 on are new; use [`get`](Self::get) to check that the session exists.
+    /// not exist, all request ids from 1 on are new; use [`get`](Self::get) to check that the session exists.
     #[must_use]
     pub fn write_status(&self, id: SessionId, request: RequestId) -> WriteStatus<'_> {
         match self.get(id).and_then(Session::answers) {
@@ -154,8 +154,8 @@ impl Sessions {
         self.intact
     }
 
-    /// Begins a snapshot of the current state, in constant time. The table may change while it is written. An unfinished
-    /// snapshot is abandoned.
+    /// Begins a snapshot of the current state, in constant time. The table may change while the snapshot is written.
+    /// Abandons any earlier snapshot that is unfinished.
     pub(crate) fn begin_snapshot(&mut self) {
         self.snapshot = Some(RunningSnapshot::new(self.digest));
     }
@@ -249,8 +249,8 @@ impl Session {
         self.password
     }
 
-    /// Returns the encoded size, in bytes, of the answers from number `acknowledged` on: those that the client does not
-    /// have.
+    /// Returns the encoded size, in bytes, of the answers from request id `acknowledged` on: those that the client does
+    /// not have.
     pub(crate) fn unacknowledged_len(&self, acknowledged: RequestId) -> usize {
         self.answers.as_ref().map_or(0, |answers| answers.len_from(acknowledged))
     }

@@ -20,7 +20,7 @@ pub(crate) struct FaultyStorage {
     pub(crate) lacks_descriptors: Arc<AtomicBool>,
 }
 
-/// Returns the error of the failing writes.
+/// Returns the error with which writes fail while `broken` is set.
 pub(crate) fn disk_full() -> StorageError {
     StorageError::Full { operation: "appending to the log".to_owned() }
 }

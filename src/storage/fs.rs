@@ -30,7 +30,7 @@ pub trait FileSystem: Send + Sync {
     /// Returns the names of all files, sorted.
     fn list(&self) -> io::Result<Vec<String>>;
 
-    /// Makes created, changed and removed names durable.
+    /// Makes the creation, renaming and removal of files durable.
     fn sync_dir(&self) -> io::Result<()>;
 
     /// Locks the directory until the returned lock is dropped. `name` is the lock file. Fails with `WouldBlock` if
@@ -226,7 +226,7 @@ impl File for OsFile {
         if let Some(len) = std::num::NonZeroU64::new(len)
             && let Err(error) = rustix::fs::fadvise(&self.0, 0, Some(len), rustix::fs::Advice::DontNeed)
         {
-            tracing::debug!(%error, "a file stays in the page cache");
+            tracing::debug!(%error, "cannot evict a file from the page cache");
         }
     }
 
@@ -241,7 +241,7 @@ impl File for OsFile {
         if let Err(error) =
             self.len().and_then(|len| (0..len).step_by(PIECE_LEN as usize).try_for_each(advise))
         {
-            tracing::debug!(%error, "a file is not loaded ahead of its use");
+            tracing::debug!(%error, "cannot prefetch a file");
         }
     }
 }

@@ -36,7 +36,8 @@ impl MemoryStorage {
         Self::with_disk_state(DiskState::Intact)
     }
 
-    /// Creates the empty storage of a server that lost its data. It does not vote until a leader has synchronised it.
+    /// Creates the empty storage of a server that lost its data. The server does not vote until a leader has
+    /// synchronised it.
     #[must_use]
     pub fn with_lost_data() -> Self {
         Self::with_disk_state(DiskState::MaybeLost(

@@ -45,10 +45,10 @@ use crate::types::{LogEntry, Recovered, SnapshotChunk, VersionRange, WriteBatch,
 ///    restart removes it. [`LogOp::TruncateAfter`](crate::types::LogOp::TruncateAfter) removes every snapshot after
 ///    its zxid, [`LogOp::ResetTo`](crate::types::LogOp::ResetTo) every other snapshot. Both do the same with an
 ///    unfinished snapshot: its next chunk is refused.
-/// 6. `recover` reports the zxid of the last [`Committed`](crate::types::LogOp::Committed) step, or of the last entry
-///    before it that survived a power cut. A truncation or a reset to an earlier zxid is refused. After a
-///    [`Conflict`](crate::types::LogOp::Conflict) `recover` fails with [`StorageError::Conflict`], until a person has
-///    chosen between the histories.
+/// 6. `recover` reports the zxid of the last [`Committed`](crate::types::LogOp::Committed) step, or, if a power cut
+///    lost that entry, the zxid of the last surviving entry before it. A truncation or a reset to an earlier zxid is
+///    refused. After a [`Conflict`](crate::types::LogOp::Conflict) `recover` fails with [`StorageError::Conflict`],
+///    until a person has chosen between the histories.
 /// 7. A storage that [may have lost data](crate::types::DiskState::MaybeLost) reports that after every restart, until a
 ///    [`LogOp::CurrentEpoch`](crate::types::LogOp::CurrentEpoch) is durable. That step means that a leader has
 ///    synchronised the server.

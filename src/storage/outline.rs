@@ -2,7 +2,8 @@ use std::collections::BTreeSet;
 
 use crate::types::{EntryId, Epoch, LeadershipId, LogOp, Membership, VoterList, Zxid};
 
-/// The zxids that a storage contains, without the data. This is enough to validate a step before anything is written.
+/// The zxids that a storage contains, without the data. This is enough to validate a step (a `LogOp`) before anything
+/// is written.
 ///
 /// A history has no gaps, so the entries of one epoch are one run of counters. The size of an outline depends on the
 /// number of epochs, not on the number of entries.
@@ -72,7 +73,7 @@ impl Outline {
         match self.runs.last_mut() {
             Some(run) if run.last.epoch() == zxid.epoch() => {
                 if run.leadership != leadership {
-                    return Err(format!("the entry at {zxid} was made by another leader than {tip}"));
+                    return Err(format!("the entry at {zxid} was made by another leader than entry {tip}"));
                 }
                 run.last = zxid;
             }
@@ -92,7 +93,7 @@ impl Outline {
         self.newest_snapshot().unwrap_or_default().max(self.last_committed_entry())
     }
 
-    /// Returns the last log entry that is known to be committed. The entries after it may be removed.
+    /// Returns the last log entry that is known to be committed. Only entries after it may be truncated.
     ///
     /// A power cut may have lost the entry at the recorded commit point. Then the result is the last entry before that
     /// point that is still in the log.

@@ -177,7 +177,7 @@ impl Server {
     ) -> Result<(), Violation> {
         let expected = Label { from: self.id, to: to.id, lane, number };
         for attempt in 0..MAX_PAUSES {
-            // The frame may be lost, so it is sent again; but rarely, to give a slow network time.
+            // Resend the frame in case it was lost, but not so often that a slow network is flooded.
             if attempt % 100 == 0 {
                 self.send(to, lane, number, len);
             }

@@ -43,7 +43,7 @@ impl QueueSize {
     }
 }
 
-/// The frames that arrived at a server and were not received yet. Urgent frames are received first.
+/// The frames that arrived at a server and wait for `recv`, which returns urgent frames first.
 ///
 /// Each sender has its own share of each lane, so a sender that floods the inbox cannot displace the frames of others.
 /// Works under any executor.

@@ -133,11 +133,11 @@ pub trait Transport: Send + Sync {
     /// Returns the next frame and its sender, or `None` once the transport is closed.
     async fn recv(&self) -> Option<(ServerId, Bytes)>;
 
-    /// Replaces the list of servers, each with its address, because the members of the ensemble have changed. The list may contain
+    /// Replaces the list of servers and their addresses after a membership change. The list may contain
     /// this server itself. Returns without waiting for the network.
     ///
-    /// From then on, frames to and from servers that are not in the list are dropped. Connections to servers whose address is the same
-    /// stay open, so that a change disturbs nobody else.
+    /// From then on, frames to and from servers that are not in the list are dropped. Connections to servers whose
+    /// address is unchanged stay open, so that a change disturbs nobody else.
     ///
     /// The default implementation does nothing. It is right for a transport that finds each server by its id.
     fn set_peers(&self, _peers: &BTreeMap<ServerId, String>) {}

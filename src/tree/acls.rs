@@ -12,7 +12,7 @@ pub(super) use super::ids::AclId;
 /// How many unused ACLs are removed for each one that is acquired.
 const FORGOTTEN_AT_ONCE: usize = 2;
 
-/// Stores each distinct ACL once and counts the nodes that use it. ACLs are found by their hash. So finding and
+/// Interns ACLs: stores each distinct ACL once, with a reference count. ACLs are found by their hash. So finding and
 /// removing one stays cheap even if there are many long, nearly equal ACLs.
 ///
 /// While a snapshot is running, no id is reused for another ACL ([`pin_ids`](Self::pin_ids)). The snapshot still writes
@@ -33,7 +33,7 @@ pub(super) struct AclTable {
 struct SharedAcl {
     acl: Acl,
     hash: u64,
-    /// The hash by which the ACL is found.
+    /// The key in `by_hash`. Unlike `hash`, it differs between servers.
     lookup: u64,
     nodes: u64,
 }

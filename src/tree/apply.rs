@@ -25,7 +25,7 @@ impl Tree {
     /// # Errors
     ///
     /// Returns the refusal of a [`Txn::Refused`]. Any other error means that the transaction does not fit this tree:
-    /// the state of this replica, or of the leader that made the transaction, is wrong. In both cases the tree and
+    /// the state of this replica, or of the leader that made the transaction, is wrong. After any error, the tree and
     /// `changes` stay unchanged.
     pub fn apply(
         &mut self,
@@ -212,8 +212,8 @@ impl Application<'_> {
 }
 
 impl Tree {
-    /// If `path` is the node with the limits of a quota, sets the limits to those in `data`, or removes them if `data`
-    /// is `None`.
+    /// Updates a quota if `path` is the node that stores its limits. `data` is the node's new data, or `None` if the
+    /// node was deleted, which removes the limits.
     pub(super) fn set_limits(&mut self, path: &str, data: Option<Option<&Bytes>>) {
         let Some(target) = quota::limits_target(path) else { return };
         let Some(key) = quota::key_of(self.limits.lookup_seed, target) else { return };

@@ -8,8 +8,8 @@ use super::quota::Usage;
 /// Lists with at most this many slots are not compacted.
 const SMALL: usize = 16;
 
-/// A node with at least this many children gets a [`Listing`], even if their names are short. The listing is built at
-/// the first read, so children that are never listed need no memory for it.
+/// A node with at least this many children gets a [`Listing`] (a cache of their names), even if the names are short.
+/// The listing is built at the first read, so children that are never listed need no memory for it.
 const LISTING_MIN_CHILDREN: usize = 1_000;
 
 /// A node with at least this many children, or at least `ALWAYS_LISTED_LEN` bytes of names, gets a listing even before
@@ -20,7 +20,7 @@ const ALWAYS_LISTED_LEN: usize = 1 << 20;
 /// The children of one node in the order of their creation, which is the same on all replicas.
 ///
 /// Each child has an ordinal, which is larger than those of all children created before it. So a binary search finds a
-/// child, and a page of children can continue after an ordinal. A removed child leaves an empty slot. The list is
+/// child, and an ordinal can serve as the cursor for paging. A removed child leaves an empty slot. The list is
 /// compacted when more than half of its slots are empty.
 #[derive(Debug, Default)]
 pub(super) struct Children {
@@ -33,13 +33,13 @@ pub(super) struct Children {
     /// All slots before this one are empty. This makes it cheap to remove children from the front, as a queue does.
     front: usize,
     len: usize,
-    /// The parent's key in the digest. The children's keys are computed from it.
+    /// The parent's key in the digest: a hash of its path. The children's keys are computed from it.
     pub(super) parent_key: u64,
     /// The number and the data size of all nodes below the parent.
     pub(super) below: Usage,
     /// The length of all names together, in bytes.
     names_len: usize,
-    /// The names as text, if there are many.
+    /// A cache of the encoded names, used only if they are many or long.
     listing: OnceCell<Box<Listing>>,
 }
 
@@ -116,7 +116,8 @@ impl Children {
         self.len >= ALWAYS_LISTED_CHILDREN || self.names_len >= ALWAYS_LISTED_LEN
     }
 
-    /// Returns the names as text, or `None` if they are few and short. The first call collects them with `name_of`.
+    /// Returns the cached names, or `None` if they are too few and short to cache. The first call fills the cache,
+    /// using `name_of`.
     pub(super) fn listing<'a>(&self, mut name_of: impl FnMut(NodeId) -> &'a [u8]) -> Option<&Listing> {
         if self.len < LISTING_MIN_CHILDREN && !self.needs_listing() {
             return self.listing.get().map(Box::as_ref);

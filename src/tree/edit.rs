@@ -107,9 +107,9 @@ impl Tree {
         self.acls.release(old);
     }
 
-    /// Sets the `pzxid` of the node at `path`, and raises its count of created children to `created`. Used when another
-    /// tree is copied, because the copy never sees the children that were deleted from the original. A container
-    /// without children is treated as if its last child was deleted at `now`.
+    /// Sets the `pzxid` of the node at `path`, and raises its count of created children to `created`. Used when a tree
+    /// is imported, because the import never sees the children that were deleted from the original. A container without
+    /// children is treated as if its last child was deleted at `now`.
     pub(crate) fn set_children_history(&mut self, path: &str, created: u64, pzxid: Zxid, now: WallTime) {
         let Some(id) = self.find(path) else { return };
         self.edit(id, digest::stat_hash, |node, _| {
@@ -124,7 +124,7 @@ impl Tree {
         });
     }
 
-    /// Adds a node to the digest, to the index of ephemerals, and to the index of nodes that will be due for removal.
+    /// Adds a node to the digest, to the index of ephemerals, and to the expiry index of containers and TTL nodes.
     /// The node must already be among the children of its parent.
     pub(super) fn index_node(&mut self, id: NodeId) {
         let node = self.slab.get(id);

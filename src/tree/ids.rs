@@ -6,7 +6,7 @@
 pub(super) struct NodeId(pub(super) u32);
 
 impl NodeId {
-    /// No node: the parent of the root, or the slot of a removed child.
+    /// The sentinel for "no node": the parent of the root, or the slot of a removed child.
     pub(super) const NONE: Self = Self(u32::MAX);
 }
 

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-/// A list of paths that is built in one step ends once their total length reaches this many bytes.
+/// Limits a batch of paths: no more are added once their total length reaches this many bytes.
 pub(super) const LISTED_LEN: usize = 1 << 16;
 
 /// Limits of a tree. Use the same values on all servers, except for `lookup_seed`. They have no effect on applied
@@ -26,7 +26,7 @@ pub struct TreeLimits {
     pub multi_read_bytes: usize,
     /// The largest number of entries in an ACL.
     pub acl_entries: usize,
-    /// How long a container stays after its last child was deleted.
+    /// The grace period for an empty container: how long it stays after its last child was deleted.
     pub container_grace: Duration,
     /// Whether hard quotas refuse writes. If not, violations are only counted, as for soft quotas.
     pub enforce_quota: bool,

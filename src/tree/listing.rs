@@ -4,8 +4,8 @@ use std::sync::Arc;
 use crate::types::ChildNames;
 use crate::types::names::{BLOCK_LEN, names_in, put_name};
 
-/// The names of many children as text, in the order of their creation. The text is stored in blocks, which the results
-/// of reads share.
+/// A cache of the encoded names of a node's children, in creation order. The names are stored in reference-counted
+/// blocks, so read results share them without copying.
 ///
 /// Without a listing, each read would collect the names from nodes that are scattered in memory. For a million
 /// children, that takes 65 ms.
@@ -51,7 +51,7 @@ impl Listing {
         }
     }
 
-    /// Returns the names. `count` is their number.
+    /// Returns the names. `count` must be the number of names.
     pub(super) fn names(&self, count: usize) -> ChildNames {
         ChildNames::from_blocks(self.blocks.values().cloned().collect(), count)
     }

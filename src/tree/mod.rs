@@ -8,12 +8,12 @@
 //!
 //! A snapshot contains the state at exactly one zxid, although it is written in steps while the tree changes: if a node
 //! changes before the snapshot has reached it, its old state is saved first. So after a restore, each further
-//! transaction is applied to the state that it was made for.
+//! transaction is applied to the state that it was prepared against.
 //!
 //! | file | content |
 //! |---|---|
 //! | `slab`, `node`, `ids`, `names` | the nodes by id; look-up by name |
-//! | `children`, `listing`, `acls` | lists of children; their names as text; shared ACLs |
+//! | `children`, `listing`, `acls` | lists of children; their cached, encoded names; shared ACLs |
 //! | `edit` | the basic steps of every change, which update the digest and all indexes |
 //! | `prepare`, `outstanding`, `acl_rules`, `quota` | the leader's checks of a write |
 //! | `apply`, `dry_run`, `read`, `reap` | transactions; the dry run of a multi; reads; removal of containers and TTL nodes |

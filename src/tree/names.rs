@@ -4,7 +4,7 @@ use twox_hash::XxHash3_64;
 use super::node::NodeId;
 use super::slab::Slab;
 
-/// The index has 2^6 small tables instead of a large one, so that growing a table never takes long.
+/// The index is sharded into 2^6 hash tables, so that resizing one table never takes long.
 const SHARD_BITS: u32 = 6;
 
 /// Finds a child by its parent and its name.
@@ -14,7 +14,7 @@ pub(super) struct NameIndex {
     shards: Vec<HashTable<NameEntry>>,
 }
 
-/// Builds the index of many nodes. It fills one table after the other, so that the table stays in the processor's cache.
+/// Builds the index in bulk. Fills one shard at a time, so that the shard stays in the CPU cache.
 #[derive(Debug)]
 pub(super) struct NameIndexBuilder {
     index: NameIndex,
@@ -103,7 +103,7 @@ impl NameIndexBuilder {
     }
 }
 
-/// Spreads 32 bits over 64: the table uses the low end for the position and the high end for a tag.
+/// Spreads 32 bits over 64: the table uses the low bits for the bucket index and the high bits for a tag.
 fn spread(hash: u32) -> u64 {
     u64::from(hash).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }

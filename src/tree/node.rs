@@ -12,7 +12,7 @@ pub(super) use super::ids::NodeId;
 
 /// The ordinal of the first child that a client creates below a node. Smaller ordinals belong to the reserved nodes. As
 /// in ZooKeeper, reserved nodes do not advance the parent's counter of created children: the first sequential child of
-/// the root has number 0.
+/// the root has sequence number 0.
 pub(super) const FIRST_ORDINAL: u64 = 2;
 
 /// The lifetime of a node, with the data needed to end it.
@@ -38,7 +38,7 @@ impl Kind {
         }
     }
 
-    /// Returns the kind as a number, and its session or time.
+    /// Encodes the kind as a tag and a value: the session id, or the time or TTL in milliseconds.
     pub(super) fn numbers(self) -> (u64, u64) {
         match self {
             Self::Persistent => (0, 0),
@@ -190,7 +190,7 @@ impl Node {
         self.extra.as_mut()?.children.as_deref_mut()
     }
 
-    /// Returns the list of children, and creates it if it is missing. `key` is this node's key in the digest.
+    /// Returns the list of children, and creates it if it is missing. `key` is this node's `digest::key`.
     pub(super) fn children_or_new(&mut self, key: u64) -> &mut Children {
         self.extra_mut().children.get_or_insert_with(|| Box::new(Children::new(key)))
     }
@@ -201,7 +201,7 @@ impl Node {
         std::str::from_utf8(self.name_bytes()).unwrap_or("?")
     }
 
-    /// Like [`name`](Self::name), without the cost of validating the text.
+    /// Like [`name`](Self::name), without the cost of UTF-8 validation.
     pub(super) fn name_bytes(&self) -> &[u8] {
         self.bytes.get(..self.name_len()).unwrap_or_default()
     }
@@ -276,7 +276,7 @@ impl Node {
         self.children().map_or(0, Children::len)
     }
 
-    /// Returns the usage of the node and all nodes below it.
+    /// Returns the quota usage of the node and all nodes below it.
     pub(super) fn usage(&self) -> Usage {
         let below = self.children().map(|children| children.below);
         Usage::of_node(self.data_len()).plus(below.unwrap_or_default())
@@ -293,7 +293,7 @@ impl Node {
             ctime: self.ctime,
             mtime,
             version,
-            // The number of creates and deletes together. Like ZooKeeper, a node stores only the creates.
+            // The number of creates and deletes together. As in ZooKeeper, only the count of creates is stored.
             cversion: self.created().wrapping_mul(2).wrapping_sub(children as u64) as i32,
             aversion: self.aversion(),
             ephemeral_owner: self.kind().owner(),

@@ -12,23 +12,23 @@ use super::tree::Tree;
 /// The effects of transactions that the leader has proposed but not yet applied.
 ///
 /// Each record holds the complete future state of a node, after all of these transactions. So it does no harm if a
-/// record stays for a while after its transaction was applied. It can be dropped as soon as the last transaction that
-/// changed it was applied ([`retire`](Self::retire)). Quota usage is an exception. It is recorded as a difference from
-/// the tree, so an applied transaction is counted twice until it is retired. Therefore call `retire` after each applied
-/// transaction, before the next write is prepared. A new leader starts with an empty value.
+/// record stays for a while after its transaction was applied. A record can be dropped as soon as the last transaction
+/// that changed it was applied ([`retire`](Self::retire)). Quota usage is an exception. It is recorded as a difference
+/// from the tree, so an applied transaction is counted twice until it is retired. Therefore call `retire` after each
+/// applied transaction, before the next write is prepared. A new leader starts with an empty value.
 #[derive(Debug, Default)]
 pub struct OutstandingChanges {
     // A hash map, because each write needs about a dozen look-ups. Results that depend on its order are sorted.
     nodes: HashMap<ZnodePath, Projected<NodeView>>,
     /// The recorded nodes that will be ephemerals, by session.
     ephemerals: BTreeMap<SessionId, BTreeSet<ZnodePath>>,
-    /// The future change of the usage of each subtree.
+    /// The pending change in each subtree's quota usage.
     growth: Growth,
-    /// Changed quota limits, by the key of the path that the quota applies to.
+    /// Changed quota limits, by the hash of the path that the quota applies to.
     limits: BTreeMap<u64, Projected<QuotaLimits>>,
     /// What each transaction changed, oldest first.
     written: VecDeque<(Zxid, Affected)>,
-    /// While a multi is prepared: how to undo its changes.
+    /// The undo log of the multi that is being prepared, if any.
     undo: Option<Vec<Undo>>,
     soft_quota_exceeded: u64,
 }
@@ -172,7 +172,7 @@ impl OutstandingChanges {
         paths
     }
 
-    /// Returns the ephemerals of the session that outstanding transactions create or change.
+    /// Returns the session's ephemerals that are created or changed by outstanding transactions.
     pub(super) fn ephemerals(&self, session: SessionId) -> impl Iterator<Item = &ZnodePath> {
         self.ephemerals.get(&session).into_iter().flatten()
     }

@@ -32,7 +32,7 @@ const SCANNED_PER_STEP: usize = 16;
 /// How many bytes of a path or an ACL are read in one step.
 const TEXT_PER_STEP: usize = 256;
 
-/// How many bytes of a path's ancestors cost one step. Each ancestor may have a recursive watch, and every server
+/// How many bytes of ancestor paths cost one step. Each ancestor may have a recursive watch, and every server
 /// hashes the ancestor's path to look up that watch. The length of the whole path is used as an upper bound for the
 /// length of each ancestor.
 const ANCESTORS_TEXT_PER_STEP: usize = 2 << 10;
@@ -69,8 +69,8 @@ impl Tree {
         }
     }
 
-    /// Returns the paths of all ephemerals of a session that the leader closes, sorted and including outstanding ones.
-    /// Records that transaction `zxid` deletes them with the session.
+    /// Prepares to close a session. Returns the sorted paths of all its ephemerals, including outstanding ones, and
+    /// records that transaction `zxid` deletes them.
     pub fn prepare_close(
         &self,
         outstanding: &mut OutstandingChanges,
@@ -86,7 +86,7 @@ impl Tree {
         paths
     }
 
-    /// Returns some ephemerals of a session that the leader closes, if the session has too many for one transaction.
+    /// Returns the next batch of ephemerals to delete, if a closing session has too many for one transaction.
     /// Returns at most `limit` paths, or fewer if they are long. Records that transaction `zxid` deletes them. Call
     /// this again after that transaction is applied.
     ///
@@ -414,7 +414,8 @@ pub(crate) fn cost_of(write: &Write) -> u64 {
     writes.iter().map(cost).sum()
 }
 
-/// Returns the cost of a path: two steps for each element, plus the cost of its text and that of its ancestors.
+/// Returns the cost of a path: two steps for each element, plus a charge for its length and for the lengths of its
+/// ancestor paths.
 fn path_cost(path: &str) -> u64 {
     let elements = path.bytes().filter(|byte| *byte == b'/').count();
     let ancestors_len = elements.saturating_sub(1).saturating_mul(path.len());

@@ -80,8 +80,8 @@ pub(super) enum QuotaVerdict {
 }
 
 impl QuotaLimits {
-    /// Checks a change of the usage. A change that does not increase a value is never refused for that value, even if
-    /// the value exceeds its limit.
+    /// Checks `usage` plus `growth` against the limits. The node count and the byte count are each checked only if they
+    /// grow, so a subtree that is over its quota can still shrink.
     pub(super) fn check(&self, usage: Usage, growth: Usage) -> QuotaVerdict {
         let after = usage.plus(growth);
         let over = |count: Option<i64>, bytes: Option<i64>| {
@@ -170,7 +170,7 @@ impl Growth {
         }
     }
 
-    /// Returns the future change of the usage of the subtree whose path has this key.
+    /// Returns the pending usage change for the subtree whose path has this key.
     pub(super) fn at(&self, key: u64) -> Usage {
         self.by_key.find(key, |(known, _)| *known == key).map_or(Usage::default(), |(_, change)| *change)
     }

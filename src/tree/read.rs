@@ -27,7 +27,7 @@ impl Tree {
     }
 
     /// Answers a read as [`read`](Self::read) does, and adds the number of visited nodes to `visited`, even if the read
-    /// fails. Long texts count as additional nodes.
+    /// fails. Long names, paths and ACL identities add to `visited` in proportion to their length.
     ///
     /// # Errors
     ///
@@ -163,7 +163,7 @@ impl Tree {
             Read::CountDescendants { path } => {
                 let node = self.readable(caller, path, budget, Permissions::READ)?;
                 let below = match node.parent {
-                    // The count for the root includes `/zookeeper` and the nodes below it, unlike quotas.
+                    // The root's quota usage leaves out the `/zookeeper` subtree, but this count must include it.
                     NodeId::NONE => self.slab.len() as u64 - 1,
                     _ => node.children().map_or(0, |children| children.below.count.unsigned_abs()),
                 };
@@ -231,7 +231,8 @@ impl Tree {
 
     fn names_of(&self, node: &Node, budget: &mut ReadBudget) -> Result<ChildNames, ErrorCode> {
         let Some(children) = node.children() else { return Ok(ChildNames::default()) };
-        // Making the listing does not count against the budget. Otherwise the result would depend on earlier reads.
+        // The listing is cached, so building it is not charged. Otherwise a read could fail only because it was the
+        // first.
         let Some(listing) = children.listing(|id| self.slab.get(id).name_bytes()) else {
             let ids = children.iter().map(|(_, id)| id);
             return self.names(ids, children.len(), budget).map(ChildNames::from);
@@ -274,7 +275,7 @@ impl Tree {
         count: usize,
         budget: &mut ReadBudget,
     ) -> Result<Vec<Box<str>>, ErrorCode> {
-        // Check the size of the list first, because it is allocated before the first name is read.
+        // Charge for the list first, because the list is allocated before the first name is read.
         budget.spend(count.saturating_mul(ITEM_LEN))?;
         let mut names = Vec::with_capacity(count);
         for id in ids {
@@ -292,7 +293,7 @@ fn lookup_visits(path: &str) -> usize {
     path.bytes().filter(|byte| *byte == b'/').count() / LOOKUPS_PER_VISIT
 }
 
-/// The size of an item in a list, in bytes, in addition to its text.
+/// The bytes of overhead that are charged for each list item, in addition to its text.
 const ITEM_LEN: usize = 16;
 
 /// A page of children ends once it has this many bytes.

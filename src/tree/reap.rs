@@ -19,9 +19,10 @@ impl Tree {
     }
 
     /// Returns further nodes that the leader can remove: those that became due after `trusted` and up to `now`.
-    /// `stable_for` is the time since the wall clock last jumped forward. A node is skipped if its time to live (for a
-    /// container, its grace time) is longer than `stable_for`, because the jump alone may have made it due. Checks at
-    /// most `limit` nodes, starting with those that became due last.
+    /// `trusted` is the wall-clock time with forward jumps smoothed out, and `stable_for` is the time since the wall
+    /// clock last jumped forward. A node is skipped if its TTL (for a container, the grace period) is longer than
+    /// `stable_for`, because the jump alone may have made it due. Checks at most `limit` nodes, starting with those
+    /// that became due last.
     #[must_use]
     pub fn nodes_to_reap_since(
         &self,
@@ -56,9 +57,9 @@ impl Tree {
         self.due.first().map(|(due, _)| *due)
     }
 
-    /// Returns the transaction with which the leader removes a node that [`nodes_to_reap`](Self::nodes_to_reap)
-    /// returned, and records its effect. Returns `None` if an outstanding transaction has deleted the node, created a
-    /// child of it or set its data in the meantime.
+    /// Prepares the deletion of a node from [`nodes_to_reap`](Self::nodes_to_reap): returns the transaction and records
+    /// its effect. Returns `None` if an outstanding transaction has deleted the node, created a child of it or set its
+    /// data in the meantime.
     pub fn prepare_reap(
         &self,
         outstanding: &mut OutstandingChanges,

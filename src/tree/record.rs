@@ -1,4 +1,4 @@
-//! A node in a snapshot: sixteen numbers, the name, the data, and the ACL if no earlier node has the same one.
+//! The snapshot record of a node: sixteen varints, the name, the data, and the ACL if no earlier node has the same one.
 //!
 //! Serde is not used here: it would make a restore slower by a sixth, and snapshots larger by a quarter.
 
@@ -37,7 +37,8 @@ pub(super) fn put_node(out: &mut BytesMut, id: NodeId, node: &Node, acl: Option<
         // The length plus one, or 0 for no data.
         node.data().map_or(0, |data| data.len() as u64 + 1),
     ];
-    // Collected first, because `out` checks its capacity for every piece. A number has at most ten bytes.
+    // Encode into a stack buffer first, because `out` checks its capacity on every write. A varint has at most ten
+    // bytes.
     let mut bytes = [0; 160];
     let mut free = &mut bytes[..];
     for number in numbers {
@@ -91,7 +92,7 @@ pub(super) fn read_node(mut record: &[u8]) -> Option<(NodeId, Node, Option<Acl>)
     Some((NodeId(u32::try_from(id).ok()?), node, acl))
 }
 
-/// Writes seven bits a byte, low end first.
+/// Writes a LEB128 varint: seven bits per byte, least significant first.
 fn put_varint(out: &mut &mut [u8], mut number: u64) {
     while number > 0x7f {
         out.put_u8(number as u8 | 0x80);

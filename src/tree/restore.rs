@@ -133,8 +133,8 @@ impl TreeRestore {
         }
         self.tree.index_node(id.in_tree);
         let node = self.tree.slab.get(id.in_tree);
-        // A node that never created a child has no children. Reserved nodes, whose ordinals are below `FIRST_ORDINAL`,
-        // are the exception: they may have children that do not count as created.
+        // A node whose counter of created children is 0 has no children. Reserved nodes, whose ordinals are below
+        // `FIRST_ORDINAL`, are the exception: they may have children that do not count as created.
         if node.created() == 0 && node.ordinal() >= FIRST_ORDINAL {
             return Ok(false);
         }
@@ -178,7 +178,7 @@ impl TreeRestore {
 }
 
 impl Tree {
-    /// Adds `usage`, which belongs to the subtree of `id`, to the total of `parent`. Does not update the nodes further up.
+    /// Adds `usage`, which belongs to the subtree of `id`, to the total of `parent`. Does not update other ancestors.
     fn count_in_parent(&mut self, id: NodeId, parent: NodeId, usage: Usage) {
         if id != self.root
             && id != self.zookeeper

@@ -25,7 +25,7 @@ const NODE_WORK: usize = 6;
 pub(super) struct RunningSnapshot {
     next: u32,
     end: u32,
-    /// The old states of nodes that changed before they were written, each with its id and its key in the digest.
+    /// The old states of nodes that changed before they were written, each with its id and its `digest::key`.
     saved: VecDeque<(NodeId, Node, u64)>,
     /// One bit for each slot: whether its node is already saved, or was created after the snapshot began.
     skipped: Vec<u64>,
@@ -55,7 +55,7 @@ impl Tree {
         });
     }
 
-    /// Appends the next nodes of the running snapshot to `out`, until `out` has `max` bytes or the step would take long.
+    /// Appends the next nodes of the running snapshot to `out`, until `out` has `max` bytes or `STEP_WORK` is used up.
     /// Returns whether the snapshot is complete. Changes to the tree between two calls do not appear in it.
     pub(crate) fn write_snapshot(&mut self, out: &mut BytesMut, max: usize) -> bool {
         let Some(snapshot) = &mut self.snapshot else { return true };

@@ -28,7 +28,7 @@ pub struct Tree {
     pub(super) names: NameIndex,
     pub(super) acls: AclTable,
     pub(super) root: NodeId,
-    /// `/zookeeper`. The usage below it does not count toward the root.
+    /// `/zookeeper`. Its subtree does not count toward the root's quota usage.
     pub(super) zookeeper: NodeId,
     /// `/zookeeper/quota`. The nodes below it are not part of the digest.
     pub(super) quota_root: NodeId,
@@ -143,8 +143,7 @@ impl Tree {
         self.intact
     }
 
-    /// Returns the stat and ACL of the node at `path`, without checking permissions. Used when watches are registered
-    /// again.
+    /// Returns the stat and ACL of the node at `path`, without checking permissions.
     #[must_use]
     pub fn lookup(&self, path: &str) -> Option<(Stat, Acl)> {
         let node = self.slab.get(self.find(path)?);
@@ -157,8 +156,8 @@ impl Tree {
         self.slab.get(self.find(path)?).read_data()
     }
 
-    /// Returns whether everyone could find `path` by listing nodes from the root on. If the node does not exist, only
-    /// the existing nodes above it matter.
+    /// Returns whether everyone could find `path` by listing children, starting at the root. If the node does not
+    /// exist, only the existing nodes above it matter.
     #[must_use]
     pub fn is_public(&self, path: &str) -> bool {
         let mut at = self.root;
@@ -232,7 +231,7 @@ impl Tree {
     }
 
     /// Inserts a reserved node. This does not advance the parent's counter of created children, so the first sequential
-    /// child of the root has number 0.
+    /// child of the root has sequence number 0.
     #[expect(clippy::expect_used, reason = "there is room for the first four nodes")]
     fn insert_reserved(
         &mut self,

@@ -102,7 +102,7 @@ impl Acl {
         is_allowed || caller.iter().any(Identity::is_super)
     }
 
-    /// Returns whether both ACLs share their entries. Unlike `==`, this takes constant time.
+    /// Returns whether both ACLs point to the same allocation. Unlike `==`, this takes constant time.
     pub(crate) fn is_clone_of(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }

@@ -31,14 +31,14 @@ impl IdentityKey {
 pub(super) struct AclIndex {
     /// The permissions of `world:anyone`.
     anyone: Permissions,
-    /// The identities that match only themselves. Only for look-ups, so its random order has no effect.
+    /// The identities that need an exact match. Never iterated, so the table's random order has no effect.
     exact: HashTable<IndexedIdentity>,
     /// Seeded differently on each server, so that nobody can construct identities that collide in `exact`.
     hasher: DefaultHashBuilder,
     /// A Bloom filter with one bit set for each identity in `exact`. It avoids most look-ups of identities that are not
     /// in `exact`.
     filter: [u64; 4],
-    /// Selects an identity's bit. Odd, and random like `hasher`.
+    /// The multiplier that maps an identity's hash to its bit in `filter`. Odd, and random like `hasher`.
     filter_seed: u64,
     /// Sorted. So each network comes after all networks that contain it.
     networks: Vec<IndexedNetwork>,
@@ -54,7 +54,7 @@ struct IndexedNetwork {
     network: Network,
     /// Includes the permissions of all networks that contain this one.
     permissions: Permissions,
-    /// The position of the smallest other network that contains this one.
+    /// The index in `networks` of the smallest other network that contains this one.
     outer: Option<usize>,
 }
 
@@ -93,7 +93,7 @@ impl AclIndex {
             .or_insert_with(|| IndexedIdentity { hash, identity: identity.clone(), permissions });
     }
 
-    /// Returns the word of the filter for this hash, and the mask of its bit.
+    /// Returns the index into `filter` and the bit mask for this hash.
     const fn filter_position(&self, hash: u64) -> (usize, u64) {
         let position = hash.wrapping_mul(self.filter_seed) >> 56;
         ((position / 64) as usize, 1 << (position % 64))

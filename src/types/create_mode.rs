@@ -50,26 +50,27 @@ impl Ttl {
     }
 }
 
-/// When a node is deleted without a request.
+/// The lifetime of a node: whether and when it is deleted automatically.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub enum Lifetime {
-    /// Never: it stays until a client deletes it.
+    /// The node stays until a client deletes it.
     #[default]
     Persistent,
-    /// When the session that created it ends. An ephemeral node cannot have children.
+    /// The node is deleted when the session that created it ends. An ephemeral node cannot have children.
     Ephemeral,
-    /// When its last child has been deleted.
+    /// The node is deleted after its last child has been deleted.
     Container,
-    /// When it has no children and its data has not been set for this long.
+    /// The node is deleted when it has no children and its data has not been set for this long.
     Ttl(Ttl),
 }
 
 /// The kind of node that a create request makes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct CreateMode {
-    /// When the node is deleted without a request.
+    /// Whether and when the node is deleted automatically.
     pub lifetime: Lifetime,
-    /// Whether the parent's counter is appended to the name, as ten digits.
+    /// Whether a ten-digit sequence number is appended to the name. The number counts the children ever created under
+    /// the parent.
     pub sequential: bool,
 }
 
@@ -78,9 +79,9 @@ impl CreateMode {
     pub const PERSISTENT: Self = Self { lifetime: Lifetime::Persistent, sequential: false };
     /// A node that is deleted when its session ends.
     pub const EPHEMERAL: Self = Self { lifetime: Lifetime::Ephemeral, sequential: false };
-    /// Like [`PERSISTENT`](Self::PERSISTENT), with the parent's counter appended to the name.
+    /// Like [`PERSISTENT`](Self::PERSISTENT), with a sequence number appended to the name.
     pub const PERSISTENT_SEQUENTIAL: Self = Self { lifetime: Lifetime::Persistent, sequential: true };
-    /// Like [`EPHEMERAL`](Self::EPHEMERAL), with the parent's counter appended to the name.
+    /// Like [`EPHEMERAL`](Self::EPHEMERAL), with a sequence number appended to the name.
     pub const EPHEMERAL_SEQUENTIAL: Self = Self { lifetime: Lifetime::Ephemeral, sequential: true };
     /// A node that is deleted after its last child has been deleted.
     pub const CONTAINER: Self = Self { lifetime: Lifetime::Container, sequential: false };

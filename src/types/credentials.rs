@@ -8,7 +8,7 @@ use sha1::{Digest as _, Sha1};
 
 use super::Identity;
 
-/// The name and the password of a user, of the form `user:password`. They prove an identity of the scheme `digest`.
+/// A user name and a password, in the form `user:password`. They prove an identity of the scheme `digest`.
 ///
 /// Debug output hides the password.
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -12,7 +12,7 @@ pub enum ErrorCode {
     /// Another operation of the same multi failed.
     #[error("not executed because another operation of the same multi failed")]
     RuntimeInconsistency = -2,
-    /// The record could not be decoded.
+    /// The request could not be decoded.
     #[error("the request could not be decoded")]
     MarshallingError = -5,
     /// The operation is not implemented.
@@ -88,8 +88,8 @@ pub enum ErrorCode {
     /// The servers' disks are full. Clients that use ZooKeeper's protocol receive `QuotaExceeded`.
     #[error("the disks of the servers are full; delete nodes or free disk space")]
     DiskFull = -1_003,
-    /// The client has too many watches, or all clients of its server watch too many bytes of paths. Clients that use
-    /// ZooKeeper's protocol receive `Throttled`.
+    /// The client has too many watches, or the total length of the watched paths on its server is at the limit. Clients
+    /// that use ZooKeeper's protocol receive `Throttled`.
     #[error(
         "there are too many watches; remove some, or raise `maxClientWatches` or `maxWatchedPathsInKb` in the server's zoo.cfg \
          (`Limits::watches_per_client`, `Limits::watched_len`)"
@@ -104,11 +104,11 @@ pub enum ErrorCode {
 }
 
 impl ErrorCode {
-    /// Returns the number in ZooKeeper's protocol.
+    /// Returns the numeric error code in ZooKeeper's protocol.
     #[must_use]
     pub const fn number(self) -> i32 {
         match self {
-            // ZooKeeper's clients fail on numbers that they do not know.
+            // ZooKeeper's clients fail on error codes that they do not know.
             Self::TooExpensive => Self::BadArguments as i32,
             Self::DiskFull => Self::QuotaExceeded as i32,
             Self::TooManyWatches => Self::Throttled as i32,

@@ -35,7 +35,7 @@ impl fmt::Debug for ServerId {
     }
 }
 
-/// The id of an ensemble, which is part of the configuration of each of its servers.
+/// The configured id of an ensemble, the same on all its servers. In contrast, an `EnsembleId` is generated.
 ///
 /// A server refuses data and connections of an ensemble with another id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -136,7 +136,7 @@ impl fmt::Debug for SessionId {
     }
 }
 
-/// The secret with which a client resumes its session: 12 random bytes, and 4 that name the ensemble.
+/// The secret with which a client resumes its session: 12 random bytes, and 4 that identify the ensemble.
 ///
 /// The leader generates the password and stores it in the transaction that creates the session. `Debug` output never
 /// contains it.
@@ -151,7 +151,7 @@ impl Password {
     }
 
     /// Creates a password for a session of this ensemble from random bytes. The last four are replaced by a part of the
-    /// ensemble's id, so that another ensemble recognises clients that do not belong to it.
+    /// ensemble's id, so that a server can recognise a client from another ensemble.
     #[must_use]
     pub fn for_ensemble(ensemble: EnsembleId, mut random: [u8; 16]) -> Self {
         if let Some(last) = random.last_chunk_mut() {
@@ -220,9 +220,9 @@ impl ClientId {
     }
 }
 
-/// The number that a session gives to a write: 1, 2, 3 … for as long as the session exists, also across reconnects.
+/// The sequence number of a write in its session: 1, 2, 3 … for as long as the session exists, also across reconnects.
 ///
-/// A write that is sent again with the same number is not executed again. The client gets the first answer.
+/// A write that is sent again with the same id is not executed again. The client gets the first answer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct RequestId(u64);
 
@@ -239,7 +239,7 @@ impl RequestId {
         self.0
     }
 
-    /// Returns the number of the next write.
+    /// Returns the id of the next write.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))

@@ -63,7 +63,7 @@ impl fmt::Display for Identity {
     }
 }
 
-/// Prints the user of a digest but not the hash, so that nobody can test passwords against what is in a log.
+/// Prints the user of a digest but not the hash, so that logs cannot be used for offline password guessing.
 impl fmt::Debug for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &*self.scheme {

@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 
 use super::Zxid;
 
-/// The random number of one leader's attempt to establish an epoch. Every entry of the log contains it.
+/// The random id of one leader's attempt to establish an epoch. Every entry of the log contains it.
 ///
-/// Servers that lost data, or got an older copy of it, may not know that an epoch was already used. Then a second
-/// leader can use it again. The entries of both leaders have the same zxids, and only this number tells them apart.
+/// Servers that lost data, or were restored from a backup, may not know that an epoch was already used. Then a second
+/// leader can use it again. The entries of both leaders have the same zxids, and only this id tells them apart.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct LeadershipId(u64);
 
@@ -32,7 +32,7 @@ impl fmt::Debug for LeadershipId {
     }
 }
 
-/// Identifies an entry of the log, also among the entries of other histories.
+/// The id of a log entry. Unlike a zxid, it is unique even across diverged histories.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct EntryId {
     /// The zxid.
@@ -42,8 +42,8 @@ pub struct EntryId {
 }
 
 impl EntryId {
-    /// Returns whether this entry may come directly after `previous`: its zxid [follows](Zxid::follows), and one
-    /// leadership made all entries of an epoch.
+    /// Returns whether this entry may come directly after `previous`: its zxid [follows](Zxid::follows), and both
+    /// entries have the same leadership if they are in the same epoch.
     #[must_use]
     pub fn follows(self, previous: Self) -> bool {
         let is_same_epoch = self.zxid.epoch() == previous.zxid.epoch();

@@ -30,7 +30,7 @@ impl LogEntry {
 pub enum LogOp {
     /// Promise to follow no leader of an older epoch.
     AcceptedEpoch(Epoch),
-    /// Record that the log contains the whole history with which the leader of this epoch began. Comes after the
+    /// Record that the log contains the whole initial history of this epoch's leader. Comes after the
     /// entries of that history.
     CurrentEpoch(Epoch),
     /// Record that the server belongs to this ensemble and has these voters. Comes before the first epoch in which
@@ -44,12 +44,12 @@ pub enum LogOp {
     Committed(Zxid),
     /// Remove every entry after this zxid. It must be the zxid of a log entry or of the newest snapshot.
     TruncateAfter(Zxid),
-    /// Save a copy of every entry after this one, where a person can find it. The next step removes these entries.
+    /// Save a copy of every entry after this one, where an operator can find it. The next step removes these entries.
     BackUpAfter(Zxid),
     /// Make the saved snapshot with this zxid the start of the history. Removes all entries and all other snapshots.
     ResetTo(Zxid),
     /// The quorum has a history that contradicts this server's. Store this description of the conflict, and refuse to
-    /// [recover](crate::storage::Storage::recover) until a person has decided which history to keep.
+    /// [recover](crate::storage::Storage::recover) until an operator has decided which history to keep.
     Conflict(String),
     /// Allow the storage to remove the entries up to this zxid. It must keep the newest snapshot at or before this
     /// zxid, but may remove older snapshots.
@@ -105,7 +105,7 @@ pub struct SnapshotChunk {
 pub struct Recovered {
     /// The newest epoch that the server has accepted: it follows no leader of an older one.
     pub accepted_epoch: Epoch,
-    /// The newest epoch for which the log has the whole history with which its leader began.
+    /// The newest epoch whose initial history is completely in the log.
     pub current_epoch: Epoch,
     /// The ensemble and its voters.
     pub membership: Membership,

@@ -132,8 +132,8 @@ pub struct Membership {
     pub voters: VoterList,
     /// The previous voters, until a quorum of the new ones is known to have taken over.
     ///
-    /// While this is set, every decision needs a quorum of both lists. The list is empty while the ensemble is being
-    /// founded.
+    /// While this is set, every decision needs a quorum of both lists. `previous` is an empty list while the ensemble
+    /// is being founded.
     pub previous: Option<VoterList>,
     /// The `DiskId` that each voter must have for its vote to count. A server with a different id counts toward a
     /// quorum only once it is synced and the next epoch has recorded its new id.

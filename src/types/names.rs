@@ -6,8 +6,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The names of a node's children, in the order of their creation.
 ///
-/// Long lists consist of blocks that the tree and all listings share, so that a list of a million names costs hardly
-/// more than one of a few thousand.
+/// A long list consists of reference-counted blocks that are shared with the tree. So listing a million names copies
+/// only a few thousand pointers.
 #[derive(Clone, Default)]
 pub struct ChildNames {
     /// Encoded names: the length in four bytes, then the name, as in ZooKeeper's protocol.

@@ -1,10 +1,10 @@
 use std::net::IpAddr;
 
-/// The addresses of one family that begin with the same bits.
+/// An IPv4 or IPv6 network: a CIDR block.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Network {
     is_ipv4: bool,
-    /// The common bits, as the high bits of a number.
+    /// The network prefix, left-aligned. All other bits are zero.
     prefix: u128,
     bits: u32,
 }

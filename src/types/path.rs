@@ -205,7 +205,7 @@ impl serde::de::Visitor<'_> for PathVisitor {
 ///
 /// It stays unparsed until it reaches the tree, because ZooKeeper validates late: a create below a missing parent is
 /// `NoNode` even if the name itself is invalid, and the prefix of a sequential node (`/locks/`) is only complete after
-/// its number was appended.
+/// its sequence number was appended.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct RequestPath(Arc<str>);
 

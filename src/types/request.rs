@@ -33,7 +33,7 @@ impl ExpectedVersion {
 pub enum Write {
     /// Create a node.
     Create {
-        /// The path, or a prefix of it if the mode is sequential.
+        /// The path. In a sequential mode, the sequence number is appended to it.
         path: RequestPath,
         /// The data. `None` and empty data are different.
         #[serde(deserialize_with = "super::shared::optional_bytes")]
@@ -175,7 +175,7 @@ pub enum Read {
         /// The node.
         path: RequestPath,
     },
-    /// Several reads of the same state.
+    /// Several reads that see the tree at the same point in time.
     ///
     /// Each one succeeds or fails by itself. But if there are too many, or their results are too large together, the
     /// whole request is refused with `BadArguments`.
@@ -239,7 +239,7 @@ pub enum ReadResult {
         /// The stat.
         stat: Stat,
     },
-    /// The paths of the session's ephemerals, in order.
+    /// The paths of the session's ephemerals, sorted.
     Ephemerals(Vec<ZnodePath>),
     /// The number of descendants.
     Count(u64),

@@ -27,7 +27,7 @@ impl SeededRng {
 
     /// Returns a number from 0 to `bound - 1`, or 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
-        // The high half of a 128-bit product. The probability of each number is exact to one part in 2^64 / `bound`.
+        // The high half of a 128-bit product. The relative bias is at most `bound` / 2^64.
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
     }
 

@@ -55,7 +55,7 @@ pub struct ServerLine {
     pub election_port: u16,
     /// Whether the server is an observer, which does not vote.
     pub observer: bool,
-    /// Where clients connect, if the line has a part for that.
+    /// Where clients connect, if the line has a client address.
     pub client: Option<ClientAddress>,
     /// Whether the line has more than one address. Only the first is used.
     pub more_addresses: bool,
@@ -73,7 +73,7 @@ pub struct ClientAddress {
 impl FromStr for ServerLine {
     type Err = String;
 
-    /// Returns a message about the first error if the text is invalid.
+    /// Parses the line. The error describes the first problem found.
     fn from_str(value: &str) -> Result<Self, String> {
         let (addresses, client) = match value.split_once(';') {
             Some((addresses, client)) => (addresses, Some(client)),
@@ -91,7 +91,7 @@ impl FromStr for ServerLine {
     }
 }
 
-/// Prints the line as ZooKeeper does: always with the role, and with the address for clients.
+/// Prints the line as ZooKeeper does: always with the role, and with `0.0.0.0` if the client address has no host.
 impl fmt::Display for ServerLine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let role = if self.observer { "observer" } else { "participant" };

@@ -86,7 +86,7 @@ impl<'de> Visitor<'de> for BytesVisitor {
     }
 }
 
-/// Returns `part` as a slice of `source` if it lies in its memory, otherwise a copy.
+/// Returns `part` as a slice of `source` if `part` points into `source`, otherwise a copy.
 fn slice_or_copy(source: &Bytes, part: &[u8]) -> Bytes {
     let start = part.as_ptr().addr().checked_sub(source.as_ptr().addr());
     let range = start.and_then(|start| Some(start..start.checked_add(part.len())?));

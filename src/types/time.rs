@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// A monotonic instant, in microseconds since a zero that the host chose. Only this clock decides deadlines, heartbeats
-/// and timeouts.
+/// A monotonic instant, in microseconds since an origin chosen by the host. Only this clock decides deadlines,
+/// heartbeats and timeouts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct Time(u64);
 
 impl Time {
-    /// The zero that the host chose.
+    /// The origin of the host's monotonic clock.
     pub const ZERO: Self = Self(0);
 
     /// Returns the instant `micros` microseconds after zero.
@@ -44,7 +44,7 @@ impl Add<Duration> for Time {
     /// Saturates at the largest instant, which no clock reaches.
     #[inline]
     fn add(self, duration: Duration) -> Self {
-        // Not `as_micros`, because it calculates with 128 bits, and every step computes deadlines.
+        // This is a hot path, so avoid the 128-bit arithmetic of `Duration::as_micros`.
         let micros = duration.as_secs().saturating_mul(1_000_000);
         Self(self.0.saturating_add(micros).saturating_add(duration.subsec_micros().into()))
     }
@@ -70,7 +70,8 @@ impl fmt::Debug for Time {
 
 /// Wall-clock time in milliseconds since the Unix epoch, as in `ctime` and `mtime`.
 ///
-/// The leader puts it into each transaction. It decides only when TTL nodes and empty containers are removed.
+/// The leader puts it into each transaction. The only deadlines that use this clock are those of TTL nodes and empty
+/// containers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct WallTime(i64);
 

@@ -14,15 +14,15 @@ pub struct Transaction {
     pub time: WallTime,
     /// The connection that waits for the answer, if there is one.
     pub origin: Option<Origin>,
-    /// The number of the write within its session, if the session numbers its writes.
+    /// The request id for deduplicating retries, if the client sent one.
     pub request: Option<NumberedRequest>,
     /// The state change.
     pub txn: Txn,
 }
 
-/// A transaction as the log stores it. Its first byte is the number of the variant: the schema of the transaction.
+/// A transaction as the log stores it. Its first byte is the variant index, which serves as the schema version.
 ///
-/// A new schema is a new variant at the end. The leader writes it only at a feature level that includes it.
+/// A new schema is a new variant at the end. The leader uses a schema only once the feature level allows it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum LoggedTransaction<T = Transaction> {
     /// The first schema.
@@ -36,22 +36,22 @@ pub struct Origin {
     pub server: ServerId,
     /// The connection on that server.
     pub client: ClientId,
-    /// The number of the request among those of the connection.
+    /// The request's sequence number on that connection, assigned by the server.
     pub number: u64,
 }
 
-/// The number of a write within its session, and which answers the client has received.
+/// The request id of a write, and which answers the client has received.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct NumberedRequest {
-    /// The number of this write.
+    /// The request id of this write.
     pub id: RequestId,
-    /// The client has the answers to all writes with smaller numbers, so the servers can forget them.
+    /// The client has the answers to all writes with smaller ids, so the servers can discard these answers.
     pub acknowledged_below: RequestId,
 }
 
 /// A state change as it is logged and applied.
 ///
-/// The leader has decided everything that a request left open, such as the number of a sequential node. So the change
+/// The leader has decided everything that a request left open, such as the suffix of a sequential node. So the change
 /// has the same effect on every replica.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Txn {
@@ -64,7 +64,7 @@ pub enum Txn {
         data: Option<Bytes>,
         /// The ACL, with `auth` entries already replaced.
         acl: Acl,
-        /// When the node is deleted without a request. An ephemeral node belongs to the transaction's session.
+        /// Whether and when the node is deleted automatically. An ephemeral node belongs to the transaction's session.
         lifetime: Lifetime,
     },
     /// Deletes a node.
@@ -118,7 +118,7 @@ pub enum Txn {
     },
     /// A write that was refused. Changes nothing. It is in the log so that its answer has a place in the total order.
     Refused(Refusal),
-    /// A write that its session sent a second time. Changes nothing; the client gets the first answer again.
+    /// A retry of a write that was already executed. Changes nothing; the client gets the first answer again.
     Repeated,
     /// Begins to close the transaction's session: deletes some of its ephemeral nodes. From now on the session can do
     /// nothing.

@@ -92,7 +92,7 @@ impl Zxid {
         Epoch((self.0 >> 32) as u32)
     }
 
-    /// Returns the transaction's number among the proposals of its epoch, from 1.
+    /// Returns the counter: the transaction's position in its epoch, starting at 1.
     #[must_use]
     pub const fn counter(self) -> u32 {
         self.0 as u32

@@ -20,8 +20,9 @@ const FEW_EVENTS: usize = 4;
 /// the path, so that a long path is not compared with all its ancestors.
 type Triggers = BTreeMap<(WatchKind, usize, ZnodePath), usize>;
 
-/// The search for the clients to *forget*: they lose all their watches, and the caller disconnects them. It visits each
-/// matching watch twice, one path at a time: to count the events, and to remove the watches of the forgotten clients.
+/// An incremental search for clients that would receive too many events. Such clients are *forgotten*: they lose all
+/// their watches, and the caller disconnects them. The search visits each matching watch twice, one path at a time: to
+/// count the events, and to remove the watches of the forgotten clients.
 #[derive(Debug)]
 pub(crate) struct EventLimiter {
     limit: usize,
@@ -36,7 +37,7 @@ pub(crate) struct EventLimiter {
 }
 
 impl EventLimiter {
-    /// Visits the watchers of the next path. Returns their number, or `None` if no path is left.
+    /// Visits the watchers of the next path. Returns how many there are, or `None` if no path is left.
     ///
     /// Between two calls, clients may be forgotten and cleaned up. Watches must not be registered or fired.
     pub(crate) fn visit_next(&mut self, watches: &mut Watches) -> Option<usize> {
@@ -124,7 +125,7 @@ impl Watches {
         })
     }
 
-    /// Returns `false` if the changes cannot cause more than `limit` events. Does not visit single watches.
+    /// Returns `false` if the changes cannot cause more than `limit` events. Uses only the watcher count of each path.
     fn may_exceed(&self, changes: &[Change], limit: usize) -> bool {
         // A change triggers a watch at most once. The count does not include the watches of disconnected clients.
         if self.count().saturating_mul(changes.len()) <= limit && !self.needs_clean_up() {

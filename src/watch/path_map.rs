@@ -7,10 +7,11 @@ use hashbrown::{DefaultHashBuilder, HashTable};
 use crate::types::ZnodePath;
 
 /// The number of hash tables over which the paths are spread. A single table with millions of paths would take a second
-/// to grow.
+/// to resize.
 const SHARDS: usize = 256;
 
-/// A hash map by path that grows and shrinks in small steps. It cannot be iterated, because its order is random.
+/// A sharded hash map, keyed by path, that resizes one shard at a time. It cannot be iterated, because its order is
+/// random.
 pub(super) struct PathMap<V> {
     hasher: DefaultHashBuilder,
     /// Empty until the first path is inserted.
@@ -52,7 +53,7 @@ impl<V> PathMap<V> {
         self.shards.get(shard)?.find(hash, |(known, _)| known.as_str() == path)
     }
 
-    /// Returns the table and the hash of a path, or `None` if there are no tables yet.
+    /// Returns the shard index and the hash of a path, or `None` if there are no shards yet.
     fn place(&self, path: &str) -> Option<(usize, u64)> {
         let hash = (!self.shards.is_empty()).then(|| self.hasher.hash_one(path))?;
         // Choose the table by the middle bits of the hash, because the tables themselves use the lowest and the highest

@@ -29,14 +29,14 @@ const UNCOUNTED_ACL_LEN: usize = 1 << 10;
 /// The memory of an ACL entry without its text, in bytes.
 const ACL_ENTRY_LEN: usize = 100;
 
-/// The most recent changes. From them, a persistent watch that was interrupted gets the events that it missed.
+/// A bounded buffer of the latest changes, used to replay the events that an interrupted persistent watch missed.
 ///
 /// Either all changes of a transaction are stored, or none.
 #[derive(Debug)]
 pub struct RecentChanges {
     changes: VecDeque<StoredChange>,
     /// The paths of the changes, one after the other, so that forgetting a change only moves an offset. If each path
-    /// had its own allocation, freeing it would access memory that has not been used for long, which is slow.
+    /// had its own allocation, freeing it would cause a cache miss.
     paths: VecDeque<u8>,
     /// The length of all forgotten paths together, in bytes.
     forgotten: u64,
@@ -84,8 +84,8 @@ impl RecentChanges {
 
     /// Stores the changes of one transaction and removes them from `changes`. Transactions must come in order.
     ///
-    /// If there is not enough space, the oldest transactions are forgotten. A transaction that is too large by itself
-    /// is forgotten too.
+    /// If there is not enough space, the oldest transactions are evicted. A transaction that is too large by itself
+    /// leaves the store empty.
     pub fn record(&mut self, changes: &mut Vec<Change>) {
         let Some(zxid) = changes.first().map(|change| change.zxid) else { return };
         debug_assert!(changes.iter().all(|change| change.zxid == zxid), "they are of one transaction");

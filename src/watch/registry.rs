@@ -47,7 +47,7 @@ struct WatchSize {
     len: usize,
 }
 
-/// The result of the last check of an ACL. The changes of a multi often have the same ACL and the same watchers.
+/// A cache of the last ACL check. The changes of a multi often have the same ACL and the same watchers.
 #[derive(Default)]
 struct Readers {
     acl: Option<Acl>,
@@ -168,7 +168,7 @@ impl Watches {
         !self.gone.is_empty()
     }
 
-    /// Calls `notify` for each event of these changes of applied transactions, in order. `notify` gets the event's
+    /// Calls `notify` for each event that `changes` trigger, in order. `notify` gets the event's
     /// recipients, sorted. One-shot watches that match are removed. Returns the number of watchers, summed over all
     /// events.
     ///
@@ -248,7 +248,7 @@ impl Watches {
         self.clients.get(&client).map_or(0, |client| client.size.len)
     }
 
-    /// Returns the clients that have watches, in order, each with the paths that it watches, in order.
+    /// Returns each client that has watches, with its watched paths. Clients and paths are sorted.
     pub fn by_client(&self) -> impl Iterator<Item = (ClientId, impl Iterator<Item = &ZnodePath>)> {
         self.clients.iter().map(|(client, state)| (*client, state.paths.keys()))
     }
@@ -274,8 +274,7 @@ impl Watches {
         paths.into_iter().flatten().map(|(path, _)| path)
     }
 
-    /// Returns the watched paths, in order, each with the clients that watch it, in order. The call collects all of
-    /// them first.
+    /// Returns each watched path with its watchers. Both are sorted. The whole result is built up front.
     pub fn by_path(&self) -> impl Iterator<Item = (&ZnodePath, BTreeSet<ClientId>)> {
         let mut paths: BTreeMap<&ZnodePath, BTreeSet<ClientId>> = BTreeMap::new();
         for (client, watched) in self.by_client() {
@@ -303,7 +302,8 @@ impl Watches {
         self.table_mut(kind).insert(path, client);
     }
 
-    /// Puts the clients that a data pass finds into `recipients`, in order, and removes their one-shot watches.
+    /// Fills `recipients` with the sorted clients whose data, persistent or recursive watches match `path`. Removes the
+    /// one-shot data watches.
     fn data_pass(&mut self, path: &ZnodePath) {
         self.recipients.clear();
         let text = path.as_str();
@@ -317,7 +317,8 @@ impl Watches {
         sort_and_dedup(&mut self.recipients);
     }
 
-    /// Like `data_pass`, for a child pass. Returns a copy of the path if anyone watches it.
+    /// Like `data_pass`, for child watches and non-recursive persistent watches. Returns a copy of the path if anyone
+    /// watches it.
     fn child_pass(&mut self, path: &str) -> Option<ZnodePath> {
         self.recipients.clear();
         let key = self.child.key(path).or_else(|| self.persistent.key(path))?.clone();

@@ -7,13 +7,13 @@ use super::path_map::PathMap;
 /// The kinds of watches. A client can have all of them at the same path.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum WatchKind {
-    /// One-shot, found by data passes.
+    /// One-shot. Fires when the node is created or deleted, or its data is set.
     Data,
-    /// One-shot, found by child passes.
+    /// One-shot. Fires when a child is created or deleted, or the node itself is deleted.
     Child,
-    /// Persistent, found by both kinds of passes.
+    /// Persistent. Fires on the events of both `Data` and `Child`.
     Persistent,
-    /// Persistent, for the node and all its descendants. Found by data passes.
+    /// Persistent. Fires on the events of `Data`, for the node and all its descendants.
     Recursive,
 }
 

@@ -1,4 +1,4 @@
-//! Helpers for the tests of this module: short functions for changes, short lines for events, and a naive model.
+//! Helpers for the tests of this module: constructors for changes, a one-line format for events, and a naive model.
 
 use std::collections::BTreeSet;
 

@@ -26,7 +26,7 @@ pub struct ZabConfig {
     pub window: usize,
     /// The approximate size of one message with entries or a snapshot chunk, in bytes.
     pub chunk: usize,
-    /// The last counter of an epoch. After it, the leader starts the next epoch. `u32::MAX` in production.
+    /// The largest zxid counter of an epoch. After it, the leader starts the next epoch. `u32::MAX` in production.
     pub last_counter: u32,
     /// The feature levels that this server supports. See [`Zab::set_feature_level`](super::Zab::set_feature_level).
     pub levels: VersionRange,

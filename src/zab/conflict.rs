@@ -9,8 +9,8 @@ pub const CONFLICT_HELP: &str = "\
     To keep this server's history, stop the other servers, move their data away, remove the file `conflict` from this server's \
     data, and start this server first";
 
-/// A contradiction between two histories: this server has committed entries that the other one lacks, or has seen an
-/// epoch that the other's quorum has not.
+/// A contradiction between two histories: this server has committed entries that another server lacks, or has seen an
+/// epoch unknown to that server's quorum.
 ///
 /// This happens only after more faults than ZAB tolerates, such as data that was lost on a majority or replaced by an
 /// older copy. Then only an operator can choose between the histories, so neither side removes anything.

@@ -56,9 +56,9 @@ pub(super) struct Core {
     pub(super) received_lineage: Option<Lineage>,
     /// Log reads in progress, oldest first: the generation of the role, and the zxid to read after.
     pub(super) reads: VecDeque<(u64, Zxid)>,
-    /// The number of the current role. Answers to reads of an earlier role are ignored.
+    /// Incremented with each new role, so that the results of an earlier role's log reads can be ignored.
     pub(super) generation: u64,
-    /// The last confirmation that was requested.
+    /// The last leadership confirmation that was requested.
     pub(super) confirmation: Confirmation,
     /// A conflict that ends this server's role once the write with this ticket is durable.
     pending_conflict: Option<(Ticket, Conflict)>,
@@ -152,8 +152,8 @@ impl Core {
         self.dirty = true;
     }
 
-    /// Requests a durable write. If it appends entries, the commit point is written before them, so that a restart does
-    /// not forget it.
+    /// Requests a durable write. If it appends entries, the commit point is written before them, so that the commit
+    /// point survives a restart.
     pub(super) fn persist(&mut self, op: LogOp) -> Ticket {
         if matches!(op, LogOp::Append(_)) {
             self.persist_committed();

@@ -17,7 +17,7 @@ pub(super) struct History {
     base_index: u64,
     /// The last entry of each epoch of the whole history.
     lineage: Lineage,
-    /// The known epochs, ascending. They cover the window and the readable log before it.
+    /// One run for each known epoch, ascending. The runs cover the window and the readable log before it.
     runs: VecDeque<Run>,
     /// The zxid before the first run, if known.
     known_after: Option<Zxid>,
@@ -39,7 +39,7 @@ pub(super) struct History {
     limit: usize,
 }
 
-/// The entries of one epoch.
+/// A contiguous range of entries in one epoch, given by their first and last zxid counters.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct Run {
     epoch: Epoch,
@@ -425,7 +425,7 @@ impl History {
     }
 }
 
-/// Returns the size of an entry for all size limits, in bytes. The size is above zero even for an empty payload.
+/// Returns how many bytes an entry counts towards size limits. The size is above zero even for an empty payload.
 pub(super) fn entry_size(entry: &LogEntry) -> usize {
     entry.payload.len() + 32
 }

@@ -5,14 +5,15 @@ use crate::types::Time;
 
 use super::message::{Body, LinkId, ZabMessage};
 
-/// The lowest bandwidth that a link may have, in bytes per millisecond: about a quarter of a megabit per second.
+/// The lowest link bandwidth that timeouts allow for, in bytes per millisecond: about a quarter of a megabit per
+/// second.
 const MIN_BANDWIDTH: u64 = 32;
 
-/// One end of a link. It numbers the messages that are sent, checks the numbers of those that arrive, and tracks what
-/// the other end has received.
+/// One end of a link. It assigns sequence numbers to outgoing messages, checks those of incoming messages, and tracks
+/// what the other end has received.
 ///
-/// A slow transmission is not a loss, however long it takes. So losses are detected by numbers, not by timers: the next
-/// message shows the gap. If no message follows, a [`Body::SentCount`] shows it.
+/// A slow transmission is not a loss, however long it takes. So losses are detected by sequence numbers, not by timers:
+/// the next message shows the gap. If no message follows, a [`Body::SentCount`] shows it.
 #[derive(Clone, Hash, Debug)]
 pub(super) struct LinkEnd {
     id: LinkId,
@@ -69,7 +70,7 @@ impl LinkEnd {
         ZabMessage { link: self.id, sequence: self.sent, body }
     }
 
-    /// Creates a message without a number.
+    /// Creates a message without a sequence number.
     pub(super) const fn unnumbered(&self, body: Body) -> ZabMessage {
         ZabMessage { link: self.id, sequence: 0, body }
     }

@@ -18,7 +18,7 @@ use super::history::entry_size;
 pub struct LinkId {
     /// The incarnation of the learner's process: a random number.
     pub incarnation: u64,
-    /// The number of the link in that incarnation, from 1.
+    /// The count of links opened by that incarnation, including this one.
     pub number: u64,
 }
 
@@ -31,14 +31,15 @@ pub struct LinkId {
 pub struct ZabMessage {
     /// The link that the message belongs to.
     pub link: LinkId,
-    /// The number in its direction of the link; 0 if the message is not numbered.
+    /// The sequence number, counted separately in each direction; 0 if the message is not numbered.
     pub sequence: u64,
     /// The content.
     pub body: Body,
 }
 
 impl ZabMessage {
-    /// Returns the lane. Heartbeats, urgent requests and replies, and the end of a link never wait for entries.
+    /// Returns the lane. Heartbeats, urgent requests and replies, and messages that close a link never wait for
+    /// entries.
     #[must_use]
     pub const fn lane(&self) -> Lane {
         match self.body {
@@ -54,7 +55,8 @@ impl ZabMessage {
     }
 }
 
-/// The content of a [`ZabMessage`]. Each variant names the sender first, and ZooKeeper's packet in parentheses.
+/// The content of a [`ZabMessage`]. The description of each variant names the sender first, and ZooKeeper's packet in
+/// parentheses.
 ///
 /// Large and rare variants are boxed. Otherwise all inputs and outputs of a peer would be as large, and slower to move.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
@@ -101,7 +103,7 @@ pub enum Body {
         /// The offset of the first byte after the stored chunk.
         through: u64,
     },
-    /// Leader: sends a voter the next entries of its history, in order and without a gap (PROPOSAL and COMMIT).
+    /// Leader: sends a voter the next entries, in order and without a gap (PROPOSAL and COMMIT).
     Propose {
         /// The entries.
         entries: Vec<LogEntry>,
@@ -130,7 +132,8 @@ pub enum Body {
         /// The last entry that was sent before this message.
         tip: Zxid,
     },
-    /// Learner: has made that history durable, and then the epoch (ACK of NEWLEADER; ACK-LD of the paper).
+    /// Learner: has made the epoch's initial history durable, and then the epoch (ACK of NEWLEADER; ACK-LD of the
+    /// paper).
     AckNewLeader {
         /// The epoch.
         epoch: Epoch,
@@ -172,7 +175,7 @@ pub enum Body {
     },
     /// Leader: sends a heartbeat (PING). Not numbered.
     Ping {
-        /// The number of the heartbeat.
+        /// The heartbeat round, which increases with each heartbeat.
         round: u64,
         /// How many numbered messages of the learner have arrived on the link.
         received: u64,
@@ -184,7 +187,7 @@ pub enum Body {
     },
     /// Learner: answers a heartbeat. Not numbered.
     Pong {
-        /// The number of that heartbeat.
+        /// The round of the heartbeat being answered.
         round: u64,
         /// How many numbered messages of the leader have arrived on the link.
         received: u64,
@@ -192,7 +195,7 @@ pub enum Body {
     /// Leader or learner: states how many numbered messages it sent before this one. A receiver that got fewer has lost
     /// some. Sent with each heartbeat until the other end has reported all as received. Not numbered.
     SentCount {
-        /// The number of the last numbered message.
+        /// The last sequence number that was sent.
         sent: u64,
     },
     /// Leader or learner: has ended the link. Not numbered.
@@ -281,7 +284,7 @@ pub struct AckEpoch {
     pub epoch: Epoch,
     /// What the learner promised.
     pub promise: Promise,
-    /// The newest epoch whose initial history its log has in full.
+    /// The newest epoch whose initial history is completely in the learner's log.
     pub current: Epoch,
     /// The last entry of each epoch of its history.
     pub lineage: Lineage,

@@ -386,7 +386,7 @@ impl Zab {
     ///
     /// # Errors
     ///
-    /// Returns an error if this server is not an established leader, or if its epoch has no counter left.
+    /// Returns an error if this server is not an established leader, or if the epoch's zxid counter is exhausted.
     pub fn propose(&mut self, payload: Bytes) -> Result<Zxid, ProposeError> {
         let RoleState::Leader(leader) = &self.role else { return Err(ProposeError::NotLeading) };
         let zxid = leader.next_zxid(&self.core)?;
@@ -413,10 +413,10 @@ impl Zab {
         }
     }
 
-    /// Requests a confirmation that no newer leader has a quorum. [`ZabOutput::Confirmed`] with the returned number, or
-    /// a larger one, is the confirmation. A state that has applied everything that is [committed](Self::committed) now
-    /// may then be read as the latest. Leader only: the call has no effect in other roles, and the request is dropped
-    /// when the role ends.
+    /// Requests a confirmation that no newer leader has a quorum. [`ZabOutput::Confirmed`] with the returned id, or
+    /// a larger one, is the confirmation. After that, a read is linearizable once everything that was
+    /// [committed](Self::committed) at this call is applied. Leader only: the call has no effect in other roles, and
+    /// the request is dropped when the role ends.
     pub fn confirm(&mut self, now: Time) -> Confirmation {
         self.core.advance(now);
         self.core.confirmation.0 += 1;
@@ -500,7 +500,7 @@ impl Zab {
         leader.next_zxid(&self.core).ok()
     }
 
-    /// Returns whether no write is in progress. Only then would a restart find the same tip.
+    /// Returns whether no disk write is in progress. Only then is a restart sure to recover the same last entry.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.core.is_settled()
@@ -583,7 +583,7 @@ impl Zab {
         self.core.accepted
     }
 
-    /// Returns the newest epoch whose initial history the log has in full.
+    /// Returns the newest epoch whose initial history is completely in the log.
     #[must_use]
     pub fn current_epoch(&self) -> Epoch {
         self.core.current

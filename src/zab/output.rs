@@ -7,11 +7,11 @@ use super::ZabMessage;
 use super::conflict::{CONFLICT_HELP, Conflict};
 use super::message::{JoinRefusal, SyncMode};
 
-/// The number of a durable write. Later writes have larger numbers.
+/// The id of a write to the storage. Later writes have larger ids.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Ticket(pub(super) u64);
 
-/// The number of a request to [confirm](super::Zab::confirm) the leadership. Later requests have larger numbers.
+/// The id of a request to [confirm](super::Zab::confirm) the leadership. Later requests have larger ids.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Confirmation(pub(super) u64);
 
@@ -21,7 +21,7 @@ pub struct Confirmation(pub(super) u64);
 pub enum ZabOutput {
     /// Write `op` durably, after all earlier writes. Then call [`handle_persisted`](super::Zab::handle_persisted).
     Persist {
-        /// The number of the write.
+        /// The id of the write.
         ticket: Ticket,
         /// What to write.
         op: LogOp,
@@ -107,7 +107,7 @@ pub enum ZabOutput {
     /// Learner: the link to the leader was reset. Forwarded requests without a reply may or may not take effect. The
     /// server serves again after the next `Synced`.
     LinkLost,
-    /// Leader: answers the call of [`confirm`](super::Zab::confirm) that returned this number, and all earlier calls.
+    /// Leader: answers the call of [`confirm`](super::Zab::confirm) that returned this id, and all earlier calls.
     /// At some time after that call, no newer leader had a quorum.
     Confirmed(Confirmation),
     /// The role ended by itself. The server has no role now. Committed entries may still be delivered afterwards.
@@ -132,7 +132,7 @@ pub enum StepDownReason {
     /// The given voter has a more recent history and should lead.
     #[error("server {0} has a more recent history")]
     LessRecent(ServerId),
-    /// There is no epoch left.
+    /// The 32-bit epoch numbers are exhausted.
     #[error("no epoch is left; the ensemble must be rebuilt from a snapshot")]
     EpochsExhausted,
     /// This server must not lead: it may have lost acknowledged data, or it has no vote.
@@ -209,7 +209,7 @@ pub enum ProposeError {
     /// This server does not lead, or its epoch is not established.
     #[error("this server is not an established leader; retry when one is elected")]
     NotLeading,
-    /// The epoch has no counter left. The leader starts the next epoch.
+    /// The epoch's zxid counter is exhausted. The leader starts the next epoch.
     #[error("the epoch has no counter left; retry when the next epoch is established")]
     CounterExhausted,
 }

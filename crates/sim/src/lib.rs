@@ -6,10 +6,11 @@
 //! A world runs the production [`Node`](quorate::node::Node), codec, file storage and [`Client`](quorate::client::Client). Only their environment is
 //! simulated: the network between servers, the connections of clients, disks ([`disk::SimDisk`]), clocks and the executor.
 //!
-//! After every step of every server, the world checks the invariants of ZAB from outside. It compares what the storages were asked to write, what
-//! they confirmed and what they recovered with what the servers report. The transactions that any server knows to be committed form one reference
-//! sequence, the *ghost*, with which every server must agree. An oracle replays this sequence in its own tree, and compares every reply and every
-//! watch event with the expected one. `docs/invariants.md` lists all invariants, with the file that checks each one and a test that shows it.
+//! After every step of every server, the world checks the invariants of ZAB from outside. It compares each server's
+//! messages and status with the requested, confirmed and recovered writes of its storage. The transactions that any
+//! server knows to be committed form one reference sequence, the *ghost*, with which every server must agree. An oracle
+//! replays this sequence in its own tree, and compares every reply and every watch event with the expected one.
+//! `docs/invariants.md` lists all invariants, with the file that checks each one and a test that shows it.
 //!
 //! To find bugs in the quorum itself, [`Swarm`] draws whole worlds from seeds: ensemble, tiny limits, clients, and a [`Plan`] of faults. It checks
 //! safety during the faults. Then it heals a majority, leaves all other servers broken, and checks that the majority makes progress.
@@ -24,7 +25,7 @@
 //! | `faults` | single faults, plans of random ones, and permanent ones |
 //! | `stress` | heavy load or one fault in a healthy ensemble, and the limits on what other clients may notice |
 //! | `checks` | the invariants, the expected replies and watch events, and the progress that a quorum must make |
-//! | `search` | random worlds, the same world with a fault at each point, and a smaller case that fails in the same way |
+//! | `search` | random worlds, sweeps that inject a fault at each point of one run, and shrinking of failing cases |
 //! | `report` | the trace and its hash, failures, cases as text, and the page |
 //! | `model` | not a simulation: a model checker for the election, ZAB and whole peers, which explores every behaviour within small bounds |
 

@@ -38,7 +38,7 @@ pub(crate) mod time {
     }
 }
 
-/// The servers whose bits are set, as a list of their ids.
+/// A bitmask of servers, written as a list of server ids.
 pub(crate) mod servers {
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serializer};
@@ -54,7 +54,7 @@ pub(crate) mod servers {
     }
 }
 
-// The types below belong to `quorate`, which does not write them as text.
+// Serde remote definitions for types of `quorate` that have no text format of their own.
 
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Timing", default = "Timing::default", deny_unknown_fields)]

@@ -1,4 +1,4 @@
-//! Model checking of changes of the voters. These searches take about a minute, so they run only by name:
+//! Model checking of membership changes. These searches take about a minute, so they run only on request:
 //! `cargo test --workspace --all-features --test long_searches`.
 #![allow(clippy::panic, reason = "a test fails by panicking")]
 

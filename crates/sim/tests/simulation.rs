@@ -1,5 +1,6 @@
 //! Random simulations from a fixed list of seeds: safety under faults, then liveness after a majority is healed. Every failure
-//! names its seed, and `examples/soak.rs` repeats it with a trace. The `SCN-` numbers are those of `docs/scenarios.md`.
+//! names its seed, and `examples/soak.rs` reproduces it with a trace. The `SCN-` numbers are those of
+//! `docs/scenarios.md`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::collections::BTreeSet;
@@ -260,7 +261,7 @@ fn scn_34_only_server_that_reaches_a_quorum_becomes_leader() {
     });
 }
 
-/// SCN-36: the servers form a line, and each reaches only its neighbours. They must not replace each other's leader forever.
+/// SCN-36: the servers form a line, and each reaches only its neighbours. Leadership must not flap forever.
 #[test]
 fn scn_36_servers_on_a_line_settle_on_one_leader() {
     quorate_sim::check_with(0..2, &five_servers(), async |world: World| {

@@ -22,13 +22,13 @@ pub struct Activity {
 /// The most recently answered request of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LastRequest {
-    /// The operation.
+    /// The opcode.
     pub op: OpCode,
-    /// The number that the client gave the request.
+    /// The request's id, chosen by the client.
     pub xid: i32,
-    /// The zxid in the node's answer.
+    /// The zxid in the server's answer.
     pub zxid: Zxid,
-    /// When the reply was sent, on the clock of the connection's host.
+    /// When the reply was sent, on the clock that supplies `now` to the `ClientConnection`.
     pub answered: Time,
 }
 

@@ -174,7 +174,7 @@ async fn tree(State(admin): State<Arc<Admin>>, Query(query): Query<BTreeMap<Stri
     browsed(admin.browser.node(path(&query)).await)
 }
 
-/// Returns which client holds the lock or leads at a path, and which ones wait.
+/// Returns the holder and the waiters of the lock or leader election at a path.
 async fn contenders(
     State(admin): State<Arc<Admin>>,
     Query(query): Query<BTreeMap<String, String>>,

@@ -11,7 +11,7 @@ use super::browser::BrowseError;
 /// Sends a backup that contains everything acknowledged before the request.
 pub(super) async fn send(State(admin): State<Arc<Admin>>, headers: HeaderMap) -> Response {
     if !admin.has_valid_key(&headers) {
-        let text = "the key is missing or belongs to another server: run `quorate backup` as the user of this server, with its own configuration\n";
+        let text = "the key is missing or belongs to another server: run `quorate backup` as the user who runs this server, with this server's zoo.cfg\n";
         return (StatusCode::UNAUTHORIZED, text).into_response();
     }
     let unavailable = |reason: String| (StatusCode::SERVICE_UNAVAILABLE, reason).into_response();

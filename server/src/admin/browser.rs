@@ -20,8 +20,8 @@ const MAX_CHILDREN: usize = 500;
 /// The maximum length of data that is shown, in bytes.
 const MAX_DATA_LEN: usize = 16 << 10;
 
-/// Reads the tree as a client without an identity, so it can show only what everyone may read. It has a session only while the
-/// page is in use.
+/// Reads the tree as an unauthenticated client, so it can show only what everyone may read. It has a session only while
+/// the admin page is in use.
 pub(super) struct Browser {
     node: Node,
     clock: Arc<dyn Clock>,
@@ -57,7 +57,7 @@ impl Browser {
         self.read(|client| async move { read_node(&client, path).await }).await
     }
 
-    /// Returns as JSON which client holds the lock or leads at `path`, and which ones wait.
+    /// Returns as JSON the holder and the waiters of the lock or leader election at `path`.
     pub(super) async fn contenders(&self, path: &str) -> Result<Value, BrowseError> {
         let read = |client| async move {
             match contenders(&client, path).await {
@@ -136,7 +136,7 @@ async fn read_node(client: &Client, path: &str) -> Result<Value, ClientError> {
     }))
 }
 
-/// Returns data as text if it is text, and in hexadecimal otherwise. Long data is cut.
+/// Returns data as text if it is UTF-8, and in hexadecimal otherwise. Long data is truncated.
 fn data(bytes: &[u8]) -> Value {
     let shown = bytes.get(..MAX_DATA_LEN).unwrap_or(bytes);
     let cut = shown.len() < bytes.len();

@@ -6,9 +6,9 @@ use std::time::Duration;
 use super::Key;
 use crate::config::{HostPort, ZooCfg};
 
-/// How long the server may be silent.
+/// The read timeout for the admin server's response.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
-/// The maximum length of the head of a response, and of an error message.
+/// The maximum length in bytes of a response's headers, and of an error message.
 const MAX_TEXT: u64 = 64 << 10;
 
 /// Sends a request from a `quorate` subcommand to the admin server that `cfg` describes. `request` is a method and a path.
@@ -21,10 +21,10 @@ pub(crate) fn ask(
     let address = cfg
         .admin
         .as_ref()
-        .ok_or("the admin server is off, and only it can do this; remove admin.enableServer=false")?;
+        .ok_or("the admin server is off, but this command needs it; remove admin.enableServer=false")?;
     let key = Key::read(&cfg.data_dir).map_err(|error| {
         format!(
-            "the key in {} cannot be read: {error}; is the server running, and is this its user?",
+            "the key in {} cannot be read: {error}; is the server running, and are you the user who runs it?",
             cfg.data_dir.display()
         )
     })?;
@@ -54,7 +54,7 @@ fn exchange(
     };
     let mut stream = TcpStream::connect((host, address.port))?;
     stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
-    // In the response to HTTP/1.0, the body is not divided into chunks.
+    // HTTP/1.0 rules out chunked transfer encoding, which this client cannot decode.
     write!(
         stream,
         "{request} HTTP/1.0\r\nHost: localhost\r\nAuthorization: {}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n",

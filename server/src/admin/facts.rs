@@ -21,7 +21,7 @@ pub(super) struct Facts {
 }
 
 impl Facts {
-    /// Collects the state without lists.
+    /// Collects the state without the lists of connections, sessions and watches.
     pub(super) async fn collect(admin: &Admin) -> Result<Self, NodeStopped> {
         Self::collect_detail(admin, Detail::Counts).await
     }

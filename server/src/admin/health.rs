@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::Admin;
 
-/// A server that does not report its status within this time is not live.
+/// A server that does not report its status within this time fails the health checks.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) fn router() -> Router<Arc<Admin>> {

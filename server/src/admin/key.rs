@@ -8,10 +8,10 @@ use subtle::ConstantTimeEq as _;
 
 const NAME: &str = "quorate.key";
 
-/// The secret with which a command proves to the running server that it may read everything.
+/// The secret that authenticates subcommands such as `quorate backup` to the running server.
 ///
-/// The server writes a new one to its data directory at each start. Only the server's user can read that file, and that
-/// user can read all data anyway.
+/// The server writes a new one to its data directory at each start. Only the OS user that runs the server can read that
+/// file, and that user can read all data anyway.
 pub(crate) struct Key(String);
 
 impl Key {

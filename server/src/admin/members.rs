@@ -12,7 +12,8 @@ use quorate::types::{ErrorCode, Identity, ServerId};
 
 use super::Admin;
 
-/// How long a request waits for a change of the members. After this timeout, the subcommand repeats its request.
+/// How long a request waits for a membership change. After this timeout, the subcommand (such as `quorate join`)
+/// retries.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Shows the members in the form of ZooKeeper's dynamic configuration.

@@ -11,12 +11,12 @@
 //! | `/backup` | a backup of the ensemble, only for `quorate backup` |
 //!
 //! Subcommands such as `quorate backup` send the `Key`, which proves that they run as the server's own user. All other
-//! requests only read. The admin server has no log-in, so:
+//! requests only read. The admin server has no other authentication, so:
 //!
 //! * It listens on the loopback address unless another address is configured.
 //! * It shows only the data of nodes that everyone may read.
-//! * On a loopback address it refuses requests whose `Host` is not a loopback host. Otherwise any web page could read it through
-//!   the browser of a user on this machine.
+//! * On a loopback address it refuses requests whose `Host` is not a loopback host. Otherwise any web page could query
+//!   the admin server through the browser of a user on this machine.
 //!
 //! Each port accepts 64 connections at a time, and closes those that are idle for 30 seconds.
 

@@ -22,7 +22,7 @@ pub struct ImportOptions {
     /// The dataLogDir of the ZooKeeper server, if it had one. Without --from, the default is the one in ZOO_CFG
     #[arg(long, value_name = "DIR")]
     log: Option<PathBuf>,
-    /// Import the data although it differs from ZooKeeper's own digest
+    /// Import the data even if it does not match ZooKeeper's own digest
     #[arg(long)]
     accept_difference: bool,
 }
@@ -44,8 +44,8 @@ pub async fn import(options: &ImportOptions) -> ExitCode {
     report(replace_data(&options.config, create))
 }
 
-/// Returns whether the directory of a ZooKeeper server has a log. Returns `true` if the directory cannot be read, so
-/// that the import reports the read error instead.
+/// Returns whether the directory of a ZooKeeper server has a transaction log. Returns `true` if the directory cannot be
+/// read, so that the import reports the read error instead.
 fn has_log(dir: &Path) -> bool {
     let Ok(entries) = fs::read_dir(dir.join("version-2")).or_else(|_| fs::read_dir(dir)) else { return true };
     entries.flatten().any(|entry| entry.file_name().as_encoded_bytes().starts_with(b"log."))

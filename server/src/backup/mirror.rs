@@ -22,7 +22,7 @@ use crate::shell::client::{Client, ConnectString};
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a leader may send nothing. It sends pings at least twice in each `tickTime`.
+/// The read timeout of the connection to the leader, which sends pings at least twice in each `tickTime`.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait before the next search for a leader.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
@@ -30,7 +30,7 @@ const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
 /// The options of `quorate mirror`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct MirrorOptions {
-    /// Servers of the running ZooKeeper ensemble, with their ports for clients: zk1:2181,zk2:2181,zk3:2181
+    /// Servers of the running ZooKeeper ensemble, with their client ports: zk1:2181,zk2:2181,zk3:2181
     #[arg(value_name = "SERVERS")]
     servers: ConnectString,
     /// The configuration file of the new server
@@ -38,8 +38,8 @@ pub struct MirrorOptions {
     config: PathBuf,
 }
 
-/// Follows a running ZooKeeper ensemble until it is stopped, or until a signal arrives. Then imports its data into a quorate
-/// server, which must be stopped and have no data.
+/// Follows a running ZooKeeper ensemble as an observer, until the ensemble stops or a signal arrives. Then imports the
+/// data into a quorate server, which must be stopped and have no data.
 pub fn mirror(options: &MirrorOptions) -> ExitCode {
     let (open, signal) = mpsc::channel();
     let stop = signals::stop();

@@ -23,12 +23,12 @@ pub enum MirrorError {
         "the ZooKeeper leader at {leader} cannot be mirrored: {source}. If this repeats, stop ZooKeeper and run quorate import"
     )]
     Protocol {
-        /// The quorum port.
+        /// The leader's quorum address.
         leader: HostPort,
         /// The cause.
         source: io::Error,
     },
-    /// ZooKeeper or this command was stopped at a moment when newer data could exist.
+    /// ZooKeeper or this command was stopped at a moment when ZooKeeper could have had newer data than the copy.
     #[error(
         "there is no complete copy, because ZooKeeper may have newer data. Start ZooKeeper and this command again, and stop ZooKeeper's \
          leader last; or run quorate import for the server that led last"
@@ -36,7 +36,7 @@ pub enum MirrorError {
     Incomplete,
     /// The copy does not match ZooKeeper's own digest.
     #[error(
-        "the data differs from the digest that ZooKeeper computed, so its servers have become different from each other. Compare them, and \
+        "the data differs from the digest that ZooKeeper computed, so its servers have diverged. Compare them, and \
          run quorate import for the one that is right"
     )]
     Differs,

@@ -1,6 +1,6 @@
 //! Backups of a running ensemble, by command and on a schedule, and the commands that restore or recover data.
 //!
-//! `quorate backup` asks the admin server of the running server, and proves with a key that it may read everything.
+//! `quorate backup` downloads the backup from the admin server, and authenticates with the key in the data directory.
 //! `quorate restore` and `quorate recover` work on the directory of a stopped server. `quorate import` and `quorate mirror` fill
 //! that directory with ZooKeeper's data.
 
@@ -25,7 +25,7 @@ use quorate::backup::BackupFacts;
 fn describe(facts: &BackupFacts) -> String {
     let started = Timestamp::from_millisecond(facts.started.as_millis()).unwrap_or_default();
     format!(
-        "{} nodes and {} sessions of {}, up to zxid {:#x}",
+        "{} nodes and {} sessions as of {}, up to zxid {:#x}",
         facts.znodes,
         facts.sessions,
         started.strftime("%Y-%m-%d %H:%M:%S UTC"),

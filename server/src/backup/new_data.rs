@@ -26,12 +26,12 @@ pub struct RecoverOptions {
     /// Start a new ensemble, although the lost servers may have had newer data
     #[arg(long)]
     accept_loss: bool,
-    /// The configuration file of the server that is left
+    /// The configuration file of the surviving server
     #[arg(value_name = "ZOO_CFG")]
     config: PathBuf,
 }
 
-/// Restores a backup as the data of a stopped server that has none.
+/// Restores a backup into a server, which must be stopped and have no data.
 pub fn restore(options: &RestoreOptions) -> ExitCode {
     let create = |plan: &Plan, new: &Directories| {
         ensure_no_data(plan)?;

@@ -10,12 +10,12 @@ use tokio::time::sleep;
 use super::describe;
 use crate::config::BackupSettings;
 
-/// How long the server waits after a failure.
+/// The delay before a failed backup is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 /// Saves backups on a schedule, and removes old ones. Returns when the server has stopped.
 ///
-/// The age of the newest file decides when the next backup is due, so a restart changes nothing.
+/// The age of the newest file decides when the next backup is due, so a restart does not shift the schedule.
 pub(crate) async fn run_schedule(node: Node, settings: BackupSettings) {
     let files = BackupFiles::new(&settings.dir, node.server().number());
     while node.until(|status| status.serving).await.is_ok() {

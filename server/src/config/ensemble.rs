@@ -7,7 +7,7 @@ use super::settings::Settings;
 use super::zoo_cfg::EnsembleServer;
 use super::{Entry, Problem, Properties};
 
-/// Parses `server.A`, `group.G` and `weight.A`, from the settings or from the dynamic configuration file.
+/// Parses the `server.*`, `group.*` and `weight.*` keys, from the settings or from the dynamic configuration file.
 ///
 /// Also returns whether this is a single server that runs standalone.
 pub(super) fn parse_ensemble(

@@ -4,7 +4,8 @@ use strsim::levenshtein;
 
 use super::properties::parse_flag;
 
-/// The keys that have an effect here, each with an example value. Names of families (`server.1`) end with a dot.
+/// The keys that have an effect here, each with an example value. A name that ends with a dot is a prefix: `server.`
+/// covers `server.1`.
 const IMPLEMENTED: &[(&str, &str)] = &[
     ("DigestAuthenticationProvider.superDigest", "super:xQJmxLMiHGwaqBvst5y6rkB6HQs="),
     ("X509AuthenticationProvider.superUser", "CN=admin,O=example"),
@@ -173,7 +174,7 @@ pub(super) fn example(key: &str) -> Option<&'static str> {
     IMPLEMENTED.iter().find(|(name, _)| *name == key).map(|(_, example)| *example)
 }
 
-/// Checks a key that no setting uses: it has no effect, is unknown, or enables a security feature which
+/// Classifies a key that the parser did not read: it has no effect, is unknown, or enables a security feature which
 /// quorate does not have.
 pub(super) fn check_unused(key: &str, value: &str) -> KeyCheck {
     if UNSUPPORTED_PROTECTION.contains(&key) {
@@ -214,7 +215,7 @@ fn is_encrypted_key(key: &str) -> bool {
     key.starts_with("ssl.") && (key.ends_with("keyStore.password") || key.ends_with("keyStore.passwordPath"))
 }
 
-/// Returns the most similar known key, if at most a quarter of its letters differ.
+/// Returns the most similar known key, if the edit distance is at most a quarter of its length.
 fn nearest(key: &str) -> Option<&'static str> {
     let known = IMPLEMENTED.iter().map(|(name, _)| *name).chain(WITHOUT_EFFECT.iter().map(|(name, _)| *name));
     known

@@ -19,7 +19,7 @@ use super::{Entry, HostPort, InvalidConfig, Problem, Properties, Warning, ensemb
 const DEFAULT_BACKLOG: u32 = 4_096;
 /// ZooKeeper's default for `jute.maxbuffer`.
 const DEFAULT_MAX_BUFFER: u32 = 0xf_ffff;
-/// The maximum size of a node's data that servers can send each other.
+/// The upper bound for `jute.maxbuffer`: servers cannot replicate larger node data.
 const LARGEST_MAX_BUFFER: i64 = 4 << 20;
 /// One hour. A longer tick is surely a mistake.
 const MAX_TICK: i64 = 3_600_000;
@@ -200,7 +200,7 @@ fn secure(settings: &mut Settings) -> Option<SecureListen> {
         let fix = "write ssl.trustStore.location=/path/ca.pem, or ssl.clientAuth=none if clients have no certificates";
         settings.problem(Problem::at(
             &entry,
-            "there are no authorities to verify the certificates of clients",
+            "there are no CA certificates to verify client certificates",
             fix,
         ));
     }
@@ -350,7 +350,7 @@ fn listed_words(settings: &mut Settings) -> WordSet {
     words
 }
 
-/// Returns the digest, which must be `super:` and a SHA-1 hash in base64.
+/// Returns the digest, which must be `super:` followed by a SHA-1 hash in base64.
 fn super_digest(settings: &mut Settings) -> Option<String> {
     let entry = settings.entry("DigestAuthenticationProvider.superDigest")?;
     let is_hash = |hash: &str| {
@@ -363,7 +363,7 @@ fn super_digest(settings: &mut Settings) -> Option<String> {
     }
     let mut hidden: Entry = entry;
     hidden.value = "…".to_owned();
-    let fix = "write super: and the output of `echo -n super:PASSWORD | openssl dgst -binary -sha1 | openssl base64`";
+    let fix = "write super:HASH, where HASH is the output of `echo -n super:PASSWORD | openssl dgst -binary -sha1 | openssl base64`";
     settings.problem(Problem::at(&hidden, "not the digest of a super user", fix));
     None
 }

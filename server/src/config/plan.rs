@@ -145,7 +145,8 @@ impl Plan {
     }
 }
 
-/// Returns the number in `myid`. The configuration must have a line for it. A standalone server needs no `myid`.
+/// Returns the server id in `myid`. The configuration must have a `server.` line for that id. A standalone server needs
+/// no `myid`.
 fn own_id(cfg: &ZooCfg, data_dir: &DataDirState) -> Result<ServerId, InvalidConfig> {
     let file: Arc<str> = cfg.data_dir.join("myid").display().to_string().into();
     let refuse = |error: String, fix: String| Err(InvalidConfig(vec![Problem::missing(&file, error, fix)]));
@@ -254,7 +255,8 @@ fn peers(cfg: &ZooCfg, own: &EnsembleServer) -> PeerPlan {
     PeerPlan { listen, addresses, security }
 }
 
-/// Returns the settings for clients. The server's own line may have the client port; `clientPort` overrides it.
+/// Returns the settings for clients. This server's `server.` line may specify the client port; `clientPort` overrides
+/// it.
 fn clients(cfg: &ZooCfg, own: Option<&EnsembleServer>) -> Clients {
     let mut clients = cfg.clients.clone();
     if let (None, Some(client)) = (&clients.plain, own.and_then(|own| own.line.client.as_ref())) {

@@ -21,7 +21,7 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// Creates a problem with an existing setting.
+    /// Creates a problem about an existing setting.
     pub(super) fn at(entry: &Entry, error: impl Into<String>, fix: impl Into<String>) -> Self {
         Self {
             file: Arc::clone(&entry.place.file),
@@ -32,7 +32,7 @@ impl Problem {
         }
     }
 
-    /// Creates a problem with a missing setting, or with the file as a whole.
+    /// Creates a problem about a missing setting, or about the file as a whole.
     pub(super) fn missing(file: &Arc<str>, error: impl Into<String>, fix: impl Into<String>) -> Self {
         Self { file: Arc::clone(file), line: None, setting: None, error: error.into(), fix: fix.into() }
     }

@@ -16,7 +16,7 @@ impl fmt::Display for Place {
     }
 }
 
-/// One setting of a file. Key and value have no white space around them, as ZooKeeper reads them.
+/// One setting of a file. Key and value are trimmed, as in ZooKeeper.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
     /// The key.

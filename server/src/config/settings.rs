@@ -68,7 +68,8 @@ impl Settings {
         found
     }
 
-    /// Returns an integer within `range`. Messages name the `unit`.
+    /// Returns an integer within `range`. For an invalid value, records a problem that names `unit`, and returns
+    /// `None`.
     pub(super) fn number(
         &mut self,
         key: &str,

@@ -27,16 +27,16 @@ pub struct ZooCfg {
     pub session_max: Duration,
     /// `znode.container.checkIntervalMs`: how long an empty container is kept, if set.
     pub container_grace: Option<Duration>,
-    /// `readonlymode.enabled`: whether a server without a quorum serves reads to clients that accept this.
+    /// `readonlymode.enabled`: whether a server without a quorum serves reads to clients that allow read-only mode.
     pub read_only_mode: bool,
-    /// `server.A`, `group.G` and `weight.A`.
+    /// The members by server id, from the `server.*`, `group.*` and `weight.*` keys.
     pub servers: BTreeMap<u64, EnsembleServer>,
     /// Whether this is a single server that runs standalone: there are no `server.` lines, or there is only one and
     /// `standaloneEnabled` is true.
     pub standalone: bool,
     /// `peerType`, if set: whether this server is an observer.
     pub peer_type: Option<bool>,
-    /// `clusterId`, a key that only quorate has.
+    /// `clusterId`: distinguishes this ensemble from others; 1 by default. Only quorate has this key.
     pub cluster: u64,
     /// How the servers authenticate each other.
     pub peers: PeerSecurity,
@@ -58,7 +58,7 @@ pub struct ZooCfg {
     pub super_subject: Option<String>,
     /// `admin.*`: the address of the admin server, or `None` if it is disabled.
     pub admin: Option<HostPort>,
-    /// `backup.*`: how the server saves backups by itself, if it does. Only quorate has these keys.
+    /// `backup.*`: the settings for scheduled backups, if they are enabled. Only quorate has these keys.
     pub backups: Option<BackupSettings>,
     /// `metricsProvider.*`: the address of a port for metrics only, if one is configured.
     pub metrics: Option<HostPort>,
@@ -91,7 +91,7 @@ pub enum PeerSecurity {
 pub struct KeyFiles {
     /// The file with the private key and its certificate chain.
     pub keys: PathBuf,
-    /// The file with the certificates of the trusted authorities.
+    /// The file with the trusted CA certificates.
     pub authorities: Option<PathBuf>,
 }
 
@@ -110,14 +110,15 @@ pub struct Clients {
     pub backlog: u32,
     /// `jute.maxbuffer`, in bytes.
     pub max_buffer: u32,
-    /// `maxRequestWork`: how much work one request may cause, if set. Only quorate has this key.
+    /// `maxRequestWork`: the work budget of one request, in steps of about half a microsecond, if set. Only quorate has
+    /// this key.
     pub request_work: Option<u32>,
     /// `maxWatchEvents`: how many watch events one write or a backlog of writes may cause, if set. Only quorate has
     /// this key.
     pub watch_events: Option<u32>,
     /// `maxClientWatches`: how many watches one client may have, if set. Only quorate has this key.
     pub watches: Option<u32>,
-    /// `maxWatchedPathsInKb`: how many KiB of paths all clients may watch together, if set. Only quorate has this key.
+    /// `maxWatchedPathsInKb`: the maximum total size of all watched paths in KiB, if set. Only quorate has this key.
     pub watched_kib: Option<u32>,
     /// `maxClientIdentities`: how many identities one client may have, if set. Only quorate has this key.
     pub identities: Option<u32>,
@@ -160,7 +161,7 @@ pub struct StorageSettings {
     /// `snapCount`: the maximum number of transactions between two snapshots. A large tree multiplies this limit by
     /// `nodes / 400_000` (integer division).
     pub snapshot_every: u32,
-    /// `snapSizeLimitInKb`: the size of the transactions between two snapshots in KiB, if set; 0 for no limit.
+    /// `snapSizeLimitInKb`: how many KiB of transactions may be logged between two snapshots, if set; 0 for no limit.
     pub snapshot_kib: Option<u32>,
     /// `autopurge.snapRetainCount`: how many snapshots are kept.
     pub snapshots_kept: u32,
@@ -172,7 +173,7 @@ pub struct StorageSettings {
     pub autocreate: Option<bool>,
 }
 
-/// How a server saves backups by itself.
+/// The settings for scheduled backups.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BackupSettings {
     /// `backup.dir`: the directory of the files. It must exist.

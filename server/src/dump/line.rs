@@ -9,10 +9,10 @@ use crate::shell::acl_text;
 #[serde(deny_unknown_fields)]
 pub(super) struct Line {
     pub(super) path: String,
-    /// The data, if it is text.
+    /// The data, if it is valid UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     data: Option<String>,
-    /// The data in hexadecimal, if it is not text.
+    /// The data in hexadecimal, if it is not valid UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     hex: Option<String>,
     /// The entries of the ACL, as `scheme:id:permissions`, or `None` for the open ACL.

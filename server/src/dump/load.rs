@@ -21,7 +21,7 @@ pub struct LoadOptions {
     file: Option<PathBuf>,
 }
 
-/// The numbers of nodes that were loaded.
+/// The node counts of a load, by outcome.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Loaded {
     /// The nodes that did not exist before.
@@ -32,7 +32,7 @@ pub struct Loaded {
     pub ignored: u64,
 }
 
-/// A line of a dump that could not be loaded. Lines are sent in batches, so some later ones may have been loaded.
+/// A line of a dump that could not be loaded. Requests are pipelined, so some later lines may have been loaded.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error("line {line}: {reason}. The lines before it were loaded")]
 pub struct LoadError {

@@ -1,7 +1,8 @@
-//! `quorate dump` and `quorate load`: write a tree as lines of JSON, and create nodes from them.
+//! `quorate dump` and `quorate load`: export a tree as JSON Lines, and create nodes from such a dump.
 //!
-//! They are for people and scripts: to compare, edit and copy data. They use an ordinary client, so the nodes are read one after the
-//! other, and only if the client may read them. A [backup](crate::backup) contains everything at one moment.
+//! Both commands are for people and scripts: to compare, edit and copy data. They use an ordinary client, so the nodes
+//! are read one after the other, and only if the client may read them. A [backup](crate::backup) is a point-in-time
+//! copy instead.
 //!
 //! [`dump_to`] and [`load_from`] do the same with any [`Client`], also an embedded one.
 
@@ -28,10 +29,10 @@ const PARALLEL: usize = 64;
 /// How both commands reach the servers.
 #[derive(clap::Args, Clone, Debug)]
 pub struct ServerOptions {
-    /// Servers to use, separated by commas; a path at the end becomes the root
+    /// Servers to use, separated by commas; a trailing path is the chroot
     #[arg(long, value_name = "HOST:PORT", default_value = "localhost:2181")]
     server: String,
-    /// A file with user:password, the identity for nodes that not everyone may read or change
+    /// A file with digest credentials (user:password), for nodes that are protected by ACLs
     #[arg(long, value_name = "FILE")]
     auth: Option<PathBuf>,
 }

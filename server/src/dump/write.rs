@@ -16,12 +16,12 @@ use super::{PARALLEL, ServerOptions, report};
 pub struct DumpOptions {
     #[command(flatten)]
     server: ServerOptions,
-    /// The top of the tree to write
+    /// The root of the subtree to dump
     #[arg(default_value = "/")]
     path: String,
 }
 
-/// The numbers of nodes that a dump has found.
+/// The node counts of a dump.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Dumped {
     /// The nodes that were written.
@@ -77,7 +77,7 @@ pub async fn dump_to(
     mut out: impl Write,
 ) -> Result<Dumped, DumpError> {
     let mut dumped = Dumped::default();
-    // The nodes that are not written yet: a stream for each level.
+    // The stack of a depth-first traversal: one stream of remaining siblings per level.
     let mut levels = vec![stream::once(read(client.clone(), top.to_string())).boxed()];
     while let Some(level) = levels.last_mut() {
         match level.next().await {

@@ -54,7 +54,7 @@ pub struct Totals {
     pub children_events: u64,
     /// `connection_request_count`: requests for a session.
     pub connects: u64,
-    /// `request_commit_queued` and similar metrics: requests without a reply.
+    /// `request_commit_queued` and similar metrics: requests that are not answered yet.
     pub outstanding: u64,
     /// When this server became the leader, if it is the leader now.
     pub leading_since: Option<Time>,
@@ -77,7 +77,8 @@ struct CounterState {
     saving: Option<Time>,
     /// When the current election began.
     electing: Option<Time>,
-    /// When the server stopped serving clients, or `None` while it serves them. A server does not serve clients at first.
+    /// When the server stopped serving clients, or `None` while it serves them. The time from startup until the server
+    /// first serves counts too.
     unavailable: Option<Time>,
     is_leader: bool,
     committed: Zxid,

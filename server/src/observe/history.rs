@@ -9,7 +9,7 @@ use super::Totals;
 /// Ten minutes at one sample per second.
 const MAX_SAMPLES: usize = 600;
 
-/// The last ten minutes of a server, for charts.
+/// A server's metric samples of the last ten minutes, for charts.
 #[derive(Debug, Default)]
 pub struct History(Mutex<HistoryState>);
 
@@ -28,13 +28,13 @@ pub struct Sample {
     pub read_ms: f64,
     /// The mean latency of writes, in milliseconds.
     pub write_ms: f64,
-    /// The mean duration of a sync of the log, in milliseconds.
+    /// The mean duration of an fsync of the log, in milliseconds.
     pub fsync_ms: f64,
     /// Sessions in the ensemble.
     pub sessions: u64,
     /// Clients connected to this server.
     pub clients: u64,
-    /// Watches of its clients.
+    /// Watches of this server's clients.
     pub watches: u64,
 }
 

@@ -140,7 +140,7 @@ async fn stop_running(cfg: &ZooCfg) -> bool {
         Holder::Invisible => {
             println!("FAILED");
             eprintln!(
-                "{} is in use by a process that is not visible from here; stop it in its own container, or as its user",
+                "{} is in use by a process that is not visible from here; stop it in its own container, or as the user who started it",
                 cfg.data_dir.display()
             );
             return false;

@@ -2,7 +2,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::Failure;
 
-/// The certificates of one port. They can be read again.
+/// The certificates of one port. They can be reloaded while the server runs.
 pub(super) struct Certificates {
     /// Who connects to the port, as the log names them: "clients" or "the other servers".
     pub(super) peers: &'static str,

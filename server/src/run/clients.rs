@@ -35,7 +35,7 @@ pub(super) async fn bind_ports(clients: &Clients) -> Result<Ports, Failure> {
     })
 }
 
-/// Binds the ports for clients of the configuration `file`, so that no other server can use them.
+/// Binds the client ports that `file` configures, so that no other server can use them.
 pub(crate) async fn hold_client_ports(file: &Path) -> Result<Ports, Failure> {
     let ports = bind_ports(&load(file)?.plan.clients).await?;
     for port in ports.plain.iter().chain(&ports.secure) {
@@ -50,7 +50,8 @@ fn reserve(port: &TcpSocket) -> io::Result<()> {
     port.set_reuseaddr(false)
 }
 
-/// Opens the ports for clients, and adds their certificates to `certificates`. A port is open until its [`Service`] is dropped. The limits of connections apply to both ports together.
+/// Opens the ports for clients, and adds their certificates to `certificates`. A port is open until its [`Service`] is
+/// dropped. The connection limits apply to both ports together.
 pub(super) fn open(
     node: &Node,
     cfg: &ZooCfg,
@@ -143,7 +144,7 @@ async fn bind(listen: &Listen) -> io::Result<TcpSocket> {
 
 fn bind_at(address: SocketAddr) -> io::Result<TcpSocket> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    // Lets a restarted server bind the port while the system still keeps its old connections.
+    // Lets a restarted server bind the port while its old connections are still in `TIME_WAIT`.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     Ok(socket)

@@ -77,7 +77,7 @@ pub enum Failure {
     Import(#[from] ReadError),
     /// The data of a ZooKeeper server does not match its own digest. Nothing was changed.
     #[error(
-        "the data in {dir} differs from the digest that ZooKeeper computed: files are missing, or this server had become different from \
+        "the data in {dir} differs from the digest that ZooKeeper computed: files are missing, or that ZooKeeper server had diverged from \
          the others. Import the data of another server, or add --accept-difference. Nothing was changed"
     )]
     ImportDiffers {
@@ -86,7 +86,7 @@ pub enum Failure {
     },
     /// The directory of a ZooKeeper server has no log. Nothing was changed.
     #[error(
-        "{dir} has no log of ZooKeeper, so the newest changes may be missing. If that server had a dataLogDir, name it with --log. If it \
+        "{dir} has no transaction log, so the newest changes may be missing. If ZooKeeper had a dataLogDir, name it with --log. If it \
          had none, write --log {dir}. Nothing was changed"
     )]
     ImportWithoutLog {
@@ -117,7 +117,7 @@ pub enum Failure {
     /// The transport to the other servers cannot be opened. The server did not start.
     #[error("the quorum port: {0}{advice}", advice = certificate_advice(.0))]
     Transport(#[from] TransportError),
-    /// The port for clients with TLS cannot be opened. The server did not start.
+    /// The TLS client port cannot be opened. The server did not start.
     #[error(
         "the secure client port: {0}; correct the files named by ssl.keyStore.location and ssl.trustStore.location"
     )]

@@ -16,7 +16,7 @@ pub enum LogFormat {
     Json,
 }
 
-/// Starts to write the log to stderr, with a limit for repeated lines.
+/// Starts to write the log to stderr, with a rate limit per call site.
 pub(super) fn start(format: LogFormat) {
     start_at(format, "info");
 }

@@ -37,8 +37,8 @@ impl PidFile {
         Ok(Self { file })
     }
 
-    /// Writes the id of this process into the file. Call it only once the ports are bound: `start` assumes that the process in this file is
-    /// the one that answers at the client port.
+    /// Writes the id of this process into the file. Call it only once the ports are bound: `quorate start` assumes that
+    /// the process in this file is the one that answers at the client port.
     ///
     /// # Errors
     ///

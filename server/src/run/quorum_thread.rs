@@ -6,8 +6,8 @@ use super::Failure;
 /// other tasks receive nothing until the next poll. Polling after each task has no measurable cost.
 pub(crate) const EVENT_INTERVAL: u32 = 1;
 
-/// The thread that runs the node and its connections to the other servers. Load from clients, on the other threads, does not slow down the
-/// quorum.
+/// The thread that runs the node and its connections to the other servers. Client connections run on other threads, so
+/// their load does not slow down the quorum.
 pub(super) struct QuorumThread {
     pub(super) handle: Handle,
     runtime: Option<Runtime>,

@@ -38,7 +38,8 @@ pub struct Server {
 }
 
 impl Server {
-    /// Binds the ports for clients, opens the data and the transport to the other servers, and starts the node, in this order.
+    /// Binds the ports for clients, opens the storage and the transport to the other servers, and starts the node, in
+    /// this order.
     ///
     /// # Errors
     ///

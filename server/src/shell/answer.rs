@@ -15,7 +15,7 @@ use crate::json;
 pub(super) enum Style {
     /// As zkCli does.
     ZkCli,
-    /// Only the answer: lists with one item per line, data as it is, and no events of the connection.
+    /// Only the answer: lists with one item per line, raw data, and no connection events.
     Quiet,
     /// One JSON document per command and event, each on one line.
     Json,
@@ -57,7 +57,7 @@ impl<'a> Answer<'a> {
         self.style
     }
 
-    /// Adds a field to the document. Returns `false` if the answer is text instead.
+    /// Adds a field to the JSON document. In the other styles, does nothing and returns `false`.
     pub(super) fn add_field(&mut self, key: &str, value: impl FnOnce() -> Value) -> bool {
         let is_json = self.style == Style::Json;
         if is_json {
@@ -78,7 +78,7 @@ impl<'a> Answer<'a> {
         if self.add_field("acl", || json::acl(acl)) { Ok(()) } else { print_acl(self.out, acl) }
     }
 
-    /// Adds one value. As text, it is a line.
+    /// Sets the JSON field `key`. The other styles print the value as a line.
     pub(super) fn value(&mut self, key: &str, value: impl Into<Value> + Display) -> io::Result<()> {
         if self.style != Style::Json {
             return writeln!(self.out, "{value}");
@@ -87,7 +87,7 @@ impl<'a> Answer<'a> {
         Ok(())
     }
 
-    /// Adds the data of a node. In a document, data that is not text is hexadecimal, in the field `hex`.
+    /// Adds the data of a node. In JSON, data that is not UTF-8 is hex-encoded in the field `hex`.
     pub(super) fn data(&mut self, data: Option<&[u8]>) -> io::Result<()> {
         match self.style {
             Style::ZkCli => print_data(self.out, data),
@@ -120,7 +120,7 @@ impl<'a> Answer<'a> {
         }
     }
 
-    /// Adds an item to the list `key`. As text, it is a line that is printed at once.
+    /// Adds an item to the JSON array `key`. The other styles print the item at once, as a line.
     pub(super) fn item(&mut self, key: &str, item: &str) -> io::Result<()> {
         if self.style != Style::Json {
             return writeln!(self.out, "{item}");

@@ -20,7 +20,7 @@ pub(super) struct Shell {
     listener: Listener,
     watches_shown: Arc<AtomicBool>,
     history: BTreeMap<usize, String>,
-    /// The number of the next command.
+    /// The history index of the next command, shown in the prompt.
     number: usize,
     zone: TimeZone,
     /// Whether the last command succeeded.
@@ -128,8 +128,8 @@ impl Shell {
         Ok(next)
     }
 
-    /// Ends the session without printing the event. If the session may have ephemeral nodes, it is left to time out instead, because closing it
-    /// would delete them immediately.
+    /// Ends the session without printing the resulting connection event. If the session may have ephemeral nodes, it is
+    /// left to time out instead, because closing it would delete them immediately.
     pub(super) fn finish(&self) {
         self.watches_shown.store(false, Ordering::Relaxed);
         if self.has_ephemerals {
@@ -209,7 +209,7 @@ impl Shell {
             Some(text) => text.parse()?,
             None => self.client.connect_string().clone(),
         };
-        // If the session has ended already, its event was already printed.
+        // Do not close a session that has already ended: its final event was already printed.
         if self.client.state().is_alive() {
             self.client.close();
         }

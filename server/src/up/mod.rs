@@ -29,11 +29,11 @@ pub struct Options {
     /// Keep the data and the zoo.cfg files in this directory; by default they are deleted at the end
     #[arg(long)]
     pub dir: Option<PathBuf>,
-    /// The first server's client port; the others use the next ones. A server's quorum port is its client port + 700,
-    /// and its election port is its client port + 1700
+    /// The first server's client port; the other servers use the following ports. A server's quorum port is its client
+    /// port + 700, and its election port is its client port + 1700
     #[arg(long, default_value_t = 2181, value_parser = clap::value_parser!(u16).range(1..=60_000))]
     pub port: u16,
-    /// The first server's port for the admin page; the others use the next ones
+    /// The first server's admin page port; the other servers use the following ports
     #[arg(long, default_value_t = 8080, value_parser = clap::value_parser!(u16).range(1..=65_000))]
     pub admin_port: u16,
 }

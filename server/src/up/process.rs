@@ -77,7 +77,7 @@ fn spawn(program: &Path, file: &Path, log: &Path) -> io::Result<Child> {
         .spawn()
 }
 
-/// Sends the reports of a server until its process has ended.
+/// Forwards a server's status reports to `rows` until its process has ended. Keeps the latest one in `last`.
 async fn forward(
     reports: Option<Lines<BufReader<ChildStdout>>>,
     rows: &mpsc::UnboundedSender<Row>,

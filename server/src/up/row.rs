@@ -4,13 +4,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::observe::Sample;
 
-/// The status of one server, one row of the table. Its process sends it as a line of JSON.
+/// The status of one server, one row of the table. The server's process sends it to `quorate up` as a line of JSON.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Row {
     pub(super) server: u64,
     /// The id of the process.
     pub(super) pid: u32,
-    /// The role, `looking` until the server serves, or `ended`.
+    /// The server's role. `looking` while it does not serve clients, and `ended` after its process has exited.
     pub(super) role: String,
     pub(super) epoch: u32,
     /// The last applied zxid.

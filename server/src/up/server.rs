@@ -60,8 +60,8 @@ async fn report(node: Node, admin: Arc<Admin>, pipe: Sender) {
     let mut reports = interval(REPORT_INTERVAL);
     while let Ok(status) = node.status().await {
         let line = Row::new(&status, &admin.history().latest()).to_line();
-        // If `up` does not read, the pipe is full, and the report is left out. A line is short enough to be written
-        // atomically.
+        // If the pipe is full because `quorate up` does not read it, the report is dropped. A line is short enough to
+        // be written atomically.
         let _ = pipe.try_write(line.as_bytes());
         reports.tick().await;
     }

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use super::client::SESSION_TIMEOUT;
 
-/// Ends a test that hangs, and with it the server's process. It is not a requirement on speed.
+/// The timeout that ends a hung test and its server processes. It is not a performance requirement.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(20 * 60);
 const POLL: Duration = Duration::from_millis(30);
 
@@ -99,7 +99,8 @@ impl TestServer {
                 format!("server.{n}=127.0.0.1:{quorum}:{election}{role}\n")
             })
             .collect();
-        // An hour, so that no leader steps down on a busy machine. The end of a process is detected immediately anyway.
+        // An hour, so that no leader steps down on a busy machine. Failover is still fast, because the servers detect a
+        // process exit without a timeout.
         let extra_config = format!("initLimit=7200\nsyncLimit=7200\n{lines}{extra_config}");
         let servers = ports.iter().zip(1..).map(|([.., client, admin], n)| {
             let server = Self::new(&dir.0.join(format!("{n}")), *client, *admin, &extra_config);

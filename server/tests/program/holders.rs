@@ -15,7 +15,7 @@ async fn client(address: &str) -> Client {
     Client::connect_with(address, options).await.unwrap()
 }
 
-/// Runs a command. It waits for the server only for a limited time, so this repeats it until it succeeds.
+/// Retries a command until it succeeds, because it can time out while it waits for the server.
 async fn run(words: &[&str]) -> String {
     wait_until(&format!("{words:?} succeeds"), || async {
         let output = Command::new(PROGRAM).args(words).output().await.unwrap();

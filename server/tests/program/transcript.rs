@@ -9,8 +9,8 @@ use tokio::time::timeout;
 use super::client::SESSION_TIMEOUT;
 use super::harness::{DEADLINE, PROGRAM, TempDir, TestServer};
 
-/// The root path as the recording shows it, and the one that this test uses. The second is as long as the path with which the recording was
-/// made, because some messages contain positions.
+/// The root path as the recording shows it, and the one that this test uses. The second has the same length as the real
+/// root path of the recorded zkCli run, because some error messages contain an index into the path.
 const ROOT: (&str, &str) = ("/ROOT", "/interop-r");
 
 /// A command and the lines that it printed. Lines of standard output start with `  | `, and those of standard error with `  ! `.

@@ -44,7 +44,7 @@ impl Up {
         self.lines.next_line().await.unwrap().expect("`quorate up` must not end")
     }
 
-    /// Waits until a server has this role. Returns the server and its process.
+    /// Waits until a server has this role. Returns the server and its process id.
     async fn server(&mut self, role: &str, is_wanted: impl Fn(&str) -> bool) -> (String, Pid) {
         loop {
             // server 1 (process 4201): leader, epoch 2, …
@@ -100,7 +100,7 @@ async fn another_server_leads_when_the_leader_is_killed_and_the_killed_one_retur
     let (_, new_pid) = up.server("follower", |server| server == killed).await;
     assert_ne!(new_pid, pid);
 
-    // The servers also end if `up` cannot stop them.
+    // The servers also exit if `quorate up` is killed and so cannot stop them.
     up.child.kill().await.unwrap();
     up.wait_until_all_servers_have_ended().await;
 }

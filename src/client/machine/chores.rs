@@ -15,8 +15,8 @@ use crate::types::{Credentials, NumberedRequest, Refusal, RequestPath, WatchTarg
 /// answers are unacknowledged and no write is pending, the client sends an empty write to acknowledge them.
 const MAX_KEPT_ANSWERS: u64 = 16;
 
-/// The largest size of the paths in one [`WatchRequest::Restore`], in bytes. ZOOKEEPER-706: a client that put all its
-/// watches into one request was disconnected by the server, again and again.
+/// The maximum total size of the paths in one [`WatchRequest::Restore`], in bytes. ZOOKEEPER-706: a client that put all
+/// its watches into one request was disconnected by the server, again and again.
 const RESTORE_BYTES: usize = 128 << 10;
 
 /// A request that the client makes by itself.
@@ -62,7 +62,8 @@ impl SessionMachine {
         }
     }
 
-    /// Returns whether a write is pending. No write with a larger number may be sent before it.
+    /// Returns whether a write is pending. If so, an empty write must not be sent: it would have a larger request id,
+    /// but could overtake the pending write.
     fn has_pending_write(&self) -> bool {
         self.calls.iter().any(|call| call.number.is_some())
     }
@@ -113,7 +114,8 @@ impl SessionMachine {
         })
     }
 
-    /// Returns whether this registration at the server is still needed, or may be needed by a read that is under way.
+    /// Returns whether this server-side watch is still needed, or may be needed by a read in flight. In the second
+    /// case, marks the read, so that the watch is removed later if the read fails.
     fn is_watched(&mut self, target: WatchTarget, path: &RequestPath) -> bool {
         if self.one_shots.has(target, path) || self.subscriptions.has(target, path) {
             return true;

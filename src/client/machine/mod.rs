@@ -22,7 +22,7 @@ use crate::types::{
     RequestPath, SessionId, Time, WatchEvent, WatchTarget, Write, WriteResult, Zxid,
 };
 
-/// How often one call is sent again after the quorum refused it with `SessionMoved`.
+/// How many times a call is retried after the quorum refused it with `SessionMoved`.
 const MAX_MOVED_RETRIES: u8 = 3;
 
 /// The client's protocol state machine, without I/O: decides what to send, and handles what arrives.
@@ -162,8 +162,8 @@ impl SessionMachine {
         self.renewed_at
     }
 
-    /// Returns the time until which the quorum certainly keeps the session; `None` before there is one. A session that
-    /// is being closed may end at any time.
+    /// Returns the time until which the quorum certainly keeps the session; `None` if there is no session yet. A
+    /// session that is being closed may end at any time.
     pub(super) fn valid_until(&self) -> Option<Time> {
         self.identity.map(|_| if self.closing { Time::ZERO } else { self.renewed_at + self.timeout })
     }
@@ -237,7 +237,8 @@ impl SessionMachine {
         }
     }
 
-    /// Deletes the node of a dropped owner. If the session is being closed, sends nothing: its end deletes the node.
+    /// Deletes the node of a dropped `OwnedNode`. If the session is being closed, sends nothing, because the node is
+    /// ephemeral.
     fn release(&mut self, path: RequestPath, answer: OutcomeSender) {
         if self.closing {
             drop(answer.send(Err(ClientError::Closed)));
@@ -532,7 +533,8 @@ impl SessionMachine {
             _ => {}
         }
         let outcome = CallOutcome { zxid: reply.zxid, result: reply.result, watch, owned };
-        // The caller may have dropped the call. Then this drops an owned node, which deletes it.
+        // The caller may have dropped the call. Then any `OwnedNode` in the outcome is dropped here, which deletes its
+        // node.
         drop(call.answer.send(Ok(outcome)));
         action
     }

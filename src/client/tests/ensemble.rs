@@ -311,7 +311,7 @@ pub(super) fn client_follows_a_server_that_restarts_in_the_same_process() {
         world.run(async move { writer.create(format!("/{round}"), "").await }).unwrap();
         assert_eq!(client.session_id(), Some(session));
     }
-    // No connector can lead the client to another server any more.
+    // Without this clone, the client's connector can never be pointed at a restarted server.
     drop(connector);
     world.crash(0);
     let reader = client.clone();
@@ -321,8 +321,9 @@ pub(super) fn client_follows_a_server_that_restarts_in_the_same_process() {
 
 #[test]
 pub(super) fn writes_pending_during_a_crash_are_executed_once_and_in_order() {
-    // The crash alternates between the leader and the other server that has a client. It comes one step later in every
-    // second round. Some crashes hit the moment at which writes are committed but not answered.
+    // The crash alternates between the leader and the other server that has a client. After every two iterations, it is
+    // delayed by one more poll of all tasks. Some crashes hit the moment at which writes are committed but not
+    // answered.
     for rounds in 0..40 {
         let mut world = World::new(3);
         let leader = world.leader();
@@ -342,7 +343,7 @@ pub(super) fn writes_pending_during_a_crash_are_executed_once_and_in_order() {
             }))
             .await
         });
-        // No number is missing or was used twice, and each answer belongs to its own write.
+        // No sequence number is missing or was used twice, and each answer belongs to its own write.
         let expected: Vec<String> = (0..20).map(|number| format!("n-{number:010}")).collect();
         for names in outcome {
             assert_eq!(names, expected, "after {rounds} rounds");

@@ -1,4 +1,4 @@
-//! Repeats the tests with a whole ensemble, with clients that are connected as if they were in another process.
+//! Runs the ensemble tests again, with clients that are connected as if they were in another process.
 
 use std::cell::Cell;
 use std::sync::{Arc, OnceLock};

@@ -30,7 +30,7 @@ enum Step {
     Send,
     /// The connection breaks, and the client connects again.
     Break,
-    /// A new reader subscribes. It starts this number of transactions ago, or now.
+    /// A new reader subscribes. Its watch starts this many transactions in the past, or now if `None`.
     Subscribe(Option<u32>),
     /// The client sends a heartbeat, which is answered before all waiting requests.
     Heartbeat,

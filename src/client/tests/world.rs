@@ -226,7 +226,7 @@ pub(super) fn set() -> Answer {
     Answer::Written(WriteResult::DataSet(stat()))
 }
 
-/// Returns the path and the number of a `set`.
+/// Returns the path and the request id of a `set`.
 pub(super) fn set_of(request: &Request) -> (String, NumberedRequest) {
     match request {
         Request::Write { write: Write::SetData { path, .. }, number: Some(number) } => {

@@ -11,7 +11,7 @@ use crate::types::{Epoch, SeededRng, ServerId, Time, Zxid};
 pub(super) const FINALIZE: Duration = Duration::from_millis(50);
 pub(super) const MIN: Duration = Duration::from_millis(50);
 pub(super) const MAX: Duration = Duration::from_secs(2);
-/// How long a server keeps a role that does not work.
+/// How long a leader without a quorum, or a follower without a leader, waits before it starts a new election.
 pub(super) const GIVE_UP: Duration = Duration::from_secs(1);
 /// How often roles are checked.
 const CHECK: Duration = Duration::from_millis(100);
@@ -44,9 +44,9 @@ struct Server {
     failing_since: Option<Time>,
     /// Whether its role works: a leader has an epoch, a follower is synced.
     settled: bool,
-    /// The number of its current role. Each election starts a new one.
+    /// A generation counter for its role, incremented with each election.
     role: u64,
-    /// The number that the leader's role had when this server joined it.
+    /// The leader's `role` counter at the time when this server joined that leader.
     joined: u64,
 }
 

@@ -23,7 +23,7 @@ fn led_by_5() -> Network {
 
 #[test]
 fn hub_that_alone_reaches_a_majority_becomes_leader() {
-    // SCN-34, quorum loss: the leader only keeps its link to the hub, which keeps its links to all.
+    // SCN-34, quorum loss: the leader only keeps its link to server 3 (the hub), which still reaches all servers.
     let mut net = led_by_5();
     net.only_links(&STAR_AROUND_3);
     let took = net.run_until(LONG, |net| net.agreed() == Some(3)).expect("3 leads");
@@ -184,7 +184,7 @@ fn scn_38_two_halves_with_a_bridge_keep_one_leader() {
 
 #[test]
 fn scn_38_ring_elects_a_leader_and_keeps_it() {
-    // SCN-38: each server reaches only its two neighbours, so each one sees another majority.
+    // SCN-38: each server reaches only its two neighbours, so each one sees a different majority.
     let mut net = Network::of(5);
     net.only_links(&[(1, 2), (2, 3), (3, 4), (4, 5), (5, 1)]);
     net.boot_all();

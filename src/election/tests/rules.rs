@@ -14,7 +14,7 @@ fn majority(voters: u64) -> Quorum {
     Quorum::majority((1..=voters).map(sid))
 }
 
-/// Returns server `server` of five, which has been looking since `NOW` and has the history 1.5.
+/// Returns server `server` of five, which has been looking since `NOW` and whose last zxid is 1.5.
 fn looking(server: u64) -> Election {
     started(server, &majority(5), Some(vote(1, 5, server)))
 }

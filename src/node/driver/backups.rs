@@ -28,10 +28,10 @@ const FULL_SPEED_AFTER: Duration = Duration::from_secs(10 * 60);
 pub(super) struct Backups(Vec<RunningBackup>);
 
 struct RunningBackup {
-    /// The zxid of the snapshot that is being read, or the start of the history.
+    /// The zxid of the snapshot that is being read, or zero if there is no snapshot.
     from: Zxid,
     started: Time,
-    /// Dropped when the backup ends.
+    /// Shows whether the backup still runs: its `StateReader` holds the strong reference.
     reader: Weak<()>,
 }
 

@@ -74,7 +74,7 @@ impl HeldRequests {
 
     /// Removes and returns the next write for which the peer has capacity now.
     pub(super) fn pop_write(&mut self, peer: &Peer) -> Option<HeldRequest> {
-        // Under overload, this saves a search through hundreds of writes in each turn.
+        // Under overload, returning early avoids a search through hundreds of writes in each turn.
         if !peer.accepts_writes() {
             return None;
         }

@@ -18,7 +18,7 @@ pub(super) struct Inbounds {
     current: Option<(Inbound, usize)>,
 }
 
-/// A request with its client and its tag, or `None` when the client is gone.
+/// A client, and its next request with the tag. `None` in place of the request means that the client has disconnected.
 pub(super) type ClientInput = (ClientId, Option<(u64, Request)>);
 
 impl Inbounds {

@@ -52,7 +52,7 @@ impl Driver {
                 }
                 // The server has disconnected this client, which may not have noticed yet.
                 Some((client, Some(_))) if !self.clients.contains_key(&client) => {}
-                // When there are too many requests, clients are slowed down instead of refused.
+                // Backpressure: when there are too many requests, clients are slowed down instead of refused.
                 Some((client, Some((tag, request)))) if self.held.must_hold(&self.peer, client, &request) => {
                     if let Some(outbound) = self.clients.get(&client) {
                         outbound.hold_requests(true);
@@ -113,7 +113,7 @@ impl Driver {
                 ErrorCode::TooExpensive | ErrorCode::TooManyWatches | ErrorCode::TooManyIdentities
             )
         {
-            // ZooKeeper's clients receive only an error number, which does not name the limit.
+            // Log the reason, because ZooKeeper's clients receive only an error code, which does not name the limit.
             tracing::warn!(server = %self.server, ?client, "a client is refused: {code}");
         }
         let delivered = outbound.deliver(delivery);

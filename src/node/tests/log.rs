@@ -1,4 +1,4 @@
-//! What a server writes to its log.
+//! Tests of the warnings that a server logs.
 
 use super::*;
 use crate::node::events::trace;

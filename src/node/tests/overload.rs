@@ -1,4 +1,4 @@
-//! Clients that request more than they receive, or write more than the server has capacity for.
+//! Tests with clients that read their replies too slowly, or write more than the server has capacity for.
 
 use super::*;
 

@@ -16,8 +16,8 @@ use super::watching::{RESTORE_COST, take_restore_batch};
 /// How many watched paths of disconnected clients are removed between two checks of the budget.
 const CLEANUP_BATCH: usize = 100;
 
-/// How many watched paths are removed at once when clients disconnect, for all clients together. Like the budget,
-/// this is renewed whenever the time advances.
+/// How many watched paths of disconnecting clients are removed immediately, in total. The rest is deferred. Like the
+/// budget, this is renewed whenever the time advances.
 const IMMEDIATE_CLEANUPS: usize = 1_000;
 
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub(super) struct Backlog {
     /// How much work answers may cost, in visited nodes. The budget is renewed whenever the time advances. Work is
     /// counted rather than timed, so that the same inputs give the same outputs.
     budget: u64,
-    /// The time that `budget_left` is for.
+    /// When the budget was last renewed.
     budget_time: Time,
     budget_left: u64,
     /// What is left of [`IMMEDIATE_CLEANUPS`].
@@ -110,7 +110,8 @@ impl Clients {
         self.backlog.cleanups_left = self.clean_up_watches(core, self.backlog.cleanups_left);
     }
 
-    /// Removes the watches of disconnected clients at up to `paths` paths. Returns how much of this budget is left.
+    /// Removes the watches of disconnected clients at up to `paths` paths. Returns `paths` minus the number of paths
+    /// cleaned up.
     fn clean_up_watches(&mut self, core: &mut Core, paths: usize) -> usize {
         let left = self.watches.clean_up(paths);
         core.work_done += (paths - left) as u64;
@@ -124,8 +125,8 @@ impl Clients {
         }
     }
 
-    /// Does deferred work within the budget: first the answers, one client after the other, then the watches of
-    /// disconnected clients.
+    /// Does deferred work within the budget: first the answers, one client after the other, then the cleanup of the
+    /// watches of disconnected clients.
     pub(super) fn do_deferred(&mut self, core: &mut Core) {
         self.backlog.renew_budget(core.now.time);
         while !self.backlog.is_spent()

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
     use crate::types::{WatchEventKind, ZnodePath, Zxid};
 
-    /// Returns the lists of the clients. Event number `n` has the zxid `n`, and is for the clients `events[n]`.
+    /// Returns the lists of the clients. The event at index `n` has the zxid `n`, and is for the clients `events[n]`.
     fn lists_for(events: &[&[u64]]) -> BTreeMap<u64, Arc<[WatchEvent]>> {
         let mut lists = EventLists::default();
         for (number, clients) in (0..).zip(events) {

@@ -34,7 +34,7 @@ pub(super) struct Heartbeats {
     round: u64,
 }
 
-/// A heartbeat without an answer.
+/// A heartbeat that is not answered yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingHeartbeat {
     tag: u64,

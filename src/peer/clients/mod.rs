@@ -85,8 +85,8 @@ impl Clients {
             core.emit(Output::Closed { client, reason });
             return None;
         }
-        // The request number is random, so that a transaction that this server requested before a restart is never
-        // mistaken for the answer.
+        // The request number is random. Client ids can repeat after a restart of this server, and a transaction from
+        // before the restart must not be mistaken for the answer.
         let number = core.rng.next_u64();
         self.table.await_session(client, Connecting { number, identities });
         Some(match resume {

@@ -61,8 +61,8 @@ impl Clients {
         self.pending_events.is_some()
     }
 
-    /// Visits the watchers of one path that the pending events concern. After the last path, disconnects the busiest
-    /// clients and notifies the others.
+    /// Counts the pending events for the watchers of the next affected path. After the last path, disconnects the
+    /// busiest clients and notifies the others.
     pub(in super::super) fn continue_pending_events(&mut self, core: &mut Core) {
         let Some(mut pending) = self.pending_events.take() else { return };
         if let Some(visited) = pending.limiter.visit_next(&mut self.watches) {

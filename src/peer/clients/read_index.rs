@@ -8,7 +8,7 @@ use super::Clients;
 /// Reads and syncs that wait for a read index from the leader.
 #[derive(Debug)]
 pub(super) struct ReadIndexes {
-    /// The clients and the numbers of their requests, by the token of the request to the leader.
+    /// The client and request number of each waiting read or sync, keyed by the token of its `ReadIndex` request.
     waiting: BTreeMap<u64, Vec<(ClientId, u64)>>,
     /// The token of the next request to the leader. `None` if no read or sync waits for that request.
     open_token: Option<u64>,
@@ -41,7 +41,7 @@ impl Clients {
         self.read_indexes.open_token.take().map(|token| LeaderRequest::ReadIndex { token })
     }
 
-    /// Removes and returns the clients and the numbers of the requests that waited for this read index.
+    /// Removes and returns the client and request number of each read or sync that waited for this read index.
     pub(in super::super) fn take_confirmed(&mut self, token: u64) -> Vec<(ClientId, u64)> {
         self.read_indexes.waiting.remove(&token).unwrap_or_default()
     }

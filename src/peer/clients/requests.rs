@@ -114,8 +114,8 @@ impl Clients {
         };
         self.table.mark_active(session);
         let Some((leader_request, size)) = leader_request else {
-            // If no other request is queued, this one is answered at once. It needs no budget, because the host can
-            // measure how long this call takes.
+            // If no other request is queued, this one is answered at once. It is not charged to the work budget,
+            // because the host already limits the time that it spends passing in requests.
             if !may_answer || self.table.get(id).is_some_and(Client::first_restores_watches) {
                 self.answer_ready_requests(core, id);
             } else if is_first
@@ -183,7 +183,7 @@ impl Clients {
     }
 
     /// Marks a request as ready, and answers it once the client's earlier requests are answered. A read or a sync is
-    /// ready when the state is recent enough. A change of the members is ready when it is complete. Afterwards
+    /// ready when the state is recent enough. A membership change is ready when it is complete. Afterwards
     /// [`next_released`](Self::next_released) returns the requests that were held back behind a read.
     pub(in super::super) fn confirm(&mut self, core: &mut Core, id: ClientId, number: u64) {
         if let Some(pending) = self.table.get_mut(id).and_then(|client| client.pending(number))
@@ -201,7 +201,7 @@ impl Clients {
         self.table.next_released(client)
     }
 
-    /// Answers a request that waits for the leader, because the leader will not execute it.
+    /// Answers a forwarded request for which the leader will propose no transaction.
     pub(in super::super) fn answer(
         &mut self,
         core: &mut Core,

@@ -50,20 +50,20 @@ pub(super) struct Client {
 
 #[derive(Debug)]
 enum OrderedRequest {
-    /// The number of a read or a sync.
+    /// A read or a sync, identified by its request number.
     Read(u64),
     /// A request to the leader, and its size in bytes.
     Write(LeaderRequest, usize),
 }
 
-/// A request without an answer.
+/// A request that is not answered yet.
 #[derive(Debug)]
 pub(super) struct PendingRequest {
     pub(super) tag: u64,
     pub(super) body: PendingBody,
 }
 
-/// A request without an answer, and what it waits for. Every request also waits for those before it.
+/// The kind of an unanswered request, and what it waits for. Every request also waits for those before it.
 #[derive(Debug)]
 pub(super) enum PendingBody {
     /// Waits until its transaction is applied.

@@ -18,7 +18,7 @@ use super::Clients;
 const GRACE: Duration = Duration::from_millis(50);
 
 /// A client is *busy* if it is expected to get more events than this until the server has caught up. That is twice the
-/// default for the writes that one client may have in flight.
+/// default limit on the writes that one client may have in flight.
 const MAX_QUIET_EVENTS: u64 = 2_048;
 
 /// How many events a client must have received before the server extrapolates how many more it will get.
@@ -27,7 +27,7 @@ const MIN_SAMPLE: u64 = 100;
 /// The watch events that earlier transactions have caused while one transaction waits to be applied.
 #[derive(Debug, Default)]
 pub(super) struct WatchLoad {
-    /// The transaction that waits.
+    /// The transaction whose wait is measured: the last one in the log when the measurement began.
     waiting: Zxid,
     /// How many transactions were applied meanwhile.
     transactions: u64,
@@ -49,7 +49,7 @@ impl WatchLoad {
         }
     }
 
-    /// Returns the busy clients, the least busy first. Expects `left` more transactions like the ones so far.
+    /// Returns the busy clients, the least busy first. Extrapolates their event counts over `left` more transactions.
     fn busy_clients(&self, left: u64) -> Vec<ClientId> {
         let is_busy = |events: u64| {
             let expected = events + events.saturating_mul(left) / self.transactions.max(1);

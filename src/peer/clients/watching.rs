@@ -9,7 +9,7 @@ use super::Clients;
 use super::event_lists::EventLists;
 use super::table::ClientTable;
 
-/// The number of changes for which the buffer keeps its memory after a transaction.
+/// The capacity to which the reused buffer of changes shrinks after a transaction.
 const KEPT_CAPACITY: usize = 1_000;
 
 /// How many bytes of paths each client may always watch, even if all clients together have reached their limit.
@@ -18,7 +18,7 @@ const MIN_WATCHED_LEN: usize = 64 << 10;
 /// The cost of registering one watch again after a reconnect, in visited nodes.
 pub(super) const RESTORE_COST: u64 = 10;
 
-/// How many watches are registered again at once.
+/// How many watches are restored in one batch.
 const RESTORE_BATCH: usize = 200;
 
 impl Clients {
@@ -104,8 +104,8 @@ impl Clients {
         }
     }
 
-    /// Refuses `more` watches with paths of `len` bytes if they exceed the limit of the client, or that of all clients
-    /// together.
+    /// Fails if adding `more` watches, whose paths total `len` bytes, would exceed the per-client or the server-wide
+    /// limit.
     pub(super) fn check_watch_limits(
         &self,
         limits: &Limits,

@@ -53,8 +53,8 @@ impl Leader {
         let (own, others): (Vec<_>, Vec<_>) =
             servers.into_iter().partition(|server| *server == core.config.server);
         for server in others.into_iter().chain(own) {
-            // The reply arrives in order with the commits, and nothing after `zxid` is committed yet. So no server is
-            // past `zxid` when it handles the reply.
+            // `SendDigest` arrives in order with the commits, and nothing after `zxid` is committed yet. So no server
+            // is past `zxid` when it handles that message.
             self.reply(server, Zxid::ZERO, LeaderReply::SendDigest { zxid });
         }
     }

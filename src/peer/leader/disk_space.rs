@@ -1,8 +1,8 @@
 //! Full disks. While no quorum has free disk space, the ensemble refuses writes that add data.
 //!
 //! All servers store the same data, so their disks fill up at about the same time. If they went on writing, all would
-//! stop, and none could start again to delete anything. So each server reports a full disk to its leader, and uses the
-//! storage's reserve.
+//! stop, and none could start again to delete anything. So each server reports a full disk to its leader, and continues
+//! on the disk space that its storage has reserved.
 
 use crate::types::{ErrorCode, ServerId, Write};
 

@@ -5,9 +5,9 @@
 //! The leader receives the expensive writes of all servers, and proposes one or two at a time. Meanwhile, small
 //! writes of other clients overtake the expensive ones that wait.
 //!
-//! A multi can cost a follower more than the leader, because of the watches of its clients. Several multis could then
-//! pile up at a follower that the quorum does not need. So the next expensive write also waits a moment for all
-//! followers.
+//! A multi can take longer on a follower than on the leader, because it may fire many watches there. Several multis
+//! could then pile up at a follower that the quorum does not need. So the next expensive write also waits a moment for
+//! all followers.
 
 use std::collections::VecDeque;
 use std::collections::btree_map::{BTreeMap, Entry};
@@ -135,8 +135,8 @@ impl ExpensiveQueue {
         }
     }
 
-    /// Removes the writes up to `applied`. Each of them is applied, or is committed and held back only for a client of
-    /// this server.
+    /// Removes the writes up to `applied`. Each of them is applied, or is committed and held until this server has
+    /// answered a client's earlier requests.
     pub(super) fn applied(&mut self, now: Time, applied: Zxid) {
         while let Some((_, since, cost)) = pop_front_if(&mut self.proposed, |(zxid, ..)| *zxid <= applied) {
             self.cost -= cost;

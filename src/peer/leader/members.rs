@@ -1,8 +1,8 @@
-//! Changes of the members while the ensemble runs.
+//! Dynamic reconfiguration: membership changes while the ensemble runs.
 //!
 //! 1. The leader creates the node `/zookeeper/config/next` with the new members. From then on, all servers know the
 //!    addresses of the new ones, which can join and receive the data.
-//! 2. Once the new voters are synced, ZAB changes the voters that decide; see `zab/leader/voters`. A change of observers
+//! 2. Once the new voters are synced, ZAB switches its quorum to them; see `zab/leader/voters`. A change of observers
 //!    or addresses does not need this.
 //! 3. One transaction writes the new members to `/zookeeper/config` and deletes `next`.
 //!
@@ -41,10 +41,10 @@ use super::super::members::{CONFIG, Configuration, NEXT, hash_of};
 use super::super::{Ensemble, MemberChange};
 use super::Leader;
 
-/// What a leader knows about changes of the members, beyond the replicated state. A new leader can do without it.
+/// The leader's unreplicated state for membership changes. A new leader can continue a change without it.
 #[derive(Debug, Default)]
 pub(super) struct MemberChanges {
-    /// The list in the configuration of each server, as the server reported it, and its hash.
+    /// Each server's configured member list, as the server reported it, and its hash.
     lists: BTreeMap<ServerId, (Ensemble, u64)>,
     /// The clients that wait for the change in progress.
     requesters: Vec<Origin>,
@@ -59,7 +59,7 @@ pub(super) struct MemberChanges {
 }
 
 impl Leader {
-    /// Records the list in the configuration of a server.
+    /// Records a server's configured member list.
     pub(super) fn record_list(&mut self, server: ServerId, list: &str) {
         if let Ok(list) = list.parse() {
             let hash = hash_of(&list);
@@ -91,7 +91,7 @@ impl Leader {
         let acl = core.state.tree.lookup(CONFIG).map(|(_, acl)| acl);
         let is_allowed = acl.is_some_and(|acl| acl.permits(Permissions::WRITE, &caller.identities));
         match &core.members.next {
-            // The client sends its request again, because it has lost the connection.
+            // The client retries its request after a connection loss.
             Some(next) if **next == members && is_allowed => {
                 self.members.requesters.push(origin);
                 if self.members.proposed > core.state.applied {
@@ -190,7 +190,8 @@ impl Leader {
         let is_new = match &core.members.current {
             Some(current) => members != *current.members,
             // A list without addresses is first written to `/zookeeper/config` when the voters change. An earlier write
-            // would record the hashes of lists that are already edited, and those lists would then count as old.
+            // would record the hashes of lists that are already edited, and those lists would then count as unedited
+            // and never be adopted.
             None => members.address(*server).is_some() || members.voters() != core.zab.membership().voters,
         };
         if is_new {
@@ -301,7 +302,7 @@ impl Leader {
     }
 }
 
-/// Refuses a client's write to a node that contains the members, which only the leader changes. A client without
+/// Refuses a client's write to `/zookeeper/config` or a node below it, which only the leader changes. A client without
 /// permission gets its refusal from the tree.
 pub(super) fn check_protected(core: &Core, caller: &Caller, write: &Write) -> Result<(), Refusal> {
     let (writes, is_multi) = if let Write::Multi(writes) = write {

@@ -40,7 +40,8 @@ pub(super) struct Leader {
     /// The changes that the outstanding proposals will make to the tree.
     outstanding: OutstandingChanges,
     proposed: Proposals,
-    /// Encodes log entries, which stay in memory for long.
+    /// Encodes log entries. They are long-lived, so they must not share a buffer with short-lived messages, which would
+    /// then stay allocated too.
     entry_encoder: Encoder,
     sessions: SessionTracker,
     numbered: NumberedWrites,
@@ -185,8 +186,8 @@ impl Leader {
         self.proposed.take(zxid)
     }
 
-    /// Records that the transactions up to `zxid` wait only for a client of this server. The expensive writes of other
-    /// clients need not wait for this client.
+    /// Records that the transaction at `zxid` is committed but held, for example until a client's earlier reads are
+    /// answered. It no longer counts as in flight, so that one client cannot stall the expensive writes of all others.
     pub(super) fn handle_held(&mut self, now: Time, zxid: Zxid) {
         self.expensive.applied(now, zxid);
     }

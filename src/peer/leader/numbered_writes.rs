@@ -21,7 +21,7 @@ struct ProposedWrites {
 }
 
 impl NumberedWrites {
-    /// Returns whether a write with this number, or a later one, was already executed or proposed.
+    /// Returns whether a write with this request id, or a later one, was already executed or proposed.
     pub(super) fn is_repeated(&self, state: &ReplicatedState, session: SessionId, id: RequestId) -> bool {
         self.0.get(&session).is_some_and(|writes| id <= writes.largest)
             || !matches!(state.sessions.write_status(session, id), WriteStatus::New)

@@ -9,7 +9,7 @@ use super::super::Limits;
 /// A multi counts as one write for each operation, up to this many. Larger multis are expensive, and have a queue of their own.
 const MAX_COUNTED_OPERATIONS: usize = 40;
 
-/// The lowest limit for outstanding proposals that open sessions.
+/// The limit on outstanding session creations is never lower than this.
 const MIN_OPEN_LIMIT: usize = 64;
 
 /// Outstanding proposals. They are kept so that the leader need not decode what it encoded itself.
@@ -27,7 +27,7 @@ pub(super) struct Proposals {
     session_changes: usize,
 }
 
-/// A number of writes, and their size.
+/// A count of writes, and their total size.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Load {
     pub(super) writes: usize,
@@ -84,7 +84,8 @@ impl Proposals {
         self.session_changes < open_limit(limits)
     }
 
-    /// Returns whether another session may be closed. The limit is higher, so that new sessions cannot keep dead ones alive.
+    /// Returns whether another session may be closed. The limit is higher than for opening, so that a flood of new
+    /// sessions cannot block session expiry.
     pub(super) fn has_room_to_close(&self, limits: &Limits) -> bool {
         self.session_changes < 2 * open_limit(limits)
     }

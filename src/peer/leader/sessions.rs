@@ -49,7 +49,8 @@ impl Leader {
         last_seen: Zxid,
     ) {
         if self.sessions.may_survive(session) {
-            // The client tries again, and by then the end of its session is proposed.
+            // The session is closing, but would survive a leader change, so it must not be reported as expired yet. By
+            // the time the client retries, the close is proposed.
             return self.reply(server, Zxid::ZERO, LeaderReply::NotOpened { client });
         }
         let is_known = core.zab.has_history_of(last_seen);

@@ -29,7 +29,8 @@ impl Leader {
         if !self.sessions.is_owner(session, from, client) {
             return Err(ErrorCode::SessionMoved);
         }
-        // `Throttled` means that nothing was changed. That may be untrue for a repeated write, so it is not throttled.
+        // `Throttled` means that nothing was changed. A retried write may already have been executed, so it is never
+        // throttled.
         let repeated = request.is_some_and(|r| self.numbered.is_repeated(&core.state, session, r.id));
         let zxid = if repeated {
             core.zab.next_zxid()

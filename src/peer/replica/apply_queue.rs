@@ -8,7 +8,8 @@ use super::super::core::{Core, PAUSE};
 /// How much work the transactions applied in one step may cost, in visited nodes. The last one may exceed it.
 const MAX_APPLY_WORK: u64 = 10_000;
 
-/// Committed transactions that have to wait for a client of this server, and the limit for those applied in one step.
+/// Holds committed transactions that cannot be applied yet, because watch events or the answers to their client's
+/// earlier requests must be sent first. Also limits the work of applying transactions in one step.
 #[derive(Debug, Default)]
 pub(in super::super) struct ApplyQueue {
     /// The first committed transaction that has to wait, and all behind it.

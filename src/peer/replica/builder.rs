@@ -33,7 +33,7 @@ pub struct NodeCopy {
     pub data: Option<Bytes>,
     /// The ACL.
     pub acl: Acl,
-    /// When the node is deleted without a request.
+    /// Whether the node is persistent, ephemeral, a container or a TTL node.
     pub lifetime: Lifetime,
     /// The session that owns an ephemeral node, or [`SessionId::NONE`] for any other node.
     pub owner: SessionId,
@@ -51,7 +51,7 @@ pub struct NodeCopy {
     pub version: i32,
     /// How often the ACL was changed.
     pub aversion: i32,
-    /// How many children were ever created. The next sequential child has this number.
+    /// How many children were ever created. This is also the next sequence number.
     pub children_created: u32,
 }
 
@@ -65,7 +65,7 @@ pub enum BuildError {
     /// An ephemeral node belongs to a session that was not added.
     #[error("it belongs to session {0}, which does not exist")]
     NoSession(SessionId),
-    /// The node cannot be created at its place.
+    /// The node cannot be created at its path, for example because its parent is missing.
     #[error("it cannot be created: {0}")]
     Refused(ErrorCode),
 }
@@ -93,7 +93,7 @@ pub struct StateBuilder {
     /// The nodes that had children, with `children_created` and `pzxid`. These are set last, because each new child
     /// changes them.
     parents: Vec<(ZnodePath, u32, Zxid)>,
-    /// The changes of the last transaction. A field only to reuse its memory.
+    /// The changes of the last transaction. A scratch buffer, kept to reuse its allocation.
     changes: Vec<Change>,
 }
 
@@ -154,7 +154,7 @@ impl StateBuilder {
     /// `last` is the last transaction of the old ensemble that the state includes. Clients that have seen a later one
     /// cannot resume their sessions. So they notice that something was lost.
     ///
-    /// Containers that lost their last child are deleted some time after `now`, and not at once.
+    /// The grace period of containers that have lost their last child starts at `now`.
     #[must_use]
     pub fn finish(mut self, last: EntryId, end: EntryId, now: WallTime) -> SnapshotChunks {
         for (path, created, pzxid) in mem::take(&mut self.parents) {

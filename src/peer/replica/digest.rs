@@ -30,7 +30,7 @@ impl Digest {
         Self { version: 1, sum: 2 }
     }
 
-    /// Returns whether the digests are of different states.
+    /// Returns whether the digests prove that the states differ. Returns `false` if the digest versions differ.
     pub(in super::super) fn differs_from(self, other: Self) -> bool {
         self.version == other.version && self.sum != other.sum
     }

@@ -2,8 +2,8 @@
 //!
 //! The leader names a zxid that no server has applied yet, or that was just applied. Every server sends the digest of
 //! its state at that zxid. The leader sends back the digest that a quorum has. A server with a different digest halts,
-//! even if it is the leader. Its disk is intact, so a restart repairs it. If no quorum agrees, it is unknown which
-//! servers are right, and all of them continue.
+//! even if it is the leader. Its disk is intact, so a restart repairs its state. If no quorum agrees, it is unknown
+//! which servers are right, and all of them continue.
 //!
 //! Digests are not written to the log, where a wrong one would outlive the state it was computed from. A server takes
 //! its snapshots at these zxids, and writes them once the digest is verified. So a wrong state does not become durable
@@ -60,7 +60,7 @@ impl Replica {
     /// [`reach_checkpoint`](Self::reach_checkpoint).
     pub(in super::super) fn open_checkpoint(&mut self, core: &Core, zxid: Zxid) -> bool {
         let open = &mut self.checkpoints.open;
-        // The leader has given up comparisons for which it has not sent a result.
+        // A new request means that the leader has abandoned earlier comparisons that have no result yet.
         open.retain(|open| open.quorum.is_some());
         let is_accepted = zxid >= core.state.applied && open.len() < MAX_OPEN;
         if is_accepted {

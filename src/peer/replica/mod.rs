@@ -30,7 +30,7 @@ pub use state::ReplicatedState;
 /// The part of a peer that maintains the replicated state.
 #[derive(Debug)]
 pub(super) struct Replica {
-    /// The changes of the transaction that was applied last. A field only to reuse its memory.
+    /// The changes of the transaction that was applied last. A scratch buffer, kept to reuse its allocation.
     pub(super) changes: Vec<Change>,
     /// The last zxid that [`replay`](super::Peer::replay) has to apply before the peer has any outputs.
     replay_to: Option<Zxid>,

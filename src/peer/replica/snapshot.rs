@@ -6,7 +6,7 @@
 //! | as many as the header says | a node, and its ACL if no earlier node has the same one: `tree/record` |
 //! | all others | a session, or the answer to one of its writes: `SessionRecord` in `session/snapshot` |
 //!
-//! Empty records after the header have no meaning. They fill chunks that would otherwise be empty.
+//! Empty records after the header are padding for chunks that would otherwise be empty.
 //!
 //! The header starts with the feature level of the state. The format of everything after it may depend on the level.
 //! All members support that level, so every member can read the snapshots of every other.
@@ -31,7 +31,7 @@ const MAGIC: [u8; 6] = *b"QSTATE";
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Header {
     magic: [u8; 6],
-    /// Big-endian, and always in these two bytes.
+    /// Big-endian and at a fixed offset, so that every release can read it before decoding the rest.
     feature_level: [u8; 2],
     zxid: Zxid,
     digest: Digest,
@@ -117,7 +117,7 @@ pub enum RestoreError {
     /// The snapshot ends too early.
     #[error("the snapshot is incomplete")]
     Truncated,
-    /// The nodes do not form a valid tree, for the reason in the text.
+    /// The nodes do not form a valid tree. The string gives the reason.
     #[error("the snapshot does not contain a valid tree: {0}")]
     Tree(&'static str),
     /// The restored state differs from the saved one.
@@ -186,8 +186,8 @@ impl StateRestore {
     ///
     /// # Errors
     ///
-    /// Returns an error if the snapshot is incomplete, or if the state differs from the saved one. The states cannot be
-    /// compared if another version of the library has computed the digest in another way.
+    /// Returns an error if the snapshot is incomplete, or if the state differs from the saved one. That check is
+    /// skipped if the snapshot uses another version of the digest algorithm.
     pub fn finish(self) -> Result<ReplicatedState, RestoreError> {
         let header = self.header.filter(|header| self.tree.len() as u64 == header.nodes);
         let header = header.filter(|_| self.buffer.is_empty()).ok_or(RestoreError::Truncated)?;

@@ -22,11 +22,12 @@ const NODES_PER_INTERVAL: u64 = 400_000;
 /// their snapshots.
 const LARGE_STATE: u64 = 16 << 20;
 
-/// A server stops waiting for its turn when its log has reached this multiple of the limit for transactions.
+/// A server stops waiting for its turn when its log has reached this multiple of the transaction limit
+/// (`Limits::snapshot_every`).
 const OVERDUE: u64 = 4;
 
-/// Like `OVERDUE`, for the limit in bytes. It is lower because a restarting server has to read that much of its log,
-/// and falls further behind while it reads.
+/// Like `OVERDUE`, for the byte limit (`Limits::snapshot_len`). It is lower because a restarting server has to read
+/// that much of its log, and falls further behind while it reads.
 const OVERDUE_LEN: u64 = 2;
 
 /// Snapshots in progress. At most one chunk is in flight to the storage at a time.
@@ -196,7 +197,7 @@ impl Replica {
         is_missing
     }
 
-    /// Handles a chunk of the leader's state. It is saved, and the state is restored from it, chunk by chunk.
+    /// Handles a chunk of the leader's snapshot. Each chunk is both decoded into the new state and saved.
     pub(in super::super) fn receive_snapshot(&mut self, core: &mut Core, chunk: SnapshotChunk) {
         self.drop_unverified_snapshot(core);
         if let Some(own) = self.snapshots.own.take() {
@@ -208,8 +209,8 @@ impl Replica {
         self.snapshots.received = Some(chunk);
     }
 
-    /// Drops an interrupted transfer after its link was lost. Otherwise it would keep this server from taking its own
-    /// snapshots.
+    /// Drops an incomplete snapshot transfer after the link to the leader was lost. Otherwise the transfer would keep
+    /// this server from taking its own snapshots.
     pub(in super::super) fn forget_transfer(&mut self) {
         let snapshots = &mut self.snapshots;
         if snapshots.received.is_none() && snapshots.in_flight.is_none_or(|chunk| chunk.own) {

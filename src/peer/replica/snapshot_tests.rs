@@ -1,4 +1,4 @@
-//! A snapshot as bytes, whole and damaged.
+//! Tests that encode snapshots and restore them, intact or corrupted.
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -97,7 +97,7 @@ fn invalid_snapshot_is_refused_with_a_reason() {
     assert_eq!(StateRestore::new(&config()).feed(&repeated), Err(gap));
 }
 
-/// Returns where the version of the digest is in a saved state.
+/// Returns the byte offset of the digest version in a snapshot.
 fn digest_version_at(saved: &[u8]) -> usize {
     let header: Header = codec::decode(&saved[4..4 + usize::from(saved[3])]).unwrap();
     4 + codec::encode(&(header.magic, header.feature_level, header.zxid)).unwrap().len()

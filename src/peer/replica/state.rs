@@ -25,8 +25,8 @@ pub struct ReplicatedState {
 /// The result of applying one transaction.
 #[derive(Debug)]
 pub(in super::super) struct ApplyOutcome {
-    /// The zxid for the answer. For a repeated write it is that of the repetition, not of the first execution, so that
-    /// a client never sees zxids go backwards.
+    /// The zxid for the answer. For a retried write it is that of the retry, not of the first execution, so that a
+    /// client never sees zxids go backwards.
     pub(in super::super) zxid: Zxid,
     pub(in super::super) result: Result<WriteResult, Refusal>,
 }
@@ -58,7 +58,8 @@ impl ReplicatedState {
         self.tree.digest().wrapping_add(self.sessions.digest()).wrapping_add(level)
     }
 
-    /// Returns whether the nodes and sessions match the digest, as far as snapshots have checked them.
+    /// Returns whether the nodes and sessions match the digest, as far as is known. They are checked only while a
+    /// snapshot is written.
     pub(super) fn is_intact(&self) -> bool {
         self.tree.is_intact() && self.sessions.is_intact()
     }

@@ -212,7 +212,8 @@ fn returning_leader_rolls_back() {
     cluster.create(client, "/new", CreateMode::PERSISTENT);
     cluster.events.clear();
 
-    // Server 2 returns with an extra entry of its old epoch. It has to truncate it, and receives what it missed.
+    // Server 2 returns with an extra entry of its old epoch. It has to truncate that entry, and receives what it
+    // missed.
     cluster.start(sid(2));
     cluster.await_serving();
     assert!(cluster.events.iter().any(|(server, event)| {

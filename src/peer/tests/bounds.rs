@@ -200,7 +200,7 @@ fn scn_59_requests_without_an_attached_session_have_no_effect() {
     let mut cluster = Cluster::running(1);
     let keeper = cluster.connect(sid(1));
     let nobody = cluster.begin_connect(sid(1), None);
-    // Its session is still being created.
+    // The client's session is still being created.
     cluster.send(nobody, write(create("/too-early", CreateMode::PERSISTENT)));
     cluster.run_until("attached", |c| c.clients[&nobody].connected.is_some());
     cluster.send(nobody, Request::CloseSession);

@@ -33,10 +33,10 @@ pub(super) struct Cluster {
     /// How far the wall clocks were set forward.
     pub(super) clock_offset: Duration,
     ensemble: Ensemble,
-    /// The lists in the configurations of servers, if they differ from `ensemble`.
+    /// The servers' configured member lists, if they differ from `ensemble`.
     pub(super) lists: BTreeMap<ServerId, Ensemble>,
     tune: fn(&mut PeerConfig),
-    /// The configuration of servers with another release than the rest.
+    /// Configuration overrides for servers that simulate a different release.
     pub(super) releases: BTreeMap<ServerId, fn(&mut PeerConfig)>,
     peers: BTreeMap<ServerId, Peer>,
     disks: BTreeMap<ServerId, MemoryStorage>,
@@ -228,7 +228,7 @@ impl Cluster {
         self.peers.get_mut(&server).unwrap().flip_bit(&MemoryFault::Data(path.to_owned()));
     }
 
-    /// Sends a request to the leader that it cannot decode.
+    /// Sends an undecodable request to the leader.
     pub(super) fn forward_nonsense(&mut self, server: ServerId) {
         let peer = self.peers.get_mut(&server).unwrap();
         peer.core.zab.forward(Bytes::from_static(b"\xff\xff\xff nonsense")).unwrap();
@@ -404,7 +404,8 @@ impl Cluster {
         }
     }
 
-    /// Passes a message to a server, and returns the messages that it sends because of it. They are not delivered.
+    /// Passes a message to a server, and returns the messages that the server sends in response. They are not
+    /// delivered.
     pub(super) fn answers_to(&mut self, server: ServerId, from: ServerId, message: Message) -> Vec<Message> {
         let now = self.clock();
         let peer = self.peers.get_mut(&server).unwrap();

@@ -61,7 +61,8 @@ fn scn_62_only_the_corrupted_server_halts_and_a_restart_repairs_it() {
     for leads in [true, false] {
         let (mut cluster, wrong) = with_flipped_bit(|_| {}, leads);
         cluster.may_halt = Some(wrong);
-        // This replaces the data with the flipped bit. From now on the digest of the corrupted server is wrong.
+        // This overwrites the corrupted data. The digest is updated incrementally, so from now on the digest of the
+        // corrupted server is wrong.
         let writer = cluster.connect(sid(if wrong == sid(1) { 2 } else { 1 }));
         change(&mut cluster, writer, "/config", "new");
         cluster.run_until("it has stopped", |c| c.halted.is_some());

@@ -1,4 +1,4 @@
-//! An example of each kind of message, in the order of the kinds.
+//! An example of each kind of message, in the order of the enum variants.
 
 use std::sync::Arc;
 use std::time::Duration;

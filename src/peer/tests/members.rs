@@ -204,7 +204,7 @@ fn new_server_replaces_a_dead_one_in_one_change() {
     cluster.run_until("1 and 4 are a quorum", |c| c.leader().is_some());
     let client = cluster.connect(sid(4));
     assert!(cluster.exists(client, "/a"));
-    // The dead server comes back with its data and its old list.
+    // The dead server comes back with its data and its old member list.
     cluster.start(sid(2));
     cluster.run_for(Duration::from_secs(3));
     assert_eq!(cluster.role(sid(2)), Role::Looking);

@@ -124,7 +124,7 @@ fn a_write_that_is_sent_again_gets_its_first_answer() {
     };
     let first = cluster.ask(client, numbered(1)).unwrap();
 
-    // The client loses its connection, and repeats the write at another server.
+    // The client loses its connection, and retries the write at another server.
     let again = cluster.begin_connect(sid(3), Some((session, password)));
     cluster.run_until("resumed", |c| c.clients[&again].connected.is_some());
     assert_eq!(cluster.ask(again, numbered(1)).unwrap(), first);

@@ -1,4 +1,5 @@
-//! Faults that occurred in real systems, run with whole peers. The numbers refer to `docs/scenarios.md`.
+//! Faults that occurred in real systems, run with whole peers. The scenario ids in the test names refer to
+//! `docs/scenarios.md`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -356,7 +356,7 @@ fn session_close_is_answered_although_more_requests_follow() {
     }
 }
 
-/// Returns a numbered write. It acknowledges the answers to all numbers below `acknowledged_below`.
+/// Returns a numbered write. It acknowledges the answers to all request ids below `acknowledged_below`.
 fn numbered(write: Write, id: u64, acknowledged_below: u64) -> Request {
     let (id, acknowledged_below) = (RequestId::new(id), RequestId::new(acknowledged_below));
     Request::Write { write, number: Some(NumberedRequest { id, acknowledged_below }) }

@@ -47,7 +47,7 @@ fn server_far_behind_receives_a_snapshot() {
     let leader = cluster.leader().unwrap();
     assert_eq!(cluster.status(late).digest, cluster.status(leader).digest);
 
-    // The state is in its storage too.
+    // The server has also saved the received state, so the state survives a restart.
     cluster.stop(late);
     cluster.start(late);
     assert!(cluster.status(late).znodes > 100);

@@ -8,7 +8,7 @@
 //! | `run 50ms`, `await` | let time pass; wait until all running servers serve |
 //! | `connect a 1`, `resume b a 2`, `forget a` | connect `a` to server 1; resume its session as `b` at server 2; ignore `a` from now on |
 //! | `create a /x`, `ephemeral a /x`, `set a /x y`, `get a /x`, `watch a /x`, `close a` | send a request and show the answer |
-//! | `send a /x` | send a numbered create without waiting; the same path gets the same number again |
+//! | `send a /x` | send a numbered create without waiting; the same path gets the same request id again |
 //! | `messages`, `quiet` | show or hide messages |
 //! | `state` | show the state of all servers |
 

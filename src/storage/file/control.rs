@@ -18,7 +18,7 @@ const KIND: [u8; 7] = *b"QRTCTL\0";
 const BLOCK_LEN: usize = 512;
 /// The distance between the starts of two blocks.
 pub(super) const BLOCK_STRIDE: u64 = 4096;
-/// The number of blocks.
+/// The number of blocks in the file. Each block holds one copy of a control record.
 pub(super) const BLOCKS: u64 = 2 * COPIES;
 /// The offset of a copy of the membership, from the start of a block. The space from there to the next block is enough
 /// for two voter lists of the maximum length.
@@ -33,8 +33,8 @@ const MAX_REASON: usize = 300;
 /// fall back to the older slot.
 ///
 /// A record fits in one sector, which a disk writes completely or not at all. The membership is longer, changes
-/// rarely, and has two slots of its own. A new membership is first made durable in one of its slots. Only then is a
-/// record written that refers to it.
+/// rarely, and has two slots of its own. A new membership is first made durable in one of its slots. The record that
+/// refers to it is written afterwards.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Control {
     pub(super) cluster: ClusterId,
@@ -46,7 +46,7 @@ pub(super) struct Control {
     pub(super) first_segment: u64,
     /// The log reached at least this zxid when the record was written. If it ends earlier now, entries were lost.
     pub(super) floor: Zxid,
-    /// Everything up to this zxid is committed. The records of the log may contain a later commit point.
+    /// Everything up to this zxid is committed. Log records may contain a later commit point.
     pub(super) committed: Zxid,
     /// Set while a truncation is in progress. The log ends at this zxid, although later entries may still be on disk.
     pub(super) truncating: Option<Zxid>,

@@ -26,14 +26,14 @@ const LOCK: &str = "lock";
 pub(super) struct Core {
     options: FileStorageOptions,
     fs: Arc<dyn FileSystem>,
-    /// The same file system as `fs`, with access to the reserve.
+    /// The same file system as `fs`, with the methods that manage the disk space reserve.
     reserve: ReserveFileSystem,
     /// Set when the storage is closed or dropped, to cancel its purges. A purge may take minutes, and the next one removes
     /// whatever a cancelled one has left.
     closing: AtomicBool,
     saving: Mutex<Option<SnapshotWriter>>,
     log: Mutex<Option<Log>>,
-    /// The snapshots that a purge has verified, and that the last purge has kept.
+    /// The snapshots that the last purge kept. Their checksums have already been verified.
     verified: Mutex<Vec<Zxid>>,
     /// Locked shared while log files are read, and exclusively while entries are removed.
     truncation: RwLock<()>,
@@ -85,7 +85,7 @@ impl Core {
     pub(super) fn write(&self, batch: WriteBatch) -> Result<Option<Zxid>, StorageError> {
         let removes_entries =
             batch.ops.iter().any(|op| matches!(op, LogOp::TruncateAfter(_) | LogOp::ResetTo(_)));
-        // While entries are removed, no snapshot of them may be completed.
+        // Block the snapshot writer, so that it cannot complete a snapshot that includes the removed entries.
         let mut saving = removes_entries.then(|| self.saving.lock());
         let mut log = self.log.lock();
         let log = log.as_mut().ok_or_else(not_recovered)?;
@@ -114,7 +114,7 @@ impl Core {
         self.closing.store(true, Ordering::Relaxed);
     }
 
-    /// Keeps only the newest snapshot and the log after it. Restores the reserve if there is enough space then.
+    /// Keeps only the newest snapshot and the log after it. Then recreates the reserve file if there is enough space.
     pub(super) fn free_space(&self) -> Result<(), StorageError> {
         let index = self.index()?;
         let snapshots = index.lock().outline.usable_snapshots().count();
@@ -134,7 +134,7 @@ impl Core {
     pub(super) fn purge(&self, zxid: Zxid, pace: Option<&Pace>) -> Result<(), StorageError> {
         let removed = self.purge_to(zxid, self.options.snapshots_kept)?;
         let Some(pace) = pace.filter(|_| !removed.is_empty()) else { return Ok(()) };
-        // Without the sync, a power cut could bring back a file that is partly freed.
+        // Without the sync, a power cut could bring back a removed file after it has been partly truncated.
         let synced = self.fs.sync_dir().map_err(io_error(|| format!("syncing {}", self.location())));
         self.poison_on_read_error(synced)?;
         if let Err(error) = pace.release(removed) {
@@ -317,7 +317,7 @@ impl Core {
         }
     }
 
-    /// Returns whether every byte is as it was written. If the snapshot cannot be read, it counts as damaged.
+    /// Returns whether all checksums of the snapshot match. If the snapshot cannot be read, it counts as damaged.
     fn is_snapshot_intact(&self, zxid: Zxid) -> bool {
         let is_wanted = || !self.closing.load(Ordering::Relaxed);
         matches!(self.open_snapshot(zxid), Ok(Some(reader)) if reader.verify_while(is_wanted).unwrap_or(false))

@@ -31,7 +31,7 @@ pub(super) struct Segment {
     pub(super) file: Arc<dyn File>,
     /// The offset after the last durable record.
     pub(super) end: u64,
-    /// Some of the records, with their offsets.
+    /// The zxid and offset of one record per `INDEX_INTERVAL` bytes.
     sparse_index: Vec<(Zxid, u64)>,
 }
 
@@ -152,7 +152,7 @@ pub(super) fn read_ranges(
             }
             remaining = remaining.saturating_sub(entry.payload.len());
             tip = entry.zxid;
-            // Copied, because a slice would keep the whole piece of the file in memory.
+            // Copied, because a slice would keep the whole read buffer in memory.
             entries.push(LogEntry { payload: bytes::Bytes::copy_from_slice(&entry.payload), ..entry });
         }
     }

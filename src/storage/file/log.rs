@@ -12,13 +12,13 @@ use crate::storage::StorageError;
 use crate::storage::fs::{File, FileSystem};
 use crate::types::{EntryId, LogEntry, LogOp, Zxid};
 
-/// The file that marks a conflict: the quorum has another history. The storage cannot be recovered while this file
-/// exists.
+/// The file that marks a conflict: this server's history contradicts the quorum's. The storage cannot be recovered
+/// while this file exists.
 pub(super) const CONFLICT: &str = "conflict";
 
 /// Zeros for preallocation, written in pieces of this length.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
-/// No zeros are written after a batch of at least this length, in bytes.
+/// Preallocation is skipped after a batch of at least this length, in bytes.
 const LARGE_BATCH: usize = 64 << 10;
 /// The capacity that the buffer keeps after a larger batch, in bytes.
 const BUFFER_KEPT: usize = 4 << 20;
@@ -60,9 +60,9 @@ pub(super) struct ActiveSegment {
 }
 
 impl Log {
-    /// Applies valid steps in order. Consecutive steps that change the same file are written together. Otherwise each
-    /// step is durable before the next one starts. Returns the zxid up to which the log should be purged, if there is
-    /// a purge among the steps.
+    /// Applies operations in order; the caller has validated them. Consecutive operations that change the same file are
+    /// written together. Otherwise each is durable before the next one starts. Returns the zxid up to which the log
+    /// should be purged, if `ops` contains a purge.
     pub(super) fn apply(&mut self, ops: Vec<LogOp>) -> Result<Option<Zxid>, StorageError> {
         let mut purge = None;
         let mut entries: Vec<LogEntry> = Vec::new();
@@ -123,8 +123,8 @@ impl Log {
         self.fs.sync_dir().map_err(&to_error)
     }
 
-    /// Drops the segments that contain no entry after `oldest_kept` from the log. `oldest_kept` is the zxid of a
-    /// snapshot. Returns these segments. The caller must remove their files.
+    /// Drops and returns the segments that contain no entry after `oldest_kept`, the zxid of the oldest snapshot to
+    /// keep. The caller must remove their files.
     pub(super) fn purge(&mut self, oldest_kept: Zxid) -> Result<Vec<Segment>, StorageError> {
         let first = self.index.lock().segment_of_next(oldest_kept);
         if first.number == self.control.first_segment {

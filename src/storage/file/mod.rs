@@ -12,9 +12,9 @@
 //! | `reserve` | takes up space that the log can use when the disk is full |
 //! | `lock` | locked while the storage is open |
 //!
-//! A batch needs one write and one sync of the log, and one of `control` if it changes an epoch. All data is checked by
-//! checksum when it is read. Files are not mapped into memory, and the storage does not cache their contents. On Linux,
-//! logs and snapshots are evicted from the page cache soon after they are written.
+//! A batch costs one write and one sync of the log. If the batch changes an epoch, `control` is written and synced too.
+//! All data is checked by checksum when it is read. Files are not mapped into memory, and the storage does not cache
+//! their contents. On Linux, logs and snapshots are evicted from the page cache soon after they are written.
 
 mod control;
 mod core;

@@ -11,7 +11,7 @@ pub struct FileStorageOptions {
     pub if_empty: IfEmpty,
     /// What to do about damage that a torn last write does not explain.
     pub recovery: RecoveryPolicy,
-    /// The maximum length of a log segment, in bytes. From 4 KiB to 1 GiB; other values are adjusted.
+    /// The maximum length of a log segment, in bytes. From 4 KiB to 1 GiB; other values are clamped.
     pub segment_len: u64,
     /// How far ahead the log file is filled with zeros, in bytes. Most writes then do not change the length of the
     /// file. The write that extends the file waits until the zeros are written.
@@ -20,8 +20,8 @@ pub struct FileStorageOptions {
     /// reserve: the ensemble refuses writes that add data, and deleting nodes frees space. With 0, a server stops
     /// when its disk is full.
     pub reserve: u64,
-    /// How many snapshots a purge keeps at or before its zxid, at least 1. The log after the oldest of them is kept too. A
-    /// purge verifies the newest of them, and each older one only once.
+    /// How many snapshots a purge keeps at or before its zxid, at least 1. The log after the oldest of them is kept
+    /// too. Every purge verifies the checksums of the newest of them; older ones are verified only once.
     ///
     /// A server purges up to its second newest snapshot, so its directory contains one snapshot more than this number.
     pub snapshots_kept: usize,
@@ -44,7 +44,7 @@ impl FileStorageOptions {
         }
     }
 
-    /// Returns the same settings, with every number in its valid range.
+    /// Returns the same settings, with every value clamped to its valid range.
     pub(super) fn clamped(mut self) -> Self {
         self.segment_len = self.segment_len.clamp(4 << 10, 1 << 30);
         self.preallocate = self.preallocate.clamp(512, self.segment_len);

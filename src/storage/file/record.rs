@@ -52,8 +52,8 @@ pub(super) struct Head {
 }
 
 impl Head {
-    /// Parses the header of a record at offset `at` of the segment with this seed. Returns `None` if there is no
-    /// valid one.
+    /// Parses the header of a record at offset `at` of a segment. `seed` is the segment's checksum seed. Returns `None`
+    /// if there is no valid header.
     pub(super) fn parse(bytes: &[u8], seed: u32, at: u64) -> Option<Self> {
         let (covered, mut sum) = bytes.split_first_chunk::<COVERED_LEN>()?;
         let checksum = sum.try_get_u32().ok()?;
@@ -96,7 +96,7 @@ impl Head {
         self.flags & HAS_ZERO_SECTOR != 0
     }
 
-    /// Returns the record's checksum if `rest`, everything after the header, is as it was written.
+    /// Verifies `rest`, the bytes after the header. Returns the record's checksum if they are intact.
     pub(super) fn check(&self, rest: &[u8]) -> Option<u32> {
         let payload = rest.get(..self.payload_len as usize)?;
         let mut trail = rest.get(rest.len().checked_sub(TRAIL_LEN)?..)?;

@@ -23,7 +23,7 @@ const PIECE_LEN: usize = 256 << 10;
 /// How many bytes of the conflict file are read.
 const MAX_CONFLICT: usize = 4 << 10;
 
-/// Creates the files of a server of a new ensemble, in an empty directory.
+/// Initialises an empty directory for a server in a new ensemble.
 ///
 /// If the power fails in the middle, the directory still counts as empty, and the call can be repeated.
 pub(super) fn format(fs: Arc<dyn FileSystem>, options: &FileStorageOptions) -> Result<(), StorageError> {
@@ -50,9 +50,9 @@ pub(super) fn format(fs: Arc<dyn FileSystem>, options: &FileStorageOptions) -> R
 
 /// Reads and checks the stored state, makes it durable, and returns it.
 ///
-/// Nothing is changed until it is certain that the directory belongs to this server and that the policy allows the
-/// server to continue. The only exception is an interrupted reset, which is completed first. If the power fails in the
-/// middle, the next recovery does the same again.
+/// Nothing is changed until it is certain that the directory belongs to this server and that the recovery policy allows
+/// the server to continue. The only exception is an interrupted reset, which is completed first. If the power fails in
+/// the middle, the next recovery does the same again.
 pub(super) fn recover(
     fs: Arc<dyn FileSystem>,
     options: &FileStorageOptions,
@@ -270,7 +270,8 @@ impl Recovery<'_> {
 
     /// Reads the log, and verifies the snapshot that the server will start from.
     ///
-    /// Older snapshots are usually most of the data, so they are not read now. A purge verifies them before it relies on them.
+    /// Older snapshots are usually most of the data, so they are not read now. A purge verifies them before relying on
+    /// them.
     fn survey(&self, control: &Control, files: &Files) -> Result<Survey, StorageError> {
         let with = |snapshots| survey(&*self.fs, self.options, control, &files.segments, snapshots);
         let snapshots = self.complete_snapshots(files, 1)?;
@@ -361,7 +362,7 @@ impl Recovery<'_> {
         }
     }
 
-    /// Makes the recovered state durable, removes obsolete files, and returns the open log and the report.
+    /// Makes the recovered state durable, removes obsolete files, and returns the open log and that state.
     fn finish(
         &self,
         mut control_file: ControlFile,

@@ -29,7 +29,7 @@ pub(super) struct Pace {
 struct PaceState {
     /// How many bytes were written since the last step.
     written: u64,
-    /// How many calls wait for the thread that frees the space.
+    /// The number of `Hurry` guards. Each stands for a call that waits for the purge thread.
     waiting: usize,
 }
 

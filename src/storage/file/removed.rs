@@ -24,8 +24,8 @@ pub fn removed_entries_file_name(after: Zxid, last: Zxid) -> String {
 }
 
 impl Log {
-    /// Copies the entries after `after` to a file of their own, durably. The file has the format of a segment, with
-    /// number 0.
+    /// Copies the entries after `after` to a file of their own, durably. The file has the format of a log segment, with
+    /// segment number 0.
     pub(super) fn save_removed(&self, after: Zxid) -> Result<(), StorageError> {
         if after >= self.tip {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Disk space that is reserved for the case that the disk is full.
+//! Reserves disk space, so that the log can still be written when the disk is full.
 
 use std::io;
 use std::sync::Arc;

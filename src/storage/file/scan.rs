@@ -73,7 +73,7 @@ impl SegmentReader {
         (end <= self.piece.len()).then(|| self.piece.slice(begin..end))
     }
 
-    /// Reads the record at offset `at` of the segment with this seed.
+    /// Reads the record at offset `at` of the segment. `seed` is the segment's checksum seed.
     pub(super) fn slot(&mut self, seed: u32, at: u64) -> io::Result<Slot> {
         let Some(head) = Head::parse(&self.bytes(at, HEAD_LEN)?, seed, at) else {
             return Ok(Slot::NoRecord(None));
@@ -180,7 +180,8 @@ impl SegmentReader {
     }
 }
 
-/// Returns the complete records at the start of a segment's contents. Returns nothing if it has no valid header.
+/// Returns the complete records at the start of a segment's contents. Returns an empty slice if the segment has no
+/// valid header.
 pub(crate) fn complete_records(segment: &[u8]) -> &[u8] {
     let Some(header) = SegmentHeader::decode(segment) else { return &[] };
     let seed = segment_seed(header.cluster, header.server, header.number);

@@ -6,8 +6,8 @@ use crate::types::{ClusterId, ServerId, Zxid};
 
 /// The length of a segment's header, in bytes. The first record follows it.
 ///
-/// The header begins with the 12 bytes that every file [starts](super::version) with. Then come the ensemble, the
-/// server and the segment's number (8 bytes each), and the segment's kind (4). Then come the checksum (4) and the zxid
+/// The header begins with the 12 bytes that every file [starts](super::version) with. Then come the cluster id, the
+/// server id and the segment number (8 bytes each), and the segment's kind (4). Then come the checksum (4) and the zxid
 /// (8) of the last record before the segment. A CRC32C of all these fields (4) follows, and the rest is zeros. All
 /// integers are big-endian.
 pub(super) const SEGMENT_HEADER_LEN: u64 = 512;

@@ -18,7 +18,7 @@ const END: [u8; 7] = *b"QRTSNPE";
 const HEADER_LEN: u64 = 40;
 const TRAILER_LEN: u64 = 52;
 const BLOCK: usize = 64 << 10;
-/// How many bytes are written between two syncs. A single sync of a large snapshot would delay those of the log.
+/// How many bytes are written between two syncs. A single sync of a large snapshot would delay the log's syncs.
 const SYNC_DISTANCE: u64 = 1 << 20;
 const SUM_LEN: usize = 4;
 /// The offset, within the trailer, of the checksum that covers all blocks.
@@ -137,7 +137,7 @@ impl SnapshotReader {
         Ok(whole.then_some(Self { file, identity, len }))
     }
 
-    /// Returns whether every byte is as it was written.
+    /// Reads the whole file, and returns whether all checksums match.
     pub(super) fn verify(&self) -> io::Result<bool> {
         self.verify_blocks(|_| true)
     }

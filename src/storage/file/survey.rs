@@ -20,13 +20,13 @@ use crate::types::{ClusterId, EntryId, LogEntry, ServerId, Zxid};
 /// How many bytes of a segment are read at a time.
 const PIECE_LEN: usize = 1 << 20;
 
-/// The valid content of the log files. Collecting it changes nothing on disk.
+/// The result of scanning the log files: their valid content, and any damage. The scan changes nothing on disk.
 #[derive(Default)]
 pub(super) struct Survey {
     pub(super) outline: Outline,
     /// The segments in use. The last one ends after its last valid record.
     pub(super) segments: Vec<Segment>,
-    /// The entries after the newest intact snapshot that are not known to be committed. They are few: at most what
+    /// The entries that follow the newest intact snapshot and are not known to be committed. They are few: at most what
     /// was in flight at one time.
     pub(super) entries: VecDeque<LogEntry>,
     /// The history is committed up to this zxid. The log may end before it.
@@ -36,7 +36,7 @@ pub(super) struct Survey {
     /// The offset in the last segment after which the data may not be durable. The header of the last record shows that
     /// everything before this offset was synced.
     pub(super) maybe_unsynced_from: u64,
-    /// Whether there is data after the end that must be removed.
+    /// Whether the last segment must be truncated after the last record to keep.
     pub(super) cut: bool,
     /// Damage that a power cut does not explain.
     pub(super) problem: Option<Problem>,
@@ -292,7 +292,7 @@ impl Surveyor<'_> {
                 ));
             }
             Tail::DamagedInMiddle => {
-                let what = "a record is damaged or missing, and sound ones follow".to_owned();
+                let what = "a record is damaged or missing, and intact records follow".to_owned();
                 survey.problem = Some(survey.problem_at_end(what));
             }
         }

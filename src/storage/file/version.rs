@@ -1,4 +1,4 @@
-//! The first bytes of the control file's blocks, of segments and of snapshots. They stay the same in all versions:
+//! The prefix of every segment, snapshot and control file block. Its layout is the same in all versions:
 //!
 //! | bytes | field |
 //! |---|---|
@@ -15,14 +15,14 @@ use crate::types::VersionRange;
 
 /// The versions that this program reads.
 pub(super) const READABLE: VersionRange = VersionRange::new(3, 3);
-/// The version that this program writes. The previous release reads it as well, so that a server can always go back to
-/// that release.
+/// The version that this program writes. The previous release reads it as well, so that a server can always be
+/// downgraded to that release.
 const WRITTEN: u8 = 3;
 
-/// The length of these first bytes.
+/// The length of the prefix, in bytes.
 pub(super) const START_LEN: usize = 12;
 
-/// Appends the start of a file of this kind.
+/// Appends the prefix for a file of this kind.
 pub(super) fn put_start(bytes: &mut Vec<u8>, kind: [u8; 7]) {
     let start = bytes.len();
     bytes.put_slice(&kind);
@@ -30,14 +30,14 @@ pub(super) fn put_start(bytes: &mut Vec<u8>, kind: [u8; 7]) {
     bytes.put_u32(crc32c(bytes.get(start..).unwrap_or_default()));
 }
 
-/// Returns what follows the start of a file of this kind, or `None` if the start is damaged or of a version that this
-/// program does not read.
+/// Returns the bytes after the prefix, or `None` if the prefix is damaged, names another kind of file, or has a version
+/// that this program does not read.
 pub(super) fn strip_start(bytes: &[u8], kind: [u8; 7]) -> Option<&[u8]> {
     let is_readable = version(bytes).is_some_and(|version| READABLE.contains(version));
     bytes.get(START_LEN..).filter(|_| is_readable && bytes.starts_with(&kind))
 }
 
-/// Returns the version of a file of any kind, or `None` if its start is damaged.
+/// Returns the version of a file of any kind, or `None` if its prefix is damaged.
 pub(super) fn version(bytes: &[u8]) -> Option<u16> {
     let (kind, rest) = bytes.split_first_chunk::<8>()?;
     let [.., version] = kind;

@@ -45,7 +45,7 @@ struct PeerConnection {
 struct RejectedConnection {
     address: SocketAddr,
     error: LinkError,
-    /// Why the server was refused, if it got as far as naming itself.
+    /// Why the connecting server was refused. `None` if the handshake failed before it sent its server id.
     problem: Option<String>,
 }
 
@@ -207,7 +207,7 @@ fn check_hello(shared: &Shared, hello: &Hello) -> Result<(), ConnectionRefusal> 
     }
 }
 
-/// Explains, for the log of this server, why it refuses another one.
+/// Returns the log message that explains why this server refuses a connecting server.
 pub(super) fn explain(shared: &Shared, hello: &Hello, refusal: ConnectionRefusal) -> String {
     let Hello { from, to, .. } = hello;
     match refusal {
@@ -233,7 +233,8 @@ async fn receive(shared: &Shared, from: ServerId, lane: Lane, stream: Box<dyn St
     let read = async {
         loop {
             let frame = frames.next().await?;
-            // While the inbox is full, nothing is read. Then the peer's queue fills, and the peer decides what to drop.
+            // Backpressure: while the inbox is full, nothing is read. Then the peer's queue fills, and the peer decides
+            // what to drop.
             if !shared.inbox.put(from, lane, frame).await {
                 return Err(LinkError::Closed("this server is shutting down".to_owned()));
             }

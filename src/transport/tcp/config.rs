@@ -43,8 +43,9 @@ impl TcpConfig {
     /// Creates a configuration with default limits for a server that listens at its own address in `peers`. So all servers can
     /// share one list.
     ///
-    /// If that address is a name, the server listens at every IPv4 address of the machine: the name may not resolve yet when the
-    /// server starts, and may resolve to another address later, as in Kubernetes. `localhost` is the loopback address.
+    /// If that address is a host name, the server listens at every IPv4 address of the machine: the name may not
+    /// resolve yet when the server starts, and may resolve to another address later, as in Kubernetes. `localhost` is
+    /// the loopback address.
     ///
     /// # Errors
     ///
@@ -61,7 +62,7 @@ impl TcpConfig {
             Ok(listen) => listen,
             Err(_) => {
                 let (host, port) = address.rsplit_once(':').ok_or_else(malformed)?;
-                // A malformed IP address must not pass as a name.
+                // A malformed IP address must not pass as a host name.
                 let is_name = !host.is_empty() && !host.contains([':', '[', ']']);
                 let port =
                     port.parse::<u16>().ok().filter(|port| is_name && *port != 0).ok_or_else(malformed)?;
@@ -122,7 +123,7 @@ impl Security {
 /// The certificates and the key for mutual TLS, in PEM.
 ///
 /// A certificate is valid for a server if one of the authorities issued it and it has the subject alternative name
-/// `server-<id>.<cluster>.quorate`. The server's id is in decimal, the ensemble's in 16 hexadecimal digits;
+/// `server-<id>.<cluster>.quorate`. The server's id is in decimal, the cluster id in 16 hexadecimal digits;
 /// [`TlsConfig::server_name`] returns this name. A wildcard in place of the first label is refused. If a certificate lists extended
 /// key usages, it must list both server and client authentication.
 #[derive(Clone, PartialEq, Eq)]
@@ -165,10 +166,10 @@ pub struct TcpLimits {
     pub ping: Duration,
     /// How long a connection may receive nothing before it counts as dead. Use several times `ping`.
     pub idle_timeout: Duration,
-    /// The pause before the second retry. The first retry has no pause. The pause doubles with each further failure, up
-    /// to `retry_max`.
+    /// The initial backoff between attempts to connect. It applies from the second retry; the first retry is immediate.
+    /// The backoff doubles with each further failure, up to `retry_max`.
     pub retry_min: Duration,
-    /// The longest pause between two attempts to connect.
+    /// The longest backoff between two attempts to connect.
     pub retry_max: Duration,
     /// How many accepted connections may be in the handshake at once. When there is one more, the oldest is closed.
     pub handshakes: usize,

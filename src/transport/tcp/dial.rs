@@ -17,7 +17,7 @@ use super::outbox::Outbox;
 use super::{LinkError, Shared, TcpLimits};
 use crate::types::{Lane, SeededRng, ServerId};
 
-/// How many addresses of one name are tried.
+/// How many addresses of one host name are tried.
 const MAX_ADDRESSES: usize = 4;
 
 /// Timeout for resolving a name while no address of the peer is known.
@@ -100,8 +100,8 @@ impl Dialler {
     }
 
     /// Waits before the next attempt, for at most `pause`. A new frame to send, a new address, or a connection from the peer ends the wait
-    /// early, but not before the shortest pause. If the peer has refused the connection, new frames do not end the wait: the peer keeps
-    /// refusing until its configuration or its list of servers changes.
+    /// early, but not before `retry_min` has passed. If the peer has refused the connection, new frames do not end the
+    /// wait: the peer keeps refusing until its configuration or its list of servers changes.
     async fn wait_to_retry(&mut self, pause: Duration, is_refused: bool, rng: &mut SeededRng) {
         let micros = u64::try_from(pause.as_micros()).unwrap_or(u64::MAX);
         let jittered = Duration::from_micros(micros - rng.below(micros / 2 + 1));
@@ -140,7 +140,8 @@ impl Dialler {
         }
     }
 
-    /// Waits until the connection should be opened again, and returns the new one. Returns `None` a while after the peer was removed.
+    /// Waits until the address or the certificates change, then opens and returns a new connection. If the peer is
+    /// removed, returns `None` after a grace period.
     async fn connect_again(&mut self) -> Option<Box<dyn Stream>> {
         let retry = self.shared.limits.retry_max;
         if self.address.changed().await.is_err() {

@@ -119,7 +119,7 @@ pub enum ConnectionRefusal {
     #[error("it is not the expected server; correct the addresses")]
     WrongServer,
     /// The two servers have the same id.
-    #[error("it has the same server id; give each server its own")]
+    #[error("it has the same server id; give each server its own id")]
     SameId,
     /// The server that connects is not in the list of peers.
     #[error("it does not know this server; add this server to its list of peers")]

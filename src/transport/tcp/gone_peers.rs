@@ -55,7 +55,7 @@ impl GonePeers {
         *presence = Presence { inbound, was_connected: true, refused: false, unreported: false };
     }
 
-    /// Records that the address of a peer refused a connection.
+    /// Records that connecting to a peer failed with "connection refused".
     pub(super) fn refused(&self, peer: ServerId) {
         self.change(peer, |presence| presence.refused = true);
     }

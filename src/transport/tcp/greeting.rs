@@ -10,7 +10,7 @@ use crate::types::VersionRange;
 /// | 8..10 | the lowest version that the sender supports |
 /// | 10..12 | the highest one |
 ///
-/// The other side answers with the magic, the version that both use from then on (the lower of the two highest), and a
+/// The other side answers with the magic, the version that both use from then on (the highest that both support), and a
 /// byte that is 0 if it accepts the connection. The two messages stay the same in all versions.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Greeting {

@@ -13,7 +13,8 @@ use futures::{FutureExt as _, StreamExt as _};
 /// Separate threads for incoming TLS handshakes: half as many as there are processors, and at least one.
 ///
 /// In each handshake the server computes a signature, which takes up to several milliseconds. Anyone who reaches the port can start
-/// thousands of handshakes at once, without any certificate. On the threads of the runtime, heartbeats would wait behind them.
+/// thousands of handshakes at once, without any certificate. If handshakes ran on the runtime's threads, heartbeats
+/// would wait behind them.
 pub struct HandshakeThreads {
     /// One queue per thread. They need no bound: each connection has at most one handshake.
     queues: Vec<mpsc::UnboundedSender<BoxFuture<'static, ()>>>,

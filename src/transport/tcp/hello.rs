@@ -4,8 +4,8 @@ use super::ConnectionRefusal;
 use super::greeting::{ANSWER_LEN, GREETING_LEN, Greeting};
 use crate::types::{ClusterId, Lane, ServerId, VersionRange};
 
-/// The protocol between servers. Its version covers what follows the answer to the [`Hello`]: how frames are sent on the
-/// connection, but not their content.
+/// The protocol between servers. Its version covers the framing that is used once the [`Hello`] is answered, but not
+/// the content of the frames.
 pub(super) const PROTOCOL: Greeting = Greeting { magic: *b"QRT-peer", versions: VersionRange::new(1, 1) };
 
 /// The first message on a connection, from the server that connects. It stays the same in all versions.
@@ -13,7 +13,7 @@ pub(super) const PROTOCOL: Greeting = Greeting { magic: *b"QRT-peer", versions: 
 /// | bytes | field, integers big-endian |
 /// |---|---|
 /// | 0..12 | [`Greeting`] |
-/// | 12..20 | ensemble |
+/// | 12..20 | cluster id |
 /// | 20..28 | the server that connects |
 /// | 28..36 | the server that it expects at the address |
 /// | 36 | lane: 0 urgent, 1 bulk |

@@ -55,7 +55,7 @@ const BACKLOG: u32 = 1024;
 /// A connection begins with a handshake that names the ensemble, the two servers and the lane. An unexpected server is refused
 /// before anything changes. A second connection for the same peer and lane replaces the first, after the remaining frames of the
 /// first were received. Both sides send pings, so a connection whose other end vanished is detected and opened again: the first
-/// time at once, then after pauses that double up to a second.
+/// time at once, then with exponential backoff, by default up to a second.
 ///
 /// The queue for each peer is bounded. When it is full, the urgent lane drops its oldest frame, and the bulk lane drops the new
 /// one. Frames that are in transit when a connection breaks are lost.
@@ -122,8 +122,8 @@ impl TcpTransport {
         let tls = prepare(&config)?;
         let listen = || {
             let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-            // A restarted server can bind its port while the kernel still remembers its older connections. On
-            // Windows the option has another meaning, and is not needed.
+            // `SO_REUSEADDR` lets a restarted server bind its port while old connections are in `TIME_WAIT`. On Windows
+            // the option has another meaning, and is not needed.
             #[cfg(not(windows))]
             socket.set_reuseaddr(true)?;
             socket.bind(address)?;
@@ -153,7 +153,7 @@ impl TcpTransport {
         self.local
     }
 
-    /// Returns the status of the connections to the peers, in the order of peers and lanes.
+    /// Returns the status of the connections to the peers, sorted by peer and lane.
     #[must_use]
     pub fn links(&self) -> Vec<LinkStatus> {
         self.shared.peers.status()
@@ -278,7 +278,8 @@ fn prepare(config: &TcpConfig) -> Result<Option<Tls>, TransportError> {
     }
 }
 
-/// Calls `act`, which needs the runtime's I/O or timers. Tokio cannot be asked whether a runtime has them: it panics if not.
+/// Calls `act`, which needs the runtime's I/O or timers. Tokio panics if they are disabled and offers no way to check
+/// first, so this catches the panic.
 fn with_runtime<T>(act: impl FnOnce() -> T) -> Result<T, TransportError> {
     catch_unwind(AssertUnwindSafe(act)).map_err(|_| TransportError::NoRuntime)
 }

@@ -15,9 +15,9 @@ const BATCH: QueueLimit = QueueLimit { frames: 1024, bytes: 256 << 10 };
 
 /// The frames that wait to be sent to one peer in one lane, and the status of the connection.
 ///
-/// When it is full, the urgent lane drops its oldest frame, because a newer vote or heartbeat replaces the older one.
-/// The bulk lane drops the new frame, because dropping an older one would leave a gap, and bulk frames after a gap are
-/// useless.
+/// When the queue is full, the urgent lane drops its oldest frame, because a newer vote or heartbeat replaces the older
+/// one. The bulk lane drops the new frame, because dropping an older one would leave a gap, and bulk frames after a gap
+/// are useless.
 #[derive(Debug)]
 pub(super) struct Outbox {
     lane: Lane,

@@ -128,7 +128,7 @@ impl Peers {
         }
     }
 
-    /// Returns the status of the outgoing connections, in the order of peers and lanes.
+    /// Returns the status of the outgoing connections, sorted by peer and lane.
     pub(super) fn status(&self) -> Vec<LinkStatus> {
         let state = self.0.lock();
         let lanes = |(&peer, links): (&ServerId, &PeerLinks)| {

@@ -74,8 +74,8 @@ impl Tls {
         Ok(Box::new(stream))
     }
 
-    /// Encrypts an incoming connection. The other side has a certificate of one of the authorities; use the returned [`Identity`] to
-    /// check for which server it is valid.
+    /// Encrypts an incoming connection. Verifies only that a trusted authority issued the other side's certificate. Use
+    /// the returned [`Identity`] to check which server the certificate belongs to.
     pub(super) async fn accept(&self, stream: TcpStream) -> Result<(Box<dyn Stream>, Identity), LinkError> {
         let failed = |error: std::io::Error| LinkError::Tls(error.to_string());
         let acceptor = self.current.read().acceptor.clone();

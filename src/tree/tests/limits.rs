@@ -52,8 +52,8 @@ fn read_multi_limits_the_size_of_all_results_but_single_reads_are_unlimited() {
         assert!(leader.read(&read).is_ok(), "{read:?} alone");
         leader.tree.limits.multi_read_bytes = 100;
     }
-    // A failed read has an empty result. But if the limit is exceeded, the whole request is refused, including earlier
-    // results.
+    // A failed read adds no bytes to the total. But if the limit is exceeded, the whole request is refused, including
+    // earlier results.
     let nothing = Read::Get { path: "/none".into() };
     assert!(leader.read(&Read::Multi(vec![nothing.clone(); 1_000])).is_ok());
     let mut reads = vec![nothing];
@@ -69,7 +69,7 @@ fn read_multi_returns_the_largest_data_once_but_not_many_times() {
     leader.write(&write).unwrap();
     let get = Read::Get { path: "/a".into() };
     assert!(leader.read(&Read::Multi(vec![get.clone()])).is_ok());
-    // Compare only the error: a failure message with the answer would be as large as the refused answer.
+    // Compare only the error, so that a failing assertion does not print the huge answer.
     assert_eq!(leader.read(&Read::Multi(vec![get; 16_384])).err(), Some(ErrorCode::BadArguments));
 }
 

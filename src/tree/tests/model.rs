@@ -15,7 +15,7 @@ struct Node {
     acl: Acl,
     lifetime: Lifetime,
     owner: SessionId,
-    /// The node's number, in the order of creation.
+    /// The node's position in the order of creation.
     place: u64,
     created: u64,
     stat: Stat,

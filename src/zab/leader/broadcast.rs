@@ -182,8 +182,8 @@ impl Leader {
 
     /// Drops learners that are silent, unreachable or stuck.
     ///
-    /// A live but slow learner costs little and gets a long time: its disk may be slow, and if the disk hangs, the
-    /// learner leaves by itself. The time is limited, because the log is kept for the learner.
+    /// A live but slow learner costs little and gets a long timeout: its disk may be slow, and if the disk hangs, the
+    /// learner leaves by itself. A timeout is still needed, because the learner keeps the log from being purged.
     pub(super) fn drop_laggards(&mut self, core: &mut Core) {
         let (now, own) = (core.now, core.timeouts());
         let late = |learner: &LearnerLink| {
@@ -205,7 +205,7 @@ impl Leader {
         }
     }
 
-    /// Steps down if there is no quorum, or if this server's hung disk keeps a bare quorum from committing.
+    /// Steps down if there is no quorum, or if this server's disk hangs and nothing can be committed without it.
     pub(super) fn check_quorum(&mut self, core: &Core) -> Result<(), StepDownReason> {
         if !self.is_established() {
             self.check_bid(core)?;
@@ -228,9 +228,9 @@ impl Leader {
 
     /// Returns whether this server's disk has hung for the init timeout on entries that a follower has acknowledged.
     ///
-    /// If only a bare quorum follows, nothing is committed without this disk. But the followers may reach voters that
-    /// this server does not reach, and form a quorum with them. Stepping down may not help, so the leader waits for the
-    /// init timeout instead of the shorter sync timeout.
+    /// If the leader and its followers are only just a quorum, nothing is committed without this disk. But the
+    /// followers may reach voters that this server does not reach, and form a quorum with them. Stepping down may not
+    /// help, so the leader waits for the init timeout instead of the shorter sync timeout.
     fn blocks_commits(&self, core: &Core) -> bool {
         let is_ahead = |learner: &LearnerLink| !learner.observer && learner.acked > core.history.durable();
         core.is_disk_hung_for(core.timeouts().init)
@@ -238,7 +238,8 @@ impl Leader {
             && self.quorum.is_reached(|server| server != core.config.server)
     }
 
-    /// Gives up a bid that makes no progress. Slow disks and links get more time, but only while a quorum is connected.
+    /// Gives up a leadership bid that makes no progress. Slow disks and links get more time, but only while a quorum is
+    /// connected.
     fn check_bid(&mut self, core: &Core) -> Result<(), StepDownReason> {
         let timeout =
             |learner: &LearnerLink| core.timeouts().max(learner.timeouts).init + learner.link.transfer_time();
@@ -275,15 +276,15 @@ impl Leader {
         }
     }
 
-    /// Sends a heartbeat at once if a confirmation waits for one. If two such heartbeats are already unanswered, the next
-    /// is sent when a quorum has answered the first.
+    /// Sends a heartbeat at once if a leadership confirmation waits for one. If two such heartbeats are already
+    /// unanswered, the next is sent when a quorum has answered the first.
     pub(super) fn send_confirmation_heartbeat(&mut self, core: &mut Core) {
         if self.requested.is_some() && self.is_established() && self.pending_confirmations.len() < 2 {
             self.send_heartbeats(core);
         }
     }
 
-    /// Returns the last heartbeat that was answered by a quorum of servers that have lost no data.
+    /// Returns the last heartbeat round that was answered by a quorum of servers that have lost no data.
     ///
     /// A server that lost its disk may have forgotten that it promised a newer epoch, or belonged to that epoch's
     /// quorum. It must not help an older leader to form a competing quorum. So it counts towards a quorum only after a

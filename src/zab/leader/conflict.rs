@@ -9,8 +9,8 @@ use super::learner_link::SyncPhase;
 use super::{Leader, LeaderStage};
 
 impl Leader {
-    /// Handles a learner that refuses to synchronise. It keeps its history, which is of `epoch` and shares the entries
-    /// up to `common` with this server's.
+    /// Handles a learner that refuses to synchronise. `epoch` is the epoch of the learner's history, and `common` is
+    /// the last entry that both histories share.
     pub(super) fn handle_conflict(
         &mut self,
         core: &mut Core,

@@ -139,7 +139,7 @@ impl Leader {
     }
 
     /// Starts the synchronisation once a quorum has promised the epoch. This server's history then has every committed
-    /// entry, so the epoch starts with it.
+    /// entry, so it becomes the epoch's initial history.
     pub(super) fn count_promises(&mut self, core: &mut Core, epoch: Epoch) {
         if self.has_quorum(core, |learner| learner.promised) {
             self.choose_voters(core, epoch);
@@ -150,8 +150,8 @@ impl Leader {
         }
     }
 
-    /// Gives up the epoch if a quorum has answered, but some of these servers had promised the epoch to another bid.
-    /// The next bid uses a later epoch.
+    /// Gives up the epoch if a quorum has answered, but some of these servers had promised the epoch to another
+    /// leadership bid. The next bid uses a later epoch.
     pub(super) fn check_promises(&self, core: &Core) -> Result<(), StepDownReason> {
         let has_answered = |learner: &LearnerLink| learner.counts_for_quorum && learner.has_reported();
         let is_stuck = matches!(self.stage, LeaderStage::Gathering { .. })

@@ -28,25 +28,26 @@ pub(super) struct LearnerLink {
     pub(super) membership: Membership,
     /// The feature levels that it supports.
     pub(super) levels: VersionRange,
-    /// The id of its data.
+    /// The learner's disk id.
     pub(super) disk: DiskId,
-    /// Whether the ensemble accepts `disk` as this server's data. Until it does, the learner does not count for a quorum.
+    /// Whether the ensemble accepts `disk` as the learner's disk id. Until it does, the learner does not count for a
+    /// quorum.
     pub(super) is_disk_known: bool,
     /// Whether it may have lost acknowledged data. If so, it counts towards a quorum only once it is synced with the
     /// established leader and `is_disk_known` is set.
     pub(super) may_have_lost_data: bool,
-    /// The number of the last heartbeat before the learner joined. Set only if the learner may have lost its promise.
+    /// The last heartbeat round before the learner joined. Set only if the learner may have lost its promise.
     /// NEWLEADER then waits until a quorum of other servers has answered a later heartbeat.
     pub(super) quorum_needed_after: Option<u64>,
     pub(super) needs_snapshot: bool,
-    /// The last entry of each epoch of the history that it reported.
+    /// The learner's reported history: the last entry of each epoch.
     pub(super) lineage: Lineage,
     /// The timeouts that the learner reported.
     pub(super) timeouts: Timeouts,
     /// The largest epoch that it had promised when it joined.
     pub(super) accepted: Epoch,
     pub(super) phase: SyncPhase,
-    /// Whether the learner promised the epoch to this bid.
+    /// Whether the learner promised the epoch to this leadership bid.
     pub(super) promised: bool,
     /// When its last message arrived.
     pub(super) heard: Time,
@@ -57,7 +58,7 @@ pub(super) struct LearnerLink {
     /// NEWLEADER is sent after this entry, which was the newest when the synchronisation started. The target is fixed: if it
     /// moved with new proposals, a learner would never be synchronised under load.
     pub(super) target: Zxid,
-    /// The last entry that was sent before NEWLEADER, once that was sent.
+    /// The last entry sent before NEWLEADER, or `None` until NEWLEADER is sent.
     pub(super) new_leader: Option<Zxid>,
     pub(super) acked_new_leader: bool,
     /// Whether UPTODATE was sent to it in this epoch.
@@ -68,7 +69,7 @@ pub(super) struct LearnerLink {
     pub(super) serves: bool,
     /// The last commit point that was sent to it.
     pub(super) sent_commit: Zxid,
-    /// The last heartbeat that it answered.
+    /// The last heartbeat round that the learner answered.
     pub(super) round: u64,
     /// Batches in flight: the last entry and the size in bytes.
     in_flight: VecDeque<(Zxid, usize)>,
@@ -97,7 +98,7 @@ pub(super) enum SyncPhase {
     },
     /// The learner has committed entries that this leader lacks.
     Conflicting {
-        /// The last heartbeat before it reported the conflict.
+        /// The last heartbeat round before the learner reported the conflict.
         since: u64,
         /// The conflict.
         conflict: Conflict,
@@ -210,7 +211,7 @@ impl LearnerLink {
         matches!(self.phase, SyncPhase::Snapshot(_) | SyncPhase::Streaming(_))
     }
 
-    /// Sends a numbered message.
+    /// Sends a message with the link's next sequence number.
     pub(super) fn send(&mut self, core: &mut Core, to: ServerId, body: Body) {
         let message = self.link.numbered(core.now, body);
         core.send(to, message);

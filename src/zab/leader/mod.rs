@@ -29,7 +29,7 @@ pub(super) struct Leader {
     stage: LeaderStage,
     /// Whether this leader was ever established. If so, it keeps serving while the next epoch starts.
     serves: bool,
-    /// This attempt to establish an epoch.
+    /// The id of this bid. A bid is one attempt to establish an epoch.
     leadership: LeadershipId,
     /// The quorums whose promises and acknowledgements decide.
     quorum: Quorum,
@@ -46,20 +46,20 @@ pub(super) struct Leader {
     /// Since when a bid with an extended timeout has had too few learners.
     lacks_quorum_since: Option<Time>,
     next_tick: Time,
-    /// The number of the last heartbeat.
+    /// The round of the last heartbeat. Each heartbeat increments it.
     round: u64,
-    /// A confirmation that was requested since the last heartbeat.
+    /// The latest leadership confirmation requested since the last heartbeat.
     requested: Option<Confirmation>,
-    /// The heartbeats that confirmations wait for.
+    /// Pending leadership confirmations, each with the heartbeat round that a quorum must answer.
     pending_confirmations: VecDeque<(u64, Confirmation)>,
     /// The learner for which the log was last read.
     last_read_for: Option<ServerId>,
-    /// Servers whose history is of a newer epoch, each with the number of the last heartbeat before its first attempt to join.
+    /// Servers whose history is of a newer epoch, each with the last heartbeat round before its first attempt to join.
     newer_servers: BTreeMap<ServerId, u64>,
     /// Whether an acknowledgement arrived, or a write of this server became durable, since the commit point was last
     /// computed.
     recount: bool,
-    /// Whether requests of learners must wait.
+    /// Whether the processing of forwarded requests is paused, for backpressure.
     holds_requests: bool,
     /// When requests of learners were last processed.
     requests_processed_at: Option<Time>,
@@ -283,8 +283,8 @@ impl Leader {
         }
     }
 
-    /// Ends the leadership in favour of the best voter, and notifies all learners. Returns the successor. Returns `None`,
-    /// and does nothing, if no voter has been sent the whole history.
+    /// Ends the leadership in favour of the most up-to-date voter, and notifies all learners. Returns the successor.
+    /// Returns `None`, and does nothing, if no voter has been sent the whole history.
     pub(super) fn hand_over(&mut self, core: &mut Core) -> Option<ServerId> {
         // Sends what was proposed since the last flush.
         if !self.is_established() || self.flush(core).is_err() {

@@ -83,7 +83,7 @@ impl Leader {
             return;
         }
         let Some(chunk) = chunk else {
-            // A new snapshot is taken when a learner needs one.
+            // Forget the missing snapshot, so that a new one is taken when a learner needs it.
             core.history.lose_snapshot(transfer.zxid);
             self.drop_learner(core, server, "the snapshot that was being sent is gone");
             return;
@@ -151,7 +151,8 @@ impl Leader {
         }
         let tip = core.history.tip();
         core.history.set_committed(tip);
-        // Without a recent snapshot this takes many steps, with heartbeats in between.
+        // Deliver the whole history first. Without a recent snapshot, that takes many steps, with heartbeats in
+        // between.
         if core.history.delivered() < tip {
             self.progress = core.now;
             return;
@@ -220,7 +221,7 @@ impl Leader {
         }
     }
 
-    /// Requests entries that are only in the log, for one learner at a time, in turn.
+    /// Requests entries that are only in the log, for one learner at a time, round-robin.
     pub(super) fn read_log(&mut self, core: &mut Core) {
         if !core.reads.is_empty() {
             return;

@@ -1,7 +1,7 @@
 //! Which voters decide, and how they change.
 //!
 //! The list of voters is durable and changes only at the start of an epoch. [`Zab::change_voters`] makes an established
-//! leader bid for a new epoch that starts with both lists:
+//! leader bid for a new epoch that starts with both the old and the new list:
 //!
 //! 1. Quorums of both lists promise the epoch, and make the leader's history, the epoch and both lists durable. Then
 //!    the new voters record that they decide alone. Once a quorum of them has that durably, all other servers are
@@ -159,7 +159,7 @@ impl Leader {
         }
     }
 
-    /// Ends the leadership of a server that no longer has a vote, if it has found no successor.
+    /// Steps down if this leader has lost its vote and has not handed over to a successor in time.
     pub(super) fn check_vote(&self, core: &Core) -> Result<(), StepDownReason> {
         // Wait for one sync timeout first, so that the other servers know that this one has no vote.
         let is_over = self.is_established()

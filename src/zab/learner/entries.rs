@@ -132,12 +132,12 @@ impl Learner {
             )));
         }
         self.needs_snapshot = false;
-        // This record marks a server that may have lost data as intact again. So it is written even if the epoch did
-        // not change.
+        // The `CurrentEpoch` record marks a server that may have lost data as intact again. So it is written even if
+        // the epoch did not change.
         if core.current < epoch || core.may_have_lost_data {
             core.enter_epoch(epoch);
         }
-        // The order matters: first the history is durable, then the epoch, and only then it is acknowledged
+        // The order matters: first the history is durable, then the epoch, and only then is NEWLEADER acknowledged
         // (ZOOKEEPER-4643, -4646, -3911).
         self.phase = LearnerPhase::Entering { ticket: core.last_ticket(), tip };
         self.handle_persisted(core);

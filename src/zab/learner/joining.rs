@@ -29,7 +29,7 @@ impl Learner {
         self.schedule_retry(core);
     }
 
-    /// Schedules the next link. The delay grows with each attempt and has a random part, so that learners do not all
+    /// Schedules the next attempt to join. Uses exponential backoff with jitter, so that learners do not all
     /// join at the same time.
     pub(super) fn schedule_retry(&mut self, core: &mut Core) {
         let longest = core.config.sync_timeout / 2;
@@ -68,7 +68,7 @@ impl Learner {
             Promise::Given
         } else if epoch < core.accepted {
             if core.current > epoch || core.history.tip().epoch() > epoch {
-                // A newer leader had a quorum. This one does not know yet that it was replaced.
+                // A newer leader had a quorum. The sender does not know yet that it was replaced.
                 return Err(StepDownReason::LeaderNotLeading);
             }
             Promise::Newer

@@ -30,7 +30,7 @@ pub(super) struct Learner {
     /// The current link. `None` while the learner waits to open the next one.
     link: Option<LinkEnd>,
     phase: LearnerPhase,
-    /// When the leader last sent a message as a leader.
+    /// When the leader's last message arrived, not counting `NotLeading`.
     heard: Time,
     /// The timeouts that the leader reported.
     leader_timeouts: Timeouts,
@@ -417,7 +417,8 @@ impl Learner {
     /// Returns when the leader has been silent for too long.
     fn silence_deadline(&self, core: &Core) -> Time {
         let Timeouts { sync, init } = self.timeouts(core);
-        // A slow disk makes `init` longer. But it does not delay heartbeats, so it is no reason to accept longer silence.
+        // A slow disk makes `init` longer. But heartbeats do not wait for the disk, so the silence timeout is not
+        // extended.
         let silence = || core.config.init_timeout.max(sync).min(init);
         match self.phase {
             LearnerPhase::Joining => {

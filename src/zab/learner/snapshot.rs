@@ -7,7 +7,7 @@ use super::super::core::{Core, PendingChunk};
 use super::super::message::Body;
 use super::{Learner, LearnerPhase, ProtocolError};
 
-/// How many chunks may wait to be saved. A leader has fewer in flight.
+/// How many chunks may wait to be saved. A correct leader never has this many in flight.
 const MAX_WAITING_CHUNKS: usize = 8;
 
 impl Learner {

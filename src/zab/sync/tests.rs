@@ -13,7 +13,7 @@ struct Past {
 }
 
 impl Past {
-    /// Returns the history of a server in the epoch at index `which` that has `count` of its proposals.
+    /// Returns the initial history of the epoch at index `which`, followed by `count` of that epoch's proposals.
     fn history(&self, which: usize, count: usize) -> Vec<Zxid> {
         let (epoch, initial, proposed) = self.epochs[which];
         let mut history = match which.checked_sub(1) {
@@ -100,8 +100,8 @@ proptest! {
             }
             Decision::Sync(SyncMode::Snapshot(zxid)) => {
                 prop_assert_eq!(Some(zxid), (snapshot > 0).then(|| ours[snapshot - 1]));
-                // Only if the log does not reach back to the common part, or its entries before the snapshot are
-                // unknown.
+                // A snapshot is sent only if the log does not reach back to the common part, or its entries before the
+                // snapshot are unknown.
                 prop_assert!(common < snapshot);
                 prop_assert!(zxid >= last_common);
             }

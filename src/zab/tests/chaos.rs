@@ -145,8 +145,8 @@ fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
     }
 }
 
-/// Replaces the election: gives every idle server a role. If `choose_best`, the best candidate leads and the others
-/// follow it; otherwise any server may be chosen to lead.
+/// Stands in for the election: gives every idle server a role. If `choose_best`, the best candidate leads and the
+/// others follow it; otherwise any server may be chosen to lead.
 fn assign(net: &mut Net, all: u64, voters: u64, choose_best: bool) {
     let leading: Vec<_> = (1..=voters)
         .filter(|number| net.is_up(*number) && net.zab(*number).role() == ZabRole::Leader)

@@ -1,4 +1,4 @@
-//! Invalid messages change nothing, and cost at most the link of their sender (SCN-09, SCN-12).
+//! Invalid messages change nothing, and at worst reset the sender's link (SCN-09, SCN-12).
 
 use std::time::Duration;
 
@@ -199,7 +199,7 @@ fn messages_of_other_servers_and_earlier_links_change_nothing() {
     }
     let old = net.trace.clone();
     for (from, to, message) in old {
-        // Repeat every message so far.
+        // Replay every message sent so far.
         net.inject(from, to, message);
     }
     net.run(Duration::from_millis(30));

@@ -11,7 +11,8 @@ use super::net::{Net, sid, zx};
 
 const LARGE: usize = 100_000;
 
-/// Passes the waiting messages of one server to another, without carrying out its outputs and without advancing the clock.
+/// Passes the waiting messages of one server to another, without carrying out the receiver's outputs and without
+/// advancing the clock.
 fn pass_messages(net: &mut Net, from: u64, to: u64) {
     let now = net.now;
     for message in net.hold_messages(from, to) {

@@ -350,7 +350,7 @@ impl Net {
     pub(super) fn snapshot(&mut self, number: u64) {
         let server = self.server(number);
         let Some(zxid) = server.applied.last().map(|(zxid, _)| *zxid) else { return };
-        // A real storage accepts it only at or before the durable end of its log.
+        // A real storage accepts a snapshot only at or before the durable end of its log.
         let zab = server.zab.as_mut().unwrap();
         let bytes = codec::encode(&(&server.applied, zab.lineage(zxid))).unwrap();
         server.disk.snapshots.insert(zxid, bytes);
@@ -534,7 +534,7 @@ impl Net {
         text
     }
 
-    /// Returns the messages that were sent, as far as the trace was kept.
+    /// Returns the messages from `from` to `to` that were sent while `keep_trace` was set.
     pub(super) fn bodies(&self, from: u64, to: u64) -> Vec<&Body> {
         let of = self.trace.iter().filter(|(a, b, _)| (*a, *b) == (sid(from), sid(to)));
         of.map(|(_, _, message)| &message.body).collect()

@@ -8,7 +8,7 @@ use crate::zab::{Body, Promise, StepDownReason, SyncMode, ZabEvent};
 use super::disk::Disk;
 use super::net::{Faults, Net, entry, sid, zx};
 
-/// Returns how `leader` has synchronised `learner`, each time.
+/// Returns the mode of each synchronisation of `learner` by `leader`.
 pub(super) fn modes(net: &mut Net, leader: u64, learner: u64) -> Vec<SyncMode> {
     let events = net.server(leader).events.iter();
     let mode = |event: &ZabEvent| match event {
@@ -393,7 +393,8 @@ fn entries_durable_together_with_the_epoch_are_acknowledged_too() {
     net.keep_trace = true;
     net.form(1, &[3]);
     net.commit(1, 2, &[1, 3]);
-    // On a slow disk, proposals after NEWLEADER wait together with the epoch, and one sync makes both durable.
+    // On a slow disk, proposals after NEWLEADER are queued together with the epoch record, and one fsync makes both
+    // durable.
     net.disk_delay = Duration::from_millis(80);
     net.follow(2, 1);
     let waits =

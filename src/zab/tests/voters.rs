@@ -239,7 +239,7 @@ fn can_win(net: &mut Net, candidates: &[u64], number: u64) -> bool {
     net.zab(number).quorum().is_reached(|server| backers.iter().any(|backer| sid(**backer) == server))
 }
 
-/// Replaces the election. If `choose_best`, the best candidate leads; otherwise any server may be chosen to lead.
+/// Stands in for the election. If `choose_best`, the best candidate leads; otherwise any server may be chosen to lead.
 fn assign(net: &mut Net, choose_best: bool) {
     let up: Vec<u64> = (1..=5).filter(|number| net.is_up(*number)).collect();
     let leading = up.iter().copied().rfind(|number| net.zab(*number).role() == ZabRole::Leader);

@@ -21,7 +21,7 @@ pub(crate) enum ServerEvent<'a> {
     Written,
     /// The storage saved the last chunk of a snapshot.
     SnapshotSaved(Zxid),
-    /// The server did some work, and has this status now.
+    /// The server finished a step, and has this status now.
     Status(&'a Status),
     /// The server sends a message to another server.
     Sends {
@@ -40,7 +40,7 @@ pub(crate) enum ServerEvent<'a> {
     Unmounted,
     /// The disk that was unmounted is mounted again.
     Mounted,
-    /// The server's memory was damaged.
+    /// The server's in-memory state was corrupted.
     Flipped,
 }
 
@@ -59,7 +59,7 @@ pub(crate) struct ServerView {
     pub(crate) compared: Zxid,
     /// Whether its disk may have lost durable data since the server was last synced.
     pub(crate) damaged: bool,
-    /// The `durable`, `pending` and `damaged` of the disk that was unmounted.
+    /// The values of `durable`, `pending` and `damaged` at the unmount. They are restored when the disk is mounted.
     unmounted: Option<Box<(History, Option<WriteBatch>, bool)>>,
 }
 
@@ -115,8 +115,8 @@ impl Cluster {
             ServerEvent::Written => {
                 if let Some(batch) = view.pending.take() {
                     view.durable.apply(&batch);
-                    // A server writes its current epoch once it is synced with a leader. Then it has the lost data
-                    // again.
+                    // A server writes its current epoch once it is synced with a leader. The sync has restored any lost
+                    // data.
                     view.damaged &= !batch.ops.iter().any(|op| matches!(op, LogOp::CurrentEpoch(_)));
                 }
             }

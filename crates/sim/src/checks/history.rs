@@ -13,7 +13,7 @@ pub(crate) struct History {
     /// The zxid before the first entry.
     pub(crate) start: Zxid,
     pub(crate) entries: BTreeMap<Zxid, Bytes>,
-    /// The log may have removed the entries up to this zxid. They stay in `entries` for comparisons.
+    /// The storage may have purged the entries up to this zxid. They stay in `entries` for comparisons.
     pub(crate) purged: Zxid,
     /// The snapshots that were saved and not removed since.
     pub(crate) snapshots: BTreeSet<Zxid>,

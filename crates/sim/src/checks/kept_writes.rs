@@ -14,7 +14,7 @@ use crate::checks::ledger::LedgerState;
 use crate::{Failure, World};
 
 impl World {
-    /// Writes to the ledger until `end`, while there is a quorum.
+    /// Creates numbered nodes until `end`, and records the acknowledged ones in the ledger.
     pub(crate) async fn write_to_ledger(&self, end: Time) {
         let ledger = &self.inner().ledger;
         let mut client = self.client();
@@ -142,7 +142,7 @@ fn without_checksums(file: &[u8]) -> Vec<u8> {
     blocks.map(|block| block.get(..BLOCK).unwrap_or(block)).collect::<Vec<_>>().concat()
 }
 
-/// Returns the numbers of the writes whose nodes are named in a file: `w-` and eight digits.
+/// Searches a file for node names (`w-` and eight digits), and returns their sequence numbers.
 fn numbers(mut bytes: &[u8]) -> BTreeSet<u32> {
     let mut numbers = BTreeSet::new();
     // The file may have megabytes, and the standard library searches for a byte much faster than we could search for a

@@ -12,10 +12,10 @@ use quorate::zab::{Body, ZabMessage};
 use crate::Failure;
 use crate::checks::Checker;
 
-/// Checks that the leader expires no session too early. It must wait for the session's timeout after it last heard
-/// from the client, directly or through another server, and also after its own term began. Time is measured with the
-/// leader's own clock, which stands still while the leader stalls: the leader could not receive anything then. Only a
-/// few stalls are excused in this way, because a leader that is always late must still expire sessions.
+/// Checks that the leader expires no session too early. The leader must wait for the session's timeout after it last
+/// heard from the client, directly or through another server, and also after its own term began. Time is measured with
+/// the leader's own clock, minus its stalls, during which it could not receive anything. Stalls are excused in this way
+/// only until they exceed `max_excused` in total, because a leader that keeps stalling must still expire sessions.
 /// (ZooKeeper: a new leader gives every session a full timeout again, and only the leader expires sessions.)
 #[derive(Clone)]
 pub(crate) struct Leases {

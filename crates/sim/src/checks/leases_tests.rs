@@ -9,7 +9,7 @@ const LINK: LinkId = LinkId { incarnation: 1, number: 1 };
 const SERVER: ServerId = ServerId::new(1);
 const OTHER: ServerId = ServerId::new(2);
 
-/// Longer than any stall of these leaders.
+/// A stall guard so long that no gap in these tests counts as a stall.
 const PATIENT: Duration = Duration::from_secs(60);
 
 /// A server that became leader at the time 1 s. Its client has session 7 with a timeout of 2 s.

@@ -19,7 +19,7 @@ pub(crate) trait Model {
     fn step(state: &Self::State, operation: &Self::Operation) -> (Self::State, Self::Answer);
 }
 
-/// An operation of a history. Times are positions in the order in which all clients of a world call and return.
+/// An operation of a history. Times come from a logical clock that ticks at every call and return of any client.
 #[derive(Clone, Debug)]
 pub(crate) struct Call<O, A> {
     pub(crate) called: u64,

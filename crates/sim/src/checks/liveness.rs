@@ -7,8 +7,8 @@ use quorate::types::{Epoch, ErrorCode, ServerId, Zxid};
 use crate::world::STORAGE_TIMEOUT;
 use crate::{Actor, CoveragePoint, Failure, Fault, JoinHandle, LinkFaults, Process, World, WorldConfig};
 
-/// The maximum number of periods in which the servers may catch up. They get another period only if the server that is
-/// furthest behind has advanced in the last one.
+/// How many periods of `limit` the servers get at most to catch up in `demand_progress`. They get another period only
+/// if the server that is furthest behind has advanced in the last one.
 const CATCH_UP_PERIODS: u32 = 5;
 
 /// How long an idle ensemble must stay unchanged.
@@ -190,8 +190,9 @@ impl World {
         self.demand_quiet(core).await
     }
 
-    /// Checks that the next write of every client completes [in time](next_write_timeout), whatever is permanently wrong outside the core. The
-    /// write uses the active client of each of the first `clients` processes, or a new client if its session has ended.
+    /// Checks that the next write of every client completes [in time](next_write_timeout), despite permanent faults
+    /// outside the core (the healed quorum). The write uses the active client of each of the first `clients` processes,
+    /// or a new client if its session has ended.
     ///
     /// # Errors
     ///
@@ -207,7 +208,7 @@ impl World {
         if leader.and_then(|leader| self.with_machine(leader, |machine| machine.disk.is_hung())) == Some(true)
         {
             // If the disk has hung before, the leader assumes that it is only slow, and waits longer before it steps
-            // down. `Stress::HungDisk` checks the short limit for a disk that was fast.
+            // down. `Stress::HungDisk` checks that it steps down sooner if the disk was fast until then.
             limit += STORAGE_TIMEOUT;
         }
         let processes = (0..clients).filter_map(|number| self.process_numbered(number));
@@ -259,7 +260,8 @@ impl World {
 
     /// Checks that an idle ensemble keeps its leader and its epoch, and sends no more messages than necessary. (SCN-36, SCN-37.)
     ///
-    /// A server whose disk fails permanently may request a snapshot again and again. The chunks of these snapshots are not counted.
+    /// A server whose disk fails permanently may keep requesting snapshots. The chunks of these snapshots are not
+    /// counted.
     async fn demand_quiet(&self, core: &[ServerId]) -> Result<(), Failure> {
         struct Sample {
             committed: usize,
@@ -380,7 +382,8 @@ mod tests {
         assert!(matches!(outcome, Err(Failure::TooSlow { .. })), "{outcome:?}");
     }
 
-    /// Returns the outcome for a server that has missed this many writes and reads them one at a time from a slow disk.
+    /// Returns the outcome for a server that has missed this many writes. The leader reads them one at a time from a
+    /// slow disk.
     fn demand_after_missing(writes: usize) -> Result<(), Failure> {
         let mut config =
             WorldConfig { disk_latency: Latency::fixed(Duration::from_millis(20)), ..WorldConfig::default() };

@@ -22,7 +22,7 @@ use crate::checks::{Checker, Cluster, ServerEvent};
 /// data.
 #[derive(Clone)]
 pub(crate) struct Oracle {
-    /// The maximum number of requests of one client that may wait.
+    /// The maximum number of outstanding requests per client.
     max_requests: usize,
     state: Arc<Mutex<OracleState>>,
 }
@@ -59,7 +59,7 @@ struct ConnectedClient {
     caller: Caller,
     /// The unanswered requests with their tags, in the order of their arrival.
     requests: VecDeque<(u64, Request)>,
-    /// The oldest state that the answer may show, by tag. Only for requests that ask for the latest state.
+    /// By tag: the minimum zxid of the reply. Only for syncs and linearizable reads.
     least: BTreeMap<u64, Zxid>,
 }
 
@@ -134,7 +134,7 @@ impl Oracle {
     }
 
     /// Handles the end of a turn of the server's event loop. The server has now applied everything up to
-    /// `status.applied`. The current identities of its clients decide which clients receive the watch events.
+    /// `status.applied`. The expected watch events are filtered by ACL, with each client's current identities.
     pub(crate) fn applied(&self, at: Time, status: &Status, checker: &Checker) {
         if status.has_pending_events {
             // Postpone the check until the turn in which the server sends the pending watch events. Every reply is
@@ -414,7 +414,7 @@ const fn asks_for_latest(request: &Request) -> bool {
     matches!(request, Request::Sync | Request::Read { level: ReadLevel::Linearizable, .. })
 }
 
-/// A server may refuse a list of ephemerals whose paths have more bytes than this, depending on its limits.
+/// A server may refuse to list ephemerals if their paths add up to more bytes than this, depending on its limits.
 const LONG_LIST: usize = 1 << 20;
 
 /// The error codes of refusals that come from the server itself, not from the tree.
@@ -521,7 +521,7 @@ fn is_possible_answer(
     }
 }
 
-/// Returns an exclusive upper bound for the number of a sequential node that was created at `zxid`, if one is known. The
+/// Returns an exclusive upper bound for the sequence number of a node that was created at `zxid`, if one is known. The
 /// parent's counter may already include later writes of the same multi. If those writes replaced the parent, the bound comes
 /// from the state before the multi.
 fn sequence_bound(parent: &str, zxid: Zxid, of: usize, reference: &ReferenceHistory) -> Option<u64> {

@@ -15,7 +15,7 @@ use super::*;
 const A: ServerId = ServerId::new(1);
 const CLIENT: ClientId = ClientId::new(1);
 
-/// One server with one client, driven by the test. 1.1 is the client's session, 1.2 the node `/a`.
+/// One server with one client, driven by the test. Zxid 1.1 creates the client's session, and 1.2 the node `/a`.
 struct Script {
     oracle: Oracle,
     checker: Checker,

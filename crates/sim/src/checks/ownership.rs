@@ -18,15 +18,15 @@ use crate::checks::reference::Entry;
 /// 3. Once its server has applied the new owner's first transaction, the old connection is closed.
 /// 4. No server has two connections of a session.
 ///
-/// So a move is lazy. An old connection that does not know of the move continues to read, from a state that only gets
-/// older. Its writes may still be committed until the first write of the new owner, as if they had been faster than the
-/// move. Until the new owner writes, this check cannot tell whether the leader accepted them before or after the move.
+/// So a move is lazy. An old connection that does not know of the move continues to read, possibly stale data. Its
+/// writes may still be committed until the first write of the new owner, as if they had been faster than the move.
+/// Until the new owner writes, this check cannot tell whether the leader accepted them before or after the move.
 ///
-/// These rules are sufficient for two reasons. First, a client numbers its writes: it resends unanswered ones before
-/// all others, and each is executed once. Second, a read on the new connection never returns an older state than the
-/// client has seen on the old one.
+/// These rules are sufficient for two reasons. First, each write has a `RequestId`: the client resends unanswered ones
+/// before all others, and each is executed once. Second, a read on the new connection never returns an older state than
+/// the client has seen on the old one.
 ///
-/// A server never uses the number of a connection again, not even after a restart.
+/// A server never reuses a `ClientId`, not even after a restart.
 #[derive(Default)]
 pub(crate) struct Ownership {
     /// How many of the committed transactions were checked.

@@ -1,5 +1,5 @@
 //! Replays the committed transactions in a simple reference implementation, with which every reply and every event is
-//! compared. Checks the rules that the sequence itself must keep.
+//! compared. Checks the invariants of the committed history itself, too.
 
 mod outcome;
 mod permission;
@@ -18,7 +18,7 @@ use crate::checks::Ghost;
 use crate::checks::coverage::{Coverage, CoveragePoint};
 use tree::{ReferenceTree, TxnHeader, Violation};
 
-/// The committed transactions, decoded, and the tree that they make.
+/// The committed transactions, decoded, and the resulting tree.
 pub(crate) struct ReferenceHistory {
     entries: Vec<Entry>,
     tree: ReferenceTree,
@@ -121,7 +121,7 @@ impl ReferenceHistory {
             return Ok(());
         }
         let what = format!(
-            "at {zxid} it has {znodes} nodes and {sessions} sessions, but the history has {counts:?}"
+            "at {zxid} it has {znodes} nodes and {sessions} sessions, but expected (nodes, sessions) {counts:?}"
         );
         Err(("ReplicaEquality", what))
     }
@@ -251,9 +251,8 @@ impl ReferenceHistory {
         Ok(())
     }
 
-    /// Checks a transaction without a session. The leader itself changes the list of members, raises the feature level, and
-    /// deletes containers that have lost their last child and TTL nodes whose time to live is over. (ZooKeeper:
-    /// `ContainerManager`.)
+    /// Checks a transaction without a session. The leader itself changes the membership, raises the feature level, and
+    /// deletes emptied containers and expired TTL nodes. (ZooKeeper: `ContainerManager`.)
     fn check_cleanup(&self, zxid: Zxid, transaction: &Transaction) -> Result<(), Violation> {
         if changes_members(&transaction.txn) {
             return Ok(());

@@ -31,7 +31,7 @@ struct SessionCheckState {
     sessions: BTreeMap<SessionId, SessionState>,
     /// The newest connection of each client.
     latest: BTreeMap<u64, u64>,
-    /// How many transactions were searched for the ends of sessions, and the sessions that have ended.
+    /// A cache for `is_alive`: the count of transactions scanned so far, and the sessions that they ended.
     ended: (usize, BTreeSet<SessionId>),
 }
 
@@ -52,7 +52,7 @@ struct PendingRequest {
     is_new_write: bool,
 }
 
-/// When a request is answered.
+/// The order in which a request is answered, relative to the others on its connection.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Order {
     /// After all requests that were sent before it.
@@ -76,7 +76,7 @@ impl SessionCheck {
         Self { checker, state: Arc::new(Mutex::new(SessionCheckState::default())) }
     }
 
-    /// Registers a new connection of a client, which has left its previous one. Returns the number of the connection.
+    /// Registers a new connection of a client. It replaces the client's previous connection. Returns the connection id.
     pub(crate) fn connection(&self, client: u64, request: &SessionRequest) -> u64 {
         let mut state = self.state.lock();
         state.connections += 1;

@@ -55,8 +55,8 @@ impl WatchOracle {
         self.add(client, path, kind);
     }
 
-    /// Handles the successful answer to a request about watches. `lookup` returns the nodes in the state of the answer.
-    /// The last `added` identities arrived after the request, so the server may or may not have used them.
+    /// Handles the successful answer to a `WatchRequest`. `lookup` returns a node's stat and ACL as of the answer's
+    /// zxid. The last `added` identities arrived after the request, so the server may or may not have used them.
     pub(crate) fn request_answered<'a>(
         &mut self,
         client: ClientId,
@@ -210,7 +210,7 @@ impl WatchOracle {
         self.clients.get(&client).is_some_and(|watching| watching.expected.contains(event))
     }
 
-    /// Records an event for a change before the connection.
+    /// Records an event for a change that happened before the client connected.
     pub(crate) fn delivered_late(&mut self, client: ClientId, event: &WatchEvent) {
         self.watching(client).late.push(event.clone());
     }

@@ -61,7 +61,7 @@ impl World {
         }
     }
 
-    /// Returns the ensemble in which the servers whose bits are set vote, and all others observe.
+    /// Returns the ensemble in which server `n` votes if bit `n` of `voters` is set, and observes otherwise.
     fn ensemble_of(&self, voters: u64) -> Ensemble {
         let votes = |server: &ServerId| voters >> server.number() & 1 == 1;
         let servers = self.servers().into_iter().map(|server| server.id());
@@ -272,7 +272,7 @@ impl World {
     }
 
     /// Damages a server's disk. Does nothing if the disk was swapped and belongs to another server, because
-    /// that server may have to keep its data.
+    /// the disk's owner may not be one of the minority that is allowed to lose data.
     fn damage<T>(&self, server: ServerId, damage: impl FnOnce(&mut Machine) -> T) -> Option<T> {
         if self.with_machine(server, |machine| machine.disk_owner == server) != Some(true) {
             return None;

@@ -49,10 +49,11 @@ pub enum Fault {
     Restart(ServerId),
     /// Kills the process of a server and starts it again immediately.
     Bounce(ServerId),
-    /// Restarts the server with a new configuration. Its voters are the servers whose bits are set, the server with id `n` being bit `n`;
-    /// all others are observers.
+    /// Restarts the server with a new configuration. The `u64` is a bit mask of the voters, with bit `n` for server id
+    /// `n`. All other servers are observers.
     Configure(ServerId, #[serde(with = "servers")] u64),
-    /// Asks the ensemble to make the servers whose bits are set its voters, and all others observers. The server with id `n` is bit `n`.
+    /// Requests a membership change. The `u64` is a bit mask of the new voters, with bit `n` for server id `n`. All
+    /// other servers become observers.
     ChangeMembers(#[serde(with = "servers")] u64),
     /// Pauses the process of a server, like `SIGSTOP`. Its clocks continue.
     Pause(ServerId),
@@ -88,14 +89,15 @@ pub enum Fault {
     RestoreDirectory(ServerId),
     /// Stops the server and unmounts its directory: at the next start, the server finds an empty one.
     Unmount(ServerId),
-    /// Stops the server and mounts its directory again, which hides the data written to its replacement. Has no effect if the server would
-    /// forget data that the quorum relies on, unless more was already lost than a quorum tolerates.
+    /// Stops the server and mounts its directory again, which hides the data written since the unmount. Has no effect
+    /// if the server would forget data that the quorum relies on, unless more was already lost than a quorum tolerates.
     Mount(ServerId),
     /// Repairs the server's disk: it responds, and has no space limit and no planned faults. The data is kept.
     RepairDisk(ServerId),
     /// Breaks the connections of a client process. Both ends notice it.
     Disconnect(u64),
-    /// Cuts a client process off from all servers, until [`Reconnect`](Self::Reconnect). After its timeout its session expires.
+    /// Cuts a client process off from all servers, until [`Reconnect`](Self::Reconnect). Its session expires if this
+    /// lasts longer than the session timeout.
     ExpireSession(u64),
     /// Lets a client process reach the servers again.
     Reconnect(u64),

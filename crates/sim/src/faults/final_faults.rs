@@ -53,7 +53,7 @@ pub enum Outage {
 }
 
 impl Outage {
-    /// Returns the only server that is still connected, if the outage names one.
+    /// Returns the only peer that the affected server can still reach, if the outage names one.
     pub(crate) const fn server(self) -> Option<ServerId> {
         match self {
             Self::Leaf(only) | Self::HeardBy(only) => Some(only),
@@ -62,7 +62,8 @@ impl Outage {
     }
 }
 
-/// The faults that a world is left with: a core that can form a quorum, and what is permanently wrong with all other servers.
+/// The permanent faults after the fault phase. The *core* is a set of healed servers that can form a quorum. Each other
+/// server may have an outage.
 ///
 /// Random faults always heal. Faults that never heal find other bugs. (The simulator of TigerBeetle also has separate
 /// modes for safety and liveness.)

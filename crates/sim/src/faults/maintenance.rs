@@ -1,5 +1,5 @@
-//! Maintenance of a running ensemble by its operators: they configure other voters, start servers whose directories are not mounted, and restore
-//! older copies of directories.
+//! Maintenance of a running ensemble by its operators: they change the set of voters, start servers whose directories
+//! are not mounted, and restore older copies of directories.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ pub(crate) fn draw(rng: &mut SeededRng, topology: &Topology, case: &mut Case) {
         case.config.files.recovery = RecoveryPolicy::Strict;
         // If a majority restarts from old copies, it can start a second history that reuses the zxids of the first.
         // Servers notice that only by comparing their states. An epoch must last long enough for this comparison, so
-        // its counter gets the largest limit.
+        // the zxid counter must not roll over early.
         case.config.limits.last_counter = u32::MAX;
         case.final_faults.core = servers(topology);
     }

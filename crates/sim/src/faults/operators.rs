@@ -149,7 +149,7 @@ fn run(seed: u64) {
     outcome.unwrap();
 }
 
-/// Runs 6 seeds, or the number in `QUORATE_SEEDS`.
+/// Runs 6 seeds, or as many as `QUORATE_SEEDS` specifies.
 #[test]
 fn acknowledged_writes_stay_on_a_disk_whatever_happens_to_directories() {
     let seeds = std::env::var("QUORATE_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(6);

@@ -103,7 +103,7 @@ impl Topology {
 }
 
 /// The faults of a world and their times. They are drawn from a seed in advance and do not depend on what the world does, so a failing plan
-/// can be shortened.
+/// can be shrunk.
 ///
 /// Each seed selects its own subset of fault kinds and its own rates. If all kinds of faults happened all the time, the
 /// servers would rarely make enough progress to test anything else.
@@ -142,7 +142,8 @@ impl Plan {
         let mut links = LinkFaults::default();
         for kind in &kinds {
             drawing.link_rates(*kind, &mut links);
-            // From 60 ms to 8 s. With a shorter interval, a server would do nothing but restart.
+            // The mean time between faults of this kind: 60 ms to 8 s. With a shorter interval, a server would do
+            // nothing but restart.
             let interval = 60_000 << drawing.rng.below(8);
             let mut at = start;
             loop {
@@ -396,7 +397,7 @@ fn index_below(rng: &mut SeededRng, length: usize) -> usize {
     usize::try_from(rng.below(length as u64)).unwrap_or(0)
 }
 
-/// The faults of a plan, sorted by time.
+/// The serde format of `Plan::faults`. Parsing sorts the faults by time.
 mod faults_text {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

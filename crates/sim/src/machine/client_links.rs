@@ -29,7 +29,7 @@ pub(crate) struct ClientLinks {
     trace: Trace,
     check: SessionCheck,
     state: Arc<Mutex<ClientLinksState>>,
-    /// Set if the clients connect as if they were in another process than the servers.
+    /// The timers for the remote client protocol. `None` if the clients connect in-process.
     #[cfg(feature = "tokio")]
     pub(super) timers: Option<Arc<TokioTimers>>,
 }
@@ -80,13 +80,13 @@ impl ClientLinks {
         }
     }
 
-    /// Lets the clients connect as if they were in another process than the servers.
+    /// Makes the clients use the remote client protocol instead of in-process connections.
     #[cfg(feature = "tokio")]
     pub(crate) fn with_remote_clients(self, timers: TokioTimers) -> Self {
         Self { timers: Some(Arc::new(timers)), ..self }
     }
 
-    /// Returns links of the same client that take no time and are never broken or blocked.
+    /// Returns links of the same client that have no latency and are never broken or blocked.
     #[cfg(feature = "tokio")]
     pub(super) fn perfect(&self) -> Self {
         let state =

@@ -34,8 +34,8 @@ pub struct SimDisk {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DiskLoss {
-    /// Each file, and the directory, keeps its changes up to a random point in their order. The last write of a file may be torn between two
-    /// sectors. Most journalling file systems behave like this.
+    /// Each file, and the directory, keeps a random prefix of its unsynced changes. The last write of a file may be
+    /// torn between two sectors. Most journalling file systems behave like this.
     Ordered,
     /// Any subset of the changed sectors, lengths and names is kept. This is the worst that the interface of a file system allows.
     Adversarial,
@@ -94,7 +94,8 @@ impl SimDisk {
         Self::default()
     }
 
-    /// Returns how many changing operations were started since the disk was created: writes, syncs, and changes of lengths and names.
+    /// Returns how many mutating operations were started since the disk was created: writes, syncs, and changes of
+    /// lengths and names.
     #[must_use]
     pub fn operations(&self) -> u64 {
         self.state.lock().operations
@@ -290,7 +291,8 @@ impl SimDisk {
         Box::new(SimFile { disk: self.clone(), file, incarnation, _open: open })
     }
 
-    /// Runs an operation that changes the disk, with the fault that is planned for it.
+    /// Runs an operation that changes the disk, with the fault that is planned for it. `work` performs the operation.
+    /// `tear` runs instead if the operation is interrupted midway, and `fail` on `DiskFault::Error`.
     fn operate<T>(
         &self,
         incarnation: Option<u64>,

@@ -28,7 +28,7 @@ pub enum Actor {
 }
 
 impl Actor {
-    /// Returns a unique number for the trace.
+    /// Returns the actor's unique id in the trace.
     pub(crate) const fn code(self) -> u64 {
         match self {
             Self::World => 0,

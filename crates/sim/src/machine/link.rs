@@ -37,7 +37,8 @@ impl Rate {
 
     /// Decides at random whether the event happens this time.
     pub(crate) fn draw(self, rng: &mut SeededRng) -> bool {
-        // A rate of zero draws no random number, so that a disabled fault does not change the others.
+        // A rate of zero draws no random number, so that a disabled fault does not shift the random sequence of other
+        // faults.
         self.0 > 0 && rng.chance(u64::from(self.0), 1_000_000)
     }
 }
@@ -102,7 +103,7 @@ pub struct LinkFaults {
     pub bytes_per_milli: u64,
 }
 
-/// A fault at a frame between servers.
+/// A fault that is injected when a server sends one particular frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, VariantArray)]
 pub enum FrameFault {
     /// The frame is lost.

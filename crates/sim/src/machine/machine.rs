@@ -25,7 +25,7 @@ pub(crate) struct Machine {
     /// The directory while it is not mounted, and whether its data is damaged.
     unmounted: Option<(SimDisk, bool)>,
     /// Set if the machine simulates another release of the server: the feature levels which that release supports, and
-    /// the highest level that it introduces.
+    /// the highest level that it activates as leader.
     pub(crate) release: Option<(VersionRange, u16)>,
     /// The configured ensemble, if it differs from the world's.
     pub(crate) ensemble: Option<Ensemble>,
@@ -55,7 +55,7 @@ pub struct StorageConfig {
     pub recovery: RecoveryPolicy,
     /// Maximum length of a log segment, in bytes.
     pub segment_len: u64,
-    /// How far ahead the file of the log is allocated, in bytes.
+    /// How many bytes of the log file are preallocated.
     pub preallocate: u64,
     /// Disk space that is reserved for the log, in bytes. To reserve it, twice as much must be free.
     pub reserve: u64,
@@ -212,7 +212,7 @@ impl Machine {
         self.opened_before.load(Ordering::Relaxed) && !self.damaged
     }
 
-    /// Returns whether a fault is planned for a numbered operation of the disk.
+    /// Returns whether a fault from `fail_operation` is still pending.
     pub(crate) fn is_fault_planned(&self) -> bool {
         self.disk.is_fault_planned()
     }

@@ -410,7 +410,8 @@ struct NetworkState {
     defaults: LinkFaults,
     counters: NetworkCounters,
     planned_fault: Option<PlannedFault>,
-    /// A process that crashes after its current step, and whose frames are already lost.
+    /// The server id and incarnation of a process that crashes after its current step. Any further frames that it sends
+    /// are dropped.
     muted: Option<(ServerId, u64)>,
 }
 

@@ -1,4 +1,4 @@
-//! Connects simulated clients through the protocol for clients in other processes.
+//! Connects simulated clients through the remote client protocol.
 
 use std::future::Future;
 use std::io;
@@ -25,7 +25,7 @@ const BUFFER_LEN: usize = 64 << 10;
 /// How many pieces of a stream are in transit at the same time.
 const WINDOW: usize = 64;
 
-/// How late a timer of tokio may fire while nothing else happens.
+/// How often an idle connection advances tokio's clock. A tokio timer may fire this much too late.
 const TIMER_PERIOD: Duration = Duration::from_millis(100);
 
 /// A server, as clients in other processes reach it: requests and deliveries travel as bytes.
@@ -115,7 +115,7 @@ impl ByteNetwork {
     }
 }
 
-/// Moves bytes in one direction, in pieces of random length. Each takes as long as the latency of the links.
+/// Moves bytes in one direction, in pieces of random length. Each piece is delayed by the link latency.
 async fn carry_one_way(links: &ClientLinks, from: ReadHalf<DuplexStream>, mut to: WriteHalf<DuplexStream>) {
     let rng = links.fork_rng();
     let pieces = stream::unfold((from, rng), |(mut from, mut rng)| async move {

@@ -13,7 +13,7 @@ use super::voter::{ElectionFlaw, Input, Voters};
 /// order, early or late. Deadlines pass at any step, at each server independently of the others, so that clocks may differ by any amount.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ElectionBounds {
-    /// The history of each server, from server 1: its current epoch and its last counter.
+    /// The history of each server, starting with server 1: its current epoch and the counter of its last zxid.
     pub histories: Vec<(u32, u32)>,
     /// How many messages may be in flight from one server to another. If there is one more, the oldest is lost.
     pub in_flight: usize,
@@ -30,7 +30,7 @@ pub struct ElectionBounds {
     pub crashes: u32,
     /// How many crashed processes may restart.
     pub restarts: u32,
-    /// How often the role of a settled server may end for a reason outside the election.
+    /// How often a leader or follower may lose its role for a reason outside the election.
     pub role_ends: u32,
     /// Whether to check also what is *not* guaranteed: that at most one server decides to lead in one round.
     pub demand_one_leader_per_round: bool,
@@ -125,8 +125,8 @@ struct ElectionModel<'a> {
     links: Vec<(u64, u64)>,
 }
 
-/// A state is a list of numbers: one per server, then the fields below, then one per link. These constants are offsets from the
-/// end of the servers.
+/// A state is a `u32` array: the interned state of each server, then the fields below, then the interned queue of each
+/// link. These constants are the offsets of the fields, counted from the end of the server states.
 const GHOST: usize = 0;
 const DEADLINES: usize = 1;
 const LOSSES: usize = 2;

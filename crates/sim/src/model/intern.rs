@@ -4,10 +4,10 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 use twox_hash::XxHash3_64;
 
-/// Numbers distinct values, so that a state that consists of many values can be stored as a few numbers.
+/// Stores each distinct value once and gives it an index, so that a model state can be stored as a few indices.
 ///
-/// Values are distinguished by 128 bits of hash. Among a hundred million values, the probability that two different ones share a number is about one
-/// in 10^23.
+/// Values are distinguished by 128 bits of hash. Among a hundred million values, the probability of a collision is
+/// about one in 10^23.
 pub(super) struct Interner<T> {
     numbers: HashMap<u128, u32>,
     values: Vec<Arc<T>>,
@@ -18,7 +18,7 @@ impl<T: Hash> Interner<T> {
         Self { numbers: HashMap::new(), values: Vec::new() }
     }
 
-    /// Returns the number of `value`. The first one is 0.
+    /// Returns the index of `value`, and stores the value if it is new. Indices start at 0.
     pub(super) fn intern(&mut self, value: T) -> u32 {
         let values = &mut self.values;
         *self.numbers.entry(fingerprint(&value)).or_insert_with(|| {
@@ -27,7 +27,7 @@ impl<T: Hash> Interner<T> {
         })
     }
 
-    /// Returns the value with this number.
+    /// Returns the value at this index.
     #[expect(
         clippy::indexing_slicing,
         reason = "numbers come from this table and nothing is ever removed from it"

@@ -1,17 +1,17 @@
 //! Model checking: every behaviour of the production state machines within stated bounds, not a sample of them.
 //!
 //! [`ElectionBounds`], [`ZabBounds`] and [`PeerBounds`] limit how many servers, faults, deadlines and so on there are. [`check`](ZabBounds::check)
-//! visits every state that servers and network can reach within these limits, nearest first. The servers are the production
-//! [`Election`](quorate::election::Election), [`Zab`](quorate::zab::Zab) and [`Peer`](quorate::peer::Peer), which combines both with tree and sessions.
-//! Only their surroundings are modelled: time is a deadline that may pass at any step, a disk is its content and its pending writes, a network is the
-//! messages in flight.
+//! visits every state that servers and network can reach within these limits, breadth first. The servers are the
+//! production [`Election`](quorate::election::Election), [`Zab`](quorate::zab::Zab) and [`Peer`](quorate::peer::Peer),
+//! which combines both with tree and sessions. Only their surroundings are modelled: time is a deadline that may pass
+//! at any step, a disk is its content and its pending writes, a network is the messages in flight.
 //!
 //! Two things keep the search small:
 //!
 //! * After each step, the clock of an `Election` or a `Zab` is reset to one fixed instant, so states that differ only in time are
 //!   equal. The clock of a `Peer` is not reset, so time may advance only a few times in that model.
-//! * Each distinct state of a single server is stored once and gets a number. A state of the world is then a short list of
-//!   numbers, and each step of a server is computed once and cached.
+//! * Each distinct state of a single server is interned. A state of the world is then a short list of indices, and each
+//!   step of a server is computed once and cached.
 //!
 //! From every state, the search also continues without faults and checks that the servers recover: they must reach one
 //! leader and one history. (The peer model needs no such extra run: its normal search continues until the servers have
@@ -26,7 +26,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `search`, `seen`, `intern` | the search; visited states; numbers for the states of single servers |
+//! | `search`, `seen`, `intern` | the search; visited states; interning of server states |
 //! | `election`, `voter` | elections: bounds and properties; one server |
 //! | `zab_bounds`, `zab`, `replica`, `ghost` | ZAB: bounds and properties; one server and its disk; history variables |
 //! | `peer`, `process` | whole peers: bounds and properties; one server and its disk |

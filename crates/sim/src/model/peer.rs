@@ -18,7 +18,8 @@ const MAX_TIME_STEPS: u32 = 60;
 /// client does its next action. Time passes when nothing else can happen. A deviation from that order may happen at any
 /// step. The bounds limit the number of deviations. (Delay-bounded scheduling: Emmi, Qadeer, Rakamarić, 2011.)
 ///
-/// If there are new voters, the client requests them after it has created the node. Servers without a vote observe.
+/// If `new_voters` is not empty, the client requests that membership change after it has created the node. Servers that
+/// do not vote are observers.
 ///
 /// A crashed server may restart whenever nothing else can happen. Time advances at most `downtime` times before it restarts.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -68,7 +69,8 @@ impl PeerBounds {
     ///   or of the new voters;
     /// - *WritesAreAnswered*: the client gets no unexpected error, and no reply that it is not waiting for;
     /// - *WritesAreValid*: no server requests a write that does not fit the content of its disk;
-    /// - *NobodyIsAccused*, *NoServerHalts*: no server reports that another misbehaves, as all are correct, and none stops permanently;
+    /// - *NobodyIsAccused*, *NoServerHalts*: no server reports that another misbehaves (all are correct), and no server
+    ///   halts;
     /// - *DeadlinesAreInFuture*: after each step the next deadline has not passed yet;
     /// - *PeersRecover*: after the last fault and deviation, all servers reach one leader and one state, the client's write is executed, and the
     ///   change of the voters is complete or undone.
@@ -102,10 +104,10 @@ enum Packet {
     Gone,
 }
 
-/// The state of the only client, with the number of its connection and the index of its server.
+/// The state of the only client, with its connection id and the index of its server.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Client {
-    /// The client is not connected. Its last connection had this number.
+    /// The client is not connected. Its last connection had this id.
     Free(u64),
     Connecting(u64, usize),
     Attached(u64, usize),
@@ -129,12 +131,13 @@ struct PeerModel<'a> {
     clients: Interner<Client>,
     ghosts: Interner<PeerGhost>,
     queues: Interner<Vec<Packet>>,
-    /// The sender, the receiver and the lane of each queue. The urgent lane of a link comes directly before the other.
+    /// The sender, the receiver and the lane of each queue. The urgent lane of a link comes directly before its bulk
+    /// lane.
     links: Vec<(usize, usize, Lane)>,
 }
 
-/// A state is a list of numbers: one per server, then the fields below, then one per queue. These constants are offsets from the
-/// end of the servers.
+/// A state is a `u32` array: the interned state of each server, then the fields below, then the interned queues. These
+/// constants are the offsets of the fields, counted from the end of the server states.
 const CLIENT: usize = 0;
 const GHOST: usize = 1;
 const PASSED: usize = 2;

@@ -29,8 +29,8 @@ pub enum PeerFlaw {
 
 /// One server: its disk, and its process if it runs.
 ///
-/// The production [`Peer`] cannot be copied, but the same inputs always give the same peer. So a state keeps the inputs, and a hash of the peer's
-/// debug output after them.
+/// The production [`Peer`] cannot be copied, but the same inputs always give the same peer. So a state keeps the
+/// inputs, to rebuild the peer by replay. Peers are compared by a hash of their `Debug` output.
 #[derive(Clone)]
 pub(super) struct Process {
     server: u64,
@@ -91,21 +91,21 @@ pub(super) enum Action {
     Persisted,
     /// This many microseconds pass.
     AdvanceClock(u64),
-    /// A client opens the connection with this number and requests a session.
+    /// A client opens the connection with this id and requests a session.
     Connect(u64),
-    /// The client of the connection with this number creates a node.
+    /// The client of the connection with this id creates a node.
     Create(u64),
-    /// The client of the connection with this number requests the new voters.
+    /// The client of the connection with this id requests the membership change.
     ChangeVoters(u64),
 }
 
-/// A notice to a client.
+/// A notice to a client. The `u64` is its connection id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ClientNotice {
     Attached(u64),
     /// The client's request is done, with the transaction at this zxid.
     Done(u64, Zxid),
-    /// The voters stay as they are.
+    /// The membership change failed, because the new voters have no quorum.
     ChangeUndone(u64),
     /// Another change of the members is in progress.
     TryAgain(u64),
@@ -115,7 +115,7 @@ pub(super) enum ClientNotice {
 /// The result of an action.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ProcessStep {
-    /// The number of the server's new state.
+    /// The interner index of the server's new state.
     pub(super) next: u32,
     pub(super) sends: Vec<(u64, Lane, u32)>,
     pub(super) notices: Vec<ClientNotice>,
@@ -124,8 +124,7 @@ pub(super) struct ProcessStep {
 
 /// All servers, with all states that the search has reached for each.
 ///
-/// The production `Peer` computes each step once for each state of one server and each action. Later steps look up the
-/// result.
+/// Steps are cached: the production `Peer` runs only once for each pair of server state and action.
 pub(super) struct Processes {
     count: u64,
     pub(super) voters: VoterLists,
@@ -460,7 +459,7 @@ impl Process {
         }
         if !is_valid_write(&op, self.accepted, self.current, &self.log) {
             let what = format!(
-                "the disk of S{}, at epochs {}/{}, cannot write {op:?}",
+                "the disk of S{}, with accepted epoch {} and current epoch {}, cannot write {op:?}",
                 self.server, self.accepted, self.current
             );
             return Err(Violation::new("WritesAreValid", what));

@@ -1,4 +1,5 @@
-//! What the search may skip: messages without effect, orders of events that make no difference, and servers that no longer matter.
+//! State-space and partial-order reduction. The search skips messages without effect, orders of events that make no
+//! difference, and servers that no longer matter.
 
 use quorate::types::Lane;
 use quorate::zab::{Body, ZabRole};
@@ -87,8 +88,8 @@ impl ZabModel<'_> {
     }
 
     /// Removes messages that have no effect and get no answer, whatever happens before they arrive. These messages
-    /// belong to a link that the receiver does not use and never will again. If the receiver may still be elected, it
-    /// would answer some of them, so those are kept.
+    /// belong to a link that the receiver does not use and never will again. A leader would answer some of them, so
+    /// those are kept while the receiver may still be elected.
     fn remove_ignored_messages(&mut self, state: &mut [u32]) {
         for channel in 0..self.channels.len() {
             if self.is_empty(state, channel) {
@@ -135,8 +136,9 @@ impl ZabModel<'_> {
     /// intact link with it, so the leader sends on one lane only, and that lane already holds a message. The leader keeps leading
     /// while it has this follower: the two form a quorum, and the voters no longer change. No other server sends anything to the
     /// follower. So the follower can only process the next message or finish the next write. These two events commute with all
-    /// events of other servers, because they share only queues with them, and use the opposite ends. No cycle consists of such
-    /// events only: each consumes a write or a message from a leader, and followers do not send to each other.
+    /// events of other servers, because servers share only queues, and sender and receiver use opposite ends. No cycle
+    /// consists of such events only: each consumes a write or a message from a leader, and followers do not send to
+    /// each other.
     pub(super) fn persistent_set(&mut self, state: &[u32]) -> Option<Vec<Event>> {
         let spent = [CUT, CRASHES, PARTITIONS, SPURIOUS_TIMEOUTS, TICKS, LOSSES, REPEATS, CHANGES];
         if spent.into_iter().any(|counter| self.counter(state, counter) > 0) {

@@ -22,7 +22,8 @@ const NOW: Time = Time::from_millis(100_000_000);
 /// Longer than any timeout of a server.
 const LONGER_THAN_ANY_TIMEOUT: Duration = Duration::from_secs(10_000);
 
-/// The value of `starts` that marks a server of which only the disk still matters. No server really starts this often.
+/// A sentinel for `starts`: the server can no longer affect the run, so only its disk is kept. No server really starts
+/// this often.
 const DISK_ONLY: u64 = 100;
 
 /// A planted flaw of the servers, which the check must find.
@@ -30,7 +31,7 @@ const DISK_ONLY: u64 = 100;
 pub enum ZabFlaw {
     /// Every disk reports writes as durable before they are.
     PersistedTooEarly,
-    /// Every disk writes epochs before the entries that were requested first.
+    /// Every disk writes epochs ahead of entries that were queued earlier.
     EpochBeforeHistory,
     /// Every server treats itself alone as a quorum.
     SingleQuorum,
@@ -72,7 +73,7 @@ pub(super) enum Input {
     TimeOut,
     /// The next deadline passes: a heartbeat is due, or another attempt to join.
     Tick,
-    /// The server proposes the transaction with this number.
+    /// The server proposes a transaction. The number makes its payload unique.
     Propose(u32),
     /// The leader starts to change the voters.
     ChangeVoters,
@@ -81,24 +82,23 @@ pub(super) enum Input {
 /// The result of an input.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ReplicaStep {
-    /// The number of the server's new state.
+    /// The interner index of the server's new state.
     pub(super) next: u32,
     pub(super) sends: Vec<(u64, Lane, u32)>,
-    /// The applied entries, each with the number of entries before it.
+    /// The applied entries, each with its index in the log.
     pub(super) applied: Vec<(usize, LogEntry)>,
     pub(super) proposed: Option<(Zxid, Bytes)>,
     /// The epoch that the server begins as leader in this step. Its current log is the initial history of that epoch.
     pub(super) begins: Option<Epoch>,
     pub(super) established: Option<Epoch>,
-    /// The epoch for which the disk now records a complete history.
+    /// The current epoch that became durable in this step.
     pub(super) entered: Option<Epoch>,
     pub(super) violation: Option<Violation>,
 }
 
 /// All servers, with all states that the search has reached for each.
 ///
-/// The production `Zab` computes each step once for each state of one server and each input. Later steps look up the
-/// result.
+/// Steps are cached: the production `Zab` runs only once for each pair of server state and input.
 pub(super) struct Replicas {
     count: u64,
     pub(super) voters: VoterLists,
@@ -136,7 +136,7 @@ impl Replicas {
         })
     }
 
-    /// Returns the state of a server of which only the disk still matters.
+    /// Returns `state` reduced to its disk, for a server that can no longer affect the run.
     pub(super) fn disk_only(&mut self, state: u32) -> u32 {
         let disk_only = Replica {
             zab: None,
@@ -362,7 +362,8 @@ impl Replicas {
             };
             config.voters = all.map(voter).collect();
         }
-        // So short that the time between two attempts to join is always the same.
+        // The delay between join retries has random jitter in proportion to the heartbeat. At 2 µs the jitter of the
+        // first retries rounds to a constant, so it adds no states.
         config.heartbeat = Duration::from_micros(2);
         config
     }
@@ -490,7 +491,7 @@ impl Replica {
         let tip = self.tip();
         if !is_valid_write(&op, self.accepted, self.current, &self.log) {
             let what = format!(
-                "the disk of S{}, with {tip} at epochs {}/{}, cannot write {op:?}",
+                "the disk of S{}, with last zxid {tip}, accepted epoch {} and current epoch {}, cannot write {op:?}",
                 self.server, self.accepted, self.current
             );
             return Err(Violation::new("WritesAreValid", what));
@@ -524,7 +525,7 @@ impl Replica {
             Body::AckNewLeader { epoch } => self.current == *epoch,
             _ => true,
         };
-        let disk = || format!("{} at epochs {}/{}", self.tip(), self.accepted, self.current);
+        let disk = || format!("{} (accepted epoch {}, current {})", self.tip(), self.accepted, self.current);
         let what = || format!("S{} sends {:?}, but its disk holds {}", self.server, message.body, disk());
         if is_true { Ok(()) } else { Err(Violation::new("AcknowledgedIsDurable", what())) }
     }

@@ -6,7 +6,7 @@ use super::seen::Seen;
 
 /// A system to search exhaustively: its states, and the events that lead from one to the next.
 ///
-/// A state is a list of numbers that describes it completely: two states with the same numbers have the same future.
+/// A state is encoded completely as a list of integers: states with the same encoding behave the same.
 pub(super) trait Model {
     /// An event of the system.
     type Event: Copy;
@@ -25,20 +25,20 @@ pub(super) trait Model {
         Ok(())
     }
 
-    /// Returns the next event of a world without further faults, or `None` once it has recovered. Bounds do not apply here.
+    /// Returns the next event of a fault-free recovery, or `None` once the system has recovered. Ignores the bounds.
     fn recovery_event(&self, state: &[u32]) -> Option<Self::Event>;
 
     /// Returns a fingerprint of everything that [`recovery_event`](Self::recovery_event) depends on. That is the whole
     /// state, except the history variables and the counters of the bounds.
     fn recovery_key(&self, state: &[u32]) -> u128;
 
-    /// The name of the property that every state recovers.
+    /// The name of the liveness property, which requires that the system can recover from every state.
     const RECOVERY_PROPERTY: &'static str;
 
     /// Describes an event that happens in `state`, for the path to a violation.
     fn describe(&mut self, state: &[u32], event: Self::Event) -> String;
 
-    /// Returns the number of distinct states of single servers.
+    /// Returns the number of distinct per-server states.
     fn local_states(&self) -> usize;
 }
 
@@ -67,7 +67,7 @@ pub struct ModelReport {
     pub depth: u32,
     /// States in which no event is possible within the bounds.
     pub final_states: u64,
-    /// Distinct states of single servers.
+    /// Distinct per-server states.
     pub local_states: u64,
     /// Whether all states within the bounds were visited. `false` after a violation, or at the limit of the search.
     pub complete: bool,
@@ -99,11 +99,11 @@ impl fmt::Display for ModelViolation {
 /// How many steps recovery may take.
 const MAX_RECOVERY_STEPS: usize = 3_000;
 
-/// How many steps of a recovery that fails are described.
+/// How many steps of a failed recovery the report shows.
 const SHOWN_RECOVERY_STEPS: usize = 40;
 
-/// Visits every state of a model, nearest first, so that a violation comes with one of its shortest paths. Stops after about `limit` states. From
-/// each state it also follows the one path that a world without further faults takes, until it has recovered.
+/// Visits every state of a model breadth-first, so that a violation comes with a shortest path. Stops after about
+/// `limit` states. Also checks that the system recovers from each state if no further faults happen.
 pub(super) fn search<M: Model>(model: &mut M, limit: u64) -> ModelReport {
     let mut report = ModelReport { states: 1, complete: true, ..ModelReport::default() };
     let initial = match model.initial() {
@@ -112,7 +112,7 @@ pub(super) fn search<M: Model>(model: &mut M, limit: u64) -> ModelReport {
     };
     let mut seen = Seen::new();
     seen.insert(fingerprint_of_numbers(&initial));
-    // For each state, by number: the state from which it was reached first, and the index of the event there.
+    // For each state, in order of discovery: the index of its parent, and the index of the event among the parent's.
     let mut origins: Vec<(u32, u8)> = vec![(0, 0)];
     let mut frontier = VecDeque::from([(0_u32, 0_u32, Packed::new(&initial))]);
     let (mut state, mut events) = (Vec::new(), Vec::new());
@@ -229,7 +229,7 @@ pub(super) fn set(state: &mut [u32], index: usize, value: u32) {
     }
 }
 
-/// Returns the events that lead to a state. Lists the events of each state on the way again, because only their indices are stored.
+/// Returns the events that lead to a state. Replays the path, because only event indices are stored.
 fn path_to<M: Model>(model: &mut M, origins: &[(u32, u8)], number: u32) -> Vec<M::Event> {
     let mut indices = Vec::new();
     let mut at = number;

@@ -18,8 +18,7 @@ const ESTABLISHED: Epoch = Epoch::new(1_000);
 
 /// The servers of an election, with all states that the search has reached for each.
 ///
-/// The production `Election` computes each step once for each state of one server and each input. Later steps look up
-/// the result.
+/// Steps are memoised: the production `Election` runs only once for each pair of server state and input.
 pub(super) struct Voters {
     votes: Vec<Vote>,
     flaw: Option<ElectionFlaw>,
@@ -64,7 +63,7 @@ pub(super) enum Input {
 /// The result of an input.
 #[derive(Clone, Debug, Default)]
 pub(super) struct VoterStep {
-    /// The number of the server's new state.
+    /// The server's new state, as an interned id.
     pub(super) next: u32,
     pub(super) sends: Vec<(u64, u32)>,
     /// The leader and the round of the decision.

@@ -57,8 +57,8 @@ pub(super) struct ZabModel<'a> {
     pub(super) channels: Vec<(u64, u64, Lane)>,
 }
 
-/// A state is a list of numbers: one per server, then the fields below, then one per queue. These constants are offsets from the
-/// end of the servers.
+/// A state is a list of numbers: one per server, then the fields below, then one per queue. These constants are offsets
+/// from the first slot after the servers.
 pub(super) const GHOST: usize = 0;
 pub(super) const CUT: usize = 1;
 pub(super) const LEADS: usize = 2;
@@ -73,7 +73,7 @@ pub(super) const REPEATS: usize = 10;
 pub(super) const CHANGES: usize = 11;
 pub(super) const COUNTERS: usize = 12;
 
-/// The number of the empty queue: it is the first queue that gets a number.
+/// The id of the empty queue, which is interned first.
 const NO_MESSAGES: u32 = 0;
 
 impl<'a> ZabModel<'a> {
@@ -103,7 +103,7 @@ impl<'a> ZabModel<'a> {
         get(state, self.servers() + counter)
     }
 
-    /// Subtracts one from a counter, but not below zero. Recovery can take a step whose counter is already zero.
+    /// Decrements a budget counter. Saturates at zero, because recovery ignores the bounds.
     fn spend(&self, state: &mut [u32], counter: usize) {
         let left = self.counter(state, counter).saturating_sub(1);
         set(state, self.servers() + counter, left);

@@ -8,7 +8,7 @@ use super::replica::ZabFlaw;
 /// and servers run at any speed. After a crash the disk may hold any prefix of the pending writes.
 ///
 /// It makes no difference which server is elected first and which one follows first. So these are always servers 1 and
-/// 2, and states that differ only in the numbers of the servers are visited once. If the voters change, the servers are
+/// 2, and states that differ only in server ids are visited once. If the voters change, the servers are
 /// not interchangeable. The search then starts from a state in which the voter with the highest id is the established
 /// leader and all others follow it. `leads` and `follows` count only the steps after that state.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -31,7 +31,7 @@ pub struct ZabBounds {
     pub partitions: u32,
     /// How often a server may give up its role without a reason. If its leader or its quorum has gone, it may always do so.
     pub spurious_timeouts: u32,
-    /// How many other deadlines may pass: heartbeats of leaders, and new attempts to join.
+    /// How many other timers may fire: leader heartbeats and join retries.
     pub ticks: u32,
     /// How many messages may be lost, besides those that a partition or a crash loses.
     pub losses: u32,
@@ -39,7 +39,7 @@ pub struct ZabBounds {
     pub repeats: u32,
     /// Whether the search skips states and events that make no difference within the bounds. It drops messages that no
     /// server processes. If only the disk of a server still matters, it ignores the rest of that server. Once the
-    /// bounds allow no more faults, it skips orders of events that give the same result as another order. A full search
+    /// bounds allow no more faults, it skips equivalent orders of events (partial-order reduction). A full search
     /// takes several times as long. Both find the same violations, except that the reduced search checks *RecoveryEnds*
     /// only in the states that it visits.
     pub reduced: bool,

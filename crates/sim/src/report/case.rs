@@ -18,14 +18,16 @@ pub enum Mode {
     /// Safety under faults, and that a healed quorum makes progress.
     #[default]
     Safety,
-    /// Liveness while the other servers are permanently broken: a quorum elects a leader, commits writes, answers all clients, and comes to rest.
+    /// Liveness while the other servers are permanently broken: a quorum elects a leader, commits writes, answers all
+    /// clients, and becomes quiescent.
     Liveness,
     /// That a healthy ensemble absorbs one [`Stress`]. No other faults happen.
     Stress,
 }
 
-/// A world and everything that happens to it: all that [`Swarm`](crate::Swarm) draws from a seed. Unlike the seed, a case can be made smaller and
-/// written to a file. Its text is TOML. It lists what differs from the [defaults](Self::quiet), and parses back to the same case.
+/// A world and everything that happens to it: all that [`Swarm`](crate::Swarm) draws from a seed. Unlike the seed, a
+/// case can be shrunk and written to a file. Its text is TOML. It lists what differs from the [defaults](Self::quiet),
+/// and parses back to the same case.
 ///
 /// ```
 /// use quorate_sim::{Case, Fault, Swarm};
@@ -77,7 +79,7 @@ pub struct Case {
     /// How long all clients are idle after the recovery. The quorum must still work after this time.
     #[serde(with = "duration")]
     pub idle: Duration,
-    /// What happens in stress mode. It overrides the parts of `config` that it depends on.
+    /// The scenario for stress mode. It overrides the parts of `config` that it depends on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stress: Option<Stress>,
 }

@@ -4,7 +4,7 @@ use thiserror::Error;
 
 use quorate::types::Time;
 
-/// Why a simulated world failed. A failed world stops; the same seed repeats the failure.
+/// Why a simulated world failed. A failed world stops; the same seed reproduces the failure.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
 pub enum Failure {

@@ -1,4 +1,4 @@
-//! What happened in a world: its trace, a failure, a case that can be repeated, and its page.
+//! Reports on a run: its trace, its failure, a reproducible case, and an HTML page.
 
 mod case;
 mod failure;

@@ -46,7 +46,7 @@ pub struct TraceEvent {
     pub actor: Actor,
     /// The kind of the event, one word.
     pub kind: &'static str,
-    /// The hashed numbers.
+    /// The event's arguments, such as server ids or zxids. They are part of the trace hash.
     pub numbers: Vec<u64>,
     /// A description, which is not hashed.
     pub detail: String,
@@ -166,7 +166,7 @@ struct TraceState {
     events: VecDeque<TraceEvent>,
 }
 
-/// Hashes a whole value, for events whose numbers alone do not distinguish them.
+/// Hashes a value into one event argument, for events that a few integers cannot identify.
 pub(crate) fn hash_value(value: &impl Hash) -> u64 {
     let mut hasher = XxHash3_64::new();
     value.hash(&mut hasher);

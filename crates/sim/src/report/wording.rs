@@ -1,5 +1,5 @@
-//! Describes messages and events in one line for people: first a word for the kind, then a summary, and for messages
-//! the whole message after a `·`.
+//! Human-readable descriptions of messages and events: one word for the kind, then a summary. For a message, a full
+//! dump follows after a `·`.
 
 use quorate::codec;
 use quorate::election::Notification;
@@ -7,10 +7,10 @@ use quorate::peer::{Message, PeerEvent, Status};
 use quorate::types::{LogEntry, LoggedTransaction, SessionId, Transaction, Zxid};
 use quorate::zab::{AckEpoch, Body, Join, ZabMessage};
 
-/// The maximum number of characters of a whole message.
+/// The dump of a message is truncated after this many characters.
 const MAX_LENGTH: usize = 1_500;
 
-/// Separates the summary of a message from the whole message.
+/// Separates the summary of a message from its full dump.
 pub(crate) const DETAILS_SEPARATOR: &str = " · ";
 
 /// Describes a message between servers.

@@ -1,4 +1,4 @@
-//! Runs many worlds, looks for one that fails, and makes it smaller.
+//! Runs many worlds, looks for one that fails, and shrinks it.
 
 mod shrink;
 mod swarm;

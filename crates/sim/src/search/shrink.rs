@@ -67,7 +67,7 @@ impl Shrink {
     ) -> Shrunk {
         let mut smallest =
             Shrunk { case: case.clone(), failure: failure.clone(), attempts: 0, complete: false };
-        // The kinds from which the faults were drawn. They no longer describe a smaller case.
+        // Clear the list of drawn fault kinds: it becomes stale as faults are removed.
         smallest.case.plan.kinds.clear();
         let mut search = Search { shrink: *self, smallest, run, stop, stopped: false };
         search.cut_after_failure();
@@ -138,8 +138,8 @@ impl<R: FnMut(&Case) -> Option<Failure>, S: FnMut() -> bool> Search<R, S> {
         self.attempt(candidate)
     }
 
-    /// Removes everything that is planned after the failure, because it cannot have caused it. This saves time on later
-    /// candidates that do not fail: they run to their end, which now comes sooner.
+    /// Removes everything that is planned after the failure, because none of that can be the cause. Candidates that
+    /// pass run to their end, so an earlier end saves time.
     fn cut_after_failure(&mut self) {
         if let Some(at) = failure_time(&self.smallest.failure) {
             self.change(|case| {
@@ -210,7 +210,7 @@ impl<R: FnMut(&Case) -> Option<Failure>, S: FnMut() -> bool> Search<R, S> {
             while at < self.smallest.case.plan.faults.len() && !self.stopped {
                 let end = (at + piece).min(self.smallest.case.plan.faults.len());
                 let removed = self.change(|case| drop(case.plan.faults.drain(at..end)));
-                // The next faults have moved to this index.
+                // After a removal, the next faults have shifted down to `at`.
                 at = if removed { at } else { end };
             }
             piece /= 2;
@@ -281,7 +281,7 @@ impl<R: FnMut(&Case) -> Option<Failure>, S: FnMut() -> bool> Search<R, S> {
         self.change(|case| case.final_faults.shape = CoreShape::Clique);
     }
 
-    /// Resets settings to their defaults, such as tiny limits.
+    /// Resets unusual settings, such as tiny limits, to their defaults.
     fn restore_defaults(&mut self) {
         const REDUCED_ELSEWHERE: [&str; 5] = [
             "/config/voters",
@@ -305,7 +305,7 @@ impl<R: FnMut(&Case) -> Option<Failure>, S: FnMut() -> bool> Search<R, S> {
     }
 }
 
-/// Returns all single settings of a group, as JSON pointers with their values.
+/// Flattens nested settings into pairs of JSON pointer and value.
 fn settings(group: &Value, pointer: &str) -> Vec<(String, Value)> {
     match group {
         Value::Object(members) => {

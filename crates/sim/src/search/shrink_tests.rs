@@ -173,7 +173,7 @@ fn violation_of_a_planted_invariant_shrinks_to_the_single_fault_that_causes_it()
     else {
         panic!("{small}")
     };
-    // The text of the case repeats the failure.
+    // The case still reproduces the failure after it is printed and parsed.
     let again: Case = small.to_string().parse().unwrap();
     assert_eq!(planted(&again).failure, Some(shrunk.failure));
 }

@@ -20,7 +20,8 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long clients continue to work after the last fault.
 const EXTRA_WORK_TIME: Duration = Duration::from_secs(10);
 
-/// Random worlds. Each seed selects its own ensemble, limits, clients, fault kinds and rates.
+/// A generator of random worlds (swarm testing). Each seed selects its own ensemble, limits, clients, fault kinds and
+/// rates.
 ///
 /// ```no_run
 /// use quorate_sim::Swarm;
@@ -64,7 +65,7 @@ pub struct SwarmReport {
     pub kinds: Vec<FaultKind>,
     /// In liveness mode, the permanent faults at the end.
     pub final_faults: Option<FinalFaults>,
-    /// In stress mode, what happened.
+    /// In stress mode, the scenario that ran.
     pub stress: Option<Stress>,
     /// The duration of the run, in virtual time.
     pub virtual_time: Duration,
@@ -124,7 +125,8 @@ impl Swarm {
         let start = Time::from_millis(rng.below(2_000));
         let until = start + self.fault_duration;
         let plan = Plan::draw(&mut rng, &topology, &self.kinds, start, until);
-        // The core must not depend on a disk that may have lost acknowledged data.
+        // The core (the quorum that is healed at the end) must not depend on a disk that may have lost acknowledged
+        // data.
         let intact =
             topology.voters.iter().copied().filter(|server| !plan.victims.contains(server)).collect();
         let longest = if rng.chance(1, 16) { 10 } else { 7 };
@@ -177,7 +179,7 @@ impl Swarm {
         let config = WorldConfig {
             voters: if rng.chance(2, 3) { 3 } else { 5 },
             observers: rng.below(2),
-            // The latency has no `tail`: on a slow disk, such a long delay would look like a hang.
+            // No tail latency: on a disk that is already slow, a latency spike would look like a hang.
             disk_latency: Latency {
                 spread: Duration::from_micros(1 << rng.below(13)),
                 ..Latency::fixed(Duration::from_micros(100))
@@ -256,7 +258,8 @@ impl Case {
         world.demand_progress(&self.final_faults.core, self.recovery_limit).await
     }
 
-    /// Checks that no acknowledged write disappears from all disks, although operators restore older directories.
+    /// Checks that no acknowledged write disappears from all disks, although operators restore data directories from
+    /// stale backups.
     async fn check_disks_keep_writes(&self, world: &World) -> Result<(), Failure> {
         world.write_to_ledger(self.until).await;
         world.heal(&self.final_faults.core);

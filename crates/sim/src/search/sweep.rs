@@ -29,7 +29,8 @@ const RESTART_DELAY: Duration = Duration::from_millis(50);
 /// [`World::demand_progress`].
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Runs a test again and again, each time with one fault at another operation of a disk or of the network: before, during or after it.
+/// Exhaustive fault injection: reruns a test with a single fault before, during or after each disk or network
+/// operation.
 ///
 /// The test first runs without a fault, to count the operations. A server that stops because of the fault is restarted 50 ms later with a repaired
 /// disk; if the test itself stops a server, it must also restart it. At the end, all servers must commit one more write and reach the same state.
@@ -53,16 +54,16 @@ pub struct Sweep {
     pub seed: u64,
     /// The configuration of the worlds.
     pub config: WorldConfig,
-    /// Runs only every `stride`-th point.
+    /// Runs only every `stride`-th injection point.
     pub stride: usize,
 }
 
 /// A fault and the operation at which it happens.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SweepPoint {
-    /// A fault at one disk operation: the server, the number of the operation (from 0), and the fault.
+    /// A fault at one disk operation: the server, the index of the operation (from 0), and the fault.
     Disk(ServerId, u64, disk::DiskFault),
-    /// A fault at one frame between servers: the number of the frame (from 1), and the fault.
+    /// A fault at one frame between servers: the frame's sequence number (from 1), and the fault.
     Frame(u64, FrameFault),
 }
 

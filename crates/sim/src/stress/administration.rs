@@ -1,4 +1,4 @@
-//! The kinds of stress that operators cause, and those that come with the age of an ensemble.
+//! The kinds of stress that operators cause, and counter overflows in a long-lived ensemble.
 
 use std::future::IntoFuture as _;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ impl Trial<'_> {
     pub(super) async fn stopped_leader(&mut self) -> Outcome {
         let client = self.client_of(self.learner.id());
         client.connected().await?;
-        self.leader.node().ok_or("the leader does not run")?.stop().await;
+        self.leader.node().ok_or("the leader is down")?.stop().await;
         self.with_timeout(ELECTION_TIME, "the next write", client.set("/", "").into_future()).await??;
         Ok(())
     }
@@ -72,7 +72,7 @@ impl Trial<'_> {
         let entry =
             AclEntry { permissions: Permissions::ALL, identity: Identity::new("digest", "owner:hash") };
         client.set_acl("/closed", Acl::new([entry])).await?;
-        let lists = server.node().ok_or("the server does not run")?.inspect(Detail::PublicLists).await?;
+        let lists = server.node().ok_or("the server is down")?.inspect(Detail::PublicLists).await?;
         let ephemerals = lists.sessions.iter().flat_map(|session| &session.ephemerals);
         let watched = lists.watches.iter().flat_map(|client| &client.paths);
         let paths: Vec<_> = ephemerals.chain(watched).map(ZnodePath::as_str).collect();
@@ -195,12 +195,12 @@ impl Trial<'_> {
     pub(super) async fn exhausted_epochs(&mut self) -> Outcome {
         let first = self.epoch.take();
         self.run_bystanders_for(SMALL_WRITE_TIME, Duration::from_secs(10)).await?;
-        demand(epoch_of(&self.leader) > first, || "the leader has started no other epoch".to_owned())?;
+        demand(epoch_of(&self.leader) > first, || "the leader has not started a new epoch".to_owned())?;
         let resumed = self.world.hits(CoveragePoint::SessionResumed);
         demand(resumed == 0, || format!("{resumed} clients had to reconnect"))
     }
 
-    /// Writes to the ledger until at least ten more writes are acknowledged.
+    /// Writes until the ledger, which records acknowledged writes, has at least ten more entries.
     async fn write_to_ledger(&self) -> Outcome {
         let before = self.world.inner().ledger.len();
         let write = async {

@@ -29,11 +29,11 @@ impl Trial<'_> {
         let (server, pairs) = (self.any_server().id(), self.between(700, 900));
         // To find recursive watches, each server would hash all ancestors of this path: more than 100 MB.
         let deep = format!("/{}", "n".repeat(self.between(50, 100))).repeat(self.between(2_000, 4_000));
-        // Each of these deletes would look at the changes of all operations before it.
+        // Each of these deletes would scan the pending changes of all earlier operations in the multi.
         let paths = (0..pairs).map(|number| RequestPath::from(format!("/{number}")));
         let creates = paths.clone().map(|path| create(path, Acl::open()));
         let scans = creates.chain(paths.map(|path| Write::DeleteTree { path, limit: 1 })).collect();
-        // Each check of this ACL would read all the zeros.
+        // Each check of this ACL would parse all the leading zeros of the prefix length.
         let network = format!("10.0.0.0/{}8", "0".repeat(self.between(100, 100_000)));
         let entry = AclEntry { permissions: Permissions::ALL, identity: Identity::new("ip", &network) };
         let client = self.client_of(server);
@@ -96,7 +96,7 @@ impl Trial<'_> {
         first_of(write, connects).await
     }
 
-    /// Checks that a write that is sent again gets its first answer, although the leader refuses the writes before it.
+    /// Checks that a retried write gets its original answer, even while the leader throttles the writes ahead of it.
     async fn repeat_behind_other_writes(&mut self) -> Outcome {
         let ((mut connection, _), others) =
             (connect(&self.learner, None).await?, self.between(10, 50) as u64);
@@ -118,7 +118,7 @@ impl Trial<'_> {
             next_reply(&mut connection).await?;
         }
         let second = next_reply(&mut connection).await?.result;
-        demand(second == Ok(first), || format!("a write that was executed is answered with {second:?}"))
+        demand(second == Ok(first), || format!("the retry of an executed write got {second:?}"))
     }
 
     /// Checks that a refused write gets the same refusal when it is sent again after a later write was executed.
@@ -141,7 +141,7 @@ impl Trial<'_> {
         let is_passed = ask(&mut connection, numbered(count + 1)).await?.result.is_ok();
         let Some((id, first)) = refused.filter(|_| is_passed) else { return Ok(()) };
         let second = ask(&mut connection, numbered(id)).await?.result;
-        demand(second.as_ref() == Err(&first), || format!("a write that got {first:?} then gets {second:?}"))
+        demand(second.as_ref() == Err(&first), || format!("a write got {first:?}, its retry {second:?}"))
     }
 
     /// Runs a few clients of the leader, each with `concurrency` multis in flight. Each multi is just below the cost at which

@@ -142,7 +142,8 @@ impl Trial<'_> {
             Ok(())
         };
         write().await?;
-        // `NodeRuns` fails if another server stops, and `ReplicaEquality` if the fault survives the restart.
+        // The invariant `NodeRuns` fails if another server stops, and `ReplicaEquality` if the fault survives the
+        // restart.
         self.world.flip_memory(damaged.id(), fault);
         let returns = self.world.sleep(absence).map(|()| absent.iter().for_each(SimServer::restart));
         join(write(), returns).await.0?;

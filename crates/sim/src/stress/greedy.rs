@@ -11,8 +11,8 @@ use quorate::types::{Acl, CreateMode, ErrorCode, NumberedRequest, Read, RequestI
 use super::{Outcome, SMALL_WRITE_TIME, Trial, ask, connect, demand, next_reply, read_request};
 
 /// How many requests a server may accept from a client that never reads, if each answer has at least 20 kB. After 53
-/// requests, a megabyte of answers is waiting. The server may accept 64 more in the same turn of its event loop, and 64
-/// fit into the queue of the connection.
+/// requests, a megabyte of answers is queued, which triggers backpressure. The server may accept 64 more in the same
+/// turn of its event loop, and 64 fit into the queue of the connection.
 const MAX_UNREAD: u64 = 181;
 
 impl Trial<'_> {
@@ -63,8 +63,8 @@ impl Trial<'_> {
         Err(format!("a client watches more than {limit} bytes of paths").into())
     }
 
-    /// Requests lists until the server accepts no more requests. Checks that all are answered once the client reads
-    /// again.
+    /// Requests child lists without reading the replies, until the server accepts no more requests. Checks that all are
+    /// answered once the client reads again.
     async fn list_without_reading(&self, connection: &mut Connection) -> Outcome {
         let list = read_request(Read::Children { path: "/long".into() });
         let (first, mut sent) = (1_000, 0);

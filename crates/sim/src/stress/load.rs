@@ -16,8 +16,8 @@ use super::{
 };
 use crate::{CoveragePoint, Fault, LinkFaults};
 
-/// How many bytes may wait for one link under overload: the window of 1 MiB, and the messages that exceed it. A real
-/// transport drops frames when its queue is full.
+/// How many bytes may be queued on one link under overload: the 1 MiB flow-control window, plus a margin for the
+/// messages that overshoot it. A real transport drops frames when its queue is full.
 const MAX_QUEUED: u64 = 3 << 19;
 
 impl Trial<'_> {
@@ -51,7 +51,7 @@ impl Trial<'_> {
         })
         .await?;
         let queued = self.world.network().counters().most_queued;
-        demand(queued <= MAX_QUEUED, || format!("{queued} bytes waited for one link"))
+        demand(queued <= MAX_QUEUED, || format!("{queued} bytes were queued on one link"))
     }
 
     pub(super) async fn expensive_requests(&mut self) -> Outcome {
@@ -177,8 +177,9 @@ impl Trial<'_> {
         // The load is up to 640 writes or 4 MB a second, and the server misses more than 300 of them.
         let slow = LinkFaults { bytes_per_milli: self.between(2_400, 2_800) as u64, ..LinkFaults::default() };
         let (client, down) = (self.client_of(leader.id()), Duration::from_millis(650 + self.rng.below(100)));
-        // The leader slows down only for a follower, and only until the last 1 MiB of the log is in flight to it. So
-        // the follower may stay behind by 160 writes of this load, plus the small writes of the other clients.
+        // The leader throttles writes for a lagging follower (not for an observer), but only until the last 1 MiB of
+        // the log is in flight to that follower. So the follower may stay behind by 160 writes of this load, plus the
+        // small writes of the other clients.
         let is_close = || {
             let both = leader.status().zip(learner.status());
             !is_follower

@@ -24,7 +24,7 @@ impl Trial<'_> {
                 Err(error) if !error.is(ErrorCode::TooExpensive) => return Err(error.into()),
                 _ => {}
             }
-            server.node().ok_or("the server does not run")?.inspect(Detail::Lists).await?;
+            server.node().ok_or("the server is down")?.inspect(Detail::Lists).await?;
             for tag in 0..count {
                 reader.send(tag as u64, exists.clone()).await?;
             }

@@ -41,9 +41,9 @@ pub enum Stress {
     Overload,
     /// A client sends huge multis, and its session with many ephemerals ends. Other writes wait only briefly.
     ExpensiveRequests,
-    /// A client overwrites a large value again and again. The directories stay small.
+    /// A client overwrites a large value again and again. The data directories stay small.
     LargeValues,
-    /// The connection of a client with many writes in flight breaks. It receives the answers to all of them.
+    /// The connection of a client with many writes in flight breaks. The client still gets every answer.
     BrokenConnection,
     /// A server restarts under a load that is too much for its link. It serves again, and a follower catches up.
     ReturningServer,
@@ -64,13 +64,14 @@ pub enum Stress {
     LongBacklog,
     /// Clients write steadily. The servers take their snapshots at different times.
     ManySnapshots,
-    /// The leader is cut off, and later all servers are down, each time for longer than a session timeout. The session continues.
+    /// The leader is cut off, and later all servers are down, each time for longer than a session timeout. A client's
+    /// session survives both outages.
     CutOffLeader,
     /// The server of a lock's holder is cut off. The holder notices it before the lock is released.
     CutOffHolder,
     /// A second connection closes a session. The first one is notified that the session has expired.
     SecondConnection,
-    /// A disconnected watcher misses equal events of one transaction. It receives all of them later.
+    /// A disconnected watcher misses several identical events from one transaction. It receives all of them later.
     MissedEvents,
     /// A client is idle after a burst of writes and dropped watches. The servers keep neither the answers nor the watches.
     IdleSession,
@@ -78,14 +79,14 @@ pub enum Stress {
     WallClockJump,
     /// The servers are restarted one by one with a much shorter tick. The leader does not change between the restarts.
     ChangedTick,
-    /// A quorum continues from an older directory. Servers that still have the lost writes stop, and keep those writes
-    /// on their disks.
+    /// One server is restored from a stale backup and forms a quorum with lagging servers, so acknowledged writes are
+    /// lost. Servers that still have the lost writes stop, and keep those writes on their disks.
     OlderDirectory,
     /// A server is started with the data of another ensemble. It is refused.
     ForeignServer,
     /// The counters of a node reach the limit of 32 bits. Sequential names keep their order, and no version is -1.
     LargeCounters,
-    /// The counter of the zxid is exhausted again and again. Clients stay connected.
+    /// The zxid counter runs out repeatedly, each time forcing a new epoch. Clients stay connected.
     ExhaustedEpochs,
     /// Clients watch very long paths, request long lists, and never read. The server limits the memory for them.
     GreedyClients,
@@ -97,7 +98,8 @@ pub enum Stress {
     LongAcls,
     /// A client sends writes that cost far more than their size suggests. They are refused.
     HiddenCosts,
-    /// Hundreds of clients of one server watch a large multi, or many small ones. Other writes wait only briefly.
+    /// Hundreds of clients of one server watch a node that is changed by one large multi, or by many small ones. Other
+    /// writes wait only briefly.
     ManyEvents,
     /// Clients with many watches disconnect together. Other writes wait only briefly.
     LeavingWatchers,
@@ -106,16 +108,16 @@ pub enum Stress {
     BusyLeader,
     /// Clients of the leader send small multis without pause. Other writes wait only briefly.
     SmallMultis,
-    /// Writes use up the limit of outstanding proposals. New sessions and repeated writes are not refused.
+    /// Writes use up the limit of outstanding proposals. New sessions and retried writes are not refused.
     FullLeader,
     /// Clients open sessions without pause, enough to exceed the limit of outstanding proposals. A write still
     /// succeeds.
     ManyConnects,
     /// The winner of an election fails before it has started its epoch. The others do not wait for it.
     InterruptedElection,
-    /// The leader's disk hangs while it reads its log for a follower. After it has given up, it is not elected again.
+    /// The leader's disk hangs during a log read for a follower. The leader steps down and is not re-elected.
     HungRead,
-    /// The leader is shut down in an orderly way. The others do not wait for a timeout.
+    /// The leader is shut down gracefully. The others do not wait for a timeout.
     StoppedLeader,
     /// All servers lose their data. Each reports why there is no leader.
     EmptyDisks,
@@ -399,7 +401,7 @@ async fn connect(
         identities: Vec::new(),
         accepts_read_only: false,
     };
-    let mut connection = server.node().ok_or("the server does not run")?.open(request)?;
+    let mut connection = server.node().ok_or("the server is down")?.open(request)?;
     match connection.next().await {
         Some(Delivery::Connected(connected)) => Ok((connection, connected)),
         other => Err(format!("a new connection received {other:?}").into()),

@@ -89,11 +89,11 @@ impl Trial<'_> {
             .await?;
         idle.create("/many", "").await?;
         try_join_all((0..count).map(|_| idle.create("/many/burst-", "").sequential().into_future())).await?;
-        // Now the names exist only in the answers that the servers remember.
+        // Now the names exist only in the answers that the servers cache for retries.
         other.delete_tree("/many").await?;
         self.world.sleep(Duration::from_secs(15)).await;
         // The random clients have a few watches too.
-        let watches = server.status().ok_or("the server does not run")?.watches;
+        let watches = server.status().ok_or("the server is down")?.watches;
         demand(watches < count as u64 / 2, || {
             format!("{watches} watches are left after {count} were dropped")
         })?;
@@ -122,7 +122,7 @@ impl Trial<'_> {
         demand(second.as_str() > first.as_str(), || format!("{second} was created after {first}"))
     }
 
-    /// Returns a client of these servers that has a short session and owns `/lock`, and its process.
+    /// Returns a new process and its client, which uses only `servers`, has a short session timeout and owns `/lock`.
     async fn lock_holder(&self, servers: &[SimServer]) -> Outcome<(Process, Client)> {
         let servers: Vec<_> = servers.iter().map(SimServer::id).collect();
         let options = ClientOptions { session_timeout: SHORT_SESSION, ..self.world.client_options() };

@@ -27,7 +27,7 @@ impl Trial<'_> {
         };
         self.run_with_bystanders(SMALL_WRITE_TIME, async {
             try_join_all((0..multis).map(multi)).await?;
-            // The server of the watchers may be behind the writer's.
+            // The watchers' server may lag behind the writer's, so give it time to send the events.
             self.world.sleep(SMALL_WRITE_TIME).await;
             Ok(())
         })

@@ -123,7 +123,8 @@ impl World {
         self.start(server);
     }
 
-    /// Restarts a server with a release that supports these feature levels, and introduces those up to `introduced`.
+    /// Restarts a server with a release that supports these feature levels, and as leader raises the ensemble's level
+    /// to at most `introduced`.
     pub(crate) fn install(&self, server: ServerId, supported: VersionRange, introduced: u16) {
         self.stop(server);
         self.with_machine(server, |machine| machine.release = Some((supported, introduced)));
@@ -152,7 +153,7 @@ impl World {
         true
     }
 
-    /// Handles the end of a node that was not killed.
+    /// Handles a server that exited by itself, without being killed.
     fn node_ended(&self, server: ServerId, incarnation: u64, ended: Result<(), NodeError>) {
         let reason = match &ended {
             Ok(()) => "shut down".to_owned(),

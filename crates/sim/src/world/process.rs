@@ -22,7 +22,7 @@ impl Process {
         Self { world, number }
     }
 
-    /// Returns the number of the process, from 0.
+    /// Returns the index of the process, from 0.
     #[must_use]
     pub fn number(&self) -> u64 {
         self.number
@@ -93,8 +93,8 @@ impl Process {
         self.world.apply(Fault::Disconnect(self.number));
     }
 
-    /// Cuts the process off from all servers, until [`reconnect`](Self::reconnect). Neither end notices anything but silence, so the sessions
-    /// of the process expire after their timeout.
+    /// Cuts the process off from all servers, until [`reconnect`](Self::reconnect). Neither end gets an error, and the
+    /// sessions of the process expire after their timeout.
     pub fn cut_off(&self) {
         self.world.apply(Fault::ExpireSession(self.number));
     }

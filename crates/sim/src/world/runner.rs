@@ -8,7 +8,7 @@ use crate::{Failure, KeptEvents, Page, World, WorldConfig};
 /// How many events before a failure are printed.
 const SHOWN: usize = 60;
 
-/// How many events before a failure its page shows.
+/// How many events before a failure are kept for the HTML page.
 const RECORDED: usize = 200_000;
 
 /// The environment variable with the folder for pages.
@@ -20,7 +20,8 @@ const SEED: &str = "QUORATE_SEED";
 /// The environment variable with the number of seeds.
 const SEEDS: &str = "QUORATE_SEEDS";
 
-/// Runs a test once per seed, each time in a new [`World`] of three servers. Call it from a `#[test]` function of a service that uses a quorum.
+/// Runs a test once per seed, each time in a new [`World`] of three servers. Call it from a `#[test]` function to test
+/// a service that uses quorate.
 ///
 /// The test gets the world, creates clients in it and injects faults. It panics to report a failure, for example with `assert!`.
 ///

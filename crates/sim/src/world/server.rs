@@ -30,7 +30,7 @@ impl SimServer {
         self.world.apply(Fault::Crash(self.id));
     }
 
-    /// Starts the process, unless it runs.
+    /// Starts the process, unless it is already running.
     pub fn restart(&self) {
         self.world.apply(Fault::Restart(self.id));
     }
@@ -48,8 +48,8 @@ impl SimServer {
         self.world.configure(self.id, ensemble);
     }
 
-    /// Restarts the server with another release of quorate: one that supports these feature levels, and introduces those
-    /// up to `introduced` when it leads.
+    /// Restarts the server with another release of quorate: one that supports these feature levels, and as leader
+    /// raises the ensemble's level to at most `introduced`.
     #[doc(hidden)]
     pub fn install(&self, supported: VersionRange, introduced: u16) {
         self.world.note(Actor::World, "fault", &[self.id.number()], || {
@@ -118,7 +118,7 @@ impl SimServer {
         }
     }
 
-    /// Returns whether the process runs. It also runs while it is paused.
+    /// Returns whether the process is running. A paused process counts as running.
     #[must_use]
     pub fn is_running(&self) -> bool {
         self.node().is_some()
@@ -130,7 +130,7 @@ impl SimServer {
         self.world.inner().executor().is_paused(Actor::Server(self.id))
     }
 
-    /// Returns the node of the running process, or `None` if the server is down.
+    /// Returns the `Node` of the running process, or `None` if the server is down.
     #[must_use]
     pub fn node(&self) -> Option<Node> {
         self.world.with_machine(self.id, |machine| machine.node.clone()).flatten()

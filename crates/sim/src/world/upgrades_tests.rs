@@ -7,10 +7,10 @@ use std::time::Duration;
 use crate::World;
 use quorate::types::{Time, VersionRange};
 
-/// The highest feature level that a release supports, and the highest that it introduces.
+/// For each release: the highest feature level that it supports, and the highest that it activates as leader.
 const RELEASES: [(u16, u16); 3] = [(1, 1), (2, 1), (3, 2)];
 
-/// Without an upgrade, a new leader takes this long at most.
+/// The longest time that an ordinary leader failover takes.
 const ONE_ELECTION: Duration = Duration::from_millis(1_500);
 
 /// Writes until `is_over`. Returns the longest time between two acknowledged writes.

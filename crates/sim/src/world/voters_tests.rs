@@ -1,4 +1,4 @@
-//! Changes of the servers of a running ensemble, as ZooKeeper's users make them: they edit the configuration and
+//! Membership changes by rolling restart, as ZooKeeper's users make them: they edit the configuration and
 //! restart one server at a time, in any order, while clients write. The invariants of the world check that nothing is
 //! lost and no two leaders commit.
 
@@ -186,7 +186,7 @@ fn weights_and_groups_change_like_voters() {
     });
 }
 
-/// Requests a change as the superuser, until it is made.
+/// Requests a membership change as the superuser, and retries until it succeeds.
 async fn change(world: &World, change: MemberChange) {
     let client = world.process().client_with(world.superuser_options());
     while let Err(error) = client.change_members(change.clone()).await {

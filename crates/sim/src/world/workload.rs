@@ -40,7 +40,7 @@ pub struct Workload {
     pub steps: u64,
     /// The percentage of steps that use the registers: nodes whose operations are all recorded to check linearizability.
     pub registers: u64,
-    /// Whether clients set quotas, and reach them.
+    /// Whether clients set quotas that are low enough to be hit.
     pub quotas: bool,
     /// Whether some data is as large as the server accepts, or one byte larger.
     pub huge: bool,
@@ -87,7 +87,7 @@ impl Workload {
     }
 }
 
-/// The active clients by the numbers of their processes. A clone is another handle to the same map.
+/// The active clients, keyed by process index. A clone is another handle to the same map.
 #[derive(Clone, Default)]
 pub(crate) struct ActiveClients(Arc<Mutex<BTreeMap<u64, Client>>>);
 
@@ -221,7 +221,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Creates very many children under one node, many in each transaction, and lists them.
+    /// Creates `all` children under one node, in multis of 500, and lists them.
     async fn crowd(&mut self, client: &Client, all: u64) -> Result<(), ClientError> {
         let create = |path: String| {
             let (acl, mode) = (Acl::open(), CreateMode::PERSISTENT);

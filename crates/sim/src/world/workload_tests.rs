@@ -2,7 +2,7 @@ use quorate::types::Epoch;
 
 use super::*;
 
-/// Creates a worker with this generator.
+/// Creates a worker that uses `rng`.
 fn worker(world: &World, rng: SeededRng) -> Worker {
     Worker {
         options: Workload::default(),

@@ -40,7 +40,7 @@ pub struct WorldConfig {
     /// The limits of the servers.
     #[serde(with = "LimitsText")]
     pub limits: Limits,
-    /// The faults of the links between servers from the start.
+    /// The initial faults of the links between servers.
     #[serde(skip)]
     pub links: LinkFaults,
     /// The latency between clients and servers, in each direction.
@@ -51,8 +51,9 @@ pub struct WorldConfig {
     pub remote_clients: bool,
     /// The latency of disk operations.
     pub disk_latency: Latency,
-    /// How long a server is busy for each node that a step visits and for each output. A real server needs about 0.1 µs. A busy server neither
-    /// sends nor receives, so a step that does too much work has the same effect as a server that is silent for that time.
+    /// The simulated CPU time of a server's step, per visited znode and per output. A real server needs about 0.1 µs. A
+    /// busy server neither sends nor receives, so a step that does too much work has the same effect as a server that
+    /// is silent for that time.
     #[serde(with = "duration")]
     pub work_time: Duration,
     /// The storage of the servers, and the faults of their disks.
@@ -92,7 +93,8 @@ impl Default for WorldConfig {
 /// A simulated ensemble with its clients, network, disks and clocks: in one thread, on virtual time, from one seed.
 ///
 /// Servers run the production [`Node`](quorate::node::Node) and codec, and clients are the production [`Client`](quorate::client::Client). Only
-/// their environment is simulated. Everything that happens depends only on the seed and the test, so a failure can be repeated and traced.
+/// their environment is simulated. Everything that happens depends only on the seed and the test, so a failure can be
+/// reproduced and traced.
 ///
 /// A clone is another handle to the same world.
 ///
@@ -317,13 +319,13 @@ impl World {
         Process::new(self.clone(), number)
     }
 
-    /// Returns the client process with this number. Numbers start at 0.
+    /// Returns the client process with this index. Processes are counted from 0, in order of creation.
     #[must_use]
     pub fn process_numbered(&self, number: u64) -> Option<Process> {
         self.lock().processes.contains_key(&number).then(|| Process::new(self.clone(), number))
     }
 
-    /// Returns all client processes, ordered by number.
+    /// Returns all client processes, in order of creation.
     #[must_use]
     pub fn processes(&self) -> Vec<Process> {
         (0..).map_while(|number| self.process_numbered(number)).collect()

@@ -240,7 +240,7 @@ fn one_full_disk_does_not_block_writes() {
 
 #[test]
 fn client_of_an_isolated_server_is_disconnected_before_its_lock_is_released() {
-    // Sessions expire before servers detect that another server is silent.
+    // With such a long tick, sessions expire before servers detect that another server is silent.
     let timing = Timing { tick: Duration::from_secs(2), ..Timing::default() };
     let world = World::with(7, WorldConfig { timing, ..WorldConfig::default() });
     world

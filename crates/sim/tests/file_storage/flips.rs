@@ -38,7 +38,7 @@ fn any_flipped_bit_is_harmless_or_detected() {
         // Each block of the control file has a single checksum, so every fifth byte is enough.
         let stride = if name == "control" { 5 } else { 1 };
         for offset in (0..bytes.len()).step_by(stride) {
-            // A copy, so that a repair by the recovery does not hide the next flip.
+            // Work on a copy, so that a repair by the recovery does not hide the next flip.
             let copy = SimDisk::new();
             for other in disk.files() {
                 copy.put_file(&other, &disk.contents(&other).unwrap());

@@ -81,7 +81,7 @@ fn removed_entries_are_kept_however_many_there_are() {
     assert!(kept.len() > 69 << 20, "{} bytes", kept.len());
 }
 
-/// `dataLogDir` was restored from an older copy than the snapshots.
+/// `dataLogDir` was restored from a backup that is older than the snapshots.
 #[test]
 fn a_log_that_is_older_than_the_snapshots_is_refused_and_nothing_is_removed() {
     let disk = SimDisk::new();
@@ -111,7 +111,7 @@ fn a_log_that_is_older_than_the_snapshots_is_refused_and_nothing_is_removed() {
     );
     assert_eq!(disk.files(), before);
 
-    // If the other servers have all data, this one may continue with the newest state that it has.
+    // `Resynchronise` assumes that the other servers have all data, so this server may start from its newest snapshot.
     let resync = FileStorageOptions { recovery: RecoveryPolicy::Resynchronise, ..options() };
     let (storage, found) = Driver::open_with(&disk, resync).unwrap();
     assert_eq!((found.snapshot, found.tip()), (Some(zxid(1, 40)), zxid(1, 40)));

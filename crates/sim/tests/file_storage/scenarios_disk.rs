@@ -1,4 +1,4 @@
-//! Tests of disk failures: errors, full disks, bit rot and exchanged disks.
+//! Tests of disk failures: errors, full disks, bit rot and swapped disks.
 
 use super::support::*;
 use quorate::storage::{FileStorage, FileStorageOptions, RecoveryPolicy, StorageError};

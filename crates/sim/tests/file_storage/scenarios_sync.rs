@@ -1,4 +1,4 @@
-//! Failures that other systems had with synchronisation and restarts, repeated on this storage.
+//! Regression tests based on synchronisation and restart bugs of other systems.
 
 use std::sync::Arc;
 
@@ -284,7 +284,7 @@ fn scn_27_recovered_entries_survive_the_next_power_cut() {
                 let disk = SimDisk::new();
                 let (storage, _) = Driver::open(&disk);
                 storage.append(entries(1, 1..=3, 100)).unwrap();
-                // One of three operations fails: the write, the zeros after it, or the sync.
+                // One of three operations fails: the write, the preallocation after it, or the sync.
                 disk.fail_at(disk.operations() + at, fault);
                 let _ = storage.append(entries(1, 4..=6, 700));
                 drop(storage);

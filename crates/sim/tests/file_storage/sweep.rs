@@ -42,7 +42,7 @@ impl VisibleState {
         self.history.last().map_or(self.base, |entry| entry.zxid)
     }
 
-    /// Returns whether this state was recovered, no matter from which snapshot.
+    /// Returns whether `found` is equivalent to this state, whichever snapshot the recovery used.
     fn matches(&self, found: &Recovered) -> bool {
         let after = found.snapshot.unwrap_or(Zxid::ZERO);
         let log: Vec<LogEntry> = self.history.iter().filter(|entry| entry.zxid > after).cloned().collect();

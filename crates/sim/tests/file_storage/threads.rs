@@ -99,7 +99,7 @@ fn failed_background_purge_poisons_the_storage() {
         .unwrap();
     disk.fail_at(disk.operations() + 1, DiskFault::Error);
     write(LogOp::PurgeUpTo(zxid(1, 30))).unwrap();
-    // Runs after the purge, and may fail with it.
+    // Wait for the background purge: `free_space` is queued behind it, and may fail if the purge does.
     drop(block_on(storage.free_space()));
     let bytes = Bytes::from_static(b"state");
     let chunk = SnapshotChunk { zxid: zxid(1, 30), offset: 0, bytes, last: true };
@@ -120,7 +120,7 @@ struct HangingDisk {
     shrunk: Arc<AtomicUsize>,
     /// How many bytes were read.
     read: Arc<AtomicU64>,
-    /// The longest part of a file that was evicted from the cache, in bytes.
+    /// The longest part of a file that was evicted from the page cache, in bytes.
     evicted: Arc<AtomicU64>,
     /// How many files were prefetched.
     prefetched: Arc<AtomicUsize>,
@@ -296,7 +296,7 @@ fn purge_delays_no_write_and_shrinks_every_file_that_it_removes() {
     disk.barrier.wait();
     write(LogOp::AcceptedEpoch(Epoch::new(3)));
     disk.barrier.wait();
-    // Runs after the purge.
+    // Wait for the background purge: `free_space` is queued behind it.
     block_on(storage.free_space()).unwrap();
     let removed = before - disk.disk.files().len();
     assert!(removed > 2, "{removed}");

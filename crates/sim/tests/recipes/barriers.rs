@@ -37,7 +37,7 @@ fn rcp_36_clients_wait_until_the_barrier_is_removed() {
                 passed.fetch_add(1, Relaxed);
             })
         });
-        // Wakes the waiting clients for no reason.
+        // Cause spurious wakeups of the waiting clients.
         for _ in 0..3 {
             disturb(&world, &processes).await;
             client.set(PATH, "changed").await.unwrap();

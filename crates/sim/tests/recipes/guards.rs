@@ -61,18 +61,19 @@ impl Recipe {
         })
     }
 
-    /// Acquires something that makes others wait for this recipe.
+    /// Acquires a conflicting guard, so that other clients block when they acquire this recipe.
     async fn block(self, client: &Client) -> Held {
         match self {
             Self::Read => Self::Write.acquire(client, How::Wait).await.unwrap().unwrap(),
-            // The first of the three locks is free.
+            // Hold only the second of the three locks, so that a contender blocks halfway.
             Self::Several => Box::new(Lock::new(client, "/r/b").unwrap().acquire().await.unwrap()),
             _ => self.acquire(client, How::Wait).await.unwrap().unwrap(),
         }
     }
 }
 
-/// Starts to acquire again and again, and drops the future one await later each time. Calls `after` after each attempt.
+/// Tests cancellation: repeatedly starts to acquire, and drops the future one await later each time. Calls `after`
+/// after each attempt.
 async fn interrupt(world: &World, recipe: Recipe, client: &Client, how: How, after: impl AsyncFn()) {
     for polls in 0.. {
         let limit = world.now() + Duration::from_secs(1);

@@ -26,7 +26,7 @@ struct Interval {
     end: Option<Time>,
 }
 
-/// Held by the work of a term. Records the end of the term when the work is dropped.
+/// A drop guard owned by the leader's work future. Records the end of the term.
 struct Running {
     world: World,
     terms: Terms,
@@ -311,7 +311,7 @@ fn rcp_27_each_term_of_one_session_has_its_own_node_and_token() {
         let session = client.session_id();
         candidate(&world, &process, &client, &terms, 100 * SECOND);
         terms.begun(&world, 2).await;
-        // The session outlives the servers' outage, because a new leader renews it. The term does not.
+        // The outage ends the term, but the session survives because the ensemble's new leader renews it.
         world.servers().iter().for_each(SimServer::crash);
         world.sleep(TIMEOUT).await;
         world.servers().iter().for_each(SimServer::restart);

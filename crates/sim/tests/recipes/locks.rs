@@ -121,7 +121,7 @@ fn rcp_01_node_of_the_previous_session_does_not_give_the_lock_to_the_new_one() {
         let process = world.process();
         let lock = |client: &Client| Lock::new(client, "/locks/a").unwrap().named("the same name");
         let before = lock(&process.client_with(options())).acquire().await.unwrap();
-        // The process is started again, before the quorum has noticed its end.
+        // The process restarts before its old session has expired.
         process.kill();
         let client = process.client_with(options());
         assert!(lock(&client).try_acquire().await.unwrap().is_none());

@@ -36,7 +36,7 @@ fn deleted(change: MirrorChange) -> String {
     }
 }
 
-/// Cuts the process off until `client` notices it, does something, and connects the process again.
+/// Cuts the process off until `client` notices it, runs `work`, and reconnects the process.
 async fn while_away(process: &Process, client: &Client, work: impl Future<Output = ()>) {
     let mut states = client.states();
     process.cut_off();

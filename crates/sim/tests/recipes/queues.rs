@@ -66,7 +66,7 @@ fn rcp_48_returned_item_keeps_its_name_and_its_turn() {
             drop(item);
             world.sleep(Duration::from_millis(100)).await;
         }
-        // A consumer that fails returns its item too.
+        // An item also returns to the queue if its consumer loses its session.
         let lost = self::queue(&process.client_with(options())).consumer().take().await.unwrap();
         process.cut_off();
         let second = consumer.take().await.unwrap();

@@ -42,7 +42,7 @@ fn all_locks_are_held_or_none() {
         held.release().await.unwrap();
         let held = locks.try_acquire().await.unwrap().unwrap();
         held.write(|multi| multi.set("/", "early", ExpectedVersion::Any)).await.unwrap();
-        // The other lock is still there.
+        // Losing one lock counts as a loss, even though the other is still held.
         let lost = held.guards()[1].path();
         client.delete(lost).await.unwrap();
         assert_eq!(held.lost().await, Loss::Removed);

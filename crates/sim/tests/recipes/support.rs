@@ -129,7 +129,7 @@ impl Referee {
 
 /// Four clients take turns until their sessions end. Meanwhile they are disconnected and cut off, lose their sessions, and lose the leader.
 ///
-/// `turn` receives the number of the client, the client, and how long to work. An error ends the client's turns.
+/// `turn` receives the client's index, the client, and how long to work. An error ends the client's turns.
 pub(crate) async fn take_turns<F>(
     world: &World,
     turn: impl Fn(u64, Client, Duration) -> F + Clone + Send + 'static,

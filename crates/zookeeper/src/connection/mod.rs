@@ -1,4 +1,5 @@
-//! The server's side of one client connection, as a pure state machine.
+//! The server's side of one client connection, as a pure state machine. Here, the node is the running server, and the
+//! host is the code that owns the socket.
 
 mod node_request;
 mod options;
@@ -33,11 +34,11 @@ pub use options::ConnectionOptions;
 /// The maximum length of the first frame, in bytes. That frame is a [`ConnectRequest`], which needs only 45 bytes.
 const MAX_CONNECT_FRAME: usize = 1 << 10;
 
-/// How many bytes of memory a decoded request needs for each of its strings, in addition to their text. This includes the operation
-/// of a multi that the string belongs to.
+/// The estimated memory overhead per string of a decoded request, in bytes. In a multi, it also covers the operation
+/// that holds the string.
 const STRING_OVERHEAD: usize = 128;
 
-/// The state "connected" in a watch event. This server sends no other state.
+/// ZooKeeper's `KeeperState.SyncConnected` in a watch event. This server sends no other state.
 const SYNC_CONNECTED: i32 = 3;
 
 /// Something that the host of a connection has to do.
@@ -179,8 +180,8 @@ impl ClientConnection {
         }
     }
 
-    /// Continues with requests that had to wait until output was sent. The host calls this after sending, before it reads more bytes. New
-    /// events may follow.
+    /// Resumes the requests that were held back because too much output was unsent. The host calls this after sending,
+    /// before it reads more bytes. New events may follow.
     pub fn handle_sent(&mut self, now: Time) {
         if self.phase == ConnectionPhase::Open {
             self.process_frames(now);
@@ -243,8 +244,7 @@ impl ClientConnection {
         self.frames.buffered_len()
     }
 
-    /// Returns whether the host should read from the client. Otherwise the bytes wait in the network, which slows the
-    /// client down.
+    /// Returns whether the host should read from the client. Not reading applies TCP backpressure to the client.
     #[must_use]
     pub fn wants_bytes(&self) -> bool {
         match self.phase {
@@ -436,7 +436,7 @@ impl ClientConnection {
             WatchEventKind::DataChanged => 3,
             WatchEventKind::ChildrenChanged => 4,
         };
-        // The event of a watch that was registered again after a reconnect has no zxid of its own.
+        // An event that fires when a watch is restored after a reconnect has no zxid. `Zxid::MAX` is -1 on the wire.
         let zxid = if event.zxid == Zxid::ZERO { Zxid::MAX } else { event.zxid };
         self.output.push(|output| {
             encode_frame(output, |output| {

@@ -176,16 +176,16 @@ fn create_write(request: CreateRequest, op: OpCode, options: &ConnectionOptions)
     let CreateRequest { path, data, acl, flags } = request;
     let mut mode = mode(flags, None, options)?;
     match op {
-        // As in ZooKeeper, this operation always creates a container, whatever the flags.
+        // As in ZooKeeper, this opcode always creates a container, whatever the flags.
         OpCode::CREATE_CONTAINER => mode.lifetime = Lifetime::Container,
-        // In any other operation, the flag for a container creates a persistent znode.
+        // With any other opcode, the container flag creates a persistent znode.
         _ if mode.lifetime == Lifetime::Container => mode.lifetime = Lifetime::Persistent,
         _ => {}
     }
     Ok(Write::Create { path, data, acl, mode })
 }
 
-/// Returns the write for createTTL. Refuses a request for a znode without a time to live. ZooKeeper accepts such a
+/// Returns the write for createTTL. Refuses a request whose create mode is not a TTL mode. ZooKeeper accepts such a
 /// request, and then every ZooKeeper server that reads the transaction from its log stops.
 fn ttl_write(request: CreateTtlRequest, options: &ConnectionOptions) -> Result<Write, ErrorCode> {
     let CreateTtlRequest { path, data, acl, flags, ttl } = request;
@@ -206,7 +206,7 @@ fn mode(flags: i32, ttl: Option<i64>, options: &ConnectionOptions) -> Result<Cre
         }
         _ => return Err(ErrorCode::BadArguments),
     };
-    // Znodes of these kinds have no time to live.
+    // A TTL is valid only with the flags 5 and 6.
     if ttl.is_some() { Err(ErrorCode::BadArguments) } else { Ok(CreateMode { lifetime, sequential }) }
 }
 
@@ -264,7 +264,7 @@ fn watch_mode(mode: i32) -> Option<WatchMode> {
     }
 }
 
-/// Returns the requested change of the members, or `None` if a list cannot be parsed.
+/// Returns the requested membership change, or `None` if a list cannot be parsed.
 fn member_change(request: &ReconfigRequest) -> Option<MemberChange> {
     let list = |text: &Option<Box<str>>| text.as_deref().unwrap_or_default().parse().ok();
     let mut change = if request.members.is_some() {

@@ -19,20 +19,20 @@ pub struct ConnectionOptions {
     /// How many bytes of output may be unsent before no more requests are read or processed. Requests that the node has already received
     /// are still answered.
     pub unsent_len: usize,
-    /// Whether clients may create znodes with a time to live; ZooKeeper's `extendedTypesEnabled`.
+    /// Whether clients may create TTL znodes; ZooKeeper's `extendedTypesEnabled`.
     pub extended_types: bool,
     /// Whether clients may change the members of the ensemble; ZooKeeper's `reconfigEnabled`. They also need WRITE permission for
     /// `/zookeeper/config`.
     pub reconfig: bool,
     /// The credentials of the superuser: `user:base64(sha1("user:password"))`, as in ZooKeeper's
-    /// `DigestAuthenticationProvider.superDigest`. `None` if no password makes a client the superuser.
+    /// `DigestAuthenticationProvider.superDigest`. `None` disables superuser login by password.
     pub super_digest: Option<Box<str>>,
     /// The four-letter words that clients may send.
     pub words: WordSet,
 }
 
 impl Default for ConnectionOptions {
-    /// ZooKeeper's defaults: frames of up to 1 MiB - 1, no time to live, no changes of the members, no superuser, and only the
+    /// ZooKeeper's defaults: frames of up to 1 MiB - 1, no TTL znodes, no reconfig, no superuser, and only the
     /// word `srvr`.
     fn default() -> Self {
         Self {

@@ -10,9 +10,9 @@ use crate::record::put_length;
 /// How many bytes of a long body are encoded at once.
 const PIECE_LEN: usize = 64 << 10;
 
-/// The output of a connection that is not sent yet, or a part of it. A body longer than `PIECE_LEN` is not copied until
-/// it is sent. Until then, it shares its memory with the tree. Encoding a million names or megabytes of data at once
-/// would take milliseconds and much memory.
+/// A connection's unsent output, or the content of one frame under construction. A body longer than `PIECE_LEN` is not
+/// copied until it is sent. Until then, it shares its memory with the tree. Encoding a million names or megabytes of
+/// data at once would take milliseconds and much memory.
 #[derive(Debug, Default)]
 pub(super) struct Output {
     /// The next bytes to send.

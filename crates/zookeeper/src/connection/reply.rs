@@ -43,20 +43,21 @@ pub(super) enum ReplyKind {
     Ping,
     /// The identities of the connection.
     Identities,
-    /// An `ErrorResponse` of 0.
+    /// An `ErrorResponse` with code 0, which is the reply to a successful addWatch.
     NoError,
     /// The header of the reply to an auth packet. If the node refuses, the connection closes.
     Auth,
-    /// No reply: one auth packet became two requests to the node, and the second one gets the reply. If the node refuses, the connection
-    /// closes.
+    /// No reply. The superuser's auth packet adds two identities in two requests, and only the second gets a reply. If
+    /// the node refuses, the connection closes.
     SilentAuth,
-    /// The results of these operations of a multi.
+    /// The results of a multi with these opcodes.
     Multi(Box<[OpCode]>),
     /// The results of a multiRead.
     MultiRead,
-    /// This error, even if the node accepts the request.
+    /// This error. The connection itself refused the request, and sent the node a placeholder ping.
     Refusal(ErrorCode),
-    /// A failed multi of `count` operations, even if the node accepts the request. The operation at index `failed` has the error `code`.
+    /// A failed multi of `count` operations, refused by the connection itself like `Refusal`. The operation at index
+    /// `failed` has the error `code`.
     FailedMulti { failed: usize, code: ErrorCode, count: usize },
 }
 

@@ -17,7 +17,7 @@ use crate::record::record_fields;
 pub(super) struct Database {
     /// By path. The path of the root is empty.
     nodes: HashMap<Box<str>, Node>,
-    /// The timeouts in milliseconds.
+    /// The timeout of each session, in milliseconds.
     sessions: HashMap<SessionId, i32>,
     /// The paths of the ephemeral nodes.
     ephemerals: HashMap<SessionId, BTreeSet<Box<str>>>,
@@ -42,10 +42,10 @@ pub(super) struct Stat {
     pub(super) ctime: WallTime,
     pub(super) mtime: WallTime,
     pub(super) version: i32,
-    /// How many children were ever created. Clients see another number, which includes deletions.
+    /// How many children were ever created. The `cversion` that clients see also counts deletions.
     pub(super) cversion: i32,
     pub(super) aversion: i32,
-    /// The session of an ephemeral node. Other values stand for containers and times to live.
+    /// The session of an ephemeral node. Special values mark container and TTL nodes.
     pub(super) owner: SessionId,
     pub(super) pzxid: Zxid,
 }
@@ -63,16 +63,16 @@ record_fields!(Stat {
 });
 
 impl Stat {
-    /// Returns the lifetime of the node, decoded from `owner`: persistent, ephemeral, container, or a time to live.
+    /// Returns the lifetime of the node, decoded from `owner`: persistent, ephemeral, container or TTL.
     pub(super) fn lifetime(&self) -> Lifetime {
-        /// The number of bits that hold a time to live.
+        /// How many low bits of `owner` hold the TTL.
         const TTL_BITS: u32 = 40;
         let owner = self.owner.as_u64();
         let millis = owner & ((1 << TTL_BITS) - 1);
         match owner >> TTL_BITS {
             0 if owner == 0 => Lifetime::Persistent,
             0x80_0000 if millis == 0 => Lifetime::Container,
-            // ZooKeeper 3.5.3 wrote the second form.
+            // ZooKeeper 3.5.3 marked TTL nodes with 0x80 instead of 0xff.
             0xff_0000 | 0x80_0000 => {
                 Ttl::new(Duration::from_millis(millis)).map_or(Lifetime::Persistent, Lifetime::Ttl)
             }

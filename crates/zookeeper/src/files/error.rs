@@ -17,9 +17,7 @@ pub enum ReadError {
         source: io::Error,
     },
     /// There is no snapshot.
-    #[error(
-        "{0} contains no snapshot; name the dataDir of a ZooKeeper server, which has a directory version-2"
-    )]
+    #[error("{0} contains no snapshot; specify the dataDir of a ZooKeeper server, the parent of version-2")]
     NoSnapshot(PathBuf),
     /// A snapshot is compressed with Snappy.
     #[error(
@@ -40,9 +38,9 @@ pub enum ReadError {
         /// What is wrong.
         what: String,
     },
-    /// Transactions are missing, because a log file is missing or was cut off.
+    /// Transactions are missing, because a log file is missing or truncated.
     #[error(
-        "the transactions after {after:#x} and up to {before:#x} are missing from {log_dir}. If zoo.cfg has a dataLogDir, name it \
+        "the transactions after {after:#x} and up to {before:#x} are missing from {log_dir}. If zoo.cfg has a dataLogDir, specify it \
          too. Otherwise start ZooKeeper once with this directory, so that it writes a new snapshot, or use the directory of \
          another server"
     )]
@@ -54,7 +52,7 @@ pub enum ReadError {
         /// The directory with the logs.
         log_dir: PathBuf,
     },
-    /// A node cannot exist in quorate, or contradicts the others.
+    /// A node cannot exist in quorate, or is inconsistent with the rest of the tree.
     #[error("the node {path:?} cannot be imported: {cause}")]
     Node {
         /// The node.

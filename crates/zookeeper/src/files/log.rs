@@ -23,7 +23,7 @@ const SEARCHED_PLACES: usize = 1_000;
 /// Reads the transactions of a log file, in order.
 pub(super) struct LogReader<R> {
     source: Source<R>,
-    /// Where the last transaction began.
+    /// The file offset of the most recently read transaction.
     at: u64,
 }
 
@@ -36,12 +36,12 @@ impl<R: Read> LogReader<R> {
             return Ok(None);
         }
         if Decoder::new(header).int() != Ok(MAGIC) {
-            return Err(invalid("it does not start like a log of ZooKeeper"));
+            return Err(invalid("it lacks the magic number of a ZooKeeper log"));
         }
         Ok(Some(Self { source, at: 0 }))
     }
 
-    /// Returns where the last transaction began, in bytes.
+    /// Returns the file offset of the most recently read transaction.
     pub(super) fn offset(&self) -> u64 {
         self.at
     }

@@ -18,10 +18,10 @@ use crate::record::OpCode;
 const OBSERVER_ID: i64 = i64::MAX;
 /// The version of the protocol between servers, from ZooKeeper 3.4 to 3.9.
 const PROTOCOL: i32 = 0x1_0000;
-/// The text after a snapshot.
+/// The marker that a leader sends after a snapshot.
 const SIGNATURE: &str = "BenWasHere";
 
-/// A copy of the data of a running ZooKeeper ensemble. Its leader keeps the copy up to date.
+/// A live replica of a running ZooKeeper ensemble's data, streamed from the ensemble's leader.
 ///
 /// The leader treats the mirror as an observer: it sends a snapshot, and then each committed transaction. The copy has
 /// no vote and no clients, so the ensemble does not depend on it. The whole state must fit in memory.
@@ -40,8 +40,8 @@ pub struct ZooKeeperMirror {
 }
 
 impl ZooKeeperMirror {
-    /// Receives the data of a leader. `input` and `output` are a connection to its quorum port. Set a read timeout, because all calls
-    /// wait for the leader.
+    /// Joins a ZooKeeper leader as an observer and downloads its state. `input` and `output` are a connection to its
+    /// quorum port. Set a read timeout, because all calls wait for the leader.
     ///
     /// The copy then includes everything that was committed before the call.
     ///
@@ -109,7 +109,8 @@ impl ZooKeeperMirror {
         Ok(())
     }
 
-    /// Converts the copy for quorate. `now` is the current time: containers without children are deleted some time after it.
+    /// Converts the copy for quorate. `now` is the current time: it starts the grace period after which empty
+    /// containers are deleted.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! Reads the data directory of a ZooKeeper server, so that a quorate ensemble can take over its data. A
+//! Reads the data directory of a ZooKeeper server, so that a quorate ensemble can import its data. A
 //! [`ZooKeeperMirror`] gets the same data from a running ZooKeeper ensemble.
 //!
 //! The versions 3.4 to 3.9 are supported. Nodes keep everything that clients see: data, ACLs and stats. Clients keep
@@ -72,15 +72,15 @@ pub struct Imported {
     pub digest_matches: Option<bool>,
     /// Snapshots that are damaged. An older one and the log were used instead, and nothing is missing.
     pub damaged_snapshots: Vec<ReadError>,
-    /// The state as a snapshot of quorate.
+    /// The state in quorate's snapshot format.
     pub snapshot: SnapshotChunks,
 }
 
 /// Reads the state from `data_dir`, the `dataDir` of a ZooKeeper server that is stopped. `log_dir` is its `dataLogDir`, if it has
 /// one.
 ///
-/// Use the server with the largest zxid. The whole state must fit in memory, twice. `now` is the current time: containers without
-/// children are deleted some time after it.
+/// Use the server with the largest zxid. The whole state must fit in memory, twice. `now` is the current time: it
+/// starts the grace period after which empty containers are deleted.
 ///
 /// # Errors
 ///

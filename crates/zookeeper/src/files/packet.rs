@@ -39,7 +39,7 @@ impl Packet {
         let kind: i32 = source.fixed()?;
         // Check the kind before reading on: a service that is not ZooKeeper may never send enough bytes for a whole packet.
         if !(Self::REQUEST..=Self::INFORM_AND_ACTIVATE).contains(&kind) {
-            return Err(invalid(format!("{kind:#x} does not begin a packet of ZooKeeper")));
+            return Err(invalid(format!("{kind:#x} is not a known ZooKeeper packet type")));
         }
         let (zxid, data) = (source.fixed()?, source.buffer()?.unwrap_or_default());
         // The last field lists the client's identities in a forwarded request. Packets from a leader list no

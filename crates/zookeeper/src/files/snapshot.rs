@@ -12,7 +12,7 @@ use crate::record::Decoder;
 const MAGIC: i32 = 0x5a4b_534e;
 /// The version of the format from ZooKeeper 3.4 to 3.9.
 const VERSION: i32 = 2;
-/// The id that stands for an ACL that permits everything to everyone.
+/// The sentinel id of the open ACL (`OPEN_ACL_UNSAFE`), which is not in the snapshot's ACL table.
 const OPEN_ACL: i64 = -1;
 /// The length of the digest after the tree, with its checksum.
 const DIGEST_LEN: usize = 33;
@@ -24,7 +24,7 @@ const DIGEST_LEN: usize = 33;
 /// moment when the snapshot was complete.
 pub(super) fn read(source: &mut Source<impl Read>) -> io::Result<(Database, Option<TreeDigest>)> {
     if source.fixed::<i32>()? != MAGIC {
-        return Err(invalid("it does not start like a snapshot of ZooKeeper"));
+        return Err(invalid("it lacks the magic number of a ZooKeeper snapshot"));
     }
     let version: i32 = source.fixed()?;
     if version != VERSION {

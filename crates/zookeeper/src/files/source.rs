@@ -11,9 +11,9 @@ const MAX_RESERVED: usize = 64 << 10;
 /// default.
 const MAX_BUFFER_LEN: usize = 64 << 20;
 
-/// Reads the fields of a file or a stream from the front, and computes the checksum of what was read.
+/// Reads the fields of a file or a stream sequentially, and computes the checksum of what was read.
 ///
-/// An error of the kind `UnexpectedEof` or `InvalidData` means that the input is cut off or damaged. Memory use is
+/// An error of the kind `UnexpectedEof` or `InvalidData` means that the input is truncated or damaged. Memory use is
 /// proportional to the bytes that were read, whatever value a length field contains.
 pub(super) struct Source<R> {
     input: R,
@@ -66,7 +66,7 @@ impl<R: Read> Source<R> {
             -1 => Ok(None),
             length => match usize::try_from(length) {
                 Ok(length) if length <= MAX_BUFFER_LEN => self.bytes(length).map(Some),
-                _ => Err(invalid(format!("a field claims {length} bytes"))),
+                _ => Err(invalid(format!("invalid field length {length}"))),
             },
         }
     }

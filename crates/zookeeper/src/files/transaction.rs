@@ -4,7 +4,7 @@ use quorate::types::{Acl, SessionId, WallTime, Zxid};
 use super::digest::TreeDigest;
 use crate::record::{DecodeError, Decoder, OpCode, Record};
 
-/// A transaction of ZooKeeper, as its log and its leader's proposals contain it.
+/// A ZooKeeper transaction, as found in log files and in a leader's proposals.
 #[derive(Debug)]
 pub(super) struct Transaction {
     pub(super) zxid: Zxid,
@@ -25,7 +25,7 @@ pub(super) enum Change {
         path: Box<str>,
         data: Option<Bytes>,
         acl: Acl,
-        /// The session, or the number that stands for a container or a time to live.
+        /// ZooKeeper's `ephemeralOwner`: the owning session, or a special value for a container or TTL node.
         owner: SessionId,
         /// How many children were ever created under the parent, including this node.
         created: i32,
@@ -55,7 +55,7 @@ pub(super) enum Change {
 
 /// The `ephemeralOwner` of a container.
 const CONTAINER: u64 = 1 << 63;
-/// The highest byte of `ephemeralOwner` for a node with a time to live. The low bits hold the time to live itself.
+/// The highest byte of `ephemeralOwner` for a TTL node. The low bits hold the TTL itself.
 const TTL: u64 = 0xff << 56;
 
 impl Transaction {

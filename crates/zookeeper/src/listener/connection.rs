@@ -43,8 +43,8 @@ const BYTES_PER_ROUND: usize = 32 << 10;
 /// megabytes long.
 const BYTES_PER_POLL: usize = 256 << 10;
 
-/// How many bytes a closing connection reads and discards while the client still sends. Closing a socket with unread input can
-/// destroy the last replies before the client receives them.
+/// How many bytes a closing connection reads and discards while the client still sends. Closing a socket with unread
+/// input causes a TCP reset, which can destroy the last replies before the client receives them.
 const MAX_DISCARDED: usize = 64 << 10;
 
 /// The connection of one client, as a future. It moves bytes between the socket and the [`ClientConnection`]. It also
@@ -156,7 +156,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<S> {
         }
     }
 
-    /// Completes when the next long request may be decoded.
+    /// Completes when the rate limit in `LongRequests` allows the next long request to be decoded.
     fn poll_pause(&mut self, context: &mut Context<'_>) -> Poll<()> {
         loop {
             if let Some(pause) = &mut self.pause {

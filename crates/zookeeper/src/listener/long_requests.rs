@@ -11,7 +11,7 @@ pub(super) struct LongRequests {
     next_at: AtomicU64,
 }
 
-/// A request with at least this many strings is costly to decode. The data of a node is not a string.
+/// A request with at least this many strings is costly to decode. Znode data does not count as a string.
 pub(super) const MANY_STRINGS: usize = 2_000;
 
 /// The ratio of the pause after a costly request to the time spent decoding that request. Long requests wait during the

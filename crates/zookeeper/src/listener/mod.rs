@@ -97,7 +97,7 @@ impl Service {
         self.server.report(word).await
     }
 
-    /// Executes a four-letter word, even if clients may not send it, and returns the response.
+    /// Executes a four-letter word, even if it is not on the whitelist, and returns the response.
     pub async fn word(&self, word: Word) -> String {
         self.server.word(word).await
     }

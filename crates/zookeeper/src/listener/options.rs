@@ -17,8 +17,8 @@ pub struct ServeOptions {
     /// Maximum number of connections from one address; 0 for no limit. ZooKeeper's `maxClientCnxns`.
     pub connections_per_address: usize,
     /// Maximum number of connections; 0 for no limit. ZooKeeper's `maxCnxns`. At the limit, a new connection replaces the one that has been
-    /// without a session for longest. If all have sessions, the new one is refused. Set the limit well below the number of file
-    /// descriptors of the process: its storage and the connections to other servers need some too.
+    /// without a session for longest. If all have sessions, the new one is refused. Set the limit well below the
+    /// process's file descriptor limit: the storage and the connections to other servers need some too.
     pub connections: usize,
     /// How many bytes of requests may be outstanding on all connections together. At the limit, the server reads only
     /// from clients that have no outstanding request. The size of a request is measured as for

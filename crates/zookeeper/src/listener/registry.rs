@@ -28,7 +28,7 @@ pub struct ConnectionRegistry {
 
 #[derive(Debug, Default)]
 struct RegistryState {
-    /// The number of the next connection.
+    /// The id of the next connection.
     next: u64,
     connections: BTreeMap<u64, Arc<ConnectionEntry>>,
     by_address: BTreeMap<IpAddr, usize>,
@@ -121,7 +121,7 @@ impl ConnectionRegistry {
         }
     }
 
-    /// Returns the time since the registry was created. This is the clock of the connections.
+    /// Returns the time since the registry was created. All connections use this as their clock.
     pub(super) fn now(&self) -> Time {
         Time::from_micros(u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX))
     }
@@ -251,12 +251,12 @@ impl Default for ConnectionRegistry {
 }
 
 impl Registration {
-    /// Returns the number of the connection.
+    /// Returns the connection's id.
     pub(super) fn number(&self) -> u64 {
         self.number
     }
 
-    /// Records the session of a client that does not use ZooKeeper's protocol.
+    /// Records the session of a client that uses quorate's own protocol. For ZooKeeper clients, `update` does this.
     pub(super) fn set_session(&self, connected: &Connected) {
         let mut counters = self.entry.counters.lock();
         (counters.session, counters.timeout_millis) = (connected.session, connected.timeout_millis);

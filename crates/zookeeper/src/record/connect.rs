@@ -22,7 +22,7 @@ pub mod xid {
 records! {
     /// The header of every request.
     pub struct RequestHeader {
-        /// The number that the client gives the request. The reply repeats it.
+        /// The request's id, chosen by the client. The reply repeats it.
         xid: i32,
         /// The operation.
         op: OpCode,
@@ -30,7 +30,7 @@ records! {
 
     /// The header of every reply. A response follows only if `err` is 0.
     pub struct ReplyHeader {
-        /// The number of the request, or [`xid::NOTIFICATION`].
+        /// The xid of the request, or [`xid::NOTIFICATION`].
         xid: i32,
         /// The last transaction that the server has applied.
         zxid: Zxid,
@@ -65,8 +65,8 @@ record_fields!(ConnectRequest {
     read_only: Option<bool>,
 });
 
-/// The reply to a [`ConnectRequest`]. No session and a timeout of 0 mean that the session has expired. The password never appears in
-/// `Debug` output.
+/// The reply to a [`ConnectRequest`]. A session id of 0 and a timeout of 0 mean that the session has expired. The
+/// password never appears in `Debug` output.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ConnectResponse {
     /// Always 0.

@@ -5,7 +5,7 @@ use thiserror::Error;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
 pub enum DecodeError {
-    /// The bytes end within the record.
+    /// The record is truncated.
     #[error("the record ends too early: the next field needs {wanted} bytes, and {left} are left")]
     Short {
         /// Length of the next field in bytes.
@@ -55,7 +55,7 @@ impl Decoder {
         self.strings
     }
 
-    /// Reads a 32-bit number.
+    /// Reads a 32-bit integer.
     ///
     /// # Errors
     ///
@@ -65,7 +65,7 @@ impl Decoder {
         Ok(self.bytes.get_i32())
     }
 
-    /// Reads a 64-bit number.
+    /// Reads a 64-bit integer.
     ///
     /// # Errors
     ///
@@ -117,7 +117,8 @@ impl Decoder {
     pub fn text<T: for<'a> From<&'a str>>(&mut self) -> Result<Option<T>, DecodeError> {
         let Some(length) = self.length()? else { return Ok(None) };
         self.need(length)?;
-        // `buffer` would update a reference count for each string, and a request may hold 200,000 strings.
+        // Borrow the bytes: `Self::buffer` would update a reference count for each string, and a request may hold
+        // 200,000 strings.
         let bytes = self.bytes.get(..length).unwrap_or_default();
         // For valid text, `from_utf8` is many times faster than `from_utf8_lossy`.
         let text =

@@ -21,7 +21,7 @@ macro_rules! records {
     )*};
 }
 
-/// Encodes an existing type field by field, in the order listed.
+/// Implements `Record` for an existing type. The fields are encoded in the order listed.
 macro_rules! record_fields {
     ($name:ident { $($field:ident: $kind:ty),* $(,)? }) => {
         impl $crate::record::Record for $name {

@@ -56,7 +56,8 @@ impl Frames {
         }
         self.buffer.advance(4);
         let frame = self.buffer.split_to(len);
-        // A small frame can be kept for a long time, as the data of a node. It must not keep a large buffer alive.
+        // A node's data is a slice of its frame and may live long. Copy small frames, so that they do not keep a large
+        // receive buffer alive.
         let frame = if len < SHARED_LEN { Bytes::copy_from_slice(&frame) } else { frame.freeze() };
         if self.buffer.is_empty() {
             self.buffer = BytesMut::new();

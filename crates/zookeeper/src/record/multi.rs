@@ -31,7 +31,7 @@ pub enum MultiOp {
 }
 
 impl MultiOp {
-    /// Returns the operation.
+    /// Returns the opcode.
     #[must_use]
     pub const fn op(&self) -> OpCode {
         match self {

@@ -4,7 +4,7 @@ use bytes::{BufMut as _, BytesMut};
 
 use super::{DecodeError, Decoder, Record};
 
-/// The number of an operation in ZooKeeper's protocol.
+/// An opcode of ZooKeeper's protocol.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OpCode(i32);
 
@@ -94,7 +94,7 @@ op_codes! {
 }
 
 impl OpCode {
-    /// Creates the code with this number, whether or not such an operation exists.
+    /// Creates the opcode with this number, whether or not such an operation exists.
     #[must_use]
     pub const fn new(number: i32) -> Self {
         Self(number)

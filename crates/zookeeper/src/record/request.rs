@@ -125,7 +125,7 @@ records! {
         joining: Option<Box<str>>,
         /// Servers to remove.
         leaving: Option<Box<str>>,
-        /// All servers of the new ensemble; replaces `joining` and `leaving`.
+        /// All servers of the new ensemble; an alternative to `joining` and `leaving`.
         members: Option<Box<str>>,
         /// The expected version of the current configuration; -1 for any.
         current: i64,

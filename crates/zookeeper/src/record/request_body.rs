@@ -7,7 +7,7 @@ use super::{
     SetDataRequest, SetWatches, SetWatches2, VersionedRequest, WatchesRequest,
 };
 
-/// A request of a client that has a session, without its header.
+/// The body of a request that a client sends after the session handshake.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "each is named as the operation in `OpCode`, which says what it is")]
@@ -73,9 +73,9 @@ impl RequestBody {
     ///
     /// # Errors
     ///
-    /// Returns an error if clients cannot send this operation, or the record is malformed. Two of ZooKeeper's operations are unknown here:
-    /// `check`, which is only allowed within a multi, and `deleteContainer`, which only servers use. (ZooKeeper executes `deleteContainer`
-    /// for every client, without checking ACLs.)
+    /// Returns an error if clients cannot send this operation, or the record is malformed. Two of ZooKeeper's
+    /// operations are rejected as `Unknown`: `check`, which is only allowed within a multi, and `deleteContainer`,
+    /// which only servers use. (ZooKeeper executes `deleteContainer` for every client, without checking ACLs.)
     pub fn decode(op: OpCode, input: &mut Decoder) -> Result<Self, RequestBodyError> {
         Self::decode_known(op, input)
             .map_err(|cause| RequestBodyError::Malformed { op, cause })?
@@ -113,7 +113,7 @@ impl RequestBody {
         }
     }
 
-    /// Returns the operation.
+    /// Returns the opcode.
     #[must_use]
     pub const fn op(&self) -> OpCode {
         match self {

@@ -23,7 +23,7 @@ records! {
 
     /// `Create2Response`.
     pub struct Create2Response {
-        /// The node's path, including the number of a sequential node.
+        /// The node's path, including the suffix of a sequential node.
         path: RequestPath,
         /// The node's stat.
         stat: Stat,

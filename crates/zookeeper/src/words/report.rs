@@ -5,8 +5,8 @@ use crate::Activity;
 use quorate::peer::{Inspection, Status};
 use quorate::types::SessionId;
 
-/// The version in the responses. It begins with the ZooKeeper release whose protocol quorate implements, because some
-/// clients check that number. Quorate's own version follows.
+/// The version string that four-letter words report. It begins with the ZooKeeper release whose protocol quorate
+/// implements, because some clients check that number. Quorate's own version follows.
 pub const VERSION: &str = concat!("3.9.5-quorate-", env!("CARGO_PKG_VERSION"));
 
 /// The data from which the responses to four-letter words are formatted.

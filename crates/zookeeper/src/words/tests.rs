@@ -195,7 +195,7 @@ fn without_a_quorum_only_words_about_the_process_are_answered() {
     }
 }
 
-/// Returns the report with only what `needs` covers.
+/// Returns `full`, reduced to the data that is queried at the level `needs`.
 fn reduced(needs: Needs, full: ServerReport) -> ServerReport {
     let mut reduced = ServerReport::stopped();
     if needs >= Needs::Status {

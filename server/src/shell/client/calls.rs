@@ -79,7 +79,7 @@ pub(crate) struct Listed {
     pub(crate) stat: Stat,
 }
 
-/// The calls to the server. Each blocks until it is answered. Paths are those of the user, without the chroot.
+/// The calls to the server. Each blocks until it is answered. Paths are relative to the chroot.
 impl Client {
     pub(crate) fn has_chroot(&self) -> bool {
         !self.connect.chroot.is_root()
@@ -117,7 +117,7 @@ impl Client {
         Ok(Listed { children, stat })
     }
 
-    /// Creates a node. Returns its path, which ends with the number if the node is sequential.
+    /// Creates a node. Returns its path, which ends with the sequence number if the node is sequential.
     pub(crate) fn create(
         &self,
         path: &str,
@@ -125,7 +125,7 @@ impl Client {
         acl: Acl,
         kind: CreateKind,
     ) -> Result<String, CallError> {
-        // A sequential node's path may end with a slash, because the server appends the number.
+        // A sequential node's path may end with a slash, because the server appends the sequence number.
         check_path(&if kind.is_sequential() { format!("{path}1") } else { path.to_owned() })?;
         let server_path = self.connect.chroot.to_server_path(path);
         if acl.entries().is_empty() {
@@ -233,7 +233,7 @@ impl Client {
             .map_err(|code| refused(path, code))
     }
 
-    /// Returns the identities that this client has proved to the server.
+    /// Returns this client's authenticated identities.
     pub(crate) fn identities(&self) -> Result<Vec<Identity>, CallError> {
         self.submit(RequestBody::WhoAmI)
             .record::<WhoAmIResponse>()
@@ -241,7 +241,7 @@ impl Client {
             .map_err(|code| CallError::Refused { code, path: None })
     }
 
-    /// Sends credentials to prove an identity. The session ends if they are refused.
+    /// Authenticates with these credentials. The session ends if they are refused.
     pub(crate) fn add_auth(&self, scheme: &str, auth: Option<Bytes>) -> Result<(), CallError> {
         self.submit(RequestBody::Auth(AuthPacket { kind: 0, scheme: scheme.into(), auth }))
             .wait()

@@ -76,7 +76,7 @@ enum ConnectionEnd {
 struct Connection {
     stream: TcpStream,
     frames: Frames,
-    /// The agreed timeout of the session.
+    /// The negotiated session timeout.
     timeout: Duration,
     last_received: Instant,
     last_sent: Instant,

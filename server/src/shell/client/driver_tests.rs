@@ -123,7 +123,7 @@ fn client_leaves_a_silent_server_for_the_next_one() {
     let pending = fixture.client.submit(get("/a"));
     let (mut silent, _) = fixture.accept_session(0, 600);
     fixture.expect_state(ConnectionState::SyncConnected);
-    // The server receives the call, and then pings.
+    // The server receives the call, followed only by the client's pings.
     while let Some((xid, _)) = silent.request() {
         assert!([1, xid::PING].contains(&xid), "{xid}");
     }

@@ -63,7 +63,7 @@ pub(crate) enum WatchKind {
 }
 
 impl WatchKind {
-    /// Returns the kind with this number in the protocol.
+    /// Converts an event type code of the wire protocol.
     pub(crate) const fn from_wire(number: i32) -> Option<Self> {
         Some(match number {
             1 => Self::NodeCreated,

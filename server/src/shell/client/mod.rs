@@ -1,5 +1,5 @@
 //! A blocking client of ZooKeeper's protocol. A thread keeps one session alive and connects to one of several servers. After a lost
-//! connection it continues the session, and sends the credentials and watches again.
+//! connection it resumes the session, and sends the credentials and watches again.
 
 mod calls;
 mod code;
@@ -44,7 +44,7 @@ pub(crate) struct Client {
     driver: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// The answer to a call that was submitted.
+/// A handle for awaiting the answer to a submitted call.
 #[must_use]
 pub(crate) struct PendingReply(mpsc::Receiver<Result<Bytes, KeeperCode>>);
 

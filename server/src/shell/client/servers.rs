@@ -54,7 +54,7 @@ impl FromStr for ConnectString {
     }
 }
 
-/// A path that the client puts before every path. The user sees paths without it, and the server gets full paths.
+/// A prefix that the client adds to every path. The user sees paths without it, and the server gets full paths.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct Chroot(String);
 
@@ -72,7 +72,7 @@ impl Chroot {
         self.0.is_empty()
     }
 
-    /// Adds the chroot to a path of the user.
+    /// Adds the chroot to a path that the user entered.
     pub(crate) fn to_server_path(&self, path: &str) -> RequestPath {
         match (&*self.0, path) {
             ("", path) => path.into(),
@@ -81,7 +81,8 @@ impl Chroot {
         }
     }
 
-    /// Removes the chroot from a path of the server. A path outside of the chroot, such as `/zookeeper/config`, is returned unchanged.
+    /// Removes the chroot from a path that the server sent. A path outside of the chroot, such as `/zookeeper/config`,
+    /// is returned unchanged.
     pub(crate) fn to_user_path<'a>(&self, path: &'a str) -> &'a str {
         match path.strip_prefix(&*self.0) {
             Some("") => "/",

@@ -36,7 +36,7 @@ impl fmt::Display for ClientState {
     }
 }
 
-/// Receives the events, on the client's thread.
+/// The callback for events. It runs on the driver's thread.
 pub(crate) type Listener = Arc<dyn Fn(&Event) + Send + Sync>;
 
 /// The state that a client and its driver share, and the listener for events.

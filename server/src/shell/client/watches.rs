@@ -7,7 +7,7 @@ use quorate_zookeeper::record::{RequestBody, SetWatches, SetWatches2};
 use super::code::KeeperCode;
 use super::event::WatchKind;
 
-/// The maximum length of the paths in one request that registers watches again, in bytes. Servers refuse frames beyond
+/// The maximum total length of the paths in one `SetWatches` request, in bytes. Servers refuse frames beyond
 /// their limit.
 const MAX_RENEWAL_LEN: usize = 128 << 10;
 
@@ -22,7 +22,7 @@ pub(crate) enum WatchTarget {
 }
 
 impl WatchTarget {
-    /// Returns the number in the protocol.
+    /// Returns the watcher type code of the wire protocol.
     pub(crate) const fn number(self) -> i32 {
         match self {
             Self::Children => 1,
@@ -34,8 +34,8 @@ impl WatchTarget {
     }
 }
 
-/// The watches that this client has registered, with the server's paths. A server forgets them when the connection ends, so the client
-/// registers them again on the next one.
+/// The watches that this client has registered. Their paths include the chroot. A server drops the watches when the
+/// connection ends, so the client registers them again after it reconnects.
 #[derive(Default, Debug)]
 pub(super) struct Watches {
     data: BTreeSet<RequestPath>,

@@ -29,7 +29,7 @@ pub(super) struct Wire {
     pending_auth: VecDeque<Option<AnswerSender>>,
     watches: Watches,
     credentials: Vec<AuthPacket>,
-    /// Answers that must wait until the events before them were sent to the listener.
+    /// Answers that wait until all earlier events have been passed to the event listener.
     ready_answers: Vec<(AnswerSender, Result<Bytes, KeeperCode>)>,
     output: BytesMut,
 }
@@ -74,7 +74,8 @@ impl Wire {
         }
     }
 
-    /// Starts a connection: requests a new session, or continues the old one. Drops all output for the previous connection.
+    /// Starts a connection: requests a new session, or resumes the old one. Drops all output for the previous
+    /// connection.
     pub(super) fn start_connection(&mut self, timeout: i32, read_only: bool) {
         self.output.clear();
         let request = ConnectRequest {

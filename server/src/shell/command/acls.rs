@@ -14,7 +14,8 @@ pub(super) fn get(call: &mut CommandCall<'_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// Sets an ACL. With -R it also sets the ACL of all descendants. It prints the nodes that are refused, and continues with the others.
+/// Sets an ACL. With -R it also sets the ACL of all descendants. If the server refuses one of these nodes, prints the
+/// error and continues with the others.
 pub(super) fn set(call: &mut CommandCall<'_>) -> Result<(), CommandError> {
     let (acl, errors) = acl_text::parse(call.arg(1));
     for error in errors {

@@ -84,7 +84,8 @@ impl Command {
 }
 
 impl CommandCall<'_> {
-    /// Returns the positional argument with this index. Use it only for required arguments: it returns an empty text for a missing one.
+    /// Returns the positional argument with this index. Use it only for required arguments: it returns an empty string
+    /// for a missing one.
     fn arg(&self, index: usize) -> &str {
         self.args.arg(index).unwrap_or_default()
     }

@@ -75,7 +75,7 @@ pub(super) fn delete_all(call: &mut CommandCall<'_>) -> CommandResult {
         paths.push(path);
     }
     paths.reverse();
-    // The root and the ensemble's own nodes cannot be deleted.
+    // The root and the reserved `/zookeeper` subtree cannot be deleted. Below a chroot, that name is not reserved.
     let is_reserved = |path: &str| path == "/zookeeper" || path.starts_with("/zookeeper/");
     paths.retain(|path| path != "/" && (call.client.has_chroot() || !is_reserved(path)));
     match call.client.delete_all(&paths, batch_size)? {

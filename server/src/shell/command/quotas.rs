@@ -14,7 +14,7 @@ const STATS: &str = "zookeeper_stats";
 
 type CommandResult = Result<(), CommandError>;
 
-/// The limits of a subtree, as stored in the text of a node. -1 stands for no limit.
+/// The limits of a subtree, stored as text in its `zookeeper_limits` node. -1 stands for no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Limits {
     count: i64,

@@ -121,7 +121,7 @@ async fn urgent_frames_pass_bulk_that_the_peer_does_not_read() {
     let (one, three) = (ports.start(ONE), ports.start(THREE));
     let (mut urgent, _unread) = accept_both_lanes(&slow).await;
 
-    // Fill the buffers of the system and the queue.
+    // Fill the socket buffers and the send queue.
     let bulk = large_frame(1 << 20);
     while one.links().iter().all(|link| link.dropped == 0) {
         one.send(TWO, Lane::Bulk, bulk.clone());

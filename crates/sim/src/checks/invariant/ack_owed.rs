@@ -15,14 +15,14 @@ const STEPS: u32 = 8;
 /// safety nor liveness, so no other check finds it. (ZAB paper, phase 3, step f2.)
 #[derive(Default)]
 pub(super) struct AckOwed {
-    /// By leader and learner: the last entry before the epoch that the leader announced.
+    /// By leader and learner: the zxid in the last NEWLEADER, after which the new epoch begins.
     epoch_starts: BTreeMap<(ServerId, ServerId), Zxid>,
     /// The last zxid that each learner has acknowledged.
     acked: BTreeMap<ServerId, Zxid>,
     /// Learners that a leader has asked to promise its next epoch. They owe no separate acknowledgement, because the
     /// promise includes their last zxid. The promise may have to wait for the disk.
     promising: BTreeSet<ServerId>,
-    /// By learner: a zxid that is durable but not yet acknowledged, and for how many steps it has been so.
+    /// By learner: a zxid that is durable but not yet acknowledged, and the number of steps since it became durable.
     owed: BTreeMap<ServerId, (Zxid, u32)>,
 }
 

@@ -5,11 +5,11 @@ use quorate::types::{Epoch, LogOp, ServerId, WriteBatch, Zxid};
 use super::super::history::History;
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// When a server makes an epoch its current one, the history with which the epoch began is already on its disk, not
+/// When a server writes its current epoch, the initial history of that epoch is already on its disk, not
 /// only being written. If one batch writes both, the history comes first. (ZOOKEEPER-4643; SCN-05.)
 #[derive(Default)]
 pub(super) struct HistoryBeforeEpoch {
-    /// For each epoch, the last entry of earlier epochs in the history with which it began.
+    /// For each epoch, the last zxid of its initial history.
     epoch_starts: BTreeMap<Epoch, Zxid>,
 }
 
@@ -41,7 +41,7 @@ impl Invariant for HistoryBeforeEpoch {
 }
 
 /// Returns the last zxid before `epoch` that `history` would contain after the first `steps` operations of `batch`.
-/// Returns `None` if a snapshot hides that zxid.
+/// Returns `None` if that zxid is unknown, because the log starts at a later snapshot.
 fn last_before(history: &History, batch: &WriteBatch, steps: usize, epoch: Epoch) -> Option<Zxid> {
     let first = Zxid::new(epoch, 0);
     // Search backwards for the last such entry that was appended, and that no later operation truncates.

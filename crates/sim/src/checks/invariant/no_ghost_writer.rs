@@ -35,7 +35,7 @@ impl Invariant for NoGhostWriter {
             ServerEvent::Recovered(_) => drop(self.writers.insert(server)),
             ServerEvent::Down => drop(self.writers.remove(&server)),
             ServerEvent::Writing(_) | ServerEvent::Written if !self.writers.contains(&server) => {
-                return Err("writes, but no running process of it has recovered the log".to_owned());
+                return Err("writes, but is down or has not recovered the log".to_owned());
             }
             ServerEvent::Writing(_) if is_busy => {
                 return Err("writes while another write is in progress".to_owned());

@@ -12,7 +12,7 @@ use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 /// the epoch still has only one leader in these cases. (ZAB paper, phase 1, step f1; SCN-18, SCN-50.)
 #[derive(Default)]
 pub(super) struct PromiseOnce {
-    /// The id of each server's data, from its last Join.
+    /// The `DiskId` that each server sent in its last `Join`.
     disks: BTreeMap<ServerId, DiskId>,
     given: BTreeMap<(ServerId, Option<DiskId>, Epoch), ServerId>,
 }

@@ -6,7 +6,7 @@ use quorate::zab::{Body, LinkId, SyncMode};
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// A leader sends each learner its own history and nothing else. On each link, it sends every entry after the starting point of
+/// A leader sends only entries of its own history. On each link, it sends every entry after the starting point of
 /// the synchronisation, in order and without gaps. It sends NEWLEADER right after the epoch's initial history.
 /// (TLA+ specification of ZooKeeper: consistency of proposal; SCN-12, SCN-13, SCN-19.)
 #[derive(Default)]
@@ -65,7 +65,8 @@ impl Invariant for ProposalConsistent {
                 stream.sent
             ));
         }
-        // The last entries may still wait to be written, so only their order is known.
+        // The last entries may still wait to be written, so `requested` lacks them. For these, check only that the
+        // zxids are consecutive.
         let from = stream.sent;
         let upto = entries.last().map_or(from, |entry| entry.zxid);
         let mut own = view().into_iter().flat_map(|view| view.requested.between(from, upto));

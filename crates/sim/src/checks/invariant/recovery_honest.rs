@@ -27,8 +27,8 @@ impl Invariant for RecoveryHonest {
         match &recovered.disk_state {
             DiskState::MaybeLost(_) if view.damaged => Ok(()),
             disk_state => Err(format!(
-                "recovered as {disk_state:?} with epochs {}/{}, snapshot {:?}, tip {}; the storage had confirmed {}/{}, tip {}, \
-                 {} more steps were requested{}",
+                "recovered as {disk_state:?} with accepted epoch {}, current epoch {}, snapshot {:?}, tip {}; \
+                 confirmed: accepted epoch {}, current epoch {}, tip {}; unconfirmed log operations: {}{}",
                 recovered.accepted_epoch,
                 recovered.current_epoch,
                 recovered.snapshot,

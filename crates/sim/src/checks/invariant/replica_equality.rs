@@ -4,7 +4,7 @@ use quorate::types::{ServerId, Zxid};
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// All servers have the same state at the same position. A server whose memory was damaged is excepted until its next
+/// All servers have the same state at the same zxid. A server whose memory was corrupted is exempt until its next
 /// restart. (ZOOKEEPER-3512; the digest that every replica keeps.)
 #[derive(Default)]
 pub(super) struct ReplicaEquality {

@@ -71,7 +71,7 @@ impl ReferenceHistory {
                 _ => node.is_none(),
             },
             ErrorCode::NodeExists => match write {
-                // The name with the next number may exist already.
+                // The name with the next sequence number may exist already.
                 Write::Create { mode, .. } => mode.sequential || node.is_some(),
                 _ => false,
             },
@@ -99,10 +99,10 @@ impl ReferenceHistory {
                 Write::SetData { .. } => lacks(path, Permissions::WRITE),
                 Write::SetAcl { .. } => lacks(path, Permissions::ADMIN),
                 Write::Check { .. } => lacks(path, Permissions::READ),
-                // The ACL of any node below may forbid it.
+                // The ACL of any descendant may forbid the deletion, so accept the refusal unchecked.
                 Write::DeleteTree { .. } | Write::Multi(_) => true,
             },
-            // All other refusals concern limits, quotas and the form of a request.
+            // All other refusals concern limits, quotas and malformed requests. They are not checked.
             _ => true,
         }
     }

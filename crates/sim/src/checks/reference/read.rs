@@ -111,7 +111,7 @@ fn is_quota_usage(path: &RequestPath) -> bool {
     path.as_str().starts_with("/zookeeper/quota/") && path.as_str().ends_with("/zookeeper_stats")
 }
 
-/// Hides the hashes in an ACL from a caller who may not administer the node.
+/// Masks the password hashes of `digest` entries, unless the caller has the ADMIN permission.
 fn without_hashes(acl: &Acl, caller: &[Identity]) -> Acl {
     if acl.permits(Permissions::ADMIN, caller) {
         return acl.clone();

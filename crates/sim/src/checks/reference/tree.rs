@@ -19,7 +19,7 @@ pub(super) struct ReferenceTree {
     owned: BTreeMap<SessionId, BTreeMap<String, Zxid>>,
     past_owned: BTreeMap<SessionId, Vec<(String, Zxid, Zxid)>>,
     node_count: usize,
-    /// The number of nodes from each zxid on.
+    /// The history of `node_count`: each zxid at which it changed, and the new value.
     populations: Vec<(Zxid, usize)>,
 }
 
@@ -28,7 +28,8 @@ struct Version {
     node: Option<Arc<ReferenceNode>>,
 }
 
-/// The children of a path by their ordinals, and its former children, with the zxids of their creation and deletion.
+/// The current and the deleted children of a path. Each has an ordinal (its position in creation order), a name, the
+/// zxid of its creation and, if deleted, the zxid of its deletion.
 #[derive(Default)]
 struct Children {
     alive: BTreeMap<u64, (Box<str>, Zxid)>,
@@ -182,7 +183,7 @@ impl ReferenceTree {
             }
             Txn::SetData { path, data, version } => {
                 let mut node = self.existing(path)?;
-                // When the counter wraps, it skips the version that means "any".
+                // When the counter wraps, it skips -1, which means "any version".
                 let follows = node.stat.version.wrapping_add(1);
                 if *version != follows && !(follows == -1 && *version == 0) {
                     let what = format!("{path} goes from version {} to {version}", node.stat.version);

@@ -1,4 +1,4 @@
-//! Which process writes to a log, and what remains of its writes.
+//! Tests the invariants that a log has one writer, and that its writes stay durable.
 
 use super::*;
 

@@ -7,7 +7,8 @@ use super::SimDisk;
 /// Hanging disks, as after losing the path to a storage network.
 ///
 /// Only operations that a [`World`](crate::World) waits for can hang. A call of the
-/// [`FileSystem`](quorate::storage::fs::FileSystem) cannot, because it would stop virtual time.
+/// [`FileSystem`](quorate::storage::fs::FileSystem) cannot: it is synchronous, so it would block the simulator's only
+/// thread.
 impl SimDisk {
     /// Makes the disk hang, or respond again.
     pub(crate) fn set_hung(&self, hung: bool) {

@@ -18,9 +18,9 @@ pub(super) struct SimDiskState {
     pub(super) stopped: bool,
     pub(super) locked: bool,
     pub(super) operations: u64,
-    /// Planned faults, by the number of the operation.
+    /// Planned faults, keyed by the value of `operations` at which they fire.
     pub(super) faults: BTreeMap<u64, DiskFault>,
-    /// A planned fault that cannot be cancelled, and the number of its operation.
+    /// A planned fault that cannot be cancelled, and the value of `operations` at which it fires.
     pub(super) forced_fault: Option<(u64, DiskFault)>,
     /// Planned faults for the next operation of one of these kinds.
     pub(super) faults_by_kind: Vec<(&'static [OperationKind], DiskFault)>,

@@ -24,7 +24,7 @@ const WORDS: &str = include_str!("words.js");
 const MAX_EVENTS: usize = 200_000;
 
 /// One run as a self-contained HTML page: a lane for each server and client, messages as arrows, roles and epochs as colours, faults, commits and
-/// violations. Its text is the page ([`Display`](fmt::Display)).
+/// violations. [`Display`](fmt::Display) produces the HTML.
 ///
 /// ```
 /// use quorate_sim::{KeptEvents, Page, World, WorldConfig};
@@ -308,7 +308,7 @@ fn or_never(time: Option<Time>) -> i64 {
     time.and_then(|time| i64::try_from(time.as_micros()).ok()).unwrap_or(-1)
 }
 
-/// A list of distinct strings, which are referred to by number.
+/// A table of interned strings, which the page refers to by index.
 #[derive(Default)]
 struct Strings {
     numbers: BTreeMap<String, usize>,

@@ -20,7 +20,7 @@ pub(super) struct Story {
     pending: Pending,
 }
 
-/// A message between two lanes.
+/// A message between two servers, or between a client and a server.
 pub(super) struct Message {
     pub(super) from: Actor,
     pub(super) to: Actor,
@@ -31,11 +31,11 @@ pub(super) struct Message {
     pub(super) kind: String,
     pub(super) summary: String,
     pub(super) details: String,
-    /// The number of the event in the trace.
+    /// The sequence number of the event in the trace.
     pub(super) number: u64,
 }
 
-/// The fate of a message, with the numbers that the trace uses.
+/// What happened to a message. The discriminants are the codes used in the trace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fate {
     Arrived = 0,

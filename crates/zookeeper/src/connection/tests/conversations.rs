@@ -94,7 +94,7 @@ fn flags_and_operation_determine_the_kind_of_node() {
         (RequestBody::Create(create(1)), ephemeral),
         (RequestBody::Create2(create(2)), CreateMode::PERSISTENT_SEQUENTIAL),
         (RequestBody::Create2(create(3)), CreateMode::EPHEMERAL_SEQUENTIAL),
-        // A quirk of ZooKeeper: only the operation creates a container, not the flag.
+        // A quirk of ZooKeeper: only the opcode creates a container, not the flag.
         (RequestBody::Create(create(4)), CreateMode::PERSISTENT),
         (RequestBody::CreateContainer(create(4)), container(false)),
         (RequestBody::CreateContainer(create(0)), container(false)),
@@ -175,7 +175,7 @@ fn watch_events_have_xid_minus_one_and_keep_their_order_among_replies() {
     let first = [0, 0, 0, 30, 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 0];
     let body = [0, 0, 0, 3, 0, 0, 0, 3, 0, 0, 0, 2, b'/', b'a'];
     assert_eq!(host.sent[..34], [&first[..], &body].concat());
-    // The event of a watch that was registered again has no zxid.
+    // An event that fires when a watch is restored after a reconnect has no zxid.
     let last = host.sent.len() - 34;
     assert_eq!(host.sent[last + 8..last + 16], [0xff; 8]);
 }

@@ -15,7 +15,7 @@ fn torn_last_transaction_is_left_out() {
     let last = copy.load().unwrap().last_zxid;
     for missing in (1..200).step_by(3) {
         let mut torn = intact[..intact.len() - missing].to_vec();
-        // ZooKeeper reserves space, so the rest of the file is usually zero.
+        // ZooKeeper preallocates its logs, so the rest of the file is usually zero.
         torn.resize(intact.len() + 100 * (missing % 2), 0);
         fs::write(&log, torn).unwrap();
         let loaded = copy.load().unwrap();

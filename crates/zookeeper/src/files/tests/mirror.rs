@@ -1,4 +1,4 @@
-//! A copy of a running ensemble.
+//! Tests of `ZooKeeperMirror` against a scripted leader.
 
 use std::fs;
 use std::io::{self, Cursor, ErrorKind, Write};

@@ -221,8 +221,8 @@ async fn four_letter_words_are_answered_for_clients_and_for_the_program() {
 #[tokio::test]
 async fn four_letter_words_query_the_node_only_for_what_they_show() {
     let servers = Servers::start(1, ServeOptions::default).await;
-    // The runtime has one thread, so the node runs only while this task awaits. So a response that is ready at once was
-    // made without the node.
+    // The runtime has one thread, so the node runs only while this task awaits. A response that is ready at once
+    // therefore did not query the node.
     for word in [Word::Ruok, Word::Envi, Word::Gtmk, Word::Stmk] {
         assert!(servers.services[0].word(word).now_or_never().is_some(), "{word} queries the node");
     }
@@ -239,7 +239,7 @@ async fn four_letter_words_query_the_node_only_for_what_they_show() {
     ] {
         let mut text = Box::pin(servers.services[0].word(word));
         assert!((&mut text).now_or_never().is_none(), "{word} does not check whether there is a quorum");
-        // The node answers in order. So once it has answered this query, it has answered the first query of the word too.
+        // The node answers in order. So once it has answered this query, it has answered the word's first query too.
         servers.nodes[0].status().await.unwrap();
         assert!((&mut text).now_or_never().is_some(), "{word} queries the node twice");
     }
