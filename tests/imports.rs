@@ -8,16 +8,12 @@ use std::path::Path;
 use syn::visit::{self, Visit};
 use syn::{Attribute, Item, UseTree, Visibility};
 
-/// The source folder of each library.
-const LIBRARIES: [&str; 3] = ["src", "crates/sim/src", "crates/zookeeper/src"];
-
-/// The source folder of the program.
-const PROGRAM: &str = "server/src";
+/// The source folder of each crate.
+const CRATES: [&str; 4] = ["src", "crates/sim/src", "crates/zookeeper/src", "server/src"];
 
 #[test]
 fn files_import_each_other_only_where_the_architecture_gives_a_reason() {
-    let found: BTreeSet<_> =
-        LIBRARIES.into_iter().chain([PROGRAM]).flat_map(|folder| Crate::read(folder).cycles()).collect();
+    let found: BTreeSet<_> = CRATES.into_iter().flat_map(|folder| Crate::read(folder).cycles()).collect();
     let architecture = read("ARCHITECTURE.md");
     let rows = architecture.lines().skip_while(|line| !line.starts_with("| import cycle |")).skip(2);
     let explained: BTreeSet<_> =
@@ -28,7 +24,7 @@ fn files_import_each_other_only_where_the_architecture_gives_a_reason() {
 #[test]
 fn no_two_public_types_have_the_same_name() {
     let mut files = BTreeMap::<String, Vec<String>>::new();
-    for module in LIBRARIES.into_iter().flat_map(|folder| Crate::read(folder).modules.into_values()) {
+    for module in CRATES.into_iter().flat_map(|folder| Crate::read(folder).modules.into_values()) {
         for name in module.public_types {
             files.entry(name).or_default().push(module.file.clone());
         }

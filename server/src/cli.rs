@@ -139,16 +139,16 @@ enum Command {
     ///
     /// Prints the clients in order, with their names, the time at which they joined, and their fencing tokens. Works with
     /// the exclusive locks of quorate, Curator and kazoo.
-    Lock(holders::Options),
+    Lock(holders::HoldersOptions),
     /// Show which client leads, and which ones are candidates
     ///
     /// Prints the clients in order, with their names, the time at which they joined, and their fencing tokens.
-    Leader(holders::Options),
+    Leader(holders::HoldersOptions),
     /// Run a whole ensemble on this machine, for development
     ///
     /// Prints the connection string and the status of the servers, until Ctrl-C. Each server is a process of its own. To watch
     /// a failover, kill the leader by its process id; it starts again after 5 seconds.
-    Up(up::Options),
+    Up(up::UpOptions),
     /// Run one server of `quorate up`; for internal use
     #[command(hide = true)]
     UpServer(ConfigFile),

@@ -19,7 +19,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The options of `quorate lock` and `quorate leader`.
 #[derive(clap::Args, Clone, Debug)]
-pub struct Options {
+pub struct HoldersOptions {
     /// The path of the lock or leader election
     path: String,
     /// Servers to ask, separated by commas; a trailing path is the chroot
@@ -40,7 +40,7 @@ pub enum Contested {
 }
 
 /// Prints the client that holds the lock or leads, and those that wait, in order. Succeeds even if there are none.
-pub async fn main(contested: Contested, options: Options) -> ExitCode {
+pub async fn main(contested: Contested, options: HoldersOptions) -> ExitCode {
     let found = match read(&options).await {
         Ok(found) => found,
         Err(error) => {
@@ -60,7 +60,7 @@ pub async fn main(contested: Contested, options: Options) -> ExitCode {
     }
 }
 
-async fn read(options: &Options) -> Result<Vec<Contender>, Box<dyn Error>> {
+async fn read(options: &HoldersOptions) -> Result<Vec<Contender>, Box<dyn Error>> {
     ZnodePath::parse(&options.path).map_err(|error| format!("{}: {error}", options.path))?;
     let reading = async {
         let client = Client::connect(&options.server).await?;

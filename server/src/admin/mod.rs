@@ -57,7 +57,7 @@ use self::browser::Browser;
 use self::key::Key;
 use self::listener::BoundedListener;
 use self::other_servers::OtherServers;
-use crate::config::{Plan, ZooCfg};
+use crate::config::{ServerPlan, ZooCfg};
 use crate::observe::{Counters, History};
 
 /// The admin server of one server: its sources of data and its routes.
@@ -70,7 +70,7 @@ pub struct Admin {
     browser: Browser,
     other_servers: OtherServers,
     cfg: ZooCfg,
-    plan: Plan,
+    plan: ServerPlan,
     started: Now,
     directories: [PathBuf; 2],
     /// `None` if the key file could not be written.
@@ -86,7 +86,7 @@ impl Admin {
         clock: Arc<dyn Clock>,
         counters: Arc<Counters>,
         cfg: ZooCfg,
-        plan: Plan,
+        plan: ServerPlan,
     ) -> Arc<Self> {
         Arc::new(Self {
             browser: Browser::new(node.clone(), Arc::clone(&clock)),

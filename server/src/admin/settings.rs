@@ -1,9 +1,9 @@
 use serde_json::{Map, Value, json};
 
-use crate::config::{Plan, ZooCfg};
+use crate::config::{ServerPlan, ZooCfg};
 
 /// Returns the settings of a server, under the names that the admin command `configuration` uses.
-pub(super) fn json(cfg: &ZooCfg, plan: &Plan) -> Map<String, Value> {
+pub(super) fn json(cfg: &ZooCfg, plan: &ServerPlan) -> Map<String, Value> {
     let lines = lines(cfg, plan).into_iter();
     // The admin command and the four-letter word `conf` use different names for these settings.
     let name = |name: String| match name.as_str() {
@@ -27,7 +27,7 @@ pub(super) fn json(cfg: &ZooCfg, plan: &Plan) -> Map<String, Value> {
 }
 
 /// Returns the settings of a server, under the names that the four-letter word `conf` uses. They contain no secrets.
-pub(crate) fn lines(cfg: &ZooCfg, plan: &Plan) -> Vec<(String, String)> {
+pub(crate) fn lines(cfg: &ZooCfg, plan: &ServerPlan) -> Vec<(String, String)> {
     let [snapshots, log] = plan.directories.both();
     let mut lines: Vec<(&str, String)> = Vec::new();
     if let Some(listen) = &plan.clients.plain {

@@ -7,8 +7,8 @@ use quorate::node::{Clock as _, SystemClock};
 use quorate_zookeeper::files::{self, Imported};
 
 use super::new_data::{ensure_no_data, replace_data, report};
-use crate::config::{Directories, Plan};
-use crate::run::{Failure, file_system, hold_client_ports};
+use crate::config::{Directories, ServerPlan};
+use crate::run::{RunError, file_system, hold_client_ports};
 
 /// The options of `quorate import`.
 #[derive(clap::Args, Clone, Debug)]
@@ -37,7 +37,7 @@ pub async fn import(options: &ImportOptions) -> ExitCode {
             return failure.exit_code();
         }
     };
-    let create = |plan: &Plan, new: &Directories| {
+    let create = |plan: &ServerPlan, new: &Directories| {
         ensure_no_data(plan)?;
         write(read(options, &plan.directories)?, plan, new)
     };
@@ -52,7 +52,7 @@ fn has_log(dir: &Path) -> bool {
 }
 
 /// Writes the imported data to the directories `new`, for the server that `plan` describes. Returns a text for the operator.
-pub(super) fn write(imported: Imported, plan: &Plan, new: &Directories) -> Result<String, Failure> {
+pub(super) fn write(imported: Imported, plan: &ServerPlan, new: &Directories) -> Result<String, RunError> {
     let mut text = format!(
         "Imported {} nodes and {} sessions of ZooKeeper, up to zxid {:#x}.\n",
         imported.nodes,
@@ -72,7 +72,7 @@ pub(super) fn write(imported: Imported, plan: &Plan, new: &Directories) -> Resul
     Ok(text)
 }
 
-fn read(options: &ImportOptions, own: &Directories) -> Result<Imported, Failure> {
+fn read(options: &ImportOptions, own: &Directories) -> Result<Imported, RunError> {
     let own_log = own.log.as_deref().and_then(Path::parent);
     let (data, log) = match &options.from {
         Some(from) => (&**from, options.log.as_deref()),
@@ -80,12 +80,12 @@ fn read(options: &ImportOptions, own: &Directories) -> Result<Imported, Failure>
     };
     // If the log is missing, the newest snapshot would look complete, and later transactions would be lost unnoticed.
     if options.log.is_none() && !has_log(log.unwrap_or(data)) {
-        return Err(Failure::ImportWithoutLog { dir: log.unwrap_or(data).to_owned() });
+        return Err(RunError::ImportWithoutLog { dir: log.unwrap_or(data).to_owned() });
     }
-    let clock = SystemClock::new().map_err(|source| Failure::System { what: "clock", source })?;
+    let clock = SystemClock::new().map_err(|source| RunError::System { what: "clock", source })?;
     let imported = files::read(data, log, clock.now().wall)?;
     if imported.digest_matches == Some(false) && !options.accept_difference {
-        return Err(Failure::ImportDiffers { dir: data.to_owned() });
+        return Err(RunError::ImportDiffers { dir: data.to_owned() });
     }
     Ok(imported)
 }

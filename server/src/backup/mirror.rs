@@ -14,8 +14,8 @@ use quorate_zookeeper::files::ZooKeeperMirror;
 use super::MirrorError;
 use super::import::write;
 use super::new_data::{ensure_no_data, replace_data, report};
-use crate::config::{Directories, Plan};
-use crate::run::{Failure, signals};
+use crate::config::{Directories, ServerPlan};
+use crate::run::{RunError, signals};
 use crate::shell::client::{Client, ConnectString};
 
 /// The timeout of the session that reads ZooKeeper's list of servers.
@@ -47,9 +47,9 @@ pub fn mirror(options: &MirrorOptions) -> ExitCode {
         stop.await;
         drop(open);
     });
-    let create = |plan: &Plan, new: &Directories| {
+    let create = |plan: &ServerPlan, new: &Directories| {
         ensure_no_data(plan)?;
-        let clock = SystemClock::new().map_err(|source| Failure::System { what: "clock", source })?;
+        let clock = SystemClock::new().map_err(|source| RunError::System { what: "clock", source })?;
         let ensemble = ZooKeeper::find(&options.servers)?;
         let copy = ensemble.follow(&signal)?;
         let imported = copy.finish(clock.now().wall)?;

@@ -7,8 +7,8 @@ use quorate::backup::{self, Survivor};
 use quorate::storage::fs::{FileSystem, OsFileSystem};
 
 use super::describe;
-use crate::config::{Directories, Plan};
-use crate::run::{Failure, PidFile, file_system, load};
+use crate::config::{Directories, ServerPlan};
+use crate::run::{PidFile, RunError, file_system, load};
 
 /// The options of `quorate restore`.
 #[derive(clap::Args, Clone, Debug)]
@@ -33,7 +33,7 @@ pub struct RecoverOptions {
 
 /// Restores a backup into a server, which must be stopped and have no data.
 pub fn restore(options: &RestoreOptions) -> ExitCode {
-    let create = |plan: &Plan, new: &Directories| {
+    let create = |plan: &ServerPlan, new: &Directories| {
         ensure_no_data(plan)?;
         let facts = backup::restore(&options.file, file_system(new)?, &plan.storage)?;
         Ok(format!("Restored {}.\n", describe(&facts)))
@@ -47,7 +47,7 @@ pub fn recover(options: &RecoverOptions) -> ExitCode {
         report(describe_survivor(&options.config));
         return ExitCode::FAILURE;
     }
-    let create = |plan: &Plan, new: &Directories| {
+    let create = |plan: &ServerPlan, new: &Directories| {
         let survivor = Survivor::open(file_system(&plan.directories)?, &plan.storage)?;
         survivor.recover(file_system(new)?)?;
         Ok(found(&survivor))
@@ -56,15 +56,15 @@ pub fn recover(options: &RecoverOptions) -> ExitCode {
 }
 
 /// Fails if the server has data.
-pub(super) fn ensure_no_data(plan: &Plan) -> Result<(), Failure> {
+pub(super) fn ensure_no_data(plan: &ServerPlan) -> Result<(), RunError> {
     match each(&plan.directories).find(|dir| has_data(dir)) {
-        Some(dir) => Err(Failure::DataExists { dir }),
+        Some(dir) => Err(RunError::DataExists { dir }),
         None => Ok(()),
     }
 }
 
 /// Returns a text for the operator: the server's last zxid and epoch, and the consequences of recovering from its data.
-fn describe_survivor(config: &Path) -> Result<String, Failure> {
+fn describe_survivor(config: &Path) -> Result<String, RunError> {
     let plan = load(config)?.plan;
     let survivor = Survivor::open(file_system(&plan.directories)?, &plan.storage)?;
     Ok(format!(
@@ -95,8 +95,8 @@ fn found(survivor: &Survivor) -> String {
 /// data from the other servers.
 pub(super) fn replace_data(
     config: &Path,
-    create: impl FnOnce(&Plan, &Directories) -> Result<String, Failure>,
-) -> Result<String, Failure> {
+    create: impl FnOnce(&ServerPlan, &Directories) -> Result<String, RunError>,
+) -> Result<String, RunError> {
     let plan = load(config)?.plan;
     let _pid = PidFile::hold(&plan.directories.data)?;
     let new = with_suffix(&plan.directories, "new");
@@ -113,7 +113,7 @@ pub(super) fn replace_data(
             fs::rename(new, &current)?;
             current.parent().map_or(Ok(()), |parent| OsFileSystem::new(parent)?.sync_dir())
         };
-        exchange().map_err(|source| Failure::DataDirectory { dir: current.clone(), source })?;
+        exchange().map_err(|source| RunError::DataDirectory { dir: current.clone(), source })?;
     }
     if each(&old).any(|dir| has_data(&dir)) {
         for dir in each(&old).filter(|dir| dir.exists()) {
@@ -155,11 +155,11 @@ fn has_data(dir: &Path) -> bool {
     names.into_iter().any(|name| name != "lock" && name != "reserve")
 }
 
-fn remove(directories: &Directories) -> Result<(), Failure> {
+fn remove(directories: &Directories) -> Result<(), RunError> {
     for dir in each(directories) {
         match fs::remove_dir_all(&dir) {
             Err(source) if source.kind() != io::ErrorKind::NotFound => {
-                return Err(Failure::DataDirectory { dir, source });
+                return Err(RunError::DataDirectory { dir, source });
             }
             _ => {}
         }
@@ -167,7 +167,7 @@ fn remove(directories: &Directories) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) fn report(result: Result<String, Failure>) -> ExitCode {
+pub(super) fn report(result: Result<String, RunError>) -> ExitCode {
     match result {
         Ok(text) => {
             print!("{text}");

@@ -1,7 +1,7 @@
-//! Parses and validates a `zoo.cfg` without any I/O: text in, a [`Plan`] or a list of problems out.
+//! Parses and validates a `zoo.cfg` without any I/O: text in, a [`ServerPlan`] or a list of problems out.
 //!
 //! The text is parsed into [`Properties`], and these into a [`ZooCfg`]. The [`ZooCfg`] and the state of the data directory
-//! together give the [`Plan`]. An invalid value is refused; the message names the line, the error and what to write instead. A key
+//! together give the [`ServerPlan`]. An invalid value is refused; the message names the line, the error and what to write instead. A key
 //! that is unknown or has no effect here is accepted with a [`Warning`]. A key that enables a security feature which quorate does
 //! not have is refused.
 
@@ -17,7 +17,7 @@ mod zoo_cfg;
 #[cfg(test)]
 mod tests;
 
-pub use plan::{DataDirState, Directories, HAD_DATA, PeerPlan, Plan, PlannedSecurity};
+pub use plan::{DataDirState, Directories, HAD_DATA, PeerPlan, PlannedSecurity, ServerPlan};
 pub use problem::{InvalidConfig, Problem, Warning};
 pub use properties::{Entry, Place, Properties};
 pub use quorate::types::{ClientAddress, HostPort, ServerLine};

@@ -36,7 +36,7 @@ pub struct DataDirState {
 /// Everything that a server is started with: a [`ZooCfg`], translated into the library's types. Host names are not resolved yet, and
 /// key files are not read yet.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct ServerPlan {
     /// The configuration of the node.
     pub node: NodeConfig,
     /// Where the data is.
@@ -97,7 +97,7 @@ pub enum PlannedSecurity {
     Tls(KeyFiles),
 }
 
-impl Plan {
+impl ServerPlan {
     /// Creates the plan from the configuration and the state of the data directory. `seed` must be fresh entropy.
     ///
     /// # Errors

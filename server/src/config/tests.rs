@@ -18,9 +18,9 @@ fn accepted(text: &str) -> ZooCfg {
     read(text).unwrap_or_else(|problems| panic!("{text}\nis refused: {problems:?}")).0
 }
 
-fn plan(text: &str, my_id: Option<&str>) -> Result<Plan, String> {
+fn plan(text: &str, my_id: Option<&str>) -> Result<ServerPlan, String> {
     let data_dir = DataDirState { my_id: my_id.map(str::to_owned), ..DataDirState::default() };
-    Plan::new(&accepted(text), &data_dir, [7; 32]).map_err(|error| error.to_string())
+    ServerPlan::new(&accepted(text), &data_dir, [7; 32]).map_err(|error| error.to_string())
 }
 
 #[test]
@@ -294,7 +294,7 @@ fn server_without_data_votes_only_if_new_or_allowed_by_the_operator() {
         (standalone, "db.autocreate=false\n", false, true, false),
     ] {
         let data_dir = DataDirState { my_id: Some("1".to_owned()), initialize, had_data };
-        let plan = Plan::new(&accepted(&format!("{text}{autocreate}")), &data_dir, [7; 32]).unwrap();
+        let plan = ServerPlan::new(&accepted(&format!("{text}{autocreate}")), &data_dir, [7; 32]).unwrap();
         assert_eq!(plan.may_start_new, votes, "{autocreate:?}, {data_dir:?}");
     }
 }

@@ -10,13 +10,13 @@ use quorate::{Client, CreateMode, ErrorCode};
 use thiserror::Error;
 
 use super::line::Line;
-use super::{PARALLEL, ServerOptions, report};
+use super::{AccessOptions, PARALLEL, report};
 
 /// The options of `quorate load`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct LoadOptions {
     #[command(flatten)]
-    server: ServerOptions,
+    server: AccessOptions,
     /// The file to read; standard input by default
     file: Option<PathBuf>,
 }

@@ -28,7 +28,7 @@ const PARALLEL: usize = 64;
 
 /// How both commands reach the servers.
 #[derive(clap::Args, Clone, Debug)]
-pub struct ServerOptions {
+pub struct AccessOptions {
     /// Servers to use, separated by commas; a trailing path is the chroot
     #[arg(long, value_name = "HOST:PORT", default_value = "localhost:2181")]
     server: String,
@@ -37,7 +37,7 @@ pub struct ServerOptions {
     auth: Option<PathBuf>,
 }
 
-impl ServerOptions {
+impl AccessOptions {
     /// Returns whether the list of servers ends with a path other than `/`.
     fn has_chroot(&self) -> bool {
         self.server.split_once('/').is_some_and(|(_, path)| !path.is_empty())

@@ -9,13 +9,13 @@ use quorate::{Client, ErrorCode, ZnodePath};
 use thiserror::Error;
 
 use super::line::Line;
-use super::{PARALLEL, ServerOptions, report};
+use super::{AccessOptions, PARALLEL, report};
 
 /// The options of `quorate dump`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct DumpOptions {
     #[command(flatten)]
-    server: ServerOptions,
+    server: AccessOptions,
     /// The root of the subtree to dump
     #[arg(default_value = "/")]
     path: String,

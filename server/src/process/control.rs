@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 
 use super::words::send_four_letter_word;
 use crate::config::{Clients, ZooCfg};
-use crate::run::{Failure, Holder, Loaded, contains_pid, find_holder, load};
+use crate::run::{Holder, LoadedConfig, RunError, find_holder, load, pid_file_contains};
 
 const LOG_FILE: &str = "quorate.log";
 /// How often `start` and `stop` check the state of the server.
@@ -117,7 +117,7 @@ fn is_wildcard(host: &str) -> bool {
     host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }
 
-fn load_config(file: &Path) -> Option<Loaded> {
+fn load_config(file: &Path) -> Option<LoadedConfig> {
     println!("Using config: {}", file.display());
     match load(file) {
         Ok(loaded) => Some(loaded),
@@ -128,7 +128,7 @@ fn load_config(file: &Path) -> Option<Loaded> {
     }
 }
 
-fn report(failure: &Failure) {
+fn report(failure: &RunError) {
     eprintln!("quorate: {failure}");
 }
 
@@ -206,13 +206,13 @@ fn spawn(file: &Path, log: &Path) -> std::io::Result<Child> {
 
 /// Waits until the process has locked its data directory and accepts connections at its client port. Returns `false` if the process ends
 /// before that.
-async fn wait_until_listening(child: &mut Child, loaded: &Loaded) -> bool {
-    let Loaded { cfg, plan, .. } = loaded;
+async fn wait_until_listening(child: &mut Child, loaded: &LoadedConfig) -> bool {
+    let LoadedConfig { cfg, plan, .. } = loaded;
     loop {
         if let Ok(Some(_)) | Err(_) = child.try_wait() {
             return false;
         }
-        if child.id().is_some_and(|pid| contains_pid(&cfg.data_dir, pid))
+        if child.id().is_some_and(|pid| pid_file_contains(&cfg.data_dir, pid))
             && accepts_clients(&plan.clients).await
         {
             return true;

@@ -1,13 +1,13 @@
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::Failure;
+use super::RunError;
 
 /// The certificates of one port. They can be reloaded while the server runs.
 pub(super) struct Certificates {
     /// Who connects to the port, as the log names them: "clients" or "the other servers".
     pub(super) peers: &'static str,
     /// Reads the files and uses them for new connections. After an error nothing has changed.
-    pub(super) reload: Box<dyn Fn() -> Result<(), Failure> + Send>,
+    pub(super) reload: Box<dyn Fn() -> Result<(), RunError> + Send>,
 }
 
 /// Reads the certificates of all ports again at each SIGHUP. The signal is handled even if there are no certificates,

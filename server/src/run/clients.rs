@@ -11,7 +11,7 @@ use quorate_zookeeper::{
 use tokio::net::TcpSocket;
 use tokio::task::JoinSet;
 
-use super::Failure;
+use super::RunError;
 use super::certificates::Certificates;
 use super::host::Host;
 use super::limits;
@@ -27,7 +27,7 @@ pub(crate) struct Ports {
 /// Binds the ports for clients. This happens before the data directory is changed. If the ports are in use, an earlier
 /// process of this server may still be running with a previous `dataDir`. The directory that is configured now must
 /// then stay unchanged.
-pub(super) async fn bind_ports(clients: &Clients) -> Result<Ports, Failure> {
+pub(super) async fn bind_ports(clients: &Clients) -> Result<Ports, RunError> {
     Ok(Ports {
         plain: bind_port("the client port", clients.plain.as_ref()).await?,
         secure: bind_port("the secure client port", clients.secure.as_ref().map(|secure| &secure.listen))
@@ -36,10 +36,10 @@ pub(super) async fn bind_ports(clients: &Clients) -> Result<Ports, Failure> {
 }
 
 /// Binds the client ports that `file` configures, so that no other server can use them.
-pub(crate) async fn hold_client_ports(file: &Path) -> Result<Ports, Failure> {
+pub(crate) async fn hold_client_ports(file: &Path) -> Result<Ports, RunError> {
     let ports = bind_ports(&load(file)?.plan.clients).await?;
     for port in ports.plain.iter().chain(&ports.secure) {
-        reserve(port).map_err(|source| Failure::System { what: "listener", source })?;
+        reserve(port).map_err(|source| RunError::System { what: "listener", source })?;
     }
     Ok(ports)
 }
@@ -60,7 +60,7 @@ pub(super) fn open(
     host: Host,
     tasks: &mut JoinSet<()>,
     certificates: &mut Vec<Certificates>,
-) -> Result<Vec<Service>, Failure> {
+) -> Result<Vec<Service>, RunError> {
     let connection = ConnectionOptions {
         max_frame: usize::try_from(clients.max_buffer).unwrap_or(usize::MAX),
         extended_types: cfg.extended_types,
@@ -93,11 +93,11 @@ pub(super) fn open(
     Ok(services)
 }
 
-async fn bind_port(what: &'static str, listen: Option<&Listen>) -> Result<Option<TcpSocket>, Failure> {
+async fn bind_port(what: &'static str, listen: Option<&Listen>) -> Result<Option<TcpSocket>, RunError> {
     let Some(listen) = listen else { return Ok(None) };
     let port = bind(listen).await.map_err(|source| {
         let host = listen.host.as_deref().unwrap_or("every address");
-        Failure::Listen { what, address: format!("{host}, port {}", listen.port), source }
+        RunError::Listen { what, address: format!("{host}, port {}", listen.port), source }
     })?;
     Ok(Some(port))
 }
@@ -108,10 +108,10 @@ fn start(
     (port, backlog): (TcpSocket, u32),
     options: ServeOptions,
     tasks: &mut JoinSet<()>,
-) -> Result<Service, Failure> {
-    let os_error = |source| Failure::System { what: "listener", source };
+) -> Result<Service, RunError> {
+    let os_error = |source| RunError::System { what: "listener", source };
     let address = port.local_addr().map_err(os_error)?;
-    let listener = port.listen(backlog).map_err(|source| Failure::Listen {
+    let listener = port.listen(backlog).map_err(|source| RunError::Listen {
         what,
         address: address.to_string(),
         source,
@@ -150,7 +150,7 @@ fn bind_at(address: SocketAddr) -> io::Result<TcpSocket> {
     Ok(socket)
 }
 
-fn read_tls_config(secure: &SecureListen) -> Result<ClientTlsConfig, Failure> {
+fn read_tls_config(secure: &SecureListen) -> Result<ClientTlsConfig, RunError> {
     let keys = Bytes::from(read(&secure.keys.keys)?);
     let client_ca = secure.keys.authorities.as_ref().filter(|_| secure.client_auth != ClientAuth::None);
     let client_authorities = client_ca.map(|file| read(file)).transpose()?.map(Bytes::from);

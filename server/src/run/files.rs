@@ -5,15 +5,15 @@ use quorate::Node;
 use quorate::storage::fs::{FileSystem, OsFileSystem};
 use quorate::storage::{FileStorage, FileStorageOptions, StorageError};
 
-use super::Failure;
+use super::RunError;
 use super::split::SplitFileSystem;
-use crate::config::{Directories, HAD_DATA, Plan};
+use crate::config::{Directories, HAD_DATA, ServerPlan};
 
 /// Opens the storage of a server, in one directory or in two.
-pub(super) fn open(plan: &Plan) -> Result<FileStorage, Failure> {
+pub(super) fn open(plan: &ServerPlan) -> Result<FileStorage, RunError> {
     let fs = file_system(&plan.directories)?;
     if plan.peers.is_none() && !plan.may_start_new && is_empty(&*fs, &plan.directories)? {
-        return Err(Failure::DataMissing { dir: fs.display("") });
+        return Err(RunError::DataMissing { dir: fs.display("") });
     }
     let is_new = plan.may_start_new && format(Arc::clone(&fs), &plan.storage)?;
     remove_initialize(&plan.directories.data, is_new)?;
@@ -33,9 +33,9 @@ pub(super) async fn record_first_data(node: Node, data_dir: PathBuf) {
 }
 
 /// Opens the directories of a server, and creates them if they are missing.
-pub(crate) fn file_system(directories: &Directories) -> Result<Arc<dyn FileSystem>, Failure> {
+pub(crate) fn file_system(directories: &Directories) -> Result<Arc<dyn FileSystem>, RunError> {
     let directory = |dir: &Path| {
-        OsFileSystem::new(dir).map_err(|source| Failure::DataDirectory { dir: dir.to_owned(), source })
+        OsFileSystem::new(dir).map_err(|source| RunError::DataDirectory { dir: dir.to_owned(), source })
     };
     let Some(log) = &directories.log else {
         return Ok(Arc::new(directory(&directories.snapshots)?));
@@ -48,14 +48,14 @@ pub(crate) fn file_system(directories: &Directories) -> Result<Arc<dyn FileSyste
             directories.snapshots.display(),
             log.display()
         ));
-        return Err(Failure::DataDirectory { dir: directories.data.clone(), source: conflict });
+        return Err(RunError::DataDirectory { dir: directories.data.clone(), source: conflict });
     }
     Ok(Arc::new(SplitFileSystem::new(directory(&directories.snapshots)?, directory(log)?)))
 }
 
 /// Returns whether the directory contains no file, or only the lock file of an earlier run.
-fn is_empty(fs: &dyn FileSystem, directories: &Directories) -> Result<bool, Failure> {
-    let unreadable = |source| Failure::DataDirectory { dir: directories.data.clone(), source };
+fn is_empty(fs: &dyn FileSystem, directories: &Directories) -> Result<bool, RunError> {
+    let unreadable = |source| RunError::DataDirectory { dir: directories.data.clone(), source };
     Ok(fs.list().map_err(unreadable)?.iter().all(|name| name == "lock"))
 }
 
@@ -69,7 +69,7 @@ fn format(fs: Arc<dyn FileSystem>, options: &FileStorageOptions) -> Result<bool,
 
 /// Removes the file `initialize`, with which the operator allows a server without data to vote. The permission applies to one start
 /// only.
-fn remove_initialize(data_dir: &Path, is_new: bool) -> Result<(), Failure> {
+fn remove_initialize(data_dir: &Path, is_new: bool) -> Result<(), RunError> {
     let marker: PathBuf = data_dir.join("initialize");
     match std::fs::remove_file(&marker) {
         Ok(()) => {
@@ -79,7 +79,7 @@ fn remove_initialize(data_dir: &Path, is_new: bool) -> Result<(), Failure> {
             Ok(())
         }
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        Err(source) => Err(Failure::DataDirectory { dir: data_dir.to_owned(), source }),
+        Err(source) => Err(RunError::DataDirectory { dir: data_dir.to_owned(), source }),
     }
 }
 

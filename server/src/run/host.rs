@@ -5,7 +5,7 @@ use quorate_zookeeper::words::HostFacts;
 
 use super::environment::environment;
 use crate::admin::{disk, settings};
-use crate::config::{Plan, ZooCfg};
+use crate::config::{ServerPlan, ZooCfg};
 use crate::observe::Counters;
 
 /// The facts for four-letter words that the node cannot provide: settings, directories and metrics.
@@ -16,7 +16,7 @@ pub(super) struct Host {
 }
 
 impl Host {
-    pub(super) fn new(cfg: &ZooCfg, plan: &Plan, counters: Arc<Counters>) -> Self {
+    pub(super) fn new(cfg: &ZooCfg, plan: &ServerPlan, counters: Arc<Counters>) -> Self {
         Self { settings: settings::lines(cfg, plan), directories: plan.directories.both(), counters }
     }
 }

@@ -4,19 +4,19 @@ use std::path::Path;
 
 use quorate::node::entropy;
 
-use super::Failure;
-use crate::config::{DataDirState, HAD_DATA, Plan, Properties, Warning, ZooCfg};
+use super::RunError;
+use crate::config::{DataDirState, HAD_DATA, Properties, ServerPlan, Warning, ZooCfg};
 
 /// ZooKeeper's own directory in `dataDir`.
 const ZOOKEEPER_DATA: &str = "version-2";
 
 /// A configuration, combined with the files in the data directory that affect it.
 #[derive(Clone, Debug)]
-pub struct Loaded {
+pub struct LoadedConfig {
     /// The settings of the configuration file.
     pub cfg: ZooCfg,
     /// How to run the server.
-    pub plan: Plan,
+    pub plan: ServerPlan,
     /// Warnings for the operator.
     pub warnings: Vec<Warning>,
 }
@@ -26,7 +26,7 @@ pub struct Loaded {
 /// # Errors
 ///
 /// Returns an error if a file cannot be read, or if the configuration is invalid.
-pub fn load(file: &Path) -> Result<Loaded, Failure> {
+pub fn load(file: &Path) -> Result<LoadedConfig, RunError> {
     let properties = read_properties(file)?;
     let dynamic = ZooCfg::dynamic_file(&properties).map(|file| read_properties(&file)).transpose()?;
     let (cfg, mut warnings) = ZooCfg::read(&file.display().to_string(), &properties, dynamic.as_ref())?;
@@ -37,8 +37,8 @@ pub fn load(file: &Path) -> Result<Loaded, Failure> {
         initialize: cfg.data_dir.join("initialize").exists(),
         had_data: cfg.data_dir.join(HAD_DATA).exists() || zookeeper_data.exists(),
     };
-    let seed = entropy().map_err(|source| Failure::System { what: "entropy", source })?;
-    let plan = Plan::new(&cfg, &data_dir, seed)?;
+    let seed = entropy().map_err(|source| RunError::System { what: "entropy", source })?;
+    let plan = ServerPlan::new(&cfg, &data_dir, seed)?;
     warnings.extend(plan.warnings.iter().cloned());
     if zookeeper_data.exists() && !plan.directories.snapshots.exists() {
         let text = format!(
@@ -48,23 +48,23 @@ pub fn load(file: &Path) -> Result<Loaded, Failure> {
         );
         warnings.push(Warning { place: None, text });
     }
-    Ok(Loaded { cfg, plan, warnings })
+    Ok(LoadedConfig { cfg, plan, warnings })
 }
 
-fn read_properties(file: &Path) -> Result<Properties, Failure> {
+fn read_properties(file: &Path) -> Result<Properties, RunError> {
     let bytes = read(file)?;
     Ok(Properties::parse(&file.display().to_string(), &Properties::decode(bytes)))
 }
 
 /// Reads a whole file.
-pub(super) fn read(file: &Path) -> Result<Vec<u8>, Failure> {
-    fs::read(file).map_err(|source| Failure::Unreadable { file: file.to_owned(), source })
+pub(super) fn read(file: &Path) -> Result<Vec<u8>, RunError> {
+    fs::read(file).map_err(|source| RunError::Unreadable { file: file.to_owned(), source })
 }
 
-fn read_if_exists(file: &Path) -> Result<Option<Vec<u8>>, Failure> {
+fn read_if_exists(file: &Path) -> Result<Option<Vec<u8>>, RunError> {
     match fs::read(file) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(source) => Err(Failure::Unreadable { file: file.to_owned(), source }),
+        Err(source) => Err(RunError::Unreadable { file: file.to_owned(), source }),
     }
 }

@@ -3,7 +3,7 @@
 mod certificates;
 mod clients;
 pub(crate) mod environment;
-mod failure;
+mod error;
 mod files;
 mod host;
 mod limits;
@@ -21,14 +21,14 @@ use std::path::Path;
 use std::process::ExitCode;
 
 pub(crate) use clients::hold_client_ports;
-pub use failure::Failure;
+pub use error::RunError;
 pub(crate) use files::file_system;
-pub use load::{Loaded, load};
+pub use load::{LoadedConfig, load};
 pub use logging::LogFormat;
-pub(crate) use pid_file::contains_pid;
+pub(crate) use pid_file::pid_file_contains;
 pub use pid_file::{Holder, PidFile, find_holder};
 pub(crate) use quorum_thread::EVENT_INTERVAL;
-pub use server::Server;
+pub use server::RunningServer;
 
 /// Runs the server of the configuration `file` until it receives a signal to stop, or fails.
 pub async fn main(file: &Path, format: LogFormat, detached: bool) -> ExitCode {
@@ -48,11 +48,11 @@ pub async fn main(file: &Path, format: LogFormat, detached: bool) -> ExitCode {
     }
 }
 
-async fn serve(file: &Path) -> Result<(), Failure> {
+async fn serve(file: &Path) -> Result<(), RunError> {
     let loaded = load(file)?;
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }
-    let server = Server::start(loaded).await?;
+    let server = RunningServer::start(loaded).await?;
     server.run(signals::stop()).await
 }

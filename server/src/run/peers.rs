@@ -7,7 +7,7 @@ use quorate::transport::tcp::{Security, TcpConfig, TcpTransport, TlsConfig};
 use quorate::transport::{Hub, Transport};
 use tokio::runtime::Handle;
 
-use super::Failure;
+use super::RunError;
 use super::certificates::Certificates;
 use super::load::read;
 use crate::config::{KeyFiles, PeerPlan, PlannedSecurity};
@@ -19,7 +19,7 @@ pub(super) async fn open(
     plan: Option<&PeerPlan>,
     thread: &Handle,
     certificates: &mut Vec<Certificates>,
-) -> Result<Arc<dyn Transport>, Failure> {
+) -> Result<Arc<dyn Transport>, RunError> {
     let (cluster, server) = (node.peer.cluster, node.peer.server);
     let Some(plan) = plan else { return Ok(Arc::new(Hub::new(cluster).join(server))) };
     let listen = resolve(&plan.listen.host, plan.listen.port).await?;
@@ -45,15 +45,15 @@ pub(super) async fn open(
 }
 
 /// Returns the first address that the host name resolves to.
-pub(super) async fn resolve(host: &str, port: u16) -> Result<SocketAddr, Failure> {
-    let unresolved = |reason: String| Failure::Unresolved { host: host.to_owned(), reason };
+pub(super) async fn resolve(host: &str, port: u16) -> Result<SocketAddr, RunError> {
+    let unresolved = |reason: String| RunError::Unresolved { host: host.to_owned(), reason };
     let mut addresses =
         tokio::net::lookup_host((host, port)).await.map_err(|error| unresolved(error.to_string()))?;
     addresses.next().ok_or_else(|| unresolved("the name exists, but has no address".to_owned()))
 }
 
 /// Reads the TLS files. The key file also contains the certificate chain, as in ZooKeeper's PEM stores.
-fn tls(files: &KeyFiles) -> Result<TlsConfig, Failure> {
+fn tls(files: &KeyFiles) -> Result<TlsConfig, RunError> {
     let keys = Bytes::from(read(&files.keys)?);
     let authorities = match &files.authorities {
         Some(authorities) => Bytes::from(read(authorities)?),

@@ -3,7 +3,7 @@ use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use super::Failure;
+use super::RunError;
 
 const NAME: &str = "quorate.pid";
 
@@ -20,8 +20,8 @@ impl PidFile {
     /// # Errors
     ///
     /// Returns an error if another process uses the directory, or if the directory cannot be written.
-    pub fn hold(data_dir: &Path) -> Result<Self, Failure> {
-        let failed = |source| Failure::DataDirectory { dir: data_dir.to_owned(), source };
+    pub fn hold(data_dir: &Path) -> Result<Self, RunError> {
+        let failed = |source| RunError::DataDirectory { dir: data_dir.to_owned(), source };
         std::fs::create_dir_all(data_dir).map_err(failed)?;
         let mut file = open(data_dir).map_err(failed)?;
         match file.try_lock() {
@@ -29,7 +29,7 @@ impl PidFile {
             Err(TryLockError::WouldBlock) => {
                 let pid = content(&mut file).ok().filter(|pid| !pid.is_empty());
                 let pid = pid.unwrap_or_else(|| "(unknown id, just started)".to_owned());
-                return Err(Failure::Running { pid, dir: data_dir.to_owned() });
+                return Err(RunError::Running { pid, dir: data_dir.to_owned() });
             }
             Err(TryLockError::Error(source)) => return Err(failed(source)),
         }
@@ -94,7 +94,7 @@ pub fn find_holder(data_dir: &Path) -> io::Result<Holder> {
 
 /// Returns whether the pid file in `data_dir` contains this process id. Takes no lock, because that would make a server
 /// that is just starting fail to lock the file.
-pub(crate) fn contains_pid(data_dir: &Path, pid: u32) -> bool {
+pub(crate) fn pid_file_contains(data_dir: &Path, pid: u32) -> bool {
     fs::read_to_string(path(data_dir)).is_ok_and(|text| text.trim().parse() == Ok(pid))
 }
 
@@ -144,9 +144,9 @@ mod tests {
         let dir = std::env::temp_dir().join(format!("quorate-pid-file-{}", std::process::id()));
         assert_eq!(find_holder(&dir).unwrap(), Holder::None);
         let mut pid_file = PidFile::hold(&dir).unwrap();
-        assert!(!contains_pid(&dir, std::process::id()), "the ports are not bound yet");
+        assert!(!pid_file_contains(&dir, std::process::id()), "the ports are not bound yet");
         pid_file.write().unwrap();
-        assert!(contains_pid(&dir, std::process::id()));
+        assert!(pid_file_contains(&dir, std::process::id()));
         assert_eq!(find_holder(&dir).unwrap(), Holder::Process(std::process::id()));
         // Simulates a server in a container: outside of the container, its process id belongs to another process.
         let other_process = std::process::Command::new("sleep").arg("60").spawn();

@@ -1,6 +1,6 @@
 use tokio::runtime::{Builder, Handle, Runtime};
 
-use super::Failure;
+use super::RunError;
 
 /// The number of tasks that a thread runs before it polls for I/O events. An expensive request can keep a task busy for milliseconds, and
 /// other tasks receive nothing until the next poll. Polling after each task has no measurable cost.
@@ -14,14 +14,14 @@ pub(super) struct QuorumThread {
 }
 
 impl QuorumThread {
-    pub(super) fn start() -> Result<Self, Failure> {
+    pub(super) fn start() -> Result<Self, RunError> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("quorate-quorum")
             .event_interval(EVENT_INTERVAL)
             .enable_all()
             .build()
-            .map_err(|source| Failure::System { what: "thread", source })?;
+            .map_err(|source| RunError::System { what: "thread", source })?;
         Ok(Self { handle: runtime.handle().clone(), runtime: Some(runtime) })
     }
 }

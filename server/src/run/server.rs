@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::host::Host;
 use super::quorum_thread::QuorumThread;
-use super::{Failure, Loaded, PidFile, certificates, clients, files, peers};
+use super::{LoadedConfig, PidFile, RunError, certificates, clients, files, peers};
 use crate::admin::Admin;
 use crate::backup::run_schedule;
 use crate::config::HostPort;
@@ -23,7 +23,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A running server: the node and its listeners.
-pub struct Server {
+pub struct RunningServer {
     node: Node,
     /// `None` once the driver has ended.
     driver: Option<JoinHandle<Result<(), NodeError>>>,
@@ -37,20 +37,21 @@ pub struct Server {
     _pid: PidFile,
 }
 
-impl Server {
+impl RunningServer {
     /// Binds the ports for clients, opens the storage and the transport to the other servers, and starts the node, in
     /// this order.
     ///
     /// # Errors
     ///
     /// Returns the error of the first step that failed. Nothing runs after an error.
-    pub async fn start(loaded: Loaded) -> Result<Self, Failure> {
-        let Loaded { cfg, plan, .. } = loaded;
+    pub async fn start(loaded: LoadedConfig) -> Result<Self, RunError> {
+        let LoadedConfig { cfg, plan, .. } = loaded;
         let mut pid = PidFile::hold(&plan.directories.data)?;
-        let clock = Arc::new(SystemClock::new().map_err(|source| Failure::System { what: "clock", source })?);
+        let clock =
+            Arc::new(SystemClock::new().map_err(|source| RunError::System { what: "clock", source })?);
         let ports = clients::bind_ports(&plan.clients).await?;
         pid.write()
-            .map_err(|source| Failure::DataDirectory { dir: plan.directories.data.clone(), source })?;
+            .map_err(|source| RunError::DataDirectory { dir: plan.directories.data.clone(), source })?;
         let storage = Arc::new(files::open(&plan)?);
         let quorum = QuorumThread::start()?;
         let mut reloaded = Vec::new();
@@ -96,14 +97,14 @@ impl Server {
     }
 
     /// Waits until the server stops by itself, which happens only if it fails. Returns the reason.
-    pub async fn wait_for_failure(&mut self) -> Failure {
-        let Some(driver) = &mut self.driver else { return Failure::EndedUnexpectedly };
+    pub async fn wait_for_failure(&mut self) -> RunError {
+        let Some(driver) = &mut self.driver else { return RunError::EndedUnexpectedly };
         let result = driver.await;
         self.driver = None;
         match result {
             Ok(Err(error)) => error.into(),
             // Nothing asked the node to stop, so it must not end without an error.
-            Ok(Ok(())) | Err(_) => Failure::EndedUnexpectedly,
+            Ok(Ok(())) | Err(_) => RunError::EndedUnexpectedly,
         }
     }
 
@@ -112,7 +113,7 @@ impl Server {
     /// # Errors
     ///
     /// Returns an error if the server fails.
-    pub async fn run(mut self, stop: impl Future<Output = &'static str> + Send) -> Result<(), Failure> {
+    pub async fn run(mut self, stop: impl Future<Output = &'static str> + Send) -> Result<(), RunError> {
         tokio::select! {
             failure = self.wait_for_failure() => Err(failure),
             reason = stop => {
@@ -127,7 +128,7 @@ impl Server {
     /// # Errors
     ///
     /// Returns an error if the storage fails while the server stops.
-    pub async fn stop(mut self) -> Result<(), Failure> {
+    pub async fn stop(mut self) -> Result<(), RunError> {
         for service in &self.services {
             service.stop();
         }
@@ -140,7 +141,7 @@ impl Server {
         self.tasks.abort_all();
         if let Some(mut driver) = self.driver.take() {
             match timeout(WRITE_TIMEOUT, &mut driver).await {
-                Ok(result) => result.map_err(|_| Failure::EndedUnexpectedly)??,
+                Ok(result) => result.map_err(|_| RunError::EndedUnexpectedly)??,
                 Err(_) => {
                     driver.abort();
                     tracing::warn!(

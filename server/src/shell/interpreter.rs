@@ -10,12 +10,12 @@ use super::answer::{Answer, Style, print_error};
 use super::client::{Client, ConnectString, Event, Listener};
 use super::command::{Action, COMMANDS, Command, CommandCall, Local};
 use super::error::CommandError;
-use super::options::Options;
+use super::options::ShellOptions;
 use super::words;
 
 /// Runs commands one after the other. Has one session at a time.
 pub(super) struct Shell {
-    options: Options,
+    options: ShellOptions,
     client: Rc<Client>,
     listener: Listener,
     watches_shown: Arc<AtomicBool>,
@@ -39,7 +39,10 @@ pub(super) enum Next {
 impl Shell {
     /// Creates a shell and starts to connect. `show` prints an event. It is called on the client's thread with the
     /// event's text, which can have several lines.
-    pub(super) fn open(options: Options, show: impl Fn(String) + Send + Sync + 'static) -> io::Result<Self> {
+    pub(super) fn open(
+        options: ShellOptions,
+        show: impl Fn(String) + Send + Sync + 'static,
+    ) -> io::Result<Self> {
         let watches_shown = Arc::new(AtomicBool::new(true));
         let shown = Arc::clone(&watches_shown);
         let style = options.style;
@@ -236,7 +239,7 @@ impl Shell {
     }
 }
 
-fn connect(options: &Options, to: ConnectString, listener: &Listener) -> io::Result<Rc<Client>> {
+fn connect(options: &ShellOptions, to: ConnectString, listener: &Listener) -> io::Result<Rc<Client>> {
     Client::open(to, options.session_timeout, options.read_only, Arc::clone(listener)).map(Rc::new)
 }
 

@@ -21,7 +21,7 @@ use std::process::ExitCode;
 
 use answer::Style;
 use interpreter::{Next, Shell};
-use options::Options;
+use options::ShellOptions;
 
 /// The arguments of `quorate shell` on the command line.
 #[derive(clap::Args, Debug)]
@@ -39,7 +39,7 @@ pub struct ShellArgs {
 /// exit code is 0 if the last command succeeded, 1 if it failed, and 2 if the options are invalid.
 #[must_use]
 pub fn main(args: &ShellArgs) -> ExitCode {
-    let options = match Options::parse(&args.words) {
+    let options = match ShellOptions::parse(&args.words) {
         Ok(options) => options,
         Err(error) => {
             eprintln!("Error: {error}");
@@ -58,7 +58,7 @@ pub fn main(args: &ShellArgs) -> ExitCode {
     }
 }
 
-fn run(options: Options) -> io::Result<bool> {
+fn run(options: ShellOptions) -> io::Result<bool> {
     let is_zkcli = options.style == Style::ZkCli;
     if is_zkcli {
         writeln!(io::stdout(), "Connecting to {}", options.connect.text)?;
@@ -76,14 +76,14 @@ fn run(options: Options) -> io::Result<bool> {
     }
 }
 
-fn run_one(options: Options, command: &[String]) -> io::Result<bool> {
+fn run_one(options: ShellOptions, command: &[String]) -> io::Result<bool> {
     let mut shell = Shell::open(options, print_event)?;
     let result = shell.run(command, &mut io::stdout(), &mut io::stderr());
     shell.finish();
     result.map(|_| shell.succeeded())
 }
 
-fn run_piped(options: Options) -> io::Result<bool> {
+fn run_piped(options: ShellOptions) -> io::Result<bool> {
     let mut shell = Shell::open(options, print_event)?;
     for line in io::stdin().lock().split(b'\n') {
         let line = match String::from_utf8(line?) {

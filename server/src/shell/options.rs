@@ -7,7 +7,7 @@ use super::client::{BadConnectString, ConnectString};
 
 /// The parsed command line of the shell: zkCli's options, and optionally one command.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Options {
+pub(super) struct ShellOptions {
     pub(super) connect: ConnectString,
     pub(super) session_timeout: Duration,
     pub(super) read_only: bool,
@@ -31,7 +31,7 @@ pub(super) enum BadOption {
     Connect(#[from] BadConnectString),
 }
 
-impl Options {
+impl ShellOptions {
     /// Parses the words after `quorate shell`.
     pub(super) fn parse(words: &[String]) -> Result<Self, BadOption> {
         let mut server = "localhost:2181";
@@ -77,9 +77,9 @@ impl Options {
 mod tests {
     use super::*;
 
-    fn parse(line: &str) -> Result<Options, BadOption> {
+    fn parse(line: &str) -> Result<ShellOptions, BadOption> {
         let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-        Options::parse(&words)
+        ShellOptions::parse(&words)
     }
 
     #[test]

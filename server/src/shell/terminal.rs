@@ -17,7 +17,7 @@ use rustyline::{CompletionType, Config, Context, Editor, ExternalPrinter, Helper
 use super::client::{Client, ClientState};
 use super::completion::{Completion, complete, paths};
 use super::interpreter::{Next, Shell};
-use super::options::Options;
+use super::options::ShellOptions;
 
 /// How many lines the history file contains at most.
 const MAX_HISTORY_LINES: usize = 1000;
@@ -31,7 +31,7 @@ const COMPLETION_PROMPT_LIMIT: usize = 100;
 /// # Errors
 ///
 /// Returns an error if the terminal cannot be used.
-pub(super) fn run(options: Options) -> io::Result<bool> {
+pub(super) fn run(options: ShellOptions) -> io::Result<bool> {
     let config = Config::builder()
         .max_history_size(MAX_HISTORY_LINES)
         .map_err(into_io_error)?

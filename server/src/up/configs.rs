@@ -2,12 +2,12 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::Options;
-use crate::run::Failure;
+use super::UpOptions;
+use crate::run::RunError;
 
 /// Writes a `zoo.cfg` and a `myid` for each server below `dir`. Returns the paths of the `zoo.cfg` files.
-pub(super) fn write(options: &Options, dir: &Path) -> Result<Vec<PathBuf>, Failure> {
-    let failed = |source| Failure::DataDirectory { dir: dir.to_owned(), source };
+pub(super) fn write(options: &UpOptions, dir: &Path) -> Result<Vec<PathBuf>, RunError> {
+    let failed = |source| RunError::DataDirectory { dir: dir.to_owned(), source };
     let mut files = Vec::new();
     for number in 0..options.servers {
         let home = dir.join(format!("server-{}", number + 1));
@@ -21,7 +21,7 @@ pub(super) fn write(options: &Options, dir: &Path) -> Result<Vec<PathBuf>, Failu
     Ok(files)
 }
 
-fn text(options: &Options, number: u16, data: &Path) -> String {
+fn text(options: &UpOptions, number: u16, data: &Path) -> String {
     let mut text = format!(
         "# Written by `quorate up`.\ntickTime=500\ninitLimit=10\nsyncLimit=5\nminSessionTimeout=1000\nmaxSessionTimeout=60000\n\
          dataDir={}\nclientPortAddress=127.0.0.1\nclientPort={}\nmaxClientCnxns=0\n4lw.commands.whitelist=*\nextendedTypesEnabled=true\n\
@@ -49,7 +49,7 @@ mod tests {
     #[test]
     fn generated_configuration_causes_no_warning() {
         for servers in [1, 3] {
-            let options = Options { servers, dir: None, port: 2181, admin_port: 8080 };
+            let options = UpOptions { servers, dir: None, port: 2181, admin_port: 8080 };
             for number in 0..servers {
                 let text = text(&options, number, Path::new("/tmp/x/data"));
                 let (cfg, warnings) =

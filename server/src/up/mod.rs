@@ -18,11 +18,11 @@ use tokio::task::JoinSet;
 
 use self::process::{RESTART_DELAY, supervise};
 use self::screen::Screen;
-use crate::run::{Failure, LogFormat, logging, signals};
+use crate::run::{LogFormat, RunError, logging, signals};
 
 /// The options of `quorate up`.
 #[derive(clap::Args, Clone, Debug)]
-pub struct Options {
+pub struct UpOptions {
     /// How many servers
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     pub servers: u16,
@@ -39,7 +39,7 @@ pub struct Options {
 }
 
 /// Runs the ensemble until Ctrl-C, or until one of its servers fails.
-pub async fn main(options: Options) -> ExitCode {
+pub async fn main(options: UpOptions) -> ExitCode {
     // Log lines would disturb the screen.
     logging::start_at(LogFormat::Human, if io::stdout().is_terminal() { "off" } else { "error" });
     let keep_data = options.dir.is_some();
@@ -60,14 +60,14 @@ pub async fn main(options: Options) -> ExitCode {
     }
 }
 
-async fn run(options: &Options, dir: &std::path::Path) -> Result<(), Failure> {
+async fn run(options: &UpOptions, dir: &std::path::Path) -> Result<(), RunError> {
     let mut stop = Box::pin(signals::stop());
     let (rows, mut received) = mpsc::unbounded_channel();
     let (running, up) = watch::channel(());
     let mut servers = JoinSet::new();
     // Look up the path once, at the start: a newer build may replace the executable while the ensemble runs.
     let program =
-        std::env::current_exe().map_err(|source| Failure::System { what: "path of the program", source })?;
+        std::env::current_exe().map_err(|source| RunError::System { what: "path of the program", source })?;
     for file in configs::write(options, dir)? {
         servers.spawn(supervise(program.clone(), file, rows.clone(), up.clone()));
     }
@@ -75,7 +75,7 @@ async fn run(options: &Options, dir: &std::path::Path) -> Result<(), Failure> {
     let result = loop {
         tokio::select! {
             _ = &mut stop => break Ok(()),
-            Some(ended) = servers.join_next() => break ended.unwrap_or(Err(Failure::EndedUnexpectedly)),
+            Some(ended) = servers.join_next() => break ended.unwrap_or(Err(RunError::EndedUnexpectedly)),
             Some(row) = received.recv() => print(&screen.draw(row)),
         }
     };
@@ -90,7 +90,7 @@ async fn run(options: &Options, dir: &std::path::Path) -> Result<(), Failure> {
     result
 }
 
-fn heading(options: &Options) -> String {
+fn heading(options: &UpOptions) -> String {
     let clients: Vec<_> = (0..options.servers).map(|n| format!("127.0.0.1:{}", options.port + n)).collect();
     let data = match &options.dir {
         Some(dir) => format!("data and zoo.cfg files in {}", dir.display()),

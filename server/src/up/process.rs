@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
 use super::row::Row;
-use crate::run::Failure;
+use crate::run::RunError;
 
 /// How long a server that was killed stays down, so that you can see how the others continue.
 pub(super) const RESTART_DELAY: Duration = Duration::from_secs(5);
@@ -32,10 +32,10 @@ pub(super) async fn supervise(
     file: impl AsRef<Path>,
     rows: mpsc::UnboundedSender<Row>,
     mut up: watch::Receiver<()>,
-) -> Result<(), Failure> {
+) -> Result<(), RunError> {
     let file = file.as_ref();
     let log = file.with_file_name("quorate.log");
-    let system = |source| Failure::System { what: "process", source };
+    let system = |source| RunError::System { what: "process", source };
     loop {
         let mut child = spawn(&program, file, &log).map_err(system)?;
         // The server stops when this is dropped.
@@ -52,7 +52,7 @@ pub(super) async fn supervise(
             return Ok(());
         }
         if status.code().is_some_and(|code| code != 0) {
-            return Err(Failure::Server { file: file.to_owned(), status, log: end_of(&log) });
+            return Err(RunError::Server { file: file.to_owned(), status, log: end_of(&log) });
         }
         // Fails only if `up` is about to end.
         last.map(|row: Row| rows.send(row.ended()));

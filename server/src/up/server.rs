@@ -12,7 +12,7 @@ use tokio::time::interval;
 
 use super::row::Row;
 use crate::admin::Admin;
-use crate::run::{Failure, LogFormat, Server, load, logging, signals};
+use crate::run::{LogFormat, RunError, RunningServer, load, logging, signals};
 
 /// How often the server reports its status.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
@@ -30,12 +30,12 @@ pub async fn main(file: &Path) -> ExitCode {
     }
 }
 
-async fn serve(file: &Path) -> Result<(), Failure> {
+async fn serve(file: &Path) -> Result<(), RunError> {
     let stop = signals::stop();
-    let failed = |source| Failure::System { what: "pipe to `quorate up`", source };
+    let failed = |source| RunError::System { what: "pipe to `quorate up`", source };
     let up = owned(io::stdin().as_fd(), Receiver::from_owned_fd).map_err(failed)?;
     let reports = owned(io::stdout().as_fd(), Sender::from_owned_fd).map_err(failed)?;
-    let server = Server::start(load(file)?).await?;
+    let server = RunningServer::start(load(file)?).await?;
     tokio::spawn(report(server.node().clone(), Arc::clone(server.admin()), reports));
     let stop = async {
         tokio::select! {

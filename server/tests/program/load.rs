@@ -1,7 +1,7 @@
 //! Tests of a server's protections against load: the rate limit for log lines, the quorum thread, and the allocator.
 
 use futures::executor::block_on;
-use quorate_server::run::{Server, load};
+use quorate_server::run::{RunningServer, load};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::process::Command;
@@ -47,7 +47,7 @@ fn node_does_not_run_on_the_threads_that_serve_clients() {
     let dir = TempDir::new();
     let file = TestServer::three(&dir, "").swap_remove(0).file;
     let clients = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let server = clients.block_on(Server::start(load(&file).unwrap())).unwrap();
+    let server = clients.block_on(RunningServer::start(load(&file).unwrap())).unwrap();
     // This ends all tasks of the runtime.
     drop(clients);
     assert!(block_on(server.node().status()).is_ok());

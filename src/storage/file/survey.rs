@@ -190,9 +190,10 @@ impl Survey {
 
     /// Removes the snapshots that do not belong to this history from the outline.
     pub(super) fn drop_foreign_snapshots(&mut self) {
-        let strays: Vec<Zxid> = self.outline.snapshots().filter(|at| !self.outline.contains(*at)).collect();
-        for stray in strays {
-            self.outline.drop_snapshot(stray);
+        let foreign_snapshots: Vec<Zxid> =
+            self.outline.snapshots().filter(|at| !self.outline.contains(*at)).collect();
+        for foreign in foreign_snapshots {
+            self.outline.drop_snapshot(foreign);
         }
     }
 

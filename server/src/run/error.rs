@@ -17,7 +17,7 @@ use crate::config::InvalidConfig;
 /// Why a server did not start, or stopped. Everything that it acknowledged is on its disk.
 #[derive(Debug, Error)]
 #[non_exhaustive]
-pub enum Failure {
+pub enum RunError {
     /// A required file cannot be read. The server did not start.
     #[error("{file} cannot be read: {source}; correct the path, or its permissions")]
     Unreadable {
@@ -174,7 +174,7 @@ const fn advice(error: &StorageError) -> &'static str {
     }
 }
 
-impl Failure {
+impl RunError {
     /// Returns 2 for an invalid configuration, 3 for an unusable data directory, and 1 otherwise.
     #[must_use]
     pub fn exit_code(&self) -> ExitCode {
