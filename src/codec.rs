@@ -66,7 +66,7 @@ pub enum CodecError {
 ///
 /// A short record needs no allocation of its own. A block stays in memory as long as any record in it.
 #[derive(Debug, Default)]
-pub struct Encoder {
+pub(crate) struct Encoder {
     block: BytesMut,
 }
 
@@ -79,7 +79,7 @@ const MIN_BLOCK_REST: usize = 256;
 impl Encoder {
     /// Creates an encoder. It allocates its first block when it encodes a record.
     #[must_use]
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::default()
     }
 
@@ -88,7 +88,7 @@ impl Encoder {
     /// # Errors
     ///
     /// Returns an error if the record is larger than [`MAX_BODY_LEN`].
-    pub fn encode<T: Serialize>(&mut self, record: &T) -> Result<Bytes, CodecError> {
+    pub(crate) fn encode<T: Serialize>(&mut self, record: &T) -> Result<Bytes, CodecError> {
         if self.block.capacity() < MIN_BLOCK_REST {
             self.block = BytesMut::with_capacity(BLOCK_LEN);
         }
@@ -208,7 +208,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
 /// # Errors
 ///
 /// Returns an error if there are too few or too many bytes, or if they are not a valid record.
-pub fn decode_shared<T: DeserializeOwned>(bytes: Bytes) -> Result<T, CodecError> {
+pub(crate) fn decode_shared<T: DeserializeOwned>(bytes: Bytes) -> Result<T, CodecError> {
     shared::decode_sharing(bytes, 1, decode)
 }
 

@@ -5,20 +5,27 @@ use bytes::Bytes;
 use crate::codec::CodecError;
 use crate::election::Election;
 use crate::node::Node;
-use crate::peer;
+use crate::peer::{self, PeerConfig};
 use crate::storage;
-use crate::types::{SessionId, Time};
+use crate::types::{SessionId, Time, VersionRange};
 use crate::zab::Zab;
 
 #[cfg(feature = "tokio")]
 pub use crate::remote::connector::{Attempts, Dial, RemoteConnector};
 #[cfg(feature = "tokio")]
 pub use crate::transport::tcp::link::Stream;
-pub use crate::tree::MemoryFault;
+pub use crate::tree::memory_faults::MemoryFault;
 
 /// Flips a bit in the server's memory, as a hardware fault could.
 pub fn flip_bit(node: &Node, fault: MemoryFault) {
     node.flip_bit(fault);
+}
+
+/// Makes a server behave like another release: it supports the feature levels `supported`, and as the leader it raises
+/// the ensemble's level up to `introduced`.
+pub fn set_feature_levels(config: &mut PeerConfig, supported: VersionRange, introduced: u16) {
+    config.levels = supported;
+    config.highest_introduced = introduced;
 }
 
 /// Returns the part of a log file's contents that consists of complete records.

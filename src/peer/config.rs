@@ -194,11 +194,9 @@ pub struct PeerConfig {
     /// The seed of all random numbers. Use fresh entropy at every start in production, and a fixed seed in tests.
     pub seed: [u8; 32],
     /// The feature levels that the server supports. Only tests set it, to simulate other versions of the library.
-    #[doc(hidden)]
-    pub levels: VersionRange,
+    pub(crate) levels: VersionRange,
     /// The highest feature level to which this server, as the leader, raises the ensemble. Only tests set it.
-    #[doc(hidden)]
-    pub highest_introduced: u16,
+    pub(crate) highest_introduced: u16,
 }
 
 impl PeerConfig {

@@ -29,7 +29,7 @@ mod edit;
 mod ids;
 mod limits;
 mod listing;
-mod memory_faults;
+pub(crate) mod memory_faults;
 mod names;
 mod node;
 mod outstanding;
@@ -48,8 +48,7 @@ mod tree;
 mod tests;
 
 pub use limits::TreeLimits;
-#[doc(hidden)]
-pub use memory_faults::MemoryFault;
+pub(crate) use memory_faults::MemoryFault;
 pub use outstanding::OutstandingChanges;
 pub(crate) use prepare::cost_of;
 pub(crate) use restore::TreeRestore;

@@ -105,7 +105,7 @@ impl Lineage {
 
     /// Returns whether `entry` may be the next one.
     #[must_use]
-    pub fn is_followed_by(&self, entry: EntryId) -> bool {
+    pub(crate) fn is_followed_by(&self, entry: EntryId) -> bool {
         self.ends.back().map_or(entry.zxid.follows(Zxid::ZERO), |last| entry.follows(*last))
     }
 

@@ -146,7 +146,7 @@ impl Membership {
     /// Returns whether, as far as this server knows, the ensemble is still being founded. Nothing can have been
     /// committed in it yet.
     #[must_use]
-    pub fn is_founding(&self) -> bool {
+    pub(crate) fn is_founding(&self) -> bool {
         self.previous.as_ref().is_some_and(VoterList::is_empty)
     }
 }

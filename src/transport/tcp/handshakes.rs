@@ -15,7 +15,7 @@ use futures::{FutureExt as _, StreamExt as _};
 /// In each handshake the server computes a signature, which takes up to several milliseconds. Anyone who reaches the port can start
 /// thousands of handshakes at once, without any certificate. If handshakes ran on the runtime's threads, heartbeats
 /// would wait behind them.
-pub struct HandshakeThreads {
+pub(crate) struct HandshakeThreads {
     /// One queue per thread. They need no bound: each connection has at most one handshake.
     queues: Vec<mpsc::UnboundedSender<BoxFuture<'static, ()>>>,
     next: AtomicUsize,
@@ -23,7 +23,7 @@ pub struct HandshakeThreads {
 
 impl HandshakeThreads {
     /// Starts the threads. They end when this is dropped and the last handshake has ended.
-    pub fn start() -> io::Result<Self> {
+    pub(crate) fn start() -> io::Result<Self> {
         let count = thread::available_parallelism().map_or(1, |processors| (processors.get() / 2).max(1));
         let start = |_| {
             let (queue, handshakes) = mpsc::unbounded::<BoxFuture<'static, ()>>();
@@ -39,7 +39,7 @@ impl HandshakeThreads {
     /// # Errors
     ///
     /// Returns an error if the handshake panicked.
-    pub async fn run<T: Send + 'static>(
+    pub(crate) async fn run<T: Send + 'static>(
         &self,
         handshake: impl Future<Output = T> + Send + 'static,
     ) -> io::Result<T> {

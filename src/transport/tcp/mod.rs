@@ -41,7 +41,7 @@ use crate::types::{ClusterId, Lane, ServerId};
 
 pub use self::config::{Security, TcpConfig, TcpLimits, TlsConfig};
 pub use self::error::{ConnectionRefusal, LinkError, TransportError};
-pub use self::handshakes::HandshakeThreads;
+pub(crate) use self::handshakes::HandshakeThreads;
 
 /// How many connections may wait to be accepted.
 const BACKLOG: u32 = 1024;

@@ -53,13 +53,11 @@ impl World {
         let mut seed = [0; 32];
         rng.fill(&mut seed);
         let ensemble = machine.ensemble.clone().unwrap_or_else(|| inner.ensemble.clone());
-        let mut peer = PeerConfig {
-            timing: machine.timing.clone().unwrap_or_else(|| inner.config.timing.clone()),
-            limits: inner.config.limits.clone(),
-            ..PeerConfig::new(ClusterId::new(1), server, ensemble, seed)
-        };
-        if let Some(release) = machine.release {
-            (peer.levels, peer.highest_introduced) = release;
+        let mut peer = PeerConfig::new(ClusterId::new(1), server, ensemble, seed);
+        peer.timing = machine.timing.clone().unwrap_or_else(|| inner.config.timing.clone());
+        peer.limits = inner.config.limits.clone();
+        if let Some((supported, introduced)) = machine.release {
+            quorate::hooks::set_feature_levels(&mut peer, supported, introduced);
         }
         let storage = SimStorage {
             server,
