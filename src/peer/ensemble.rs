@@ -170,13 +170,13 @@ pub enum EnsembleError {
     #[error("`{0}`: {1}; write server.4=host:2888:3888, followed by :observer for an observer")]
     Line(String, String),
     /// A server is listed twice.
-    #[error("server {0} is listed twice; give each server its own number")]
+    #[error("server {0} is listed twice; give each server its own id")]
     Twice(ServerId),
     /// A weight or a group is given for a server that is not listed.
     #[error("server {0} has a weight or a group, but is not listed; add the server, or remove the line")]
     Unknown(ServerId),
     /// Two servers have the same address.
-    #[error("servers {0} and {1} have the same address; give each server its own")]
+    #[error("servers {0} and {1} have the same address; give each server its own address")]
     SameAddress(ServerId, ServerId),
     /// No server could ever be elected.
     #[error("there is no voter of weight above 0; make at least one server a voter")]
@@ -200,7 +200,8 @@ impl FromStr for Ensemble {
             if line.starts_with('#') {
                 continue;
             }
-            let malformed = || EnsembleError::Line(line.to_owned(), "unknown".to_owned());
+            let malformed =
+                || EnsembleError::Line(line.to_owned(), "not a server, group or weight".to_owned());
             let (key, value) = line.split_once('=').ok_or_else(malformed)?;
             match key.trim().split_once('.') {
                 Some(("server", id)) => ensemble.parse_server(id, value)?,
@@ -234,7 +235,7 @@ impl FromStr for Ensemble {
 
 fn server_id(text: &str) -> Result<ServerId, EnsembleError> {
     let number = text.trim().parse::<i64>().ok().and_then(|number| u64::try_from(number).ok());
-    let error = || EnsembleError::Line(text.to_owned(), "not a server number".to_owned());
+    let error = || EnsembleError::Line(text.to_owned(), "not a server id".to_owned());
     number.map(ServerId::new).ok_or_else(error)
 }
 

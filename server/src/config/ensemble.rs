@@ -59,7 +59,7 @@ fn servers(settings: &mut Settings, lines: Vec<(String, Entry)>) -> BTreeMap<u64
             settings.problem(Problem::at(
                 &entry,
                 format!("server {id} is defined twice"),
-                "give each server its own number",
+                "give each server its own id",
             ));
         }
     }
@@ -70,7 +70,7 @@ fn server_id(settings: &mut Settings, id: &str, entry: &Entry) -> Option<u64> {
     let parsed = id.parse::<i64>().ok().and_then(|id| u64::try_from(id).ok());
     if parsed.is_none() {
         let fix = "write the number from the server's myid file, such as server.1=…";
-        settings.problem(Problem::at(entry, format!("`{id}` is not a server number"), fix));
+        settings.problem(Problem::at(entry, format!("`{id}` is not a server id"), fix));
     }
     parsed
 }

@@ -165,7 +165,7 @@ fn own_id(cfg: &ZooCfg, data_dir: &DataDirState) -> Result<ServerId, InvalidConf
     };
     let Ok(id) = text.trim().parse::<u64>() else {
         return refuse(
-            format!("`{}` is not a server number", text.trim().chars().take(40).collect::<String>()),
+            format!("`{}` is not a server id", text.trim().chars().take(40).collect::<String>()),
             "write only the number A of this server's line server.A".to_owned(),
         );
     };

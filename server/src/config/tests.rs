@@ -75,7 +75,7 @@ fn invalid_value_is_refused_with_its_line_and_a_fix() {
         ("server.4=[::1:2884:3884", "the bracket is not closed"),
         ("server.4=:2884:3884", "the host is missing"),
         ("server.4=127.0.0.1:2884:3884;x", "the client port `x` is not a port"),
-        ("server.four=127.0.0.1:2884:3884", "`four` is not a server number"),
+        ("server.four=127.0.0.1:2884:3884", "`four` is not a server id"),
         ("server.4=127.0.0.1:2881:3884", "server 1 has the same host and quorum port"),
         ("server.4=zk4:2884:3884", "the servers are on several machines (zk4)"),
         ("weight.9=1", "there is no server.9"),
@@ -217,9 +217,9 @@ fn myid_selects_the_server() {
     assert_eq!(number(Some("2\n")), Ok(ServerId::new(2)));
     for (my_id, message) in [
         (None, "/data/myid: the file does not exist; create it with only the number A"),
-        (Some("two"), "/data/myid: `two` is not a server number"),
+        (Some("two"), "/data/myid: `two` is not a server id"),
         (Some("4"), "/data/myid: there is no line server.4 in zoo.cfg"),
-        (Some(""), "is not a server number"),
+        (Some(""), "is not a server id"),
     ] {
         let refused = number(my_id).expect_err("refused");
         assert!(refused.contains(message), "{my_id:?}: {refused}");
