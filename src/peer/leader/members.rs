@@ -302,29 +302,28 @@ impl Leader {
     }
 }
 
-/// Refuses a client's write to `/zookeeper/config` or a node below it, which only the leader changes. A client without
-/// permission gets its refusal from the tree.
+/// Refuses a client's write to `/zookeeper/config` or a node below it, which only the leader changes. The ACL only
+/// selects the error code. It must not decide more, because an outstanding transaction may already have replaced it.
 pub(super) fn check_protected(core: &Core, caller: &Caller, write: &Write) -> Result<(), Refusal> {
     let (writes, is_multi) = if let Write::Multi(writes) = write {
         (&writes[..], true)
     } else {
         (std::slice::from_ref(write), false)
     };
+    let is_below = |path: &str| path.strip_prefix(CONFIG).is_some_and(|rest| rest.starts_with('/'));
     let is_protected = |write: &Write| match write {
-        Write::Create { path, .. }
-        | Write::Delete { path, .. }
-        | Write::DeleteTree { path, .. }
-        | Write::SetData { path, .. } => {
-            path.as_str().strip_prefix(CONFIG).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        Write::SetData { path, .. } => path.as_str() == CONFIG || is_below(path.as_str()),
+        // The tree itself refuses to create or delete `/zookeeper/config`.
+        Write::Create { path, .. } | Write::Delete { path, .. } | Write::DeleteTree { path, .. } => {
+            is_below(path.as_str())
         }
         Write::SetAcl { .. } | Write::Check { .. } | Write::Multi(_) => false,
     };
     let Some(index) = writes.iter().position(is_protected) else { return Ok(()) };
-    let write = Permissions::WRITE;
-    let is_allowed =
-        core.state.tree.lookup(CONFIG).is_some_and(|(_, acl)| acl.permits(write, &caller.identities));
-    let operation = u32::try_from(index).ok().filter(|_| is_multi);
-    if is_allowed { Err(Refusal { code: ErrorCode::BadArguments, operation }) } else { Ok(()) }
+    let acl = core.state.tree.lookup(CONFIG).map(|(_, acl)| acl);
+    let may_write = acl.is_some_and(|acl| acl.permits(Permissions::WRITE, &caller.identities));
+    let code = if may_write { ErrorCode::BadArguments } else { ErrorCode::NoAuth };
+    Err(Refusal { code, operation: u32::try_from(index).ok().filter(|_| is_multi) })
 }
 
 fn delete_next() -> Write {

@@ -5,7 +5,10 @@ use std::time::Duration;
 use super::cluster::{Cluster, create, sid, write};
 use crate::election::{Notification, ServerState};
 use crate::peer::{Answer, Ensemble, Input, MemberChange, Message, PeerEvent, Request, Role};
-use crate::types::{ClientId, CreateMode, EnsembleId, ErrorCode, ReadResult, ServerId, VoterList, Zxid};
+use crate::types::{
+    Acl, AclEntry, ClientId, CreateMode, EnsembleId, ErrorCode, ExpectedVersion, Identity, Permissions,
+    ReadResult, ServerId, VoterList, Write, Zxid,
+};
 use crate::zab::{Body, LinkId, ZabMessage};
 
 /// Starts a new server, without data. Its configuration lists the servers in `first` and itself. It is not a member
@@ -237,6 +240,25 @@ fn invalid_changes_are_refused_and_change_nothing() {
     );
     assert_eq!(members(&cluster, leader.number()), [1, 2, 3].map(sid));
     assert_eq!(voters(&cluster, leader.number()), list(&[1, 2, 3]));
+}
+
+#[test]
+fn client_without_write_permission_cannot_start_a_change_by_creating_its_node() {
+    let mut cluster = Cluster::running(3);
+    let (admin, client) = (cluster.connect_admin(sid(1)), cluster.connect(sid(1)));
+    let grant = |permissions| Write::SetAcl {
+        path: "/zookeeper/config".into(),
+        acl: Acl::new([AclEntry { permissions, identity: Identity::new("world", "anyone") }]),
+        expected: ExpectedVersion::Any,
+    };
+    let start = || create("/zookeeper/config/next", CreateMode::PERSISTENT);
+
+    cluster.ask(admin, write(grant(Permissions::CREATE))).unwrap();
+    assert_eq!(cluster.ask(client, write(start())).unwrap_err().code, ErrorCode::NoAuth);
+
+    cluster.ask(admin, write(grant(Permissions::ADMIN))).unwrap();
+    cluster.send(client, write(grant(Permissions::CREATE)));
+    assert_eq!(cluster.ask(client, write(start())).unwrap_err().code, ErrorCode::NoAuth);
 }
 
 #[test]
