@@ -12,7 +12,7 @@ use super::zoo_cfg::{
     BackupSettings, ClientAuth, Clients, EnsembleServer, KeyFiles, Listen, PeerSecurity, SecureListen,
     StorageSettings, ZooCfg,
 };
-use super::{Entry, HostPort, InvalidConfig, Problem, Properties, Warning, ensemble};
+use super::{HostPort, InvalidConfig, Problem, Properties, Warning, ensemble};
 
 /// The default listen backlog. It is large because all clients connect at once when a server restarts. A client that
 /// does not fit into the backlog waits a whole second before it tries again.
@@ -361,10 +361,8 @@ fn super_digest(settings: &mut Settings) -> Option<String> {
     if entry.value.split_once(':').is_some_and(|(user, hash)| user == "super" && is_hash(hash)) {
         return Some(entry.value);
     }
-    let mut hidden: Entry = entry;
-    hidden.value = "…".to_owned();
     let fix = "write super:HASH, where HASH is the output of `echo -n super:PASSWORD | openssl dgst -binary -sha1 | openssl base64`";
-    settings.problem(Problem::at(&hidden, "not the digest of a super user", fix));
+    settings.problem(Problem::at(&entry, "not the digest of a super user", fix));
     None
 }
 

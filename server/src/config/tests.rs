@@ -321,3 +321,13 @@ fn server_lines_may_be_in_a_dynamic_configuration_file() {
     let refused = ZooCfg::read("zoo.cfg", &both, Some(&dynamic)).unwrap_err().to_string();
     assert!(refused.contains("zoo.cfg:2: server.1=localhost:1:2: it must be in the dynamic"), "{refused}");
 }
+
+#[test]
+fn refused_secrets_are_not_printed() {
+    for key in
+        ["ssl.keyStore.password", "ssl.quorum.keyStore.password", "DigestAuthenticationProvider.superDigest"]
+    {
+        let problems = read(&format!("{THREE}{key}=swordfish\n")).expect_err(key).concat();
+        assert!(problems.contains(key) && !problems.contains("swordfish"), "{problems}");
+    }
+}
