@@ -62,15 +62,21 @@ fn request(call: &CommandCall<'_>) -> Result<ReconfigRequest, CommandError> {
     Ok(ReconfigRequest { joining: text("add"), leaving: text("remove"), members, current })
 }
 
-/// Reads the lines `server.N=…` of a dynamic configuration file, and joins them with commas for the request.
+/// Reads the members from a dynamic configuration file, in the format of the request.
 fn read_members(file: &str) -> Result<String, CommandError> {
     let text = std::fs::read_to_string(file)
         .map_err(|error| CommandError::Malformed(format!("Error processing {file}: {error}")))?;
-    let servers: Vec<&str> = text.lines().map(str::trim).filter(|line| line.starts_with("server.")).collect();
-    if servers.is_empty() {
-        return Err(CommandError::Malformed(format!("Error processing {file}: it has no line server.N=...")));
-    }
-    Ok(servers.join(","))
+    member_lines(&text).ok_or_else(|| {
+        CommandError::Malformed(format!("Error processing {file}: it has no line server.N=..."))
+    })
+}
+
+/// Joins the lines about servers, groups and weights with commas. Returns `None` if no line names a server.
+fn member_lines(text: &str) -> Option<String> {
+    let is_about_members =
+        |line: &&str| ["server.", "group.", "weight."].iter().any(|key| line.starts_with(key));
+    let lines: Vec<&str> = text.lines().map(str::trim).filter(is_about_members).collect();
+    lines.iter().any(|line| line.starts_with("server.")).then(|| lines.join(","))
 }
 
 /// Returns the version of a configuration and the connection string for clients: `<version> host:port[,…]`.
@@ -103,6 +109,13 @@ fn client_address(server: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn groups_and_weights_of_a_file_are_part_of_the_request() {
+        let text = "# comment\nserver.1=zk1:1:2\ngroup.1=1\nweight.1=3\nversion=7\n";
+        assert_eq!(member_lines(text).as_deref(), Some("server.1=zk1:1:2,group.1=1,weight.1=3"));
+        assert_eq!(member_lines("group.1=1\n"), None);
+    }
 
     #[test]
     fn configuration_is_converted_to_a_connection_string() {
