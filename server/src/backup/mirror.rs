@@ -1,3 +1,4 @@
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, TcpStream, ToSocketAddrs as _};
@@ -8,7 +9,9 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, TryRecvError};
 use std::time::Duration;
 
 use quorate::node::{Clock as _, SystemClock};
-use quorate::types::{HostPort, ServerLine};
+use quorate::peer::Ensemble;
+use quorate::quorum::Quorum;
+use quorate::types::{HostPort, ServerId, ServerLine};
 use quorate_zookeeper::files::ZooKeeperMirror;
 
 use super::MirrorError;
@@ -57,7 +60,7 @@ pub fn mirror(options: &MirrorOptions) -> ExitCode {
             return Err(MirrorError::Differs.into());
         }
         let mut text = write(imported, plan, new)?;
-        if ensemble.count(is_stopped) < ensemble.voters.len() {
+        if !ensemble.is_stopped() {
             text += "ZooKeeper still runs, or one of its servers cannot be reached. What clients write to it from now on is not in this \
                      data.\n";
         }
@@ -69,7 +72,9 @@ pub fn mirror(options: &MirrorOptions) -> ExitCode {
 /// A running ZooKeeper ensemble.
 struct ZooKeeper {
     /// The servers that can lead.
-    voters: Vec<ServerLine>,
+    voters: BTreeMap<ServerId, ServerLine>,
+    /// With groups or weights, a minority of the voters can be a quorum.
+    quorum: Quorum,
 }
 
 impl ZooKeeper {
@@ -81,14 +86,28 @@ impl ZooKeeper {
                 .ok()
                 .and_then(|one| Client::open(one, SESSION_TIMEOUT, false, Arc::new(|_| {})).ok());
             let Some(config) = client.and_then(|client| client.configuration(false).ok()) else { continue };
-            let voters = voters(server, &String::from_utf8_lossy(&config.data.unwrap_or_default()));
-            return if voters.is_empty() {
-                Err(MirrorError::NoServers(server.clone()))
-            } else {
-                Ok(Self { voters })
-            };
+            return Self::parse(server, &String::from_utf8_lossy(&config.data.unwrap_or_default()));
         }
         Err(MirrorError::Unreachable(servers.text.clone()))
+    }
+
+    /// Parses the `config` that was read from `server`. A server may list itself with the host 0.0.0.0, which is
+    /// replaced by the host of `server`.
+    fn parse(server: &str, config: &str) -> Result<Self, MirrorError> {
+        let ensemble: Ensemble = config.parse().map_err(MirrorError::InvalidConfig)?;
+        let quorum = Quorum::from(&ensemble.voters());
+        let mut voters: BTreeMap<_, _> =
+            quorum.voters().filter_map(|id| Some((id, ensemble.address(id)?.clone()))).collect();
+        if voters.is_empty() {
+            return Err(MirrorError::NoServers(server.to_owned()));
+        }
+        let own_host = server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']']);
+        for voter in voters.values_mut() {
+            if voter.quorum.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified()) {
+                voter.quorum.host = own_host.to_owned();
+            }
+        }
+        Ok(Self { voters, quorum })
     }
 
     /// Keeps a copy of the ensemble's data until all servers have stopped, or `signal` is disconnected. Then returns the copy.
@@ -124,10 +143,10 @@ impl ZooKeeper {
                     }
                 }
             }
-            if 2 * self.count(is_running) > self.voters.len() {
+            if self.has_running_quorum() {
                 copy = None;
             }
-            if self.count(is_stopped) == self.voters.len()
+            if self.is_stopped()
                 || signal.recv_timeout(SEARCH_INTERVAL) == Err(RecvTimeoutError::Disconnected)
             {
                 break;
@@ -138,7 +157,7 @@ impl ZooKeeper {
 
     /// Connects to the leader, if there is one. Only a leader listens at its quorum port.
     fn connect_to_leader(&self) -> Option<(&HostPort, TcpStream)> {
-        self.voters.iter().find_map(|voter| {
+        self.voters.values().find_map(|voter| {
             let stream = connect(&voter.quorum.host, voter.quorum.port).ok()?;
             stream.set_read_timeout(Some(SILENCE_TIMEOUT)).ok()?;
             stream.set_nodelay(true).ok()?;
@@ -146,37 +165,21 @@ impl ZooKeeper {
         })
     }
 
-    /// Connects to each voter's election port, and counts the results for which `state` returns true. Every running
-    /// voter listens at its election port.
-    fn count(&self, state: fn(&io::Result<TcpStream>) -> bool) -> usize {
-        let voters = self.voters.iter();
-        voters.filter(|voter| state(&connect(&voter.quorum.host, voter.election_port))).count()
+    fn has_running_quorum(&self) -> bool {
+        self.quorum.is_reached(|id| self.voters.get(&id).is_some_and(|voter| probe(voter).is_ok()))
+    }
+
+    /// Returns whether all voters refuse connections. After any other error, a voter may be running but unreachable.
+    fn is_stopped(&self) -> bool {
+        self.voters
+            .values()
+            .all(|voter| probe(voter).is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused))
     }
 }
 
-/// Returns the servers that can lead, from the `config` that was read from `server`. A server may list itself with the
-/// host 0.0.0.0, which is replaced by the host of `server`.
-fn voters(server: &str, config: &str) -> Vec<ServerLine> {
-    let lines =
-        config.lines().filter_map(|line| line.strip_prefix("server.")?.split_once('=')?.1.parse().ok());
-    let mut voters: Vec<ServerLine> = lines.filter(|line: &ServerLine| !line.observer).collect();
-    let own_host = server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']']);
-    for voter in &mut voters {
-        if voter.quorum.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified()) {
-            voter.quorum.host = own_host.to_owned();
-        }
-    }
-    voters
-}
-
-fn is_running(connection: &io::Result<TcpStream>) -> bool {
-    connection.is_ok()
-}
-
-/// Returns whether the connection was refused, which shows that the server is stopped. After any other error, the
-/// server may be running but unreachable.
-fn is_stopped(connection: &io::Result<TcpStream>) -> bool {
-    connection.as_ref().is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+/// Connects to the election port, at which every running voter listens.
+fn probe(voter: &ServerLine) -> io::Result<TcpStream> {
+    connect(&voter.quorum.host, voter.election_port)
 }
 
 fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
@@ -188,4 +191,26 @@ fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
         }
     }
     result
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn single_running_voter_is_a_quorum_if_it_has_most_of_the_weight() {
+        let running = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = running.local_addr().unwrap().port();
+        let servers = format!("server.1=0.0.0.0:2:{port}\nserver.2=127.0.0.1:3:1\nserver.3=127.0.0.1:4:1\n");
+        let parse = |rest| ZooKeeper::parse("127.0.0.1:2181", &format!("{servers}{rest}version=0")).unwrap();
+        assert!(!parse("").has_running_quorum());
+        assert!(parse("group.1=1:2:3\nweight.1=3\n").has_running_quorum());
+    }
+
+    #[test]
+    fn standalone_server_cannot_be_mirrored() {
+        assert!(matches!(ZooKeeper::parse("zk1:2181", ""), Err(MirrorError::NoServers(_))));
+    }
 }

@@ -1,5 +1,6 @@
 use std::io;
 
+use quorate::peer::EnsembleError;
 use quorate::types::HostPort;
 use thiserror::Error;
 
@@ -18,6 +19,9 @@ pub enum MirrorError {
          import"
     )]
     NoServers(String),
+    /// The list of servers cannot be parsed.
+    #[error("the node /zookeeper/config cannot be parsed ({0}). Stop ZooKeeper and run quorate import")]
+    InvalidConfig(#[source] EnsembleError),
     /// The leader sent data that the mirror cannot process, such as a damaged packet or a changed list of servers.
     #[error(
         "the ZooKeeper leader at {leader} cannot be mirrored: {source}. If this repeats, stop ZooKeeper and run quorate import"
