@@ -238,6 +238,7 @@ impl Election {
 
     /// Returns the next output, or `None` if there is none left.
     #[must_use]
+    #[inline]
     pub fn poll_output(&mut self) -> Option<ElectionOutput> {
         if let Some(event) = self.events.pop_front() {
             return Some(event);

@@ -292,7 +292,7 @@ impl Peer {
             self.clients.deferred_work_due(),
             self.clients.heartbeats_due(),
         ];
-        due.into_iter().flatten().min()
+        Time::earliest(due)
     }
 
     /// Returns the status of the server.

@@ -4,6 +4,7 @@
 //! Replicas compare the digest, and snapshots contain it. So a change here is a change of format.
 
 use twox_hash::XxHash3_64;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::types::Acl;
 
@@ -16,7 +17,7 @@ const ROOT_KEY: u64 = 0x7175_6f72_6174_6531;
 /// Returns the key of a node, which is a hash of its path. The node must be among the children of its parent.
 pub(super) fn key(slab: &Slab, node: &Node) -> u64 {
     match slab.parent_of(node).and_then(Node::children) {
-        Some(siblings) => words(&[siblings.parent_key, XxHash3_64::oneshot(node.name_bytes())]),
+        Some(siblings) => words(&[siblings.parent_key, xxh3_64(node.name_bytes())]),
         None => ROOT_KEY,
     }
 }
@@ -71,5 +72,5 @@ pub(super) fn acl_hash(acl: &Acl) -> u64 {
 }
 
 fn words<const N: usize>(words: &[u64; N]) -> u64 {
-    XxHash3_64::oneshot(words.map(u64::to_le_bytes).as_flattened())
+    xxh3_64(words.map(u64::to_le_bytes).as_flattened())
 }

@@ -1,5 +1,5 @@
 use hashbrown::hash_table::{Entry, HashTable};
-use twox_hash::XxHash3_64;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::node::NodeId;
 use super::slab::Slab;
@@ -68,7 +68,7 @@ impl NameIndex {
 
     fn place(&self, parent: NodeId, name: &[u8]) -> (usize, u32) {
         let seed = self.seed ^ u64::from(parent.0).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let hash = XxHash3_64::oneshot_with_seed(seed, name);
+        let hash = xxh3_64_with_seed(name, seed);
         ((hash >> (64 - SHARD_BITS)) as usize, hash as u32)
     }
 }

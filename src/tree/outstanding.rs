@@ -317,13 +317,13 @@ impl OutstandingChanges {
         if let Some(undo) = &mut self.undo {
             undo.push(Undo::Node(path.clone(), self.nodes.get(&path).cloned()));
         }
-        self.written.push_back((zxid, Affected::Node(path.clone())));
         let projected = Projected { state, last: zxid };
         match self.nodes.get_mut(&path) {
             // The usual case: the index of ephemerals does not change.
             Some(known) if known.kind() == projected.kind() => *known = projected,
-            _ => self.set_node(path, Some(projected)),
+            _ => self.set_node(path.clone(), Some(projected)),
         }
+        self.written.push_back((zxid, Affected::Node(path)));
     }
 
     fn set_node(&mut self, path: ZnodePath, projected: Option<Projected<NodeView>>) {

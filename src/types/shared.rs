@@ -26,16 +26,25 @@ struct Source {
 ///
 /// Byte fields with at least `min_shared_len` bytes share the memory of `source`. Shorter ones are copied, so that they
 /// do not keep a large buffer alive.
+#[inline]
 pub(crate) fn decode_sharing<R>(source: Bytes, min_shared_len: usize, decode: impl FnOnce(&[u8]) -> R) -> R {
-    SOURCE.with(|cell| {
-        // The borrow fails in a nested call. The bytes of the inner record are then copied.
-        let Ok(mut current) = cell.try_borrow_mut() else { return decode(&source) };
-        *current = Source { bytes: source, min_shared_len };
-        drop(current);
-        let record = decode(&cell.borrow().bytes);
-        cell.replace(Source { bytes: Bytes::new(), min_shared_len: 0 });
-        record
-    })
+    if SOURCE.with(|cell| cell.try_borrow_mut().is_err()) {
+        // A nested call copies its payloads, because the outer call still needs its source.
+        return decode(&source);
+    }
+    SOURCE.set(Source { bytes: source, min_shared_len });
+    // With a guard, the record is decoded right into the return value instead of being moved there.
+    let _guard = ClearSource;
+    SOURCE.with_borrow(|source| decode(&source.bytes))
+}
+
+/// Releases the buffer in `SOURCE` when it is dropped.
+struct ClearSource;
+
+impl Drop for ClearSource {
+    fn drop(&mut self) {
+        SOURCE.set(Source { bytes: Bytes::new(), min_shared_len: 0 });
+    }
 }
 
 /// Decodes a byte field.

@@ -36,6 +36,16 @@ impl Time {
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_micros(self.0.saturating_sub(earlier.0))
     }
+
+    /// Returns the earliest of the deadlines that are set. Hosts poll deadlines in every step, and this compiles to much
+    /// less than `flatten().min()`.
+    #[inline]
+    pub(crate) fn earliest<const N: usize>(deadlines: [Option<Self>; N]) -> Option<Self> {
+        deadlines.iter().fold(None, |earliest, &deadline| match (earliest, deadline) {
+            (Some(one), Some(other)) => Some(one.min(other)),
+            _ => earliest.or(deadline),
+        })
+    }
 }
 
 impl Add<Duration> for Time {

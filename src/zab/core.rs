@@ -339,6 +339,7 @@ impl Core {
         self.outputs.push_back(ZabOutput::SaveChunk(chunk));
     }
 
+    #[inline]
     pub(super) fn send(&mut self, to: ServerId, message: ZabMessage) {
         let lane = message.lane();
         self.outputs.push_back(ZabOutput::Send { to, lane, message });
@@ -353,6 +354,7 @@ impl Core {
     }
 
     /// Returns the next entry to deliver, if there is one and the budget of this step allows it.
+    #[inline]
     pub(super) fn next_delivery(&mut self) -> Option<ZabOutput> {
         let entry = if self.delivery_budget > 0 { self.history.deliver()? } else { return None };
         self.delivery_budget = self.delivery_budget.saturating_sub(entry_size(&entry));

@@ -12,6 +12,8 @@ use crate::types::{Epoch, Lineage, LogEntry, Recovered, Zxid};
 pub(super) struct History {
     /// The entries after `base`.
     window: VecDeque<LogEntry>,
+    /// The zxid of the last entry in `window`, or `base` if the window is empty.
+    tip: Zxid,
     base: Zxid,
     /// The index of the first entry of the window in the whole history.
     base_index: u64,
@@ -75,6 +77,7 @@ impl History {
         let base = recovered.prev_log_zxid();
         let mut history = Self {
             window: VecDeque::with_capacity(recovered.log.len()),
+            tip: base,
             base,
             base_index: FIRST_INDEX,
             lineage,
@@ -112,6 +115,7 @@ impl History {
     }
 
     /// Appends an entry. Returns `false` and changes nothing if the entry does not follow the tip.
+    #[inline]
     pub(super) fn append(&mut self, entry: LogEntry) -> bool {
         let zxid = entry.zxid;
         if !zxid.follows(self.tip()) || !self.lineage.is_followed_by(entry.id()) {
@@ -132,7 +136,25 @@ impl History {
         }
         self.size += entry_size(&entry);
         self.window.push_back(entry);
+        self.tip = zxid;
         true
+    }
+
+    /// Appends entries. The caller has checked that each one follows the one before it.
+    pub(super) fn extend(&mut self, entries: &[LogEntry]) {
+        for of_epoch in entries.chunk_by(|one, next| one.zxid.epoch() == next.zxid.epoch()) {
+            // Only the first entry of an epoch can start a run. The others are copied at once.
+            if let Some((first, rest)) = of_epoch.split_first()
+                && self.append(first.clone())
+                && let (Some(last), Some(run)) = (rest.last(), self.runs.back_mut())
+            {
+                run.last = last.zxid.counter();
+                self.tip = last.zxid;
+                self.lineage.push(last.id());
+                self.size += rest.iter().map(entry_size).sum::<usize>();
+                self.window.extend(rest.iter().cloned());
+            }
+        }
     }
 
     /// Returns copies of the entries that were not yet submitted to the storage, and marks them as submitted.
@@ -162,6 +184,7 @@ impl History {
         let Some(keep) = self.offset(to).filter(|_| to >= self.committed) else { return };
         self.size -= self.window.iter().skip(keep).map(entry_size).sum::<usize>();
         self.window.truncate(keep);
+        self.tip = to;
         self.submitted = self.submitted.min(keep);
         while let Some(run) = self.runs.back_mut() {
             if run.last() <= to {
@@ -186,6 +209,7 @@ impl History {
         self.runs.clear();
         self.known_after = Some(zxid);
         self.base = zxid;
+        self.tip = zxid;
         self.log_start = zxid;
         self.snapshot = Some(zxid);
         self.durable = self.durable.min(zxid);
@@ -217,6 +241,7 @@ impl History {
     }
 
     /// Returns the next entry that is durable and committed, and marks it as delivered.
+    #[inline]
     pub(super) fn deliver(&mut self) -> Option<LogEntry> {
         if self.delivered >= self.deliverable {
             return None;
@@ -288,8 +313,8 @@ impl History {
     }
 
     /// Returns the zxid of the last entry.
-    pub(super) fn tip(&self) -> Zxid {
-        self.window.back().map_or(self.base, |entry| entry.zxid)
+    pub(super) const fn tip(&self) -> Zxid {
+        self.tip
     }
 
     /// Returns the zxid of the last entry that is known to be durable.
@@ -366,6 +391,7 @@ impl History {
     }
 
     /// Drops the first entry of the window, which must be a delivered one.
+    #[inline]
     fn forget_first(&mut self) {
         let Some(entry) = self.window.pop_front() else { return };
         let readable_before = self.log_start <= self.base;

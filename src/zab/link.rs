@@ -59,6 +59,7 @@ impl LinkEnd {
     }
 
     /// Creates the next numbered message.
+    #[inline]
     pub(super) fn numbered(&mut self, now: Time, body: Body) -> ZabMessage {
         if self.in_flight.is_empty() {
             self.progress = now;

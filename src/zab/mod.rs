@@ -328,7 +328,7 @@ impl Zab {
             RoleState::Learner(learner) => Some(learner.poll_timeout(&self.core)),
             RoleState::Idle => None,
         };
-        [of_role, self.core.delivery_due()].into_iter().flatten().min()
+        Time::earliest([of_role, self.core.delivery_due()])
     }
 
     /// Returns the next output, or `None` when all inputs are processed.

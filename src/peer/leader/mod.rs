@@ -23,6 +23,7 @@ use crate::types::{
 };
 use crate::zab::Confirmation;
 
+use super::config::Limits;
 use super::core::Core;
 use super::leader_messages::{DeferredReply, HeartbeatAck, LeaderReply, LeaderRequest};
 
@@ -228,14 +229,21 @@ impl Leader {
     /// While a follower is behind, the share is much smaller. That gives the follower time to catch up.
     pub(super) fn has_capacity(&self, core: &Core, own: bool) -> bool {
         let limits = &core.config.limits;
-        let fills = |load: Load, share: usize| {
-            load.writes >= (limits.outstanding / share).max(1)
-                || load.bytes >= (limits.outstanding_len / share).max(1)
+        // Looking at the followers is the expensive part, and a light load does not need it.
+        self.fits_share::<192>(limits, own)
+            || (self.fits_share::<8>(limits, own) && !core.zab.has_follower_behind())
+    }
+
+    /// Like [`has_capacity`](Self::has_capacity), for a share that is the limit divided by `DIVISOR`. This runs many times
+    /// for each write, and a division by a constant is cheap.
+    fn fits_share<const DIVISOR: usize>(&self, limits: &Limits, own: bool) -> bool {
+        let fills = |load: Load, divisor: usize| {
+            load.writes >= (limits.outstanding / divisor).max(1)
+                || load.bytes >= (limits.outstanding_len / divisor).max(1)
         };
-        let share = if core.zab.has_follower_behind() { 192 } else { 8 };
         let (all, side) = (self.proposed.load(), self.proposed.load_of(own));
-        let may_exceed = !fills(side, 2 * share) && !fills(all, share / 2);
-        !fills(self.expensive.waiting(), share) && (may_exceed || !fills(all, share))
+        let may_exceed = !fills(side, 2 * DIVISOR) && !fills(all, DIVISOR / 2);
+        !fills(self.expensive.waiting(), DIVISOR) && (may_exceed || !fills(all, DIVISOR))
     }
 
     /// Returns whether the epoch has zxids left, and no request waits for the next one.

@@ -29,7 +29,11 @@ fn empty(limit: usize) -> History {
 
 #[derive(Clone, Debug)]
 enum Step {
-    Append { new_epoch: bool },
+    Append {
+        new_epoch: bool,
+    },
+    /// Several entries at once. `true` starts a new epoch.
+    Extend(Vec<bool>),
     Truncate(prop::sample::Index),
     Durable(prop::sample::Index),
     Commit(prop::sample::Index),
@@ -46,6 +50,7 @@ fn step() -> impl Strategy<Value = Step> {
         3 => any::<prop::sample::Index>().prop_map(Step::Commit),
         3 => (0..6_usize).prop_map(Step::Deliver),
         1 => any::<prop::sample::Index>().prop_map(Step::Purge),
+        2 => prop::collection::vec(prop::bool::weighted(0.2), 0..6).prop_map(Step::Extend),
         1 => Just(Step::Reset),
     ]
 }
@@ -85,6 +90,16 @@ proptest! {
                     prop_assert!(!history.append(entry(epoch, counter + 1)), "a gap is rejected");
                     prop_assert!(history.append(entry(epoch, counter)));
                     model.all.push(entry(epoch, counter));
+                }
+                Step::Extend(new_epochs) => {
+                    let known = model.all.len();
+                    for new_epoch in new_epochs {
+                        epoch += u32::from(new_epoch);
+                        let last = model.at(model.all.len());
+                        let counter = if last.epoch().number() == epoch { last.counter() + 1 } else { 1 };
+                        model.all.push(entry(epoch, counter));
+                    }
+                    history.extend(&model.all[known..]);
                 }
                 Step::Truncate(index) => {
                     let keep = index.index(model.all.len() + 1);

@@ -227,6 +227,9 @@ impl LearnerLink {
 
     /// Sends the waiting replies, each after the commit point at which it was made.
     pub(super) fn send_replies(&mut self, core: &mut Core, to: ServerId) {
+        if self.replies.is_empty() {
+            return;
+        }
         let mut replies = std::mem::take(&mut self.replies).into_iter().peekable();
         while let Some(&(committed, _)) = replies.peek() {
             self.send_commit(core, to, committed);

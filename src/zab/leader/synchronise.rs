@@ -237,8 +237,9 @@ impl Leader {
             }
             _ => None,
         });
-        let next = needs.clone().find(|(server, _)| Some(*server) > self.last_read_for);
-        let Some((server, after)) = next.or_else(|| needs.clone().next()) else { return };
+        // Prefer the first learner after the one that was served last.
+        let next = needs.min_by_key(|(server, _)| Some(*server) <= self.last_read_for);
+        let Some((server, after)) = next else { return };
         self.last_read_for = Some(server);
         core.reads.push_back((core.generation, after));
         core.outputs.push_back(ZabOutput::ReadLog { after, limit: core.config.read_len() });

@@ -120,7 +120,7 @@ impl Leader {
         let waits = |learner: &LearnerLink| learner.up_to_date && !learner.observer && !learner.is_disk_known;
         if self.is_established()
             && core.membership.previous.is_none()
-            && self.learners.iter().any(|(server, learner)| self.quorum.is_voter(*server) && waits(learner))
+            && self.learners.iter().any(|(server, learner)| waits(learner) && self.quorum.is_voter(*server))
         {
             self.start_next_epoch(core, None);
         }

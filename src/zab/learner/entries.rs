@@ -105,9 +105,7 @@ impl Learner {
             previous = Some(id);
         }
         if !entries.is_empty() {
-            for entry in &entries {
-                core.history.append(entry.clone());
-            }
+            core.history.extend(&entries);
             core.history.mark_submitted();
             core.persist(LogOp::Append(entries));
         }

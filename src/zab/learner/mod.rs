@@ -415,6 +415,7 @@ impl Learner {
     }
 
     /// Returns when the leader has been silent for too long.
+    #[inline]
     fn silence_deadline(&self, core: &Core) -> Time {
         let Timeouts { sync, init } = self.timeouts(core);
         // A slow disk makes `init` longer. But heartbeats do not wait for the disk, so the silence timeout is not
@@ -430,6 +431,7 @@ impl Learner {
     }
 
     /// Returns when to give up the link because nothing that was sent arrives. A silent leader is detected earlier.
+    #[inline]
     fn link_deadline(&self, core: &Core) -> Option<Time> {
         let link = self.link.as_ref().filter(|link| link.has_in_flight())?;
         let Timeouts { sync, init } = self.timeouts(core);
