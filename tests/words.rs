@@ -35,6 +35,9 @@ const PRIVATE_WORDS: &[(&str, &str)] = &[
     ("comes to nothing", "fails"),
 ];
 
+/// The kinds of files that are checked.
+const EXTENSIONS: [&str; 6] = ["rs", "md", "js", "html", "py", "sh"];
+
 /// Collects the sources and documents below a directory.
 fn collect(directory: &Path, files: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(directory).unwrap() {
@@ -42,7 +45,9 @@ fn collect(directory: &Path, files: &mut Vec<PathBuf>) {
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
         if path.is_dir() && name != "target" && !name.starts_with('.') {
             collect(&path, files);
-        } else if path.extension().is_some_and(|kind| kind == "rs" || kind == "md") && name != "words.rs" {
+        } else if path.extension().is_some_and(|kind| EXTENSIONS.iter().any(|checked| kind == *checked))
+            && name != "words.rs"
+        {
             files.push(path);
         }
     }

@@ -152,7 +152,7 @@ class Client(KazooClient):
         return KazooState.LOST in self.states
 
     def again(self, ask):
-        """Repeats a call while the connection is lost, as an application does."""
+        """Retries a call while the connection is lost, as an application does."""
         end = time.monotonic() + DEADLINE
         while True:
             try:
@@ -372,9 +372,9 @@ def leader_killed(ensemble, kills):
         check(not client.lost() and client.client_id[0] == session, "a client lost its session", client.states)
     setup.again(lambda: setup.sync("/"))
     there = set(setup.get_children("/log"))
-    told = {path.rsplit("/", 1)[1] for worker in workers for _, _, path in worker.done}
-    check(told == there, f"acknowledged but missing: {told - there}, present but not acknowledged: {there - told}")
-    print(f"   all {len(told)} acknowledged writes exist, and no others")
+    acked = {path.rsplit("/", 1)[1] for worker in workers for _, _, path in worker.done}
+    check(acked == there, f"acknowledged but missing: {acked - there}, present but not acknowledged: {there - acked}")
+    print(f"   all {len(acked)} acknowledged writes exist, and no others")
 
     first = leading[0]
     candidates.remove(first)
@@ -417,8 +417,8 @@ def leader_frozen(ensemble):
         check(worker.failure is None and not worker.client.lost(), repr(worker.failure), worker.client.states)
     workers[0].client.sync("/")
     there = {name for name in workers[0].client.get_children("/log") if name.startswith("f")}
-    told = {path.rsplit("/", 1)[1] for worker in workers for _, _, path in worker.done}
-    check(told == there, f"acknowledged but missing: {told - there}, present but not acknowledged: {there - told}")
+    acked = {path.rsplit("/", 1)[1] for worker in workers for _, _, path in worker.done}
+    check(acked == there, f"acknowledged but missing: {acked - there}, present but not acknowledged: {there - acked}")
     print(f"   server {victim + 1}, the leader, paused: all clients write again after {took:.2f} s, and nothing is lost")
     for worker in workers:
         worker.client.stop()

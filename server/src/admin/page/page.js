@@ -69,7 +69,7 @@ const ensemble = (overview) => {
 
 const CHARTS = [
   ["Requests per second", [["reads", "reads"], ["writes", "writes"]]],
-  ["Latency, ms", [["read_ms", "reads"], ["write_ms", "writes"], ["fsync_ms", "sync of the log"]]],
+  ["Latency, ms", [["read_ms", "reads"], ["write_ms", "writes"], ["fsync_ms", "log fsync"]]],
   ["Sessions and clients", [["sessions", "sessions"], ["clients", "clients here"]]],
   ["Watches", [["watches", "watches here"], ["events", "events per second"]]],
 ];
@@ -131,7 +131,7 @@ const stat = (node) => {
   return el("dl", { class: "stat" }, ...order.map((key) => el("div", {}, el("dt", {}, key), el("dd", {}, value(key)))));
 };
 
-// The nodes of clients that hold a lock or lead, or wait for that: those of quorate, Curator and kazoo.
+// Matches the names of the lock and leader election nodes that quorate, Curator and kazoo create.
 const CONTENDER = /(-lock-|__lock__)\d{10,}$/;
 
 const contenders = async (path, names) => {
@@ -140,7 +140,7 @@ const contenders = async (path, names) => {
   try {
     found = await fetchJson(`/api/contenders?path=${encodeURIComponent(path)}`);
   } catch (error) {
-    return el("p", { class: "note" }, `The clients that hold or wait cannot be shown: ${error.message}`);
+    return el("p", { class: "note" }, `The lock holder and the waiting clients cannot be shown: ${error.message}`);
   }
   const row = (state, client) => el("tr", {},
     el("td", {}, state), el("td", {}, client.name || "–"), el("td", {}, `joined ${formatTime(client.joined)}`),
@@ -233,7 +233,7 @@ const pathFromHash = () => {
   try {
     return decodeURIComponent(location.hash.slice(1)) || "/";
   } catch {
-    return "/"; // The page did not write this hash.
+    return "/"; // The URL fragment has invalid percent-encoding.
   }
 };
 window.addEventListener("hashchange", () => showNode(pathFromHash()));

@@ -49,8 +49,8 @@ impl Ensemble {
             fs::create_dir_all(&data)?;
             fs::write(data.join("myid"), format!("{}\n", n + 1))?;
             let data = data.display();
-            // The limits are long, so that no leader steps down on a busy machine. The end of a process is detected
-            // immediately anyway.
+            // initLimit and syncLimit are long, so that no leader steps down on a busy machine. A killed process is
+            // detected immediately anyway.
             fs::write(
                 &file,
                 format!(
@@ -124,7 +124,7 @@ impl Ensemble {
         text.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned)
     }
 
-    /// Waits until one server leads and all others follow. Returns the leader.
+    /// Waits until one server leads and all others follow. Returns the leader's index.
     pub async fn all_serve(&mut self) -> Outcome<usize> {
         until("all servers serve", async || {
             for (n, server) in self.servers.iter_mut().enumerate() {

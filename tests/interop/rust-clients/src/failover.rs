@@ -14,7 +14,7 @@ use zookeeper_client::{
 };
 
 use crate::ensemble::{Ensemble, SERVERS, SESSION};
-use crate::outcome::{Failure, Outcome, hold, same, tell, until, within};
+use crate::outcome::{Failure, Outcome, hold, report, same, until, within};
 use crate::{with_async, with_client};
 
 /// How long a worker waits after its connection broke, before it tries again.
@@ -40,7 +40,7 @@ enum Write {
     Set { path: String, data: Vec<u8>, version: i32 },
 }
 
-/// A client that writes. Both crates implement it.
+/// A client that writes. Implemented for the clients of both crates.
 trait Store: Send + Sync + 'static {
     fn attempt(&self, write: &Write) -> impl Future<Output = Outcome<Tried>> + Send;
 }
@@ -152,14 +152,14 @@ impl Worker {
     }
 }
 
-/// Repeats a write until it is executed. Returns `None` if the acknowledgement was lost.
+/// Retries a write until it is executed. Returns `None` if the acknowledgement was lost.
 async fn acknowledged(store: &impl Store, ledger: &Mutex<Ledger>, write: Write) -> Outcome<Option<Written>> {
     let mut in_doubt = false;
     let written = loop {
         match store.attempt(&write).await? {
             Tried::Done(written) => break Some(written),
             Tried::Already => {
-                hold!(in_doubt, "done before, and no acknowledgement was lost: it was executed twice");
+                hold!(in_doubt, "a write was executed twice: its first attempt found it already done");
                 break None;
             }
             Tried::Unknown => {
@@ -193,7 +193,7 @@ pub async fn leader_killed(ensemble: &mut Ensemble, kills: u32) -> Outcome {
     }
     let mut bystander = Bystander::new(ensemble).await?;
     until("all workers write", async || {
-        told(&mut workers).await?;
+        check_running(&mut workers).await?;
         Ok((workers.iter().all(|worker| lock(&worker.ledger).sets > 0)).then_some(()))
     })
     .await?;
@@ -204,7 +204,7 @@ pub async fn leader_killed(ensemble: &mut Ensemble, kills: u32) -> Outcome {
         let victim = ensemble.all_serve().await?;
         let began = Instant::now();
         until("all workers write", async || {
-            told(&mut workers).await?;
+            check_running(&mut workers).await?;
             Ok(workers.iter().all(|worker| worker.wrote_since(began)).then_some(()))
         })
         .await?;
@@ -212,13 +212,13 @@ pub async fn leader_killed(ensemble: &mut Ensemble, kills: u32) -> Outcome {
         ensemble.kill(victim).await?;
         let killed = Instant::now();
         until("every client writes under another leader", async || {
-            told(&mut workers).await?;
+            check_running(&mut workers).await?;
             Ok(workers.iter().all(|worker| worker.epoch() > epoch).then_some(()))
         })
         .await?;
         let took = killed.elapsed();
         hold!(took < SESSION, "{took:?} until all clients write again");
-        tell(format_args!(
+        report(format_args!(
             "       server {}, the leader of epoch {epoch}, killed: all clients write again after {:.2} s",
             victim + 1,
             took.as_secs_f64()
@@ -228,8 +228,8 @@ pub async fn leader_killed(ensemble: &mut Ensemble, kills: u32) -> Outcome {
     }
     ensemble.all_serve().await?;
     same!(ephemerals(&setup).await?, alive, "the sessions' nodes");
-    tell(format_args!(
-        "       the watching client's connection broke {} times, its watches did not",
+    report(format_args!(
+        "       the watching client's connection broke {} times, and its watches survived",
         bystander.broke
     ));
     accounts(ensemble, workers).await
@@ -264,16 +264,20 @@ impl Bystander {
     /// Checks that the lock is still held, and that watches from before the leader was killed report later
     /// changes.
     async fn carries_on(&mut self, setup: &Client, round: u32) -> Outcome {
-        same!(again(async || self.holder.list_children("/held").await).await?.len(), 1, "who is in line");
+        same!(
+            again(async || self.holder.list_children("/held").await).await?.len(),
+            1,
+            "the contender count"
+        );
         let stat =
             again(async || self.holder.check_stat(&self.held).await).await?.ok_or("the lock is lost")?;
-        same!(stat.ephemeral_owner, self.holder.session_id().0, "whose lock it is");
+        same!(stat.ephemeral_owner, self.holder.session_id().0, "the lock's owner");
 
         // A persistent watch does not report changes that happen while its client is disconnected. So wait
         // for the connection first.
         again(async || self.watching.sync("/").await).await?;
         again(async || setup.set_data("/mark", round.to_string().as_bytes(), None).await).await?;
-        let always = within("a persistent watch tells", async {
+        let always = within("a persistent watch fires", async {
             loop {
                 let event = self.always.changed().await;
                 if event.event_type != EventType::Session {
@@ -282,21 +286,21 @@ impl Bystander {
                 self.broke += u32::from(event.session_state == SessionState::Disconnected);
             }
         });
-        same!(always.await?.event_type, EventType::NodeDataChanged, "what a persistent watch tells");
+        same!(always.await?.event_type, EventType::NodeDataChanged, "the event of a persistent watch");
         let (data, _, again_once) = again(async || self.watching.get_and_watch_data("/mark").await).await?;
         same!(data, round.to_string().into_bytes(), "what is read after the event");
         let once = std::mem::replace(&mut self.once, again_once);
         same!(
-            within("a watch tells", once.changed()).await?.event_type,
+            within("a watch fires", once.changed()).await?.event_type,
             EventType::NodeDataChanged,
-            "what a watch tells"
+            "the watch event"
         );
         Ok(())
     }
 }
 
 /// Returns an error if a worker has ended.
-async fn told(workers: &mut [Worker]) -> Outcome {
+async fn check_running(workers: &mut [Worker]) -> Outcome {
     for worker in workers {
         if worker.running.is_finished() {
             let outcome = (&mut worker.running).await?;
@@ -334,7 +338,7 @@ async fn accounts(ensemble: &Ensemble, workers: Vec<Worker>) -> Outcome {
         }
     }
     let sets: i32 = counters.iter().map(|(_, _, sets)| sets).sum();
-    tell(format_args!(
+    report(format_args!(
         "       {} nodes and {sets} changes are on every server, each once ({lost} of their acknowledgements were lost)",
         names.len()
     ));
@@ -355,7 +359,7 @@ async fn ephemerals(setup: &Client) -> Outcome<Vec<(String, i64, i64)>> {
     Ok(found)
 }
 
-/// Repeats a call while the connection is broken, as an application does.
+/// Retries a call while the connection is broken, as an application does.
 async fn again<T>(mut ask: impl AsyncFnMut() -> Result<T, Error>) -> Outcome<T> {
     until("an answer comes", async || match ask().await {
         Ok(answer) => Ok(Some(answer)),

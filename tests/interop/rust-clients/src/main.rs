@@ -23,10 +23,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use ensemble::{Ensemble, SERVERS};
-use outcome::{Outcome, tell};
+use outcome::{Outcome, report};
 use tokio::time::timeout;
 
-/// The maximum duration of a step. A step that takes longer hangs.
+/// The maximum duration of a step. A step that takes longer counts as hung.
 const STEP: Duration = Duration::from_secs(150);
 
 #[tokio::main]
@@ -38,7 +38,7 @@ async fn main() -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            tell(format_args!("FAILED: {failure}"));
+            report(format_args!("FAILED: {failure}"));
             ExitCode::FAILURE
         }
     }
@@ -48,11 +48,11 @@ fn arguments() -> Outcome<(PathBuf, u32)> {
     let (mut program, mut kills) = (PathBuf::from("target/debug/quorate"), 2);
     let mut arguments = std::env::args().skip(1);
     while let Some(name) = arguments.next() {
-        let value = arguments.next().ok_or_else(|| format!("{name} wants a value"))?;
+        let value = arguments.next().ok_or_else(|| format!("{name} needs a value"))?;
         match name.as_str() {
             "--program" => program = value.into(),
             "--kills" => kills = value.parse().map_err(|error| format!("--kills {value}: {error}"))?,
-            _ => return Err(format!("{name} is not known; there are --program and --kills").into()),
+            _ => return Err(format!("unknown option {name}; use --program or --kills").into()),
         }
     }
     Ok((program, kills))
@@ -72,7 +72,7 @@ async fn steps(ensemble: &mut Ensemble, kills: u32) -> Outcome {
     macro_rules! step {
         ($name:expr, $step:expr) => {
             match timeout(STEP, $step).await {
-                Ok(Ok(())) => tell(format_args!("ok   {}", $name)),
+                Ok(Ok(())) => report(format_args!("ok   {}", $name)),
                 Ok(Err(failure)) => return Err(format!("{}: {failure}", $name).into()),
                 Err(_) => return Err(format!("{}: hangs", $name).into()),
             }

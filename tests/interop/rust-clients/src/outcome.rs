@@ -66,13 +66,13 @@ macro_rules! same_as_new {
 pub(crate) use {hold, matched, same, same_as_new};
 
 /// Prints a line with the time since the start.
-pub fn tell(words: impl std::fmt::Display) {
-    println!("{:7.2} s  {words}", BEGAN.elapsed().as_secs_f64());
+pub fn report(message: impl std::fmt::Display) {
+    println!("{:7.2} s  {message}", BEGAN.elapsed().as_secs_f64());
 }
 
 /// Returns the output of the future, or an error after [`DEADLINE`].
 pub async fn within<T>(what: &str, future: impl Future<Output = T>) -> Outcome<T> {
-    timeout(DEADLINE, future).await.map_err(|_| format!("waited in vain until {what}").into())
+    timeout(DEADLINE, future).await.map_err(|_| format!("timed out waiting until {what}").into())
 }
 
 /// Calls `ask` until it returns a value. Returns an error after [`DEADLINE`].

@@ -20,7 +20,7 @@ use crate::outcome::{Failure, Outcome, hold, matched, same, same_as_new, until, 
 /// How long the client waits before it tries the next server. By default the client does not wait.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// Connects a client to these servers. A path after the last address becomes the root of the client.
+/// Connects a client to these servers. A path after the last address becomes the client's chroot.
 pub async fn connect(hosts: &str) -> Outcome<ZooKeeper> {
     Ok(ZooKeeper::connect_with_retry_time(hosts, SESSION, |_| {}, RETRY).await?)
 }
@@ -35,7 +35,7 @@ pub async fn kinds(ensemble: &Ensemble) -> Outcome {
     let hour = Duration::from_secs(3600);
     let owner =
         one.create2("/async/kinds/probe", vec![], open(), CreateMode::Ephemeral).await?.1.ephemeral_owner;
-    hold!(owner > 0, "the session's number: {owner:#x}");
+    hold!(owner > 0, "the session id: {owner:#x}");
     for (name, number, mode, owner) in [
         ("persistent", "", CreateMode::Persistent, 0),
         ("ephemeral", "", CreateMode::Ephemeral, owner),
@@ -55,7 +55,7 @@ pub async fn kinds(ensemble: &Ensemble) -> Outcome {
         same!(created, format!("{path}{number}"), "the path of {mode}");
         same_as_new!(stat, name.len() as i32, owner);
         let (data, got) = one.get_data(&created, false).await?;
-        same!((&data[..], flat(&got)), (name.as_bytes(), flat(&stat)), "{created}, asked for");
+        same!((&data[..], flat(&got)), (name.as_bytes(), flat(&stat)), "{created}, read back");
     }
     // Old clients use this request, whose answer has no Stat.
     same!(
@@ -65,16 +65,16 @@ pub async fn kinds(ensemble: &Ensemble) -> Outcome {
     );
     let short = Duration::from_millis(100);
     one.create_ttl("/async/kinds/short", vec![], open(), CreateMode::PersistentWithTTL, short).await?;
-    until("it goes by itself", async || {
+    until("the server deletes the node", async || {
         Ok(one.exists("/async/kinds/short", false).await?.is_none().then_some(()))
     })
     .await?;
 
     let other = connect(&ensemble.host(1)).await?;
     let ephemeral = "/async/kinds/ephemeral";
-    until("another server has it", async || Ok(other.exists(ephemeral, false).await?)).await?;
+    until("another server has the node", async || Ok(other.exists(ephemeral, false).await?)).await?;
     one.close().await?;
-    until("it goes with its session", async || {
+    until("the ephemeral is deleted with its session", async || {
         Ok(other.exists(ephemeral, false).await?.is_none().then_some(()))
     })
     .await?;
@@ -93,16 +93,24 @@ pub async fn versions(ensemble: &Ensemble) -> Outcome {
         "{set:?}"
     );
     hold!(set.mzxid > created.mzxid, "zxids of {set:?}");
-    same!(one.set_data(&path, vec![], None).await?.version, 2, "after a change of any version");
+    same!(one.set_data(&path, vec![], None).await?.version, 2, "after an unconditional set");
     let (_, child) = one.create2("/async/data/a/b", vec![], open(), CreateMode::Persistent).await?;
     same!(one.get_children(&path, false).await?, ["b"], "children");
-    let stat = one.exists(&path, false).await?.ok_or("it is gone")?;
+    let stat = one.exists(&path, false).await?.ok_or("the node is gone")?;
     same!((stat.version, stat.cversion, stat.num_children, stat.pzxid), (2, 1, 1, child.czxid), "{stat:?}");
     let persistent = CreateMode::Persistent;
     for (what, got, wanted) in [
         ("an old version", one.set_data(&path, vec![], Some(0)).await.err(), ZkError::BadVersion),
-        ("an old version, deleted", one.delete("/async/data/a/b", Some(3)).await.err(), ZkError::BadVersion),
-        ("a second one", one.create(&path, vec![], open(), persistent).await.err(), ZkError::NodeExists),
+        (
+            "a delete with an old version",
+            one.delete("/async/data/a/b", Some(3)).await.err(),
+            ZkError::BadVersion,
+        ),
+        (
+            "a duplicate create",
+            one.create(&path, vec![], open(), persistent).await.err(),
+            ZkError::NodeExists,
+        ),
         ("with a child", one.delete(&path, None).await.err(), ZkError::NotEmpty),
         ("no parent", one.create("/async/no/a", vec![], open(), persistent).await.err(), ZkError::NoNode),
         ("no node", one.get_data("/async/no", false).await.err(), ZkError::NoNode),
@@ -116,11 +124,11 @@ pub async fn versions(ensemble: &Ensemble) -> Outcome {
 
     // A client with a chroot.
     let rooted = connect(&format!("{}/async/data", ensemble.hosts(1))).await?;
-    same!(rooted.create("/c", vec![], open(), persistent).await?, "/c", "a path below the root");
-    until("a node below the root", async || Ok(one.exists("/async/data/c", false).await?)).await?;
+    same!(rooted.create("/c", vec![], open(), persistent).await?, "/c", "a path relative to the chroot");
+    until("the node exists below the chroot", async || Ok(one.exists("/async/data/c", false).await?)).await?;
     rooted.close().await?;
     one.delete_recursive("/async/data/a").await?;
-    hold!(one.exists(&path, false).await?.is_none(), "{path} is deleted");
+    hold!(one.exists(&path, false).await?.is_none(), "{path} was not deleted");
     Ok(one.close().await?)
 }
 
@@ -132,7 +140,7 @@ pub async fn acls(ensemble: &Ensemble) -> Outcome {
     ann.create(path, b"s".to_vec(), Acl::creator_all().clone(), CreateMode::Persistent).await?;
     let (acl, stat) = ann.get_acl(path).await?;
     let own = Acl::new(Permission::ALL, "digest", "ann:7RJfAeIvrl4zdj6sS2fXrQHDvHM=");
-    same!(acl, std::slice::from_ref(&own), "whose it is");
+    same!(acl, std::slice::from_ref(&own), "the creator's ACL");
     for (what, got) in [
         ("get", bob.get_data(path, false).await.err()),
         ("set", bob.set_data(path, vec![], None).await.err()),
@@ -148,44 +156,44 @@ pub async fn acls(ensemble: &Ensemble) -> Outcome {
         Some(ZkError::BadVersion),
         "an old version of the ACL"
     );
-    same!(bob.get_data(path, false).await?.0, b"s", "what anyone may read");
+    same!(bob.get_data(path, false).await?.0, b"s", "the data of a world-readable node");
     bob.add_auth("digest", b"ann:secret".to_vec()).await?;
-    same!(bob.set_data(path, vec![], None).await?.version, 1, "who proves to be ann");
+    same!(bob.set_data(path, vec![], None).await?.version, 1, "a write after authenticating as ann");
     ann.close().await?;
     Ok(bob.close().await?)
 }
 
 pub async fn watches(ensemble: &Ensemble) -> Outcome {
     // This channel receives the events of watches that have no watcher of their own.
-    let (tell, mut others) = mpsc::unbounded_channel();
-    let session_wide = move |event| drop(tell.send(event));
+    let (sender, mut others) = mpsc::unbounded_channel();
+    let session_wide = move |event| drop(sender.send(event));
     let other = ZooKeeper::connect_with_retry_time(&ensemble.host(1), SESSION, session_wide, RETRY).await?;
     let one = connect(&ensemble.host(0)).await?;
     one.ensure_path("/async/watched").await?;
-    until("another server has it", async || Ok(other.exists("/async/watched", false).await?)).await?;
+    until("another server has the node", async || Ok(other.exists("/async/watched", false).await?)).await?;
     let (parent, path) = ("/async/watched", "/async/watched/a");
 
-    let (created, tell) = watcher();
-    hold!(other.exists_w(path, tell).await?.is_none(), "it is not there yet");
-    let (children, tell) = watcher();
-    same!(other.get_children_w(parent, tell).await?, [""; 0], "children");
+    let (created, callback) = watcher();
+    hold!(other.exists_w(path, callback).await?.is_none(), "the node exists before it is created");
+    let (children, callback) = watcher();
+    same!(other.get_children_w(parent, callback).await?, [""; 0], "children");
     one.create(path, vec![], open(), CreateMode::Persistent).await?;
     event(created, WatchedEventType::NodeCreated, path).await?;
     event(children, WatchedEventType::NodeChildrenChanged, parent).await?;
     for n in 1..=3_u8 {
-        let (changed, tell) = watcher();
-        other.get_data_w(path, tell).await?;
+        let (changed, callback) = watcher();
+        other.get_data_w(path, callback).await?;
         one.set_data(path, vec![n], None).await?;
         event(changed, WatchedEventType::NodeDataChanged, path).await?;
         same!(other.get_data(path, false).await?.0, [n], "what is read after the event");
     }
-    let (gone, tell) = watcher();
-    other.get_data_w(path, tell).await?;
+    let (gone, callback) = watcher();
+    other.get_data_w(path, callback).await?;
     one.delete(path, None).await?;
     event(gone, WatchedEventType::NodeDeleted, path).await?;
 
     // A watch without a watcher of its own fires once, although the node changes twice.
-    hold!(other.exists(parent, true).await?.is_some(), "the parent is there");
+    hold!(other.exists(parent, true).await?.is_some(), "the parent is missing");
     one.set_data(parent, vec![1], None).await?;
     let set = one.set_data(parent, vec![2], None).await?;
     until("the second change is there", async || {
@@ -193,22 +201,26 @@ pub async fn watches(ensemble: &Ensemble) -> Outcome {
         Ok((stat.mzxid == set.mzxid).then_some(()))
     })
     .await?;
-    let told = within("the session's watcher tells", others.recv()).await?.ok_or("the client has gone")?;
+    let received = within("the default watcher fires", others.recv()).await?.ok_or("the client has gone")?;
     same!(
-        (told.event_type, told.path.as_deref()),
+        (received.event_type, received.path.as_deref()),
         (WatchedEventType::NodeDataChanged, Some(parent)),
-        "{told:?}"
+        "{received:?}"
     );
     // A second event of the first watch would arrive before the event of this one.
     other.exists(path, true).await?;
     one.create(path, vec![], open(), CreateMode::Persistent).await?;
-    let told = within("the session's watcher tells", others.recv()).await?.ok_or("the client has gone")?;
-    same!((told.event_type, told.path.as_deref()), (WatchedEventType::NodeCreated, Some(path)), "{told:?}");
+    let received = within("the default watcher fires", others.recv()).await?.ok_or("the client has gone")?;
+    same!(
+        (received.event_type, received.path.as_deref()),
+        (WatchedEventType::NodeCreated, Some(path)),
+        "{received:?}"
+    );
     one.close().await?;
     Ok(other.close().await?)
 }
 
-/// Checks that the server accepts requests that arrive together with the request for a session. This client does not
+/// Checks that the server accepts requests that are pipelined behind the connect request. This client does not
 /// wait for its session before it sends requests.
 pub async fn impatient(ensemble: &Ensemble) -> Outcome {
     let setup = connect(&ensemble.hosts(0)).await?;
@@ -242,7 +254,10 @@ pub async fn recipes(ensemble: &Ensemble) -> Outcome {
     }
     clients[0].ensure_path("/async/recipes/queue").await?;
     for client in &clients {
-        until("all have it", async || Ok(client.exists("/async/recipes/queue", false).await?)).await?;
+        until("all servers have the queue", async || {
+            Ok(client.exists("/async/recipes/queue", false).await?)
+        })
+        .await?;
     }
     latch(&clients).await?;
     exclusion(&clients[..2]).await?;
@@ -254,7 +269,7 @@ pub async fn recipes(ensemble: &Ensemble) -> Outcome {
         queues[usize::from(n) % SERVERS].put(vec![n]).await?;
     }
     let mut taken = Vec::new();
-    until("all is taken", async || {
+    until("all items are taken", async || {
         if let Some(item) = queues[taken.len() % SERVERS].try_take().await? {
             taken.extend(item);
         }
@@ -264,7 +279,7 @@ pub async fn recipes(ensemble: &Ensemble) -> Outcome {
     same!(sorted(taken), (0..9).collect::<Vec<u8>>(), "what was in the queue");
     // The recipe first lists the queue, and then reads the first item. In between, the server can learn that another
     // client has taken the last item.
-    until("the first server hears of that", async || match queues[0].peek().await {
+    until("the queue is empty on the first server", async || match queues[0].peek().await {
         Ok(None) => Ok(Some(())),
         Ok(Some(_)) | Err(ZkError::NoNode) => Ok(None),
         Err(error) => Err(error.into()),
@@ -314,18 +329,18 @@ async fn exclusion(clients: &[Arc<ZooKeeper>]) -> Outcome {
     for each in running {
         within("all have held the lock", each).await???;
     }
-    matched!(inside.load(Ordering::SeqCst), 0, "who holds the lock in the end");
+    matched!(inside.load(Ordering::SeqCst), 0, "the final count of lock holders");
     Ok(())
 }
 
 fn watcher() -> (oneshot::Receiver<WatchedEvent>, impl FnOnce(WatchedEvent) + Send + 'static) {
-    let (tell, told) = oneshot::channel();
-    (told, move |event| drop(tell.send(event)))
+    let (sender, receiver) = oneshot::channel();
+    (receiver, move |event| drop(sender.send(event)))
 }
 
-async fn event(told: oneshot::Receiver<WatchedEvent>, kind: WatchedEventType, path: &str) -> Outcome {
-    let event = within("a watch tells", told).await??;
-    same!((event.event_type, event.path.as_deref()), (kind, Some(path)), "what a watch tells");
+async fn event(receiver: oneshot::Receiver<WatchedEvent>, kind: WatchedEventType, path: &str) -> Outcome {
+    let event = within("a watch fires", receiver).await??;
+    same!((event.event_type, event.path.as_deref()), (kind, Some(path)), "the watch event");
     Ok(())
 }
 

@@ -9,7 +9,7 @@ use zookeeper_client::{Acls, Client, CreateMode, CreateOptions};
 use crate::ensemble::SESSION;
 use crate::outcome::Outcome;
 
-/// Connects a client to these servers. A path after the last address becomes the root of the client.
+/// Connects a client to these servers. A path after the last address becomes the client's chroot.
 pub async fn connect(hosts: &str) -> Outcome<Client> {
     Ok(Client::connector().with_session_timeout(SESSION).connect(hosts).await?)
 }

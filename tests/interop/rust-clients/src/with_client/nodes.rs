@@ -21,13 +21,13 @@ pub async fn kinds(ensemble: &Ensemble) -> Outcome {
         let path = format!("/client/kinds/{name}");
         let (stat, _) = one.create(&path, name.as_bytes(), &open(mode)).await?;
         same_as_new!(stat, name.len() as i32, owner);
-        same!(one.check_stat(&path).await?, Some(stat), "{path}, asked for");
+        same!(one.check_stat(&path).await?, Some(stat), "{path}, read back");
     }
     let long = persistent().with_ttl(Duration::from_secs(3600));
     let (stat, _) = one.create("/client/kinds/ttl", b"t", &long).await?;
     same_as_new!(stat, 1, 0);
 
-    // The number of a sequential node is the number of children of any kind that were created before it.
+    // The suffix of a sequential node is the count of children of any kind that were created before it.
     let long = Some(Duration::from_secs(3600));
     for (number, mode, ttl, owner) in [
         (4, CreateMode::PersistentSequential, None, 0),
@@ -40,16 +40,19 @@ pub async fn kinds(ensemble: &Ensemble) -> Outcome {
         same_as_new!(stat, 0, owner);
         same!(sequence.into_i64(), number, "the sequence number");
         let path = format!("/client/kinds/s-{sequence}");
-        same!(one.check_stat(&path).await?, Some(stat), "{path}, asked for");
+        same!(one.check_stat(&path).await?, Some(stat), "{path}, read back");
     }
 
-    // The server deletes containers and nodes with a time to live when they have no children.
+    // The server deletes containers and TTL nodes when they have no children.
     let short = persistent().with_ttl(Duration::from_millis(100));
     one.create("/client/kinds/short", b"", &short).await?;
     one.create("/client/kinds/container/child", b"", &persistent()).await?;
     one.delete("/client/kinds/container/child", None).await?;
     for path in ["/client/kinds/short", "/client/kinds/container"] {
-        until("it goes by itself", async || Ok(one.check_stat(path).await?.is_none().then_some(()))).await?;
+        until("the server deletes the node", async || {
+            Ok(one.check_stat(path).await?.is_none().then_some(()))
+        })
+        .await?;
     }
     Ok(())
 }
@@ -66,7 +69,7 @@ pub async fn versions(ensemble: &Ensemble) -> Outcome {
     other.sync("/").await?;
     same!(other.get_data("/client/data/a").await?, (b"more".to_vec(), set), "what another server has");
     let set = other.set_data("/client/data/a", b"", None).await?;
-    same!((set.version, set.data_length), (2, 0), "after a change of any version");
+    same!((set.version, set.data_length), (2, 0), "after an unconditional set");
 
     let (child, _) = other.create("/client/data/a/b", b"", &persistent()).await?;
     let (names, parent) = other.get_children("/client/data/a").await?;
@@ -76,8 +79,16 @@ pub async fn versions(ensemble: &Ensemble) -> Outcome {
 
     for (what, got, wanted) in [
         ("an old version", one.set_data("/client/data/a", b"x", Some(0)).await.err(), Error::BadVersion),
-        ("an old version, deleted", one.delete("/client/data/a/b", Some(3)).await.err(), Error::BadVersion),
-        ("a second one", one.create("/client/data/a", b"", &persistent()).await.err(), Error::NodeExists),
+        (
+            "a delete with an old version",
+            one.delete("/client/data/a/b", Some(3)).await.err(),
+            Error::BadVersion,
+        ),
+        (
+            "a duplicate create",
+            one.create("/client/data/a", b"", &persistent()).await.err(),
+            Error::NodeExists,
+        ),
         ("with a child", one.delete("/client/data/a", None).await.err(), Error::NotEmpty),
         ("no parent", one.create("/client/no/a", b"", &persistent()).await.err(), Error::NoNode),
         ("no node", one.get_data("/client/no").await.err(), Error::NoNode),
@@ -88,22 +99,22 @@ pub async fn versions(ensemble: &Ensemble) -> Outcome {
     one.create("/client/data/e", b"", &open(CreateMode::Ephemeral)).await?;
     let below = one.create("/client/data/e/x", b"", &persistent()).await;
     same!(below.err(), Some(Error::NoChildrenForEphemerals), "below an ephemeral");
-    same!(one.count_descendants_number("/client/data").await?, 3, "all below");
+    same!(one.count_descendants_number("/client/data").await?, 3, "the descendant count");
     same!(one.list_ephemerals("/client/data").await?, ["/client/data/e"], "the session's ephemerals");
     one.delete("/client/data/a/b", Some(0)).await?;
     let parent = one.check_stat("/client/data/a").await?.ok_or("the parent is gone")?;
     same!((parent.cversion, parent.num_children), (2, 0), "the parent, without its child");
-    hold!(parent.pzxid > child.czxid, "{parent:?} knows of the deletion");
+    hold!(parent.pzxid > child.czxid, "the deletion did not advance pzxid: {parent:?}");
 
     // A client with a chroot.
     let rooted = connect(&format!("{}/client/data", ensemble.hosts(0))).await?;
     rooted.create("/c", b"", &persistent()).await?;
     one.sync("/").await?;
-    hold!(one.check_stat("/client/data/c").await?.is_some(), "a node below the root");
+    hold!(one.check_stat("/client/data/c").await?.is_some(), "the node is missing below the chroot");
     // `/zookeeper/config` has other content than in ZooKeeper; see docs/differences.md.
     one.get_config().await?;
     let refused = one.set_data("/zookeeper/config", b"", None).await;
-    same!(refused.err(), Some(Error::NoAuth), "the configuration is not anyone's to write");
+    same!(refused.err(), Some(Error::NoAuth), "an unauthenticated write to the config node");
     Ok(())
 }
 
@@ -127,12 +138,15 @@ pub async fn transactions(ensemble: &Ensemble) -> Outcome {
         MultiWriteResult::Delete,
     ] = &results[..]
     else {
-        return Err(format!("what a transaction tells: {results:?}").into());
+        return Err(format!("the results of a multi: {results:?}").into());
     };
     same!((first.as_str(), second.as_str()), ("/client/multi/a", "/client/multi/s-0000000002"), "paths");
     same_as_new!(created, 1, 0);
     same!(ephemeral.ephemeral_owner, one.session_id().0, "the owner");
-    hold!(set.mzxid == created.czxid && ephemeral.czxid == created.czxid, "one transaction: {results:?}");
+    hold!(
+        set.mzxid == created.czxid && ephemeral.czxid == created.czxid,
+        "the zxids within a multi differ: {results:?}"
+    );
     same!(set.version, 1, "the version");
 
     let mut reader = one.new_multi_reader();
@@ -142,11 +156,11 @@ pub async fn transactions(ensemble: &Ensemble) -> Outcome {
     let results = reader.commit().await?;
     let [MultiReadResult::Data { data, stat }, MultiReadResult::Children { children }, third] = &results[..]
     else {
-        return Err(format!("what a reading transaction tells: {results:?}").into());
+        return Err(format!("the results of a multi-read: {results:?}").into());
     };
     same!((&data[..], stat), (&b"22"[..], set), "data and Stat");
     same!(sorted(children.clone()), ["a", "s-0000000002"], "children");
-    matched!(third, MultiReadResult::Error { err: Error::NoNode }, "what is not there");
+    matched!(third, MultiReadResult::Error { err: Error::NoNode }, "a read of a missing node");
 
     // A transaction that fails: the error names the failed operation, and none of the operations has an
     // effect.
@@ -156,8 +170,8 @@ pub async fn transactions(ensemble: &Ensemble) -> Outcome {
     writer.add_create("/client/multi/b", b"", &persistent())?;
     let refusal = MultiWriteError::OperationFailed { index: 1, source: Error::BadVersion };
     same!(writer.commit().await.err(), Some(refusal), "a check that fails");
-    same!(one.get_data("/client/multi/a").await?, (b"22".to_vec(), *set), "what was there before");
-    same!(one.check_stat("/client/multi/b").await?, None, "what was not there");
+    same!(one.get_data("/client/multi/a").await?, (b"22".to_vec(), *set), "the data after a failed multi");
+    same!(one.check_stat("/client/multi/b").await?, None, "a node from a failed multi");
 
     let mut fenced = one.new_check_writer("/client/multi/a", Some(1))?;
     fenced.add_delete("/client/multi/a", None)?;
@@ -170,15 +184,15 @@ pub async fn acls(ensemble: &Ensemble) -> Outcome {
     ann.mkdir("/client/acl", &persistent()).await?;
     ann.auth("digest", b"ann:secret").await?;
     let users = ann.list_auth_users().await?;
-    hold!(users.contains(&AuthUser::new("digest", "ann")), "who one is: {users:?}");
-    hold!(users.contains(&AuthUser::new("ip", "127.0.0.1")), "who one is: {users:?}");
+    hold!(users.contains(&AuthUser::new("digest", "ann")), "an identity is missing: {users:?}");
+    hold!(users.contains(&AuthUser::new("ip", "127.0.0.1")), "an identity is missing: {users:?}");
 
     let own = CreateMode::Persistent.with_acls(Acls::creator_all());
     ann.create("/client/acl/own", b"s", &own).await?;
     let (acl, stat) = ann.get_acl("/client/acl/own").await?;
     // The digest is the SHA-1 hash of `ann:secret` in base64.
     let id = AuthId::new("digest", "ann:7RJfAeIvrl4zdj6sS2fXrQHDvHM=");
-    same!(acl, [Acl::new(Permission::ALL, id.clone())], "whose it is");
+    same!(acl, [Acl::new(Permission::ALL, id.clone())], "the creator's ACL");
     bob.sync("/").await?;
     no_auth(&bob, "/client/acl/own").await?;
 
@@ -188,21 +202,25 @@ pub async fn acls(ensemble: &Ensemble) -> Outcome {
     let late = ann.set_acl("/client/acl/own", &shared, Some(0)).await;
     same!(late.err(), Some(Error::BadVersion), "an old version of the ACL");
     bob.sync("/").await?;
-    same!(bob.get_data("/client/acl/own").await?.0, b"s", "what anyone may read");
-    same!(bob.set_data("/client/acl/own", b"", None).await.err(), Some(Error::NoAuth), "and not write");
+    same!(bob.get_data("/client/acl/own").await?.0, b"s", "the data of a world-readable node");
+    same!(
+        bob.set_data("/client/acl/own", b"", None).await.err(),
+        Some(Error::NoAuth),
+        "a write without permission"
+    );
     bob.auth("digest", b"ann:secret").await?;
-    same!(bob.set_data("/client/acl/own", b"b", None).await?.version, 1, "who proves to be ann");
+    same!(
+        bob.set_data("/client/acl/own", b"b", None).await?.version,
+        1,
+        "a write after authenticating as ann"
+    );
     let none = CreateMode::Persistent.with_acls(Acls::creator_all());
     let anonymous = connect(&ensemble.host(0)).await?;
     let refused = anonymous.create("/client/acl/anonymous", b"", &none).await;
-    same!(
-        refused.err(),
-        Some(Error::InvalidAcl),
-        "an ACL for those who proved something, of one who did not"
-    );
+    same!(refused.err(), Some(Error::InvalidAcl), "a creator ACL from an unauthenticated client");
 
     let eve = connect(&ensemble.host(0)).await?;
-    same!(eve.auth("nonsense", b"x").await.err(), Some(Error::AuthFailed), "a scheme that there is not");
+    same!(eve.auth("nonsense", b"x").await.err(), Some(Error::AuthFailed), "an unknown auth scheme");
     Ok(())
 }
 

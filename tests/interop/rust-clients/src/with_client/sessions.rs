@@ -25,8 +25,8 @@ pub async fn sessions(ensemble: &Ensemble) -> Outcome {
     let (stat, gone) = watching.check_and_watch_stat("/client/sessions/e").await?;
     same!(stat.map(|stat| stat.ephemeral_owner), Some(closing.session_id().0), "the owner");
     drop(closing);
-    let event = within("the ephemeral goes with its session", gone.changed()).await?;
-    same!(event.event_type, EventType::NodeDeleted, "what the watch tells");
+    let event = within("the ephemeral is deleted with its session", gone.changed()).await?;
+    same!(event.event_type, EventType::NodeDeleted, "the watch event");
 
     // A session continues on another server, with its ephemerals, and ends when it is closed there.
     let detached = Client::connector().with_session_timeout(SESSION).with_detached();
@@ -36,7 +36,7 @@ pub async fn sessions(ensemble: &Ensemble) -> Outcome {
     let id = session.id();
     let resumed = Client::connector().with_session_timeout(SESSION).with_session(session.clone());
     let resumed = resumed.connect(&ensemble.host(1)).await?;
-    same!(resumed.session_id(), id, "the session's number");
+    same!(resumed.session_id(), id, "the session id");
     resumed.sync("/").await?;
     same!(resumed.check_stat("/client/sessions/d").await?, Some(stat), "the ephemeral");
     let mut states = resumed.state_watcher();
@@ -51,7 +51,7 @@ pub async fn sessions(ensemble: &Ensemble) -> Outcome {
         }
     });
     same!(state.await?, SessionState::Closed, "the state in the end");
-    until("its ephemeral goes", async || {
+    until("its ephemeral is deleted", async || {
         Ok(watching.check_stat("/client/sessions/d").await?.is_none().then_some(()))
     })
     .await?;
@@ -69,7 +69,7 @@ pub async fn locks(ensemble: &Ensemble) -> Outcome {
     let (count, stat) = setup.get_data("/client/recipes/count").await?;
     let wanted = CONTENDERS as u32 * ROUNDS;
     same!(String::from_utf8(count)?, wanted.to_string(), "what was counted under the lock");
-    same!(stat.version, wanted as i32, "how often it was written");
+    same!(stat.version, wanted as i32, "the counter's version");
     election(ensemble, &setup).await
 }
 
@@ -107,26 +107,27 @@ async fn exclusion(ensemble: &Ensemble) -> Outcome {
 async fn election(ensemble: &Ensemble, setup: &Client) -> Outcome {
     setup.create("/client/recipes/election", b"", &persistent()).await?;
     let prefix = || LockPrefix::new_shared("/client/recipes/election/n-");
-    let (told, mut leaders) = mpsc::unbounded_channel();
+    let (sender, mut leaders) = mpsc::unbounded_channel();
     for n in 0..SERVERS {
-        let (client, prefix, told) = (connect(&ensemble.hosts(n)).await?, prefix()?, told.clone());
+        let (client, prefix, sender) = (connect(&ensemble.hosts(n)).await?, prefix()?, sender.clone());
         tokio::spawn(async move {
             let leads = client.lock(prefix, b"", Acls::anyone_all()).await.map(|lock| lock.into_owned());
             // The message contains the client, so that the session continues until the receiver drops the
             // client.
-            told.send((n, leads, client))
+            sender.send((n, leads, client))
         });
-        until("it is a candidate", async || {
+        until("the client is a candidate", async || {
             let candidates = setup.list_children("/client/recipes/election").await?.len();
             Ok((candidates == n + 1).then_some(()))
         })
         .await?;
     }
     for n in 0..SERVERS {
-        let (leader, leads, client) = within("one leads", leaders.recv()).await?.ok_or("no one leads")?;
+        let (leader, leads, client) =
+            within("a candidate leads", leaders.recv()).await?.ok_or("no one leads")?;
         let lock = leads?;
         same!(leader, n, "who leads");
-        hold!(leaders.try_recv().is_err(), "one leads, no other");
+        hold!(leaders.try_recv().is_err(), "two candidates lead at once");
         hold!(lock.lock_path().ends_with(&format!("n-{n:010}")), "the leader's node: {}", lock.lock_path());
         drop((lock, client));
     }

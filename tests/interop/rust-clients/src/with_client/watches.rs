@@ -69,7 +69,7 @@ pub async fn persistent(ensemble: &Ensemble) -> Outcome {
     same!(
         got,
         wanted.map(|(kind, path)| (kind, path.clone())),
-        "what a recursive watch tells ({deep} changes)"
+        "the events of a recursive watch ({deep} changes)"
     );
 
     // A persistent watch reports when a child is created or deleted, but no changes to the children themselves.
@@ -85,7 +85,7 @@ pub async fn persistent(ensemble: &Ensemble) -> Outcome {
     same!(
         got,
         wanted.map(|kind| (kind, "/client/lasting".to_owned())),
-        "what a persistent watch tells ({top} changes)"
+        "the events of a persistent watch ({top} changes)"
     );
     drop((node_watch, tree_watch));
     ensemble.no_watch_is_left().await
@@ -104,15 +104,15 @@ async fn changes(client: &Client, path: &str) -> Outcome<usize> {
 }
 
 async fn event(watcher: OneshotWatcher, kind: EventType, path: &str, zxid: i64) -> Outcome {
-    let event = within("a watch tells", watcher.changed()).await?;
-    same!((event.event_type, event.path.as_str(), event.zxid), (kind, path, zxid), "what a watch tells");
+    let event = within("a watch fires", watcher.changed()).await?;
+    same!((event.event_type, event.path.as_str(), event.zxid), (kind, path, zxid), "the watch event");
     Ok(())
 }
 
 async fn events(watcher: &mut PersistentWatcher, count: usize) -> Outcome<Vec<(EventType, String)>> {
     let mut events = Vec::new();
     while events.len() < count {
-        let event = within("a watch tells", watcher.changed()).await?;
+        let event = within("a watch fires", watcher.changed()).await?;
         events.push((event.event_type, event.path));
     }
     Ok(events)
