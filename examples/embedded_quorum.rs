@@ -1,6 +1,6 @@
 //! The main use case: three servers in one process, with file storage, and a timeline of what they do.
 //!
-//! `cargo run --release --example embedded_quorum` uses a temporary directory. With `-- --dir D` the data stays in D,
+//! `cargo run --example embedded_quorum` uses a temporary directory. With `-- --dir D` the data stays in D,
 //! and a second run finds it.
 
 use std::{error::Error, fmt::Display, path::PathBuf, sync::Arc};
