@@ -7,12 +7,12 @@
 #
 # A mutant is a patch in mutants/. The lines before its diff name the rule that it breaks and the invariants that this affects. With the
 # line `mode: liveness` it runs in that mode of the soak. With `stress: KIND` it runs in stress mode, without the seeds that draw another
-# kind. With `patience: 4` it runs four times as long as the others. The soak is the same program with the same seeds, from 1. The unchanged
-# sources must pass, before and after.
+# kind. With `patience: 4` it runs four times as long as the others. The soak first runs the seed that docs/mutants.md lists, and
+# then the seeds from 1. The unchanged sources must pass, before and after.
 #
 # Mutants that are not found are in mutants/unfound/, with the reasons in docs/mutants.md. They run only by name, as unfound/NAME.
 #
-# Prints one row for each mutant: name, seeds until it was found, seconds, what found it. Exits with 0 only if each was found.
+# Prints one row for each mutant: name, the seed that found it, seconds, what found it. Exits with 0 only if each was found.
 #
 #   CARGO_PROFILE_DEV_OPT_LEVEL   0 builds faster and simulates slower (1)
 #   QUORATE_MUTANT_SEEDS     the largest number of seeds (1000)
@@ -65,8 +65,8 @@ restore() {
 
 build() { (cd "$tree" && cargo build --quiet --features sim --example soak 2>"$work/build.log"); }
 
-# said_of NAME KEY DEFAULT: prints the value of a `KEY: value` line before the diff of a patch.
-said_of() {
+# header_of NAME KEY DEFAULT: prints the value of a `KEY: value` line before the diff of a patch.
+header_of() {
     local value
     value=$(sed -n "/^--- /q; s/^$2: //p" "mutants/$1.patch")
     echo "${value:-$3}"
@@ -75,18 +75,23 @@ said_of() {
 # Prints the flags of the soak for a mutant.
 flags_of() {
     local stress
-    stress=$(said_of "$1" stress '')
-    if [[ -n $stress ]]; then echo "--stress $stress"; else echo "--mode $(said_of "$1" mode safety)"; fi
+    stress=$(header_of "$1" stress '')
+    if [[ -n $stress ]]; then echo "--stress $stress"; else echo "--mode $(header_of "$1" mode safety)"; fi
 }
 
-# Runs seeds until one fails. Sets `tried`, `found` (empty if none) and `took`.
+# Prints the seed that docs/mutants.md lists for a mutant, if there is one.
+known_seed() {
+    awk -F ' *[|] *' -v name="\`$1\`" 'index($2, name) == 1 && $4 ~ /^[0-9]+$/ { print $4; exit }' docs/mutants.md
+}
+
+# hunt FLAGS SEEDS MINUTES [FIRST]: runs seeds until one fails. Sets `tried`, `found` (empty if none) and `took`.
 hunt() {
-    local flags most=$2 limit=$3 line began=$EPOCHREALTIME pid
+    local flags most=$2 limit=$3 first=${4:-1} line began=$EPOCHREALTIME pid
     read -ra flags <<<"$1"
     tried=0 found=
     # The program checks the time only between seeds; `timeout` ends a seed that never ends.
     timeout "$(awk "BEGIN { print int($limit * 60) + 60 }")" \
-        "$soak" "${flags[@]}" --seed 1 --seeds "$most" --minutes "$limit" --jobs 1 --shrink 0 --verbose \
+        "$soak" "${flags[@]}" --seed "$first" --seeds "$most" --minutes "$limit" --jobs 1 --shrink 0 --verbose \
         --out "$work/soak" >"$fifo" 2>&1 &
     pid=$!
     while IFS= read -r line; do
@@ -131,6 +136,11 @@ unbroken() {
         fi
         row "(none, ${flags#* })" "$tried" "$took" "passes"
     done < <({ echo '--mode safety'; for name in "${all[@]}"; do flags_of "$name"; done; } | sort -u)
+    for name in "${all[@]}"; do
+        known=$(known_seed "$name")
+        [[ -z $known ]] || hunt "$(flags_of "$name")" 1 10 "$known"
+        [[ -z $found ]] || { echo "the unchanged sources fail with the seed of $name, $known: $found" >&2; exit 1; }
+    done
 }
 
 restore
@@ -148,8 +158,11 @@ for name in "${all[@]}"; do
             row "$name" - - "DOES NOT COMPILE: $(grep -m 1 '^error' "$work/build.log")"
             missed=$((missed + 1))
         else
-            patience=$(said_of "$name" patience 1)
-            hunt "$(flags_of "$name")" "$((seeds * patience))" "$(awk "BEGIN { print $minutes * $patience }")"
+            patience=$(header_of "$name" patience 1)
+            known=$(known_seed "$name")
+            found=
+            [[ -z $known ]] || hunt "$(flags_of "$name")" 1 "$minutes" "$known"
+            [[ -n $found ]] || hunt "$(flags_of "$name")" "$((seeds * patience))" "$(awk "BEGIN { print $minutes * $patience }")"
             if [[ -n $found ]]; then
                 row "$name" "$tried" "$took" "$found"
             else
