@@ -56,8 +56,9 @@ impl FormatList {
         let changed = known.lines().zip(self.0.lines()).find(|(before, now)| before != now);
         assert!(
             self.0 == known,
-            "{path} differs, first at {changed:?}. Other releases could not read a changed kind: keep it, and add a new \
-             one at the end (docs/formats.md). Write new kinds to the file with QUORATE_REWRITE=1"
+            "{path} differs, first at {changed:?}. Do not change an existing kind, because other releases would fail \
+             to read it. Add a new kind at the end instead (docs/formats.md). \
+             Write new kinds to the file with QUORATE_REWRITE=1"
         );
     }
 }

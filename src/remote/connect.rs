@@ -48,9 +48,9 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Returns an error if `servers` is invalid, or if no server accepts the client and trying again cannot help, for
-    /// example because of an invalid certificate. An unreachable server is not such an error. While at least one server
-    /// is unreachable, the client keeps trying and logs a warning.
+    /// Returns an error if `servers` is invalid, or if connecting fails permanently for every server, for example
+    /// because of an invalid certificate. An unreachable server counts as a temporary failure: the client logs a
+    /// warning and keeps trying.
     pub async fn connect(servers: &str) -> Result<Self, ConnectError> {
         Self::connect_with(servers, ConnectOptions::new()?).await
     }

@@ -34,8 +34,9 @@ pub enum MirrorError {
     },
     /// ZooKeeper or this command was stopped at a moment when ZooKeeper could have had newer data than the copy.
     #[error(
-        "there is no complete copy, because ZooKeeper may have newer data. Start ZooKeeper and this command again, and stop ZooKeeper's \
-         leader last; or run quorate import for the server that led last"
+        "there is no complete copy, because ZooKeeper may have newer data. Start ZooKeeper and this command again. \
+         Then stop ZooKeeper's other servers before its leader. Alternatively, run quorate import for ZooKeeper's most \
+         recent leader"
     )]
     Incomplete,
     /// The copy does not match ZooKeeper's own digest.

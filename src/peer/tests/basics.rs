@@ -166,8 +166,9 @@ fn scn_29_all_members_of_an_epoch_send_the_same_vote() {
         "leader, epoch and zxid"
     );
 
-    // One server returns, and one joins for the first time. Server 3 stays down, so a quorum requires equal votes from
-    // all others.
+    // Server 1 restarts, and then server 5 joins for the first time. Each needs a quorum of equal votes to find the
+    // leader. Server 3 stays down, so there is no vote to spare: the servers that already run must all send the same
+    // one.
     for server in [1, 3] {
         cluster.stop(sid(server));
     }

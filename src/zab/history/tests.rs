@@ -202,7 +202,7 @@ fn without_epoch_ends_only_the_epoch_of_the_snapshot_is_known() {
     assert_eq!(
         history.floor(entry(3, 4).zxid),
         Some(entry(3, 4).zxid),
-        "the start of the log is one of its positions"
+        "`log_start` is known to be a zxid of the history"
     );
     assert_eq!(history.floor(entry(4, 1).zxid), None);
     assert_eq!(history.floor(entry(3, 5).zxid), None);

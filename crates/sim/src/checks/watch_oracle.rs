@@ -19,7 +19,7 @@ struct ClientWatches {
     watches: BTreeSet<(String, Kind)>,
     /// The events that the client must receive, oldest first.
     expected: VecDeque<WatchEvent>,
-    /// The events that the client received for changes before this connection.
+    /// The events that the client received while restoring its watches. They report changes made before it reconnected.
     late: Vec<WatchEvent>,
 }
 
@@ -292,7 +292,8 @@ impl ClientWatches {
     }
 }
 
-/// Returns the prefixes of `identities` that omit between 1 and `added` identities, shortest first.
+/// Returns the earlier versions of the list `identities`, oldest first: the list as it was before each of its last
+/// `added` entries arrived.
 fn identity_prefixes(identities: &[Identity], added: usize) -> impl Iterator<Item = &[Identity]> {
     let all = identities.len();
     (all.saturating_sub(added)..all).filter_map(|known| identities.get(..known))

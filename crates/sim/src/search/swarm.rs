@@ -136,7 +136,7 @@ impl Swarm {
             pause: Duration::from_millis(shortest << rng.below(5)),
             session_timeout: Duration::from_millis(400 << rng.below(5)),
             pipeline: 1 << rng.below(longest),
-            // The largest value fills the smallest log segment by itself.
+            // Up to 8 KiB, so that the data of one node can fill a whole log segment (the smallest has 4 KiB).
             data_len: 1 << rng.below(if config.limits.snapshot_chunk >= 4096 { 14 } else { 12 }),
             registers: if rng.chance(1, 3) { 25 } else { 0 },
             quotas: rng.chance(1, 6),
@@ -278,8 +278,8 @@ impl Case {
             world.demand_progress(&final_faults.core, self.recovery_limit).await?;
         }
         final_faults.apply_to(world);
-        // A server with slow links may lead. A heartbeat and its answer then cross these links four times, so a very
-        // short session cannot survive.
+        // Raise the session timeout in case a server with slow links becomes the leader. The round trip of a client's
+        // heartbeat then takes four times the link delay, and a session with a very short timeout would expire.
         let session_timeout = self.workload.session_timeout.max(final_faults.longest_delay() * 8);
         world.demand_next_writes(self.clients, session_timeout).await?;
         world.demand_liveness(&final_faults.core, working, self.recovery_limit).await

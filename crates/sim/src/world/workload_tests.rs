@@ -33,8 +33,9 @@ fn expect_violation(outcome: Result<(), Failure>, expected: &str) {
     }
 }
 
-/// Returns the outcome when another client changes the node that only the worker may write. To the worker, a set looks
-/// as if the quorum had executed a write twice. A delete looks as if the quorum had lost a write.
+/// Returns the outcome when another client runs `meddle` on a node that only the worker may write. If `meddle` sets the
+/// node's data, the worker concludes that a write was executed twice. If it deletes the node, the worker concludes that
+/// a write was lost.
 fn outcome_after(meddle: impl AsyncFn(&Client)) -> Result<(), Failure> {
     outcome_of(SeededRng::seed_from_u64(11), async |world, mut worker| {
         let (client, other) = (worker.process.client(), world.client());

@@ -17,7 +17,8 @@ const PIECE_LEN: usize = 64 << 10;
 pub(super) struct Output {
     /// The next bytes to send.
     next: BytesMut,
-    /// The output after `next`: long bodies, each with the encoded bytes after it.
+    /// The output to send after `next`. Each pair is a long body that still needs encoding, followed by bytes that are
+    /// ready to send.
     rest: VecDeque<(LongBody, BytesMut)>,
     /// The encoded length of `rest`, in bytes.
     rest_len: usize,

@@ -47,14 +47,16 @@ pub(super) enum ReplyKind {
     NoError,
     /// The header of the reply to an auth packet. If the node refuses, the connection closes.
     Auth,
-    /// No reply. The superuser's auth packet adds two identities in two requests, and only the second gets a reply. If
-    /// the node refuses, the connection closes.
+    /// No reply. The superuser's auth packet becomes two requests to the node, one per identity, but the client expects
+    /// one reply. So the first request uses `SilentAuth`, and the second uses `Auth`. If the node refuses, the
+    /// connection closes.
     SilentAuth,
     /// The results of a multi with these opcodes.
     Multi(Box<[OpCode]>),
     /// The results of a multiRead.
     MultiRead,
-    /// This error. The connection itself refused the request, and sent the node a placeholder ping.
+    /// The error code for a request that the connection itself refused. The node receives a ping in place of the
+    /// request, so that the replies stay in the order of the requests.
     Refusal(ErrorCode),
     /// A failed multi of `count` operations, refused by the connection itself like `Refusal`. The operation at index
     /// `failed` has the error `code`.

@@ -13,8 +13,8 @@ impl SimDisk {
     /// Makes the disk hang, or respond again.
     pub(crate) fn set_hung(&self, hung: bool) {
         let mut state = self.state.lock();
-        // A server may stop because of the hang just when the disk responds again. So `faulted` stays set after the
-        // hang, and the stop still counts as caused by a disk fault.
+        // Keep `faulted` set after the hang ends. A server may give up on its disk just as the disk recovers, and the
+        // simulator must still blame the disk for that.
         state.faulted |= state.hung || hung;
         state.hung = hung;
         let waiting = if hung { Vec::new() } else { take(&mut state.waiting) };

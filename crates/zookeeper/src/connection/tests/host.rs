@@ -1,4 +1,5 @@
-//! A host whose node accepts every request, and the replies as a client sees them.
+//! A test host for one connection. It stands in for the server, and by default accepts every request. It also decodes
+//! the replies that a client would receive.
 
 use bytes::{Bytes, BytesMut};
 

@@ -29,8 +29,8 @@ pub(super) struct Servers {
 }
 
 impl Servers {
-    /// Starts `count` servers and waits until all of them serve. `options` are those of each listener, except that handshakes may take
-    /// [`LONG`].
+    /// Starts `count` servers and waits until all of them serve. Calls `options` to configure each listener, but
+    /// overrides the handshake timeout with [`LONG`].
     pub(super) async fn start(count: u64, options: impl Fn() -> ServeOptions) -> Self {
         let cluster = ClusterId::new(7);
         let hub = Hub::new(cluster);
