@@ -80,10 +80,12 @@ impl FromStr for ServerLine {
             None => (value, None),
         };
         let mut addresses = addresses.split('|');
-        let (quorum, election_port, observer) = address(addresses.next().unwrap_or_default())?;
+        let (quorum, election_port, mut observer) = address(addresses.next().unwrap_or_default())?;
         let mut more_addresses = false;
         for other in addresses {
-            address(other)?;
+            // ZooKeeper prints the role only once, after the last address.
+            let (.., is_observer) = address(other)?;
+            observer |= is_observer;
             more_addresses = true;
         }
         let client = client.map(client_address).transpose()?;
@@ -154,4 +156,16 @@ fn client_address(text: &str) -> Result<ClientAddress, String> {
     };
     let host = host.filter(|host| !host.is_empty()).map(str::to_owned);
     Ok(ClientAddress { host, port: port(port_text, "the client port")? })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn role_after_the_last_of_several_addresses_applies_to_the_server() {
+        let is_observer = |line: &str| line.parse::<ServerLine>().unwrap().observer;
+        assert!(is_observer("a:2888:3888|b:2888:3888:observer;2181"));
+        assert!(!is_observer("a:2888:3888|b:2888:3888:participant;2181"));
+    }
 }
