@@ -1,6 +1,7 @@
 //! Translates the requests of a client into requests to the node. Here, the node is the running server, and an entry of the tree is a
 //! znode.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use subtle::ConstantTimeEq as _;
@@ -10,7 +11,7 @@ use crate::record::{
     SetDataRequest, SetWatches2, VersionedRequest, WatchesRequest,
 };
 use quorate::client::digest_identity;
-use quorate::peer::{MemberChange, ReadLevel, Request, WatchRequest};
+use quorate::peer::{Ensemble, MemberChange, ReadLevel, Request, WatchRequest};
 use quorate::types::{
     CreateMode, Credentials, ErrorCode, ExpectedVersion, Identity, Lifetime, Read, RequestPath, ServerId,
     Ttl, WatchMode, WatchTarget, Write, Zxid,
@@ -264,13 +265,12 @@ fn watch_mode(mode: i32) -> Option<WatchMode> {
     }
 }
 
-/// Returns the requested membership change, or `None` if a list cannot be parsed.
+/// Returns the requested membership change, or `None` if a list is invalid.
 fn member_change(request: &ReconfigRequest) -> Option<MemberChange> {
-    let list = |text: &Option<Box<str>>| text.as_deref().unwrap_or_default().parse().ok();
-    let mut change = if request.members.is_some() {
-        MemberChange::replace_all(list(&request.members)?)
+    let mut change = if let Some(members) = &request.members {
+        MemberChange::replace_all(parse_members(members)?)
     } else {
-        MemberChange::add(list(&request.joining)?)
+        MemberChange::add(request.joining.as_deref().unwrap_or_default().parse().ok()?)
     };
     let leaving = request.leaving.as_deref().filter(|_| request.members.is_none());
     let leaving = leaving.unwrap_or_default().split(',').map(str::trim);
@@ -278,6 +278,22 @@ fn member_change(request: &ReconfigRequest) -> Option<MemberChange> {
     change.remove = leaving.collect::<Result<_, _>>().ok()?;
     change.expected = u64::try_from(request.current).ok().map(Zxid::from_u64);
     Some(change)
+}
+
+/// Parses a complete list of members. If it has groups, each voter must be in exactly one, as in ZooKeeper. Otherwise a
+/// forgotten voter would form a group by itself, which every quorum might need.
+fn parse_members(text: &str) -> Option<Ensemble> {
+    let members: Ensemble = text.parse().ok()?;
+    let groups =
+        text.split(['\n', ',']).filter_map(|line| line.trim().strip_prefix("group.")?.split_once('='));
+    let mut grouped = BTreeSet::new();
+    for server in groups.flat_map(|(_, servers)| servers.split(':')) {
+        if !grouped.insert(ServerId::new(server.trim().parse().ok()?)) {
+            return None;
+        }
+    }
+    let is_complete = members.members().all(|(server, member)| !member.voting || grouped.contains(&server));
+    (grouped.is_empty() || is_complete).then_some(members)
 }
 
 fn set_watches(request: SetWatches2) -> NodeRequest {
@@ -324,5 +340,16 @@ mod tests {
         };
         assert_eq!(removed(None).len(), 1);
         assert!(removed(Some("server.2=127.0.0.1:2888:3888")).is_empty());
+    }
+
+    #[test]
+    fn list_with_groups_needs_each_voter_in_exactly_one() {
+        let is_valid = |groups| {
+            parse_members(&format!("server.1=a:1:2,server.2=b:1:2,server.3=c:1:2:observer,{groups}"))
+                .is_some()
+        };
+        assert!(is_valid("") && is_valid("group.1=1:2") && is_valid("group.0=1,group.1=2"));
+        assert!(!is_valid("group.1=1"));
+        assert!(!is_valid("group.1=1:2,group.2=2"));
     }
 }
