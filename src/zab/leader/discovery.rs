@@ -1,6 +1,7 @@
 //! Discovery (ZAB paper, phase 1): a quorum joins, the leader chooses an epoch larger than any that the quorum has
 //! promised, and a quorum promises to follow no older one.
 
+use crate::quorum::Quorum;
 use crate::types::{EnsembleId, Epoch, LogOp, ServerId};
 
 use super::super::core::Core;
@@ -122,6 +123,7 @@ impl Leader {
             Promise::AlreadyGiven => {}
             Promise::Newer => (learner.counts_for_quorum, learner.may_have_lost_data) = (false, false),
         }
+        learner.promise_round = self.round;
         let tip = ack.lineage.tip();
         learner.lineage = ack.lineage;
         learner.phase = SyncPhase::Waiting { requested: false };
@@ -141,7 +143,7 @@ impl Leader {
     /// Starts the synchronisation once a quorum has promised the epoch. This server's history then has every committed
     /// entry, so it becomes the epoch's initial history.
     pub(super) fn count_promises(&mut self, core: &mut Core, epoch: Epoch) {
-        if self.has_quorum(core, |learner| learner.promised) {
+        if self.has_quorum(core, |learner| learner.promised) && self.confirm_promises(core) {
             self.choose_voters(core, epoch);
             core.current = epoch;
             let ticket = core.persist(LogOp::CurrentEpoch(epoch));
@@ -150,13 +152,41 @@ impl Leader {
         }
     }
 
+    /// Returns whether a quorum has held its promises at the same time. If that is not known yet, asks by a heartbeat.
+    ///
+    /// A learner can promise, lose its disk, and recover from an older leader, all before the next learner promises.
+    /// The older leader would then still have a quorum. So each learner must answer a heartbeat that was sent after all
+    /// promises arrived. An answer on the same link shows that the learner has not restarted. If a single learner
+    /// completes the quorum, no heartbeat is needed, because this server promised first.
+    fn confirm_promises(&mut self, core: &mut Core) -> bool {
+        let change = self.change.as_ref().map(Quorum::from);
+        let is_quorum = |has: &dyn Fn(ServerId) -> bool| {
+            self.quorum.is_reached(has) && change.as_ref().is_none_or(|change| change.is_reached(has))
+        };
+        let promises = || self.learners.iter().filter(|(_, learner)| learner.promised);
+        let own = core.config.server;
+        let is_confirmed = is_quorum(&|server| server == own)
+            || promises().any(|(single, _)| is_quorum(&|server| server == own || server == *single))
+            || promises().any(|(_, last)| {
+                let held = |learner: &LearnerLink| learner.held_promise_after(last.promise_round);
+                is_quorum(&|server| self.satisfies(core, true, server, held))
+            });
+        if !is_confirmed && promises().any(|(_, learner)| learner.promise_round == self.round) {
+            self.send_heartbeats(core);
+        }
+        is_confirmed
+    }
+
     /// Gives up the epoch if a quorum has answered, but some of these servers had promised the epoch to another
     /// leadership bid. The next bid uses a later epoch.
     pub(super) fn check_promises(&self, core: &Core) -> Result<(), StepDownReason> {
         let has_answered = |learner: &LearnerLink| learner.counts_for_quorum && learner.has_reported();
         let is_stuck = matches!(self.stage, LeaderStage::Gathering { .. })
             && self.change.is_none()
-            && self.quorum.is_reached(|server| self.satisfies(core, true, server, has_answered));
+            && self.quorum.is_reached(|server| self.satisfies(core, true, server, has_answered))
+            && !self
+                .quorum
+                .is_reached(|server| self.satisfies(core, true, server, |learner| learner.promised));
         if is_stuck { Err(StepDownReason::NoQuorum) } else { Ok(()) }
     }
 

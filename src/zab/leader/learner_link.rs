@@ -49,6 +49,8 @@ pub(super) struct LearnerLink {
     pub(super) phase: SyncPhase,
     /// Whether the learner promised the epoch to this leadership bid.
     pub(super) promised: bool,
+    /// The last heartbeat round before its promise arrived.
+    pub(super) promise_round: u64,
     /// When its last message arrived.
     pub(super) heard: Time,
     /// When the learner last made progress with the data in flight, or when data was sent to it while it was idle.
@@ -151,6 +153,7 @@ impl LearnerLink {
             accepted: join.accepted,
             phase: SyncPhase::Joined,
             promised: false,
+            promise_round: 0,
             heard: now,
             progress: now,
             acked: Zxid::ZERO,
@@ -175,6 +178,12 @@ impl LearnerLink {
     /// Returns whether the learner has answered the announcement of the epoch, and reported its history.
     pub(super) const fn has_reported(&self) -> bool {
         !matches!(self.phase, SyncPhase::Joined | SyncPhase::Informed)
+    }
+
+    /// Returns whether the learner's promise arrived by the end of heartbeat round `round`, and the learner has
+    /// answered a later round.
+    pub(super) const fn held_promise_after(&self, round: u64) -> bool {
+        self.promised && self.promise_round <= round && round < self.round
     }
 
     /// Returns whether the learner counts towards a quorum, and has durably stored the epoch and the history that the

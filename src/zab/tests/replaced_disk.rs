@@ -1,5 +1,7 @@
 //! A server's data is lost and replaced, and the old data comes back.
 
+use std::time::Duration;
+
 use crate::types::{Epoch, LogOp, Zxid};
 use crate::zab::StepDownReason;
 
@@ -73,4 +75,29 @@ fn synced_server_votes_even_if_its_link_ends_before_the_epoch_is_durable() {
     net.sync_all(2);
     assert_eq!(net.zab(2).candidate(), Some((Epoch::new(1), zx(1, 2))));
     net.form(3, &[2]);
+}
+
+#[test]
+fn promise_does_not_count_if_its_disk_is_lost_before_a_quorum_has_promised() {
+    let mut net = Net::new(5, 0, 53);
+    net.form(1, &[2, 3, 4, 5]);
+    net.lead(5);
+    net.follow(3, 5);
+    net.follow(4, 5);
+    net.delay_write(3, |op| matches!(op, LogOp::AcceptedEpoch(_)));
+    // Server 4 promises, and answers a heartbeat.
+    net.run(Duration::from_millis(200));
+    assert_eq!(net.server(4).disk.accepted, Epoch::new(2));
+    net.crash(4);
+
+    net.run(Duration::from_millis(200));
+    assert_eq!(net.server(3).disk.accepted, Epoch::new(2));
+    assert_eq!(
+        net.zab(5).current_epoch(),
+        Epoch::new(1),
+        "3 and 4 may never have held their promises together"
+    );
+
+    net.follow(2, 5);
+    net.until("2 and 3 confirm their promises", |net| net.zab(5).next_zxid() == Some(zx(2, 1)));
 }
