@@ -131,6 +131,12 @@ pub(super) fn trace(server: ServerId, event: &PeerEvent) {
                 "the server left its ensemble and runs alone, as configured; the others keep their data"
             );
         }
+        PeerEvent::PeerLostWrites { peer, tip, acknowledged } => warn!(
+            %server, %peer, %tip, %acknowledged,
+            "a peer lacks writes that it has acknowledged; was its disk restored from an older image? It counts \
+             towards a quorum again once it is synced. That needs a quorum of other servers, so start those \
+             that are down. If too few are left, see docs/lost-data.md"
+        ),
         PeerEvent::OtherEnsemble { peer, own, other } => error!(
             %server, %peer, %own, %other,
             "this server and the peer have data of different ensembles; nothing was changed. Correct the \

@@ -375,6 +375,16 @@ pub enum PeerEvent {
         /// The ensemble that it left, with its voters as far as this server knew them.
         previous: Membership,
     },
+    /// A voter lacks writes that it has acknowledged, probably because its disk was restored from an older image. It
+    /// does not count towards a quorum until a quorum of other servers has a leader, and that leader has synchronised it.
+    PeerLostWrites {
+        /// The voter.
+        peer: ServerId,
+        /// The last entry that it has.
+        tip: Zxid,
+        /// The last entry that it is known to have acknowledged.
+        acknowledged: Zxid,
+    },
     /// A peer has the history of another ensemble. Neither follows or elects the other, and both keep their data.
     OtherEnsemble {
         /// The peer.

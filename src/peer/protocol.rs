@@ -318,6 +318,9 @@ impl Peer {
             ZabEvent::Conflict(conflict) => self.core.event(PeerEvent::Conflict(conflict)),
             ZabEvent::NewVoters(voters) => self.core.event(PeerEvent::NewVoters { voters }),
             ZabEvent::BecameStandalone(previous) => self.core.event(PeerEvent::BecameStandalone { previous }),
+            ZabEvent::PeerLostWrites { peer, tip, acknowledged } => {
+                self.core.event(PeerEvent::PeerLostWrites { peer, tip, acknowledged });
+            }
             ZabEvent::LinkReset { peer, reason } => self.core.event(PeerEvent::LinkReset { peer, reason }),
             ZabEvent::Misbehaved { peer, what } => self.report_misbehaviour(peer, what),
         }

@@ -48,7 +48,7 @@ impl ZabConfig {
             window: 10_000,
             chunk: 1 << 18,
             last_counter: u32::MAX,
-            levels: VersionRange::new(1, 1),
+            levels: VersionRange::new(1, 2),
         }
     }
 

@@ -1,4 +1,4 @@
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -40,6 +40,8 @@ pub(super) struct Core {
     is_disk_id_stored: bool,
     /// The quorums that decide: those of `membership`, or of the configuration while there is no ensemble.
     pub(super) quorum: Quorum,
+    /// For each voter, the last committed entry that it is known to have acknowledged.
+    pub(super) acknowledged: BTreeMap<ServerId, Zxid>,
     /// The leader that `accepted` was promised to, if the promise was made since the process started.
     pub(super) promised: Option<(ServerId, LeadershipId)>,
     /// The server that the last leader named in a hand-over, until this server starts its next role.
@@ -124,6 +126,7 @@ impl Core {
             rng,
             outputs: VecDeque::new(),
             dirty: false,
+            acknowledged: BTreeMap::new(),
             promised: None,
             successor: None,
             persisted_commit: Zxid::ZERO,
@@ -205,6 +208,7 @@ impl Core {
     pub(super) fn set_membership(&mut self, membership: Membership) {
         if self.membership != membership {
             self.quorum = quorum(&self.config, &membership);
+            self.acknowledged.retain(|server, _| self.quorum.is_voter(*server));
             self.membership = membership;
             self.persist_membership();
         }
@@ -247,6 +251,18 @@ impl Core {
     pub(super) fn is_replaced(&self, server: ServerId, disk: DiskId, history_epoch: Epoch) -> bool {
         let known = self.membership.disks.get(&server);
         known.is_some_and(|known| known.disk != disk && known.since > history_epoch)
+    }
+
+    /// Records that a voter has acknowledged all entries up to `zxid`, and returns whether the record has changed. Only
+    /// committed entries are recorded, because a later leader may remove the others.
+    pub(super) fn record_acknowledged(&mut self, server: ServerId, zxid: Zxid) -> bool {
+        let zxid = zxid.min(self.history.committed());
+        let known = self.acknowledged.get(&server).copied().unwrap_or(Zxid::ZERO);
+        let is_new = zxid > known && self.quorum.is_voter(server);
+        if is_new {
+            self.acknowledged.insert(server, zxid);
+        }
+        is_new
     }
 
     /// Founds a new ensemble if this server is configured to run alone but belongs to a larger ensemble. That lets it

@@ -1,3 +1,4 @@
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -204,6 +205,9 @@ pub enum Body {
     NotLeading,
     /// Leader: refuses the learner. Not numbered.
     Refused(JoinRefusal),
+    /// Leader: reports the last committed entry that each voter has acknowledged. The next leader uses this to recognise
+    /// a disk that was restored from an older image. Sent only to learners that support feature level 2. Not numbered.
+    Acknowledged(BTreeMap<ServerId, Zxid>),
 }
 
 impl Body {

@@ -186,6 +186,16 @@ pub enum ZabEvent {
     NewVoters(VoterList),
     /// This server is configured to run alone. It left the given ensemble and continues as an ensemble of its own.
     BecameStandalone(Membership),
+    /// A voter lacks writes that it has acknowledged, probably because its disk was restored from an older image. It
+    /// does not count towards a quorum until a quorum of other servers has a leader, and that leader has synchronised it.
+    PeerLostWrites {
+        /// The voter.
+        peer: ServerId,
+        /// The last entry that it has.
+        tip: Zxid,
+        /// The last entry that it is known to have acknowledged.
+        acknowledged: Zxid,
+    },
     /// This server reset its link to a learner or to its leader.
     LinkReset {
         /// The other end.

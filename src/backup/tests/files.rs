@@ -50,9 +50,9 @@ fn truncated_damaged_and_foreign_files_are_refused_and_nothing_is_changed() {
     let (magic, records) = whole.split_at(8);
     let (first, others) = records.split_at(codec::frame_len(records).unwrap());
     let Ok(Record::Facts(facts)) = codec::decode_frame(first) else { panic!("the facts are missing") };
-    let newer = Record::Facts(BackupFacts { feature_level: 2, ..facts });
+    let newer = Record::Facts(BackupFacts { feature_level: 99, ..facts });
     let newer = [magic, &codec::encode_frame(&newer).unwrap(), others].concat();
-    assert!(matches!(refuse(&newer), BackupError::FeatureLevel(needs) if needs.level == 2));
+    assert!(matches!(refuse(&newer), BackupError::FeatureLevel(needs) if needs.level == 99));
     let twice = [&whole[..], &whole[8..]].concat();
     assert!(matches!(refuse(&twice), BackupError::Damaged { .. }));
     fs::write(dir.path("backup"), &whole).unwrap();

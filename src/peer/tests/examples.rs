@@ -117,6 +117,7 @@ pub(super) fn zab_bodies() -> Vec<Body> {
         Body::Reset,
         Body::NotLeading,
         Body::Refused(JoinRefusal::Ensemble),
+        Body::Acknowledged([(ServerId::new(1), ZXID)].into()),
     ]
 }
 

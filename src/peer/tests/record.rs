@@ -34,6 +34,7 @@ impl Record {
                         Body::Ping { .. }
                             | Body::Pong { .. }
                             | Body::SentCount { .. }
+                            | Body::Acknowledged(_)
                             | Body::ForwardUrgent { .. }
                             | Body::ReplyUrgent { .. }
                     )

@@ -118,13 +118,14 @@ impl Leader {
             self.expel(core, from, "its AckEpoch is not of this epoch".to_owned());
             return Ok(());
         }
+        let tip = ack.lineage.tip();
+        learner.check_for_older_image(core, from, tip, self.round);
         match ack.promise {
             Promise::Given => learner.promised = learner.counts_for_quorum,
             Promise::AlreadyGiven => {}
             Promise::Newer => (learner.counts_for_quorum, learner.may_have_lost_data) = (false, false),
         }
         learner.promise_round = self.round;
-        let tip = ack.lineage.tip();
         learner.lineage = ack.lineage;
         learner.phase = SyncPhase::Waiting { requested: false };
         learner.progress = core.now;

@@ -39,6 +39,8 @@ pub(super) struct LearnerLink {
     /// The last heartbeat round before the learner joined. Set only if the learner may have lost its promise.
     /// NEWLEADER then waits until a quorum of other servers has answered a later heartbeat.
     pub(super) quorum_needed_after: Option<u64>,
+    /// Whether it lacked an acknowledged entry when it joined.
+    pub(super) has_older_image: bool,
     pub(super) needs_snapshot: bool,
     /// The learner's reported history: the last entry of each epoch.
     pub(super) lineage: Lineage,
@@ -69,6 +71,8 @@ pub(super) struct LearnerLink {
     pub(super) behind_since: Option<Time>,
     /// Whether UPTODATE was ever sent on this link. If so, the learner may have clients.
     pub(super) serves: bool,
+    /// Whether it was sent the newest record of what the voters have acknowledged.
+    pub(super) knows_acknowledged: bool,
     /// The last commit point that was sent to it.
     pub(super) sent_commit: Zxid,
     /// The last heartbeat round that the learner answered.
@@ -147,6 +151,7 @@ impl LearnerLink {
             levels: join.levels,
             may_have_lost_data,
             quorum_needed_after: may_have_lost_data.then_some(round),
+            has_older_image: false,
             needs_snapshot: join.needs_snapshot,
             lineage: Lineage::default(),
             timeouts: join.timeouts,
@@ -163,6 +168,7 @@ impl LearnerLink {
             up_to_date: false,
             behind_since: None,
             serves: false,
+            knows_acknowledged: false,
             sent_commit: Zxid::ZERO,
             round: 0,
             in_flight: VecDeque::new(),
@@ -204,6 +210,7 @@ impl LearnerLink {
         // quorum again.
         self.counts_for_quorum = !self.observer && self.is_disk_known;
         self.may_have_lost_data = !self.observer && !self.is_disk_known;
+        self.has_older_image = false;
         self.needs_snapshot = false;
         self.promised = false;
         self.new_leader = None;

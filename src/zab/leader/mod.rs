@@ -4,6 +4,7 @@ mod broadcast;
 mod conflict;
 mod discovery;
 mod learner_link;
+mod restored_disks;
 mod synchronise;
 mod voters;
 
@@ -215,6 +216,7 @@ impl Leader {
         self.check_vote(core)?;
         self.send_heartbeats(core);
         self.send_sent_counts(core);
+        self.share_acknowledged(core);
         Ok(())
     }
 
@@ -458,5 +460,6 @@ pub(super) const fn kind(body: &Body) -> &'static str {
         Body::Reset => "Reset",
         Body::NotLeading => "NotLeading",
         Body::Refused(_) => "Refused",
+        Body::Acknowledged(_) => "Acknowledged",
     }
 }

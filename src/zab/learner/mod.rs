@@ -194,6 +194,14 @@ impl Learner {
                 }
                 Ok(())
             }
+            (Body::Acknowledged(voters), false) => {
+                if self.phase == LearnerPhase::Entered {
+                    for (server, zxid) in voters {
+                        core.record_acknowledged(server, zxid);
+                    }
+                }
+                Ok(())
+            }
             (Body::ReplyUrgent { payload }, false) => {
                 if self.synced {
                     core.outputs.push_back(ZabOutput::RepliedUrgent { payload });

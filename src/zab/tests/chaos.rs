@@ -119,6 +119,7 @@ fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
                 ZabEvent::Conflict(conflict) => panic!("seed {seed}: {conflict}"),
                 ZabEvent::RolledBack { .. } => seen.insert("rolled back"),
                 ZabEvent::NewVoters(_) => seen.insert("new voters"),
+                ZabEvent::PeerLostWrites { .. } => panic!("seed {seed}: no disk was restored: {event:?}"),
                 ZabEvent::BecameStandalone(_) => {
                     panic!("seed {seed}: no server is configured to stand alone")
                 }

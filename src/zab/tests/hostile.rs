@@ -106,6 +106,7 @@ fn all_bodies() -> Vec<Body> {
         },
         Body::Pong { round: u64::MAX, received: u64::MAX },
         Body::SentCount { sent: u64::MAX },
+        Body::Acknowledged([(sid(3), Zxid::MAX), (sid(99), Zxid::MAX)].into()),
         Body::ForwardUrgent { payload: Bytes::from_static(b"x") },
         Body::Reset,
         Body::NotLeading,

@@ -123,6 +123,7 @@ fn body(body: &Body) -> (&'static str, String) {
         Body::SentCount { sent } => ("SentCount", format!("after message {sent}")),
         Body::Ping { round, .. } => ("Ping", format!("round {round}")),
         Body::Pong { round, .. } => ("Pong", format!("round {round}")),
+        Body::Acknowledged(voters) => ("Acknowledged", format!("{voters:?}")),
         Body::Reset => ("Reset", String::new()),
         Body::NotLeading => ("NotLeading", String::new()),
         Body::Refused(why) => ("Refused", format!("{why:?}")),
@@ -193,6 +194,9 @@ pub(crate) fn describe_event(event: &PeerEvent) -> String {
         }
         PeerEvent::NewVoters { voters } => format!("NewVoters learns that {voters} vote from now on"),
         PeerEvent::BecameStandalone { .. } => "BecameStandalone leaves its ensemble".to_owned(),
+        PeerEvent::PeerLostWrites { peer, acknowledged, .. } => {
+            format!("PeerLostWrites finds that S{peer} no longer has {acknowledged}")
+        }
         PeerEvent::OtherEnsemble { peer, .. } => {
             format!("OtherEnsemble finds that S{peer} belongs to another ensemble")
         }

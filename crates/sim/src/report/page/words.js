@@ -34,6 +34,7 @@ const KINDS = {
   Ping: ['pings', 'A heartbeat of the leader. (PING)'],
   Pong: ['pings', 'The answer of a learner to a heartbeat.'],
   SentCount: ['pings', 'Sent after the last message, so that the receiver notices if that was lost.'],
+  Acknowledged: ['pings', 'How far each voter has acknowledged. The next leader uses this to recognise a disk that was restored from an older image.'],
   Reset: ['ends', 'The link has ended; the learner opens a new one.'],
   NotLeading: ['ends', 'The receiver of a Join does not lead.'],
   Refused: ['ends', 'The leader refuses a link with this learner.'],
