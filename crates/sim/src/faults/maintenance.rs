@@ -14,7 +14,7 @@ pub(crate) fn draw(rng: &mut SeededRng, topology: &Topology, case: &mut Case) {
         return;
     }
     let until = case.until;
-    if topology.voters.len() > 2 && rng.chance(1, 6) {
+    if topology.voters.len() > 2 && rng.chance(1, 4) {
         change_voters(rng, topology, &mut case.plan, until);
         // The final voters depend on the run, so all servers are healed.
         case.final_faults.core = servers(topology);
@@ -35,7 +35,6 @@ pub(crate) fn draw(rng: &mut SeededRng, topology: &Topology, case: &mut Case) {
 /// Changes the voters a few times. Operators either request the change, or restart one server after the other with a new configuration, in any
 /// order.
 fn change_voters(rng: &mut SeededRng, topology: &Topology, plan: &mut Plan, until: Time) {
-    remove_disk_damage(plan);
     let mut servers = servers(topology);
     let mut at = Time::from_millis(1_000 + rng.below(2_000));
     while at < until {
@@ -43,6 +42,7 @@ fn change_voters(rng: &mut SeededRng, topology: &Topology, plan: &mut Plan, unti
         while voters.len() > 2 && rng.chance(2, 5) {
             voters.swap_remove(usize::try_from(rng.below(voters.len() as u64)).unwrap_or(0));
         }
+        limit_disk_damage(plan, &voters);
         let bits = voters.iter().fold(0, |bits, voter| bits | 1 << voter.number());
         if rng.chance(1, 2) {
             plan.faults.push((at, Fault::ChangeMembers(bits)));
@@ -116,8 +116,19 @@ fn push_with_restart(rng: &mut SeededRng, plan: &mut Plan, fault: Fault, server:
     plan.faults.extend([(at, fault), (at + pause, Fault::Restart(server))]);
 }
 
-/// Removes random damage of disks, because during maintenance it is not known in advance which servers may safely lose
-/// their data.
+/// Removes the random damage of some disks, so that a majority of `voters` keeps its data.
+fn limit_disk_damage(plan: &mut Plan, voters: &[ServerId]) {
+    let tolerated = voters.len().saturating_sub(1) / 2;
+    let damaged = plan.victims.iter().copied().filter(|victim| voters.contains(victim));
+    let spared: Vec<_> = damaged.skip(tolerated).collect();
+    plan.victims.retain(|victim| !spared.contains(victim));
+    plan.faults.retain(|(_, fault)| {
+        !matches!(fault, Fault::BitFlip(server) | Fault::WipeDisk(server) if spared.contains(server))
+    });
+}
+
+/// Removes all random damage of disks. While directories are missing or outdated, it is not known in advance which
+/// servers may safely lose their data.
 fn remove_disk_damage(plan: &mut Plan) {
     plan.faults.retain(|(_, fault)| !matches!(fault, Fault::BitFlip(_) | Fault::WipeDisk(_)));
     plan.victims.clear();
@@ -141,6 +152,16 @@ fn rotate(rng: &mut SeededRng, servers: &mut [ServerId]) {
 mod tests {
     use super::*;
     use crate::Swarm;
+
+    #[test]
+    fn some_worlds_lose_disks_while_their_members_change() {
+        let has_both = |seed| {
+            let faults = Swarm::default().case(seed).plan.faults;
+            faults.iter().any(|(_, fault)| matches!(fault, Fault::ChangeMembers(_)))
+                && faults.iter().any(|(_, fault)| matches!(fault, Fault::WipeDisk(_)))
+        };
+        assert!((0..200).any(has_both));
+    }
 
     #[test]
     fn some_worlds_have_missing_or_restored_directories_on_several_servers() {

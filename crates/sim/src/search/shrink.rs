@@ -356,6 +356,7 @@ fn with_servers(case: &Case, voters: u64, observers: u64) -> Case {
     let needed = usize::try_from(needed).unwrap_or(usize::MAX);
     let is_voter = |server: &ServerId| server.number() <= voters;
     let mut core: Vec<_> = case.final_faults.core.iter().copied().filter(is_voter).collect();
+    core.retain(|server| !(clique && victims.contains(server)));
     for server in (1..=voters).map(ServerId::new) {
         if core.len() < needed && !core.contains(&server) && !(clique && victims.contains(&server)) {
             core.push(server);
