@@ -66,7 +66,7 @@ async fn run_process(number: u16, dir: &Path, port: u16) -> Result {
         let server = Server::create(ServerOptions { clients: Some(own.clone()), ..options }).await?;
         return run_service(server.client_with(client)?, &name, dir).await;
     }
-    let options = ConnectOptions { client, certificates: None };
+    let options = ConnectOptions { client, ..ConnectOptions::new()? };
     run_service(Client::connect_with(&clients.join(","), options).await?, &name, dir).await
 }
 

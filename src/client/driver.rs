@@ -101,6 +101,13 @@ impl ClientDriver {
         }
     }
 
+    /// Replaces the servers to which the client connects. An open connection is kept.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn set_servers(&mut self, servers: Vec<Arc<dyn Connector>>) {
+        self.servers = servers;
+        (self.server, self.history_refusals) = (0, 0);
+    }
+
     /// Does everything that can be done now. Returns whether anything was done.
     fn turn(&mut self, context: &mut Context<'_>, now: Time) -> Result<bool, SessionEnd> {
         let mut any = self.take_work(context)?;

@@ -1,13 +1,15 @@
 use std::sync::Arc;
 
+use futures::FutureExt as _;
+use futures::future::select;
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 
-use super::connector::{Attempts, RemoteConnector, TcpServer};
 use super::serve::WAITING_KIB;
+use super::server_list::ServerList;
 use super::{ClientCertificates, ConnectError, Servers};
 use crate::client::{Client, ClientOptions};
-use crate::node::{Connector, SystemClock, entropy};
-use crate::types::SeededRng;
+use crate::node::{SystemClock, entropy};
 
 /// How [`Client::connect_with`] connects.
 #[derive(Clone, Debug)]
@@ -16,6 +18,12 @@ pub struct ConnectOptions {
     pub client: ClientOptions,
     /// The certificates for TLS. `None` for unencrypted connections.
     pub certificates: Option<ClientCertificates>,
+    /// Whether the client also uses the servers that `/zookeeper/config` lists, so that it follows changes of the
+    /// members. Off by default.
+    ///
+    /// The `server.` lines must name the client ports, as in `zk4:2888:3888;2181`. The client uses `certificates` for
+    /// those ports too. It opens a second session to watch the list, without credentials.
+    pub learn_servers: bool,
 }
 
 impl ConnectOptions {
@@ -26,7 +34,7 @@ impl ConnectOptions {
     /// Returns an error if the operating system provides no entropy.
     pub fn new() -> Result<Self, ConnectError> {
         let seed = entropy().map_err(|error| ConnectError::System(error.to_string()))?;
-        Ok(Self { client: ClientOptions::new(seed), certificates: None })
+        Ok(Self { client: ClientOptions::new(seed), certificates: None, learn_servers: false })
     }
 }
 
@@ -62,28 +70,30 @@ impl Client {
     /// Returns the same errors as [`connect`](Self::connect).
     pub async fn connect_with(servers: &str, options: ConnectOptions) -> Result<Self, ConnectError> {
         let system = |error: &dyn std::fmt::Display| ConnectError::System(error.to_string());
-        let Servers { mut addresses, root } = servers.parse()?;
-        let runtime = Handle::try_current().map_err(|error| system(&error))?;
-        let mut rng = SeededRng::new(options.client.seed);
-        addresses.sort_unstable();
-        addresses.dedup();
-        addresses.sort_by_cached_key(|_| rng.next_u64());
-        let (count, attempts) = (addresses.len(), Arc::new(Attempts::default()));
-        let connectors = addresses.into_iter().map(|address| {
-            let (certificates, runtime) = (options.certificates.clone(), runtime.clone());
-            let server = Arc::new(TcpServer { address, certificates, runtime });
-            Arc::new(RemoteConnector::new(server, root.clone(), Arc::clone(&attempts))) as Arc<dyn Connector>
-        });
-        let mut client_options = options.client;
+        let Servers { addresses, root } = servers.parse()?;
         // A server buffers at most `WAITING_KIB` of requests per client. With a larger send window, heartbeats would
         // wait in the network behind writes that the server is not reading yet.
-        client_options.window_len = client_options.window_len.min(WAITING_KIB << 10);
-        let clock = Arc::new(SystemClock::shared().map_err(|error| system(&error))?);
-        let (client, driver) = Self::new(connectors, clock, client_options)?;
-        runtime.spawn(driver);
+        let window_len = options.client.window_len.min(WAITING_KIB << 10);
+        let (sender, learned) = watch::channel(Vec::new());
+        let mut list = ServerList {
+            given: addresses,
+            learned,
+            certificates: options.certificates,
+            options: ClientOptions { window_len, ..options.client },
+            attempts: Arc::default(),
+            clock: Arc::new(SystemClock::shared().map_err(|error| system(&error))?),
+            runtime: Handle::try_current().map_err(|error| system(&error))?,
+        };
+        let count = list.connectors(&root).len();
+        let (client, session) = list.start_client(root)?;
         tokio::select! {
             connected = client.connected() => { connected?; }
-            error = attempts.all_failed(count) => return Err(error),
+            error = list.attempts.all_failed(count) => return Err(error),
+        }
+        if options.learn_servers {
+            list.runtime.spawn(select(session, Box::pin(list.clone().learn(sender))).map(drop));
+            // Waits for the first list. Fails only if learning has ended, and the reason for that is logged.
+            let _ended = list.learned.changed().await;
         }
         Ok(client)
     }

@@ -17,6 +17,7 @@ mod error;
 mod greeting;
 mod message;
 mod serve;
+mod server_list;
 mod tls;
 mod x509;
 

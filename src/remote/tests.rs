@@ -1,6 +1,7 @@
 //! Remote clients of servers in this process, over TCP.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -8,13 +9,15 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 use crate::client::{Client, ClientError, ClientOptions, WatchItem};
+use crate::node::SystemClock;
+use crate::peer::MemberChange;
 use crate::remote::{
     ClientCertificates, ClientTls, ClientTlsConfig, ConnectError, ConnectOptions, RemoteClients,
 };
-use crate::types::{AclEntry, ErrorCode, Permissions, WatchEventKind, digest_identity};
+use crate::types::{AclEntry, ErrorCode, Identity, Permissions, WatchEventKind, digest_identity};
 use crate::{Acl, LocalEnsemble, Node};
 
-fn run(test: impl Future<Output = ()>) {
+pub(super) fn run(test: impl Future<Output = ()>) {
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
@@ -39,6 +42,39 @@ async fn start() -> (LocalEnsemble, String, Vec<JoinHandle<()>>) {
         tasks.push(task);
     }
     (ensemble, addresses.join(","), tasks)
+}
+
+/// Gives the members the addresses of these `server.` lines.
+pub(super) async fn set_addresses(ensemble: &LocalEnsemble, lines: &str) {
+    for node in ensemble.nodes() {
+        node.until(|status| status.serving).await.unwrap();
+    }
+    let options =
+        ClientOptions { identities: vec![Identity::new("super", "")], ..ClientOptions::new([1; 32]) };
+    let (superuser, driver) =
+        Client::new(ensemble.nodes(), Arc::new(SystemClock::shared().unwrap()), options).unwrap();
+    tokio::spawn(driver);
+    superuser.change_members(MemberChange::add(lines.parse().unwrap())).await.unwrap();
+}
+
+#[test]
+fn client_continues_its_session_at_a_server_that_it_has_learned() {
+    run(async {
+        let (ensemble, servers, _tasks) = start().await;
+        let addresses: Vec<_> = servers.split(',').collect();
+        let lines = (1..).zip(&addresses).map(|(id, address)| format!("server.{id}=zk{id}:1:2;{address}\n"));
+        set_addresses(&ensemble, &lines.collect::<String>()).await;
+        ensemble.client().unwrap().create("/app", "").await.unwrap();
+        let options = ConnectOptions { learn_servers: true, ..ConnectOptions::new().unwrap() };
+        let client = Client::connect_with(&format!("{}/app", addresses[0]), options).await.unwrap();
+        client.create("/mine", "kept").ephemeral().await.unwrap();
+
+        ensemble.nodes()[0].stop().await;
+        assert_eq!(client.get("/mine").linearizable().await.unwrap().bytes(), "kept");
+
+        client.close().await.unwrap();
+        ensemble.nodes()[1].until(|status| status.sessions == 0).await.unwrap();
+    });
 }
 
 #[test]

@@ -1,0 +1,135 @@
+//! The servers of a remote client: those of its connection string, and those that it learns from `/zookeeper/config`.
+
+use std::sync::Arc;
+
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+use super::ClientCertificates;
+use super::connector::{Attempts, RemoteConnector, TcpServer};
+use crate::client::{Client, ClientError, ClientOptions};
+use crate::node::{Clock, Connector};
+use crate::peer::Ensemble;
+use crate::types::{HostPort, SeededRng, ZnodePath};
+
+/// The znode that lists the members.
+const CONFIG: &str = "/zookeeper/config";
+
+/// The addresses of the servers, and what a client needs to connect to them.
+#[derive(Clone)]
+pub(super) struct ServerList {
+    /// The addresses of the connection string. They are kept, because the client may be unable to reach the learned ones.
+    pub(super) given: Vec<String>,
+    pub(super) learned: watch::Receiver<Vec<String>>,
+    pub(super) certificates: Option<ClientCertificates>,
+    pub(super) options: ClientOptions,
+    pub(super) attempts: Arc<Attempts>,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) runtime: Handle,
+}
+
+impl ServerList {
+    /// Starts a client with the chroot `root`. The returned task ends with the session.
+    pub(super) fn start_client(&self, root: ZnodePath) -> Result<(Client, JoinHandle<()>), ClientError> {
+        let (client, mut driver) =
+            Client::new(self.connectors(&root), Arc::clone(&self.clock), self.options.clone())?;
+        let mut list = self.clone();
+        let task = self.runtime.spawn(async move {
+            loop {
+                tokio::select! {
+                    () = &mut driver => return,
+                    Ok(()) = list.learned.changed() => driver.set_servers(list.connectors(&root)),
+                }
+            }
+        });
+        Ok((client, task))
+    }
+
+    /// Returns a connector for each address, in random order.
+    pub(super) fn connectors(&self, root: &ZnodePath) -> Vec<Arc<dyn Connector>> {
+        let mut addresses = [self.given.as_slice(), self.learned.borrow().as_slice()].concat();
+        addresses.sort_unstable();
+        addresses.dedup();
+        let mut rng = SeededRng::new(self.options.seed);
+        addresses.sort_by_cached_key(|_| rng.next_u64());
+        let connectors = addresses.into_iter().map(|address| {
+            let (certificates, runtime) = (self.certificates.clone(), self.runtime.clone());
+            let server = Arc::new(TcpServer { address, certificates, runtime });
+            Arc::new(RemoteConnector::new(server, root.clone(), Arc::clone(&self.attempts)))
+                as Arc<dyn Connector>
+        });
+        connectors.collect()
+    }
+
+    /// Keeps `learned` up to date. Uses a session of its own, because a client with a chroot cannot read the members.
+    pub(super) async fn learn(self, learned: watch::Sender<Vec<String>>) {
+        loop {
+            let session = async { follow_members(&self.start_client(ZnodePath::root())?.0, &learned).await };
+            match session.await {
+                Ok(()) | Err(ClientError::SessionExpired) => {}
+                Err(error) => {
+                    tracing::warn!(%error, "the client cannot read {CONFIG}, so it learns no new servers");
+                    return;
+                }
+            }
+        }
+    }
+}
+
+/// Sends the client addresses of the members, at once and after each change, until the session ends.
+async fn follow_members(client: &Client, learned: &watch::Sender<Vec<String>>) -> Result<(), ClientError> {
+    let mut changes = client.watch(CONFIG).await?;
+    loop {
+        let config = client.get(CONFIG).linearizable().await?;
+        let addresses =
+            String::from_utf8_lossy(&config.bytes()).parse().map(|members| client_addresses(&members));
+        match addresses {
+            Ok(addresses) if !addresses.is_empty() => drop(learned.send_replace(addresses)),
+            _ => {
+                tracing::warn!(
+                    "{CONFIG} lists no client ports; add them to the `server.` lines, as in `;2181`"
+                );
+                // Notifies the caller that waits for the first read.
+                learned.send_modify(|_| {});
+            }
+        }
+        if changes.next().await.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+/// Returns where the members accept clients. A member that listens on all its addresses is reached by its quorum host.
+fn client_addresses(members: &Ensemble) -> Vec<String> {
+    let address = |(server, _)| {
+        let line = members.address(server)?;
+        let client = line.client.as_ref()?;
+        let is_specific =
+            |host: &&String| !host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_unspecified());
+        let host = client.host.as_ref().filter(is_specific).unwrap_or(&line.quorum.host);
+        Some(HostPort::new(host, client.port).to_string())
+    };
+    members.members().filter_map(address).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::LocalEnsemble;
+    use crate::remote::tests::{run, set_addresses};
+
+    #[test]
+    fn addresses_follow_changes_of_the_members() {
+        run(async {
+            let ensemble = LocalEnsemble::start(3).unwrap();
+            let (client, (sender, mut learned)) = (ensemble.client().unwrap(), watch::channel(Vec::new()));
+            tokio::spawn(async move { follow_members(&client, &sender).await });
+            learned.changed().await.unwrap();
+
+            set_addresses(&ensemble, "1=a:1:2;2181,2=b:1:2;[::1]:2182,3=c:1:2").await;
+            let addresses = learned.wait_for(|addresses| !addresses.is_empty()).await.unwrap();
+            assert_eq!(*addresses, ["a:2181", "[::1]:2182"]);
+        });
+    }
+}
