@@ -153,7 +153,7 @@ impl Leader {
         }
     }
 
-    /// Returns whether a quorum has held its promises at the same time. If that is not known yet, asks by a heartbeat.
+    /// Returns whether a quorum has held its promises at the same time. If that is not known yet, sends a heartbeat.
     ///
     /// A learner can promise, lose its disk, and recover from an older leader, all before the next learner promises.
     /// The older leader would then still have a quorum. So each learner must answer a heartbeat that was sent after all

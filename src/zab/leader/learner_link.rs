@@ -39,8 +39,8 @@ pub(super) struct LearnerLink {
     /// The last heartbeat round before the learner joined. Set only if the learner may have lost its promise.
     /// NEWLEADER then waits until a quorum of other servers has answered a later heartbeat.
     pub(super) quorum_needed_after: Option<u64>,
-    /// Whether it lacked an acknowledged entry when it joined.
-    pub(super) has_older_image: bool,
+    /// An entry that it acknowledged, but no longer has. It is not synchronised while this is set.
+    pub(super) lost_entry: Option<Zxid>,
     pub(super) needs_snapshot: bool,
     /// The learner's reported history: the last entry of each epoch.
     pub(super) lineage: Lineage,
@@ -151,7 +151,7 @@ impl LearnerLink {
             levels: join.levels,
             may_have_lost_data,
             quorum_needed_after: may_have_lost_data.then_some(round),
-            has_older_image: false,
+            lost_entry: None,
             needs_snapshot: join.needs_snapshot,
             lineage: Lineage::default(),
             timeouts: join.timeouts,
@@ -210,7 +210,6 @@ impl LearnerLink {
         // quorum again.
         self.counts_for_quorum = !self.observer && self.is_disk_known;
         self.may_have_lost_data = !self.observer && !self.is_disk_known;
-        self.has_older_image = false;
         self.needs_snapshot = false;
         self.promised = false;
         self.new_leader = None;

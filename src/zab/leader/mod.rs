@@ -217,6 +217,7 @@ impl Leader {
         self.send_heartbeats(core);
         self.send_sent_counts(core);
         self.share_acknowledged(core);
+        self.admit_restored_voters(core);
         Ok(())
     }
 

@@ -4,7 +4,7 @@
 //! never removed. So a voter has lost data if it lacks a committed entry that it once acknowledged. With each heartbeat,
 //! the leader records how far each voter has acknowledged, and sends that to its followers, which may lead next.
 //!
-//! The record is kept in memory only. A leader does not recognise an image that is newer than its own record.
+//! The record is kept in memory only. A leader does not recognise an image that has every recorded entry.
 
 use crate::types::{ServerId, Zxid};
 
@@ -37,6 +37,27 @@ impl Leader {
             }
         }
     }
+
+    /// Lets restored voters be synchronised once that is safe.
+    ///
+    /// New entries hide that a disk was restored, even if the synchronisation is interrupted. So a quorum of other
+    /// servers must first confirm this leader, and must have the entries that the voter has lost.
+    pub(super) fn admit_restored_voters(&mut self, core: &Core) {
+        let is_safe = |restored: &LearnerLink, lost| {
+            let has_entry = |learner: &LearnerLink| learner.holds_epoch() && learner.acked >= lost;
+            let own = core.history.durable() >= lost;
+            self.confirmed_round(core) > restored.quorum_needed_after
+                && self.quorum.is_reached(|server| self.satisfies(core, own, server, has_entry))
+        };
+        let admitted = self
+            .learners
+            .iter()
+            .filter(|(_, learner)| learner.lost_entry.is_some_and(|lost| is_safe(learner, lost)));
+        let admitted: Vec<_> = admitted.map(|(server, _)| *server).collect();
+        for (_, learner) in self.learners.iter_mut().filter(|(server, _)| admitted.contains(server)) {
+            learner.lost_entry = None;
+        }
+    }
 }
 
 impl LearnerLink {
@@ -49,15 +70,9 @@ impl LearnerLink {
         {
             self.counts_for_quorum = false;
             self.may_have_lost_data = true;
-            self.has_older_image = true;
+            self.lost_entry = Some(acknowledged);
             self.quorum_needed_after = Some(round);
             core.event(ZabEvent::PeerLostWrites { peer, tip, acknowledged });
         }
-    }
-
-    /// Returns whether entries may be sent to the learner. An older image can be recognised only while it lacks them.
-    /// So it gets none until a quorum has confirmed that this leader was not replaced.
-    pub(super) fn may_synchronise(&self, confirmed_round: Option<u64>) -> bool {
-        !self.has_older_image || confirmed_round > self.quorum_needed_after
     }
 }

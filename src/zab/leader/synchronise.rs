@@ -22,17 +22,10 @@ impl Leader {
         // Synchronisation sends the list of voters. So learners wait until the write that completes a change of the voters is
         // durable here: a restart must not undo what they received.
         let is_completing = self.completion.is_some_and(|ticket| !core.is_durable(ticket));
-        let needs_work = |learner: &LearnerLink| {
-            matches!(learner.phase, SyncPhase::Waiting { .. } | SyncPhase::Snapshot(_))
-        };
-        if !self.learners.values().any(needs_work) {
-            return;
-        }
-        let confirmed_round = self.confirmed_round(core);
         for (server, learner) in &mut self.learners {
             if let SyncPhase::Waiting { requested } = learner.phase
                 && !is_completing
-                && learner.may_synchronise(confirmed_round)
+                && learner.lost_entry.is_none()
                 && if learner.observer { observers } else { followers }
             {
                 let mode = match decide(&core.history, &learner.lineage, learner.needs_snapshot) {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::types::VersionRange;
+use crate::types::{LogOp, VersionRange};
 use crate::zab::{Body, StepDownReason, ZabEvent};
 
 use super::disk::Disk;
@@ -94,4 +94,20 @@ fn acknowledged_entries_are_reported_once_and_only_to_servers_that_understand_it
     take_image(&mut net, 2);
     let reports = |to| net.bodies(1, to).iter().filter(|body| matches!(body, Body::Acknowledged(_))).count();
     assert_eq!((reports(2), reports(3)), (2, 0));
+}
+
+#[test]
+fn restored_follower_gets_no_entries_until_a_quorum_of_others_has_what_it_lost() {
+    let mut net = Net::new(3, 0, 64);
+    let image = take_image(&mut net, 2);
+    net.propose(1, 1);
+    let is_append = |op: &LogOp| matches!(op, LogOp::Append(_));
+    net.delay_write(3, is_append);
+    net.run(Duration::from_millis(250));
+    net.delay_write(3, is_append);
+    restore(&mut net, 2, image);
+    net.follow(2, 1);
+    net.run(Duration::from_millis(290));
+    assert_eq!(net.zab(2).tip(), zx(1, 2));
+    net.until("2 is synced after 3 has caught up", |net| net.counts(1, 2));
 }
