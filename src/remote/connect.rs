@@ -4,6 +4,7 @@ use futures::FutureExt as _;
 use futures::future::select;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::serve::WAITING_KIB;
 use super::server_list::ServerList;
@@ -70,7 +71,9 @@ impl Client {
     /// Returns the same errors as [`connect`](Self::connect).
     pub async fn connect_with(servers: &str, options: ConnectOptions) -> Result<Self, ConnectError> {
         let system = |error: &dyn std::fmt::Display| ConnectError::System(error.to_string());
-        let Servers { addresses, root } = servers.parse()?;
+        let Servers { mut addresses, root } = servers.parse()?;
+        addresses.sort_unstable();
+        addresses.dedup();
         // A server buffers at most `WAITING_KIB` of requests per client. With a larger send window, heartbeats would
         // wait in the network behind writes that the server is not reading yet.
         let window_len = options.client.window_len.min(WAITING_KIB << 10);
@@ -84,16 +87,17 @@ impl Client {
             clock: Arc::new(SystemClock::shared().map_err(|error| system(&error))?),
             runtime: Handle::try_current().map_err(|error| system(&error))?,
         };
-        let count = list.connectors(&root).len();
         let (client, session) = list.start_client(root)?;
         tokio::select! {
             connected = client.connected() => { connected?; }
-            error = list.attempts.all_failed(count) => return Err(error),
+            error = list.attempts.all_failed(list.given.len()) => return Err(error),
         }
         if options.learn_servers {
             list.runtime.spawn(select(session, Box::pin(list.clone().learn(sender))).map(drop));
-            // Waits for the first list. Fails only if learning has ended, and the reason for that is logged.
-            let _ended = list.learned.changed().await;
+            // Waits for the first list. The wait is limited, because the servers may refuse a second session.
+            if timeout(list.options.session_timeout, list.learned.changed()).await.is_err() {
+                tracing::warn!("the client has not learned the other servers yet; it keeps trying");
+            }
         }
         Ok(client)
     }

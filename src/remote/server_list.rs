@@ -1,5 +1,6 @@
 //! The servers of a remote client: those of its connection string, and those that it learns from `/zookeeper/config`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio::runtime::Handle;
@@ -32,34 +33,40 @@ pub(super) struct ServerList {
 impl ServerList {
     /// Starts a client with the chroot `root`. The returned task ends with the session.
     pub(super) fn start_client(&self, root: ZnodePath) -> Result<(Client, JoinHandle<()>), ClientError> {
+        let mut connectors = BTreeMap::new();
         let (client, mut driver) =
-            Client::new(self.connectors(&root), Arc::clone(&self.clock), self.options.clone())?;
+            Client::new(self.update(&mut connectors, &root), Arc::clone(&self.clock), self.options.clone())?;
         let mut list = self.clone();
         let task = self.runtime.spawn(async move {
             loop {
                 tokio::select! {
                     () = &mut driver => return,
-                    Ok(()) = list.learned.changed() => driver.set_servers(list.connectors(&root)),
+                    Ok(()) = list.learned.changed() => driver.set_servers(list.update(&mut connectors, &root)),
                 }
             }
         });
         Ok((client, task))
     }
 
-    /// Returns a connector for each address, in random order.
-    pub(super) fn connectors(&self, root: &ZnodePath) -> Vec<Arc<dyn Connector>> {
-        let mut addresses = [self.given.as_slice(), self.learned.borrow().as_slice()].concat();
-        addresses.sort_unstable();
-        addresses.dedup();
+    /// Adds and removes connectors until each address has one, and returns them in random order.
+    fn update(
+        &self,
+        connectors: &mut BTreeMap<String, Arc<dyn Connector>>,
+        root: &ZnodePath,
+    ) -> Vec<Arc<dyn Connector>> {
+        let addresses = [self.given.as_slice(), self.learned.borrow().as_slice()].concat();
+        connectors.retain(|address, _| addresses.contains(address));
+        for address in addresses {
+            connectors.entry(address.clone()).or_insert_with(|| {
+                let (certificates, runtime) = (self.certificates.clone(), self.runtime.clone());
+                let server = Arc::new(TcpServer { address, certificates, runtime });
+                Arc::new(RemoteConnector::new(server, root.clone(), Arc::clone(&self.attempts)))
+            });
+        }
         let mut rng = SeededRng::new(self.options.seed);
-        addresses.sort_by_cached_key(|_| rng.next_u64());
-        let connectors = addresses.into_iter().map(|address| {
-            let (certificates, runtime) = (self.certificates.clone(), self.runtime.clone());
-            let server = Arc::new(TcpServer { address, certificates, runtime });
-            Arc::new(RemoteConnector::new(server, root.clone(), Arc::clone(&self.attempts)))
-                as Arc<dyn Connector>
-        });
-        connectors.collect()
+        let mut shuffled: Vec<_> = connectors.values().cloned().collect();
+        shuffled.sort_by_cached_key(|_| rng.next_u64());
+        shuffled
     }
 
     /// Keeps `learned` up to date. Uses a session of its own, because a client with a chroot cannot read the members.
