@@ -143,6 +143,10 @@ impl ControlFile {
         let membership = read_membership(&*file, members)?;
         let is_intact = all_slots_readable && membership.is_some();
         let members = membership.as_ref().map_or_else(MembershipRef::default, |_| members);
+        if membership.is_none() {
+            // `persist` removes the reference to the damaged copies. So the record itself must report the loss.
+            record.maybe_lost.get_or_insert_with(|| "the list of voters is damaged".to_owned());
+        }
         record.membership = membership.unwrap_or_default();
         let opened = Self { file, sequence, record, members };
         Ok(if is_intact { LoadedControl::Intact(opened) } else { LoadedControl::MaybeOutdated(Some(opened)) })
@@ -249,5 +253,46 @@ impl Control {
             maybe_lost: is_maybe_lost.then(|| reason.to_owned()),
         };
         Some((sequence, control, members))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::fs::{FileSystem as _, OsFileSystem};
+    use crate::types::VoterList;
+
+    #[test]
+    fn loss_of_the_membership_is_still_reported_after_an_interrupted_recovery() {
+        let files = OsFileSystem::new(std::env::temp_dir()).unwrap();
+        let name = format!("quorate-control-{}", std::process::id());
+        let file: Arc<dyn File> = files.create_new(&name).unwrap().into();
+        let mut control = Control {
+            cluster: ClusterId::new(1),
+            server: ServerId::new(1),
+            accepted: Epoch::new(1),
+            current: Epoch::new(1),
+            membership: Membership::default(),
+            first_segment: 0,
+            floor: Zxid::ZERO,
+            committed: Zxid::ZERO,
+            truncating: None,
+            maybe_lost: None,
+        };
+        let mut written = ControlFile::create(Arc::clone(&file), &control).unwrap();
+        control.membership.voters = VoterList::equal([control.server]);
+        written.write(&control).unwrap();
+        written.members.copies().for_each(|at| file.write_at(at, b"damage").unwrap());
+
+        let Ok(LoadedControl::MaybeOutdated(Some(first))) = ControlFile::load(Arc::clone(&file)) else {
+            panic!("the damage was not found");
+        };
+        // The recovery ends after its first write.
+        first.persist().unwrap();
+        let Ok(LoadedControl::Intact(second)) = ControlFile::load(file) else {
+            panic!("it is still damaged")
+        };
+        files.remove(&name).unwrap();
+        assert!(second.record().maybe_lost.is_some());
     }
 }
