@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::types::{ServerId, Time};
+use crate::types::{Epoch, ServerId, Time};
 
 use super::{ElectionConfig, Notification, ServerState, Vote};
 
@@ -80,11 +80,20 @@ impl Looking {
         is_first
     }
 
-    /// Lets this server vote if a candidate with a later epoch asks for its vote. This server may have become a voter in
-    /// that epoch without knowing.
-    pub(super) fn accept_vote_request(&mut self, notification: &Notification) {
-        let epoch = |vote: Option<Vote>| vote.map(|vote| vote.epoch);
-        if notification.wants_answer && epoch(notification.candidate) > epoch(self.history) {
+    /// Lets this server vote if a candidate asks for its vote, and this server may have become a voter without knowing.
+    ///
+    /// That is so if the candidate has a later epoch. A candidate may also have stored the new voters, but not yet their
+    /// epoch. So a candidate of the same epoch gets the vote too, if it still has no quorum after the grace period.
+    pub(super) fn accept_vote_request(&mut self, config: &ElectionConfig, now: Time, request: &Notification) {
+        let Some((candidate, own)) = request.candidate.zip(self.history).filter(|_| request.wants_answer)
+        else {
+            return;
+        };
+        let is_stuck = !request.reaches_quorum && self.since + config.grace() <= now;
+        // A server that has never had a leader has missed no change of the voters.
+        let may_be_new =
+            !config.is_voter() && own.epoch > Epoch::ZERO && candidate.freshness() >= own.freshness();
+        if candidate.epoch > own.epoch || (is_stuck && may_be_new) {
             self.candidate = self.history;
         }
     }

@@ -107,8 +107,8 @@ impl Election {
     ///
     /// `candidate` describes this server's durable history; its `sid` is always set to this server. Pass `None` if the
     /// server may have lost data. It then looks for a leader, but votes for nobody and never counts towards a quorum.
-    /// An observer or a voter of weight 0 does not vote either. But if it has a `candidate`, it starts to vote when a
-    /// candidate with a later epoch asks for its vote: it may have become a voter in that epoch.
+    /// An observer or a voter of weight 0 does not vote either. But if it has a `candidate`, it may start to vote when a
+    /// candidate asks for its vote, because it may have become a voter without knowing.
     pub fn start(&mut self, now: Time, candidate: Option<Vote>) {
         let has_vote = self.config.quorum.weight(self.config.server) > 0;
         let history = candidate.map(|candidate| Vote { sid: self.config.server, ..candidate });
@@ -157,7 +157,7 @@ impl Election {
             }
             return;
         };
-        looking.accept_vote_request(&notification);
+        looking.accept_vote_request(&self.config, now, &notification);
         let is_first = looking.record(now, from, notification);
         let is_behind = is_looking && notification.round < self.round;
         let is_ahead = is_looking

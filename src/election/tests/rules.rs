@@ -365,6 +365,20 @@ fn unknown_new_voter_is_asked_again_and_forgotten_if_it_is_silent() {
 }
 
 #[test]
+fn observer_votes_for_a_stuck_candidate_that_treats_it_as_a_voter() {
+    let vote_after = |wait, epoch| {
+        let mut election = started(9, &majority(3), Some(vote(epoch, 0, 9)));
+        let request =
+            Notification { wants_answer: true, reaches_quorum: false, ..candidate(vote(epoch, 5, 1)) };
+        receive(&mut election, NOW + wait, 1, request);
+        election.vote()
+    };
+    assert_eq!(vote_after(GIVE_UP, 2), Some(vote(2, 5, 1)));
+    assert_eq!(vote_after(Duration::ZERO, 2), None, "the candidate may still reach a quorum");
+    assert_eq!(vote_after(GIVE_UP, 0), None, "it does not help to found an ensemble");
+}
+
+#[test]
 fn voter_of_weight_zero_never_wins() {
     let quorum = Quorum::hierarchical((1..=4).map(|server| (sid(server), u32::from(server != 4), 0)));
     let mut net = Network::new(3, quorum.clone(), &[]);
