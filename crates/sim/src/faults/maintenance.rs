@@ -60,6 +60,21 @@ fn change_voters(rng: &mut SeededRng, topology: &Topology, plan: &mut Plan, unti
     finish(plan, until);
 }
 
+/// Returns the restarts that give all servers the newest list of voters, if the plan ends in the middle of such a change.
+pub(crate) fn remaining_restarts(case: &Case) -> impl Iterator<Item = Fault> {
+    let newest_first = || {
+        case.plan.faults.iter().rev().filter_map(|(_, fault)| match fault {
+            Fault::Configure(server, voters) => Some((*server, *voters)),
+            _ => None,
+        })
+    };
+    case.final_faults.core.iter().filter_map(move |&server| {
+        let (_, voters) = newest_first().next()?;
+        let own = newest_first().find(|(configured, _)| *configured == server);
+        (own != Some((server, voters))).then_some(Fault::Configure(server, voters))
+    })
+}
+
 /// Restarts any number of servers without their directories, and mounts them again later.
 fn unmount_directories(rng: &mut SeededRng, topology: &Topology, plan: &mut Plan, until: Time) {
     remove_disk_damage(plan);

@@ -249,6 +249,10 @@ impl Case {
     /// Checks that a majority makes progress when it is healed after the fault phase, while everything else stays broken.
     async fn check_safety(&self, world: &World) -> Result<(), Failure> {
         world.sleep_until(self.until).await;
+        if world.counters().committed == 0 {
+            // Servers whose lists differ may be unable to found an ensemble.
+            maintenance::remaining_restarts(self).for_each(|fault| world.apply(fault));
+        }
         world.heal(&self.final_faults.core);
         world.demand_progress(&self.final_faults.core, self.recovery_limit).await?;
         if self.idle.is_zero() {
