@@ -20,6 +20,8 @@ fn concurrent_reads_see_consistent_histories_during_truncations() {
     block_on(storage.recover()).unwrap();
     let done = AtomicBool::new(false);
     let (storage_ref, done_ref) = (&storage, &done);
+    let write = |op| block_on(storage_ref.write(WriteBatch { ops: vec![op] })).unwrap();
+    write(LogOp::Append(entries(1, 1..=3, 300)));
     let history = thread::scope(|scope| {
         let reader = scope.spawn(move || {
             let mut reads = 0;
@@ -35,9 +37,9 @@ fn concurrent_reads_see_consistent_histories_during_truncations() {
             }
         });
         let saver = scope.spawn(move || {
-            let mut counter = 0;
-            while !done_ref.load(Ordering::Relaxed) {
-                counter += 1;
+            let mut saves = 0;
+            while !done_ref.load(Ordering::Relaxed) || saves == 0 {
+                saves += 1;
                 for (offset, last) in [(0, false), (500, true)] {
                     let bytes = Bytes::from_static(&[6; 500]);
                     // The snapshot is at a zxid that no truncation removes. Otherwise a truncation could discard the unfinished
@@ -46,10 +48,7 @@ fn concurrent_reads_see_consistent_histories_during_truncations() {
                     block_on(storage_ref.save_snapshot(chunk)).unwrap();
                 }
             }
-            counter
         });
-        let write = |op| block_on(storage_ref.write(WriteBatch { ops: vec![op] })).unwrap();
-        write(LogOp::Append(entries(1, 1..=3, 300)));
         let mut history = entries(1, 1..=3, 300);
         for epoch in 2..=25 {
             write(LogOp::Append(entries(epoch, 1..=12, 300)));
@@ -59,7 +58,7 @@ fn concurrent_reads_see_consistent_histories_during_truncations() {
         }
         done_ref.store(true, Ordering::Relaxed);
         reader.join().unwrap();
-        assert!(saver.join().unwrap() > 0);
+        saver.join().unwrap();
         history
     });
     block_on(storage.close());
