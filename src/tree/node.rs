@@ -1,3 +1,4 @@
+use std::mem;
 use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
@@ -61,22 +62,20 @@ impl Kind {
     }
 }
 
-/// A znode, in 56 bytes and one allocation.
+/// A znode, in 48 bytes and one allocation.
 ///
 /// Most nodes of a large tree are persistent, have little data and never had children. Only the others need a second
 /// allocation, for their [`Extra`] fields.
 #[derive(Debug)]
 pub(super) struct Node {
-    /// The name, then the data unless it is long, then the [`Revision`] if the node [`IS_REVISED`].
-    bytes: Box<[u8]>,
-    extra: Option<Box<Extra>>,
+    heap: Heap,
     czxid: Zxid,
     ctime: WallTime,
-    /// `u32::MAX` means that the ordinal is in `extra`.
+    /// `u32::MAX` means that the ordinal is in [`Extra`].
     ordinal: u32,
     pub(super) parent: NodeId,
     pub(super) acl: AclId,
-    /// `u16::MAX` means that the length is in `extra`.
+    /// `u16::MAX` means that the length is in [`Extra`].
     name_len: u16,
     /// [`HAS_DATA`] and [`IS_REVISED`].
     flags: u8,
@@ -84,11 +83,21 @@ pub(super) struct Node {
     pub(super) below_quota: bool,
 }
 
-const _: () = assert!(size_of::<Option<Node>>() <= 56);
+const _: () = assert!(size_of::<Option<Node>>() <= 48);
+
+/// The allocations of a node. This enum is 8 bytes smaller than two fields would be.
+#[derive(Debug)]
+enum Heap {
+    /// The name, then the data unless it is long, then the [`Revision`] if the node [`IS_REVISED`].
+    Plain(Box<[u8]>),
+    Extra(Box<Extra>),
+}
 
 /// The fields that keep their initial value in most nodes.
 #[derive(Debug)]
 pub(super) struct Extra {
+    /// The same bytes as in [`Heap::Plain`].
+    bytes: Box<[u8]>,
     /// The children, or `None` if there are none.
     pub(super) children: Option<Box<Children>>,
     pub(super) pzxid: Zxid,
@@ -133,8 +142,7 @@ impl Node {
     pub(super) fn new(new: NewNode<'_>, parent: NodeId, ordinal: u64, acl: AclId) -> Self {
         let (short, long) = short_or_long(new.data);
         let mut node = Self {
-            bytes: [new.name.as_bytes(), short].concat().into(),
-            extra: None,
+            heap: Heap::Plain([new.name.as_bytes(), short].concat().into()),
             czxid: new.zxid,
             ctime: new.time,
             ordinal: ordinal.try_into().unwrap_or(u32::MAX),
@@ -157,37 +165,42 @@ impl Node {
     pub(super) fn set_data(&mut self, data: Option<&[u8]>, revision: Revision) {
         let (short, long) = short_or_long(data);
         let (revision, name_len) = (revision.to_bytes(), self.name_len());
-        match self.bytes.get_mut(name_len..).and_then(<[u8]>::split_last_chunk_mut) {
+        match self.bytes_mut().get_mut(name_len..).and_then(<[u8]>::split_last_chunk_mut) {
             Some((old, old_revision)) if old.len() == short.len() => {
                 old.copy_from_slice(short);
                 *old_revision = revision;
             }
-            _ => self.bytes = [self.name_bytes(), short, &revision].concat().into(),
+            _ => *self.bytes_mut() = [self.name_bytes(), short, &revision].concat().into(),
         }
         self.flags = IS_REVISED | data.map_or(0, |_| HAS_DATA);
-        if long.is_some() || self.extra.is_some() {
+        if long.is_some() || self.extra().is_some() {
             self.extra_mut().long_data = long;
         }
     }
 
     /// Returns the extra fields. Allocates them if the node has none yet.
     pub(super) fn extra_mut(&mut self) -> &mut Extra {
-        self.extra.get_or_insert_with(|| {
-            Box::new(Extra {
-                children: None,
-                pzxid: self.czxid,
-                created: 0,
-                kind: Kind::Persistent,
-                aversion: 0,
-                long_data: None,
-                ordinal: self.ordinal.into(),
-                name_len: self.name_len.into(),
-            })
-        })
+        let bytes = match self.heap {
+            Heap::Extra(ref mut extra) => return extra,
+            Heap::Plain(ref mut bytes) => mem::take(bytes),
+        };
+        self.heap = Heap::Extra(Box::new(Extra {
+            bytes,
+            children: None,
+            pzxid: self.czxid,
+            created: 0,
+            kind: Kind::Persistent,
+            aversion: 0,
+            long_data: None,
+            ordinal: self.ordinal.into(),
+            name_len: self.name_len.into(),
+        }));
+        self.extra_mut()
     }
 
     pub(super) fn children_mut(&mut self) -> Option<&mut Children> {
-        self.extra.as_mut()?.children.as_deref_mut()
+        let Heap::Extra(extra) = &mut self.heap else { return None };
+        extra.children.as_deref_mut()
     }
 
     /// Returns the list of children, and creates it if it is missing. `key` is this node's `digest::key`.
@@ -203,15 +216,15 @@ impl Node {
 
     /// Like [`name`](Self::name), without the cost of UTF-8 validation.
     pub(super) fn name_bytes(&self) -> &[u8] {
-        self.bytes.get(..self.name_len()).unwrap_or_default()
+        self.bytes().get(..self.name_len()).unwrap_or_default()
     }
 
     pub(super) fn data(&self) -> Option<&[u8]> {
         if let Some(long) = self.long_data() {
             return Some(long);
         }
-        let end = self.bytes.len() - if self.has(IS_REVISED) { Revision::LEN } else { 0 };
-        self.bytes.get(self.name_len()..end).filter(|_| self.has(HAS_DATA))
+        let end = self.bytes().len() - if self.has(IS_REVISED) { Revision::LEN } else { 0 };
+        self.bytes().get(self.name_len()..end).filter(|_| self.has(HAS_DATA))
     }
 
     pub(super) fn data_len(&self) -> usize {
@@ -227,7 +240,7 @@ impl Node {
     }
 
     pub(super) fn revision(&self) -> Revision {
-        match self.bytes.last_chunk() {
+        match self.bytes().last_chunk() {
             Some(bytes) if self.has(IS_REVISED) => Revision::from_bytes(bytes),
             _ => Revision { mzxid: self.czxid, mtime: self.ctime, version: 0 },
         }
@@ -236,7 +249,7 @@ impl Node {
     /// Returns the number that orders this node among its siblings. Children that are created later have larger
     /// ordinals.
     pub(super) fn ordinal(&self) -> u64 {
-        match &self.extra {
+        match self.extra() {
             Some(extra) if self.ordinal == u32::MAX => extra.ordinal,
             _ => self.ordinal.into(),
         }
@@ -251,25 +264,25 @@ impl Node {
     }
 
     pub(super) fn pzxid(&self) -> Zxid {
-        self.extra.as_ref().map_or(self.czxid, |extra| extra.pzxid)
+        self.extra().map_or(self.czxid, |extra| extra.pzxid)
     }
 
     /// Returns how many children were ever created.
     pub(super) fn created(&self) -> u64 {
-        self.extra.as_ref().map_or(0, |extra| extra.created)
+        self.extra().map_or(0, |extra| extra.created)
     }
 
     pub(super) fn kind(&self) -> Kind {
-        self.extra.as_ref().map_or(Kind::Persistent, |extra| extra.kind)
+        self.extra().map_or(Kind::Persistent, |extra| extra.kind)
     }
 
     pub(super) fn aversion(&self) -> i32 {
-        self.extra.as_ref().map_or(0, |extra| extra.aversion)
+        self.extra().map_or(0, |extra| extra.aversion)
     }
 
     /// Returns the children, or `None` if there are none.
     pub(super) fn children(&self) -> Option<&Children> {
-        self.extra.as_ref()?.children.as_deref()
+        self.extra()?.children.as_deref()
     }
 
     pub(super) fn child_count(&self) -> usize {
@@ -304,8 +317,36 @@ impl Node {
 
     /// Returns the node without its children, as snapshots contain it.
     pub(super) fn without_children(&self) -> Self {
-        let copy = |extra: &Extra| Extra { children: None, long_data: extra.long_data.clone(), ..*extra };
-        Self { bytes: self.bytes.clone(), extra: self.extra.as_deref().map(copy).map(Box::new), ..*self }
+        let bytes = self.bytes().into();
+        let heap = match self.extra() {
+            None => Heap::Plain(bytes),
+            Some(extra) => {
+                let long_data = extra.long_data.clone();
+                Heap::Extra(Box::new(Extra { bytes, children: None, long_data, ..*extra }))
+            }
+        };
+        Self { heap, ..*self }
+    }
+
+    fn bytes_mut(&mut self) -> &mut Box<[u8]> {
+        match &mut self.heap {
+            Heap::Plain(bytes) => bytes,
+            Heap::Extra(extra) => &mut extra.bytes,
+        }
+    }
+
+    fn bytes(&self) -> &[u8] {
+        match &self.heap {
+            Heap::Plain(bytes) => bytes,
+            Heap::Extra(extra) => &extra.bytes,
+        }
+    }
+
+    fn extra(&self) -> Option<&Extra> {
+        match &self.heap {
+            Heap::Plain(_) => None,
+            Heap::Extra(extra) => Some(extra),
+        }
     }
 
     fn has(&self, flag: u8) -> bool {
@@ -313,14 +354,14 @@ impl Node {
     }
 
     fn name_len(&self) -> usize {
-        match &self.extra {
+        match self.extra() {
             Some(extra) if self.name_len == u16::MAX => extra.name_len as usize,
             _ => self.name_len.into(),
         }
     }
 
     fn long_data(&self) -> Option<&Arc<[u8]>> {
-        self.extra.as_ref()?.long_data.as_ref()
+        self.extra()?.long_data.as_ref()
     }
 }
 
