@@ -1,4 +1,5 @@
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -54,8 +55,18 @@ impl SegmentReader {
 
     /// Returns the `len` bytes at offset `at`, or fewer at the end of the file.
     pub(super) fn bytes(&mut self, at: u64, len: usize) -> io::Result<Bytes> {
-        if let Some(found) = self.in_piece(at, len) {
-            return Ok(found);
+        self.load(at, len).map(|range| self.piece.slice(range))
+    }
+
+    /// Like [`bytes`](Self::bytes), without the cost of a reference count.
+    fn peek(&mut self, at: u64, len: usize) -> io::Result<&[u8]> {
+        self.load(at, len).map(|range| self.piece.get(range).unwrap_or_default())
+    }
+
+    /// Reads a new piece unless the current one contains these bytes. Returns their range in the piece.
+    fn load(&mut self, at: u64, len: usize) -> io::Result<Range<usize>> {
+        if let Some(range) = self.range_in_piece(at, len) {
+            return Ok(range);
         }
         // Allocate no more than the rest of the file: most recoveries read little.
         let rest = self.file.len()?.saturating_sub(at);
@@ -64,26 +75,26 @@ impl SegmentReader {
         piece.truncate(count);
         self.piece = piece.freeze();
         self.piece_at = at;
-        Ok(self.piece.slice(..len.min(count)))
+        Ok(0..len.min(count))
     }
 
-    fn in_piece(&self, at: u64, len: usize) -> Option<Bytes> {
+    fn range_in_piece(&self, at: u64, len: usize) -> Option<Range<usize>> {
         let begin = usize::try_from(at.checked_sub(self.piece_at)?).ok()?;
         let end = begin.checked_add(len)?;
-        (end <= self.piece.len()).then(|| self.piece.slice(begin..end))
+        (end <= self.piece.len()).then_some(begin..end)
     }
 
     /// Reads the record at offset `at` of the segment. `seed` is the segment's checksum seed.
     pub(super) fn slot(&mut self, seed: u32, at: u64) -> io::Result<Slot> {
-        let Some(head) = Head::parse(&self.bytes(at, HEAD_LEN)?, seed, at) else {
+        let Some(head) = Head::parse(self.peek(at, HEAD_LEN)?, seed, at) else {
             return Ok(Slot::NoRecord(None));
         };
         let rest_len = head.record_len() as usize - HEAD_LEN;
-        let rest = self.bytes(at + HEAD_LEN as u64, rest_len)?;
+        let rest = self.peek(at + HEAD_LEN as u64, rest_len)?;
         if rest.len() == rest_len
-            && let Some(chain) = head.check(&rest)
+            && let Some(chain) = head.check(rest)
         {
-            let payload = rest.slice(..head.payload_len as usize);
+            let payload = self.bytes(at + HEAD_LEN as u64, head.payload_len as usize)?;
             return Ok(Slot::Record { head, payload, chain, end: at + head.record_len() });
         }
         Ok(Slot::NoRecord(Some(head)))
