@@ -284,7 +284,7 @@ pub(crate) mod format_list;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{ExpectedVersion, LeadershipId, LogEntry, Ttl, Write, Zxid};
+    use crate::types::{Acl, ExpectedVersion, LeadershipId, LogEntry, Ttl, Write, Zxid};
 
     #[test]
     fn nested_multi_is_refused_at_any_depth() {
@@ -295,6 +295,16 @@ mod tests {
         let hostile = [6, 1].repeat(1_000_000);
         assert!(decode::<Write>(&hostile).is_err());
         assert_eq!(decode::<Write>(&encode(&multi).unwrap()).unwrap(), multi);
+    }
+
+    #[test]
+    fn only_the_open_acl_is_shared_when_it_is_decoded() {
+        let round_trip = |acl: &Acl| decode::<Acl>(&encode(acl).unwrap()).unwrap();
+        assert!(round_trip(&Acl::open()).is_clone_of(&Acl::open()));
+        let longer = Acl::new([Acl::open().entries(), Acl::read_only().entries()].concat());
+        for acl in [Acl::read_only(), Acl::creator_only(), Acl::new([]), longer] {
+            assert_eq!(round_trip(&acl), acl);
+        }
     }
 
     #[test]

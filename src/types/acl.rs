@@ -1,7 +1,8 @@
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -44,7 +45,9 @@ impl Acl {
     /// Returns the ACL that lets everyone do everything, `world:anyone:cdrwa`.
     #[must_use]
     pub fn open() -> Self {
-        Self::world(Permissions::ALL)
+        // Shared, because most nodes are created with this ACL, and a new one needs four allocations.
+        static OPEN: LazyLock<Acl> = LazyLock::new(|| Acl::world(Permissions::ALL));
+        OPEN.clone()
     }
 
     /// Returns the ACL that lets everyone read, `world:anyone:r`.
@@ -164,8 +167,36 @@ impl Serialize for Acl {
 
 impl<'de> Deserialize<'de> for Acl {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Arc::<[AclEntry]>::deserialize(deserializer).map(Self::new)
+        let entries = Vec::<BorrowedEntry<'_>>::deserialize(deserializer)?;
+        if let [BorrowedEntry { permissions: Permissions::ALL, identity }] = &entries[..]
+            && (&*identity.scheme, &*identity.id) == ("world", "anyone")
+        {
+            return Ok(Self::open());
+        }
+        let owned = entries.iter().map(|BorrowedEntry { permissions, identity }| AclEntry {
+            permissions: *permissions,
+            identity: Identity::new(&identity.scheme, &identity.id),
+        });
+        Ok(Self::new(owned.collect::<Arc<[_]>>()))
     }
+}
+
+/// An [`AclEntry`] that borrows its text from the input.
+#[derive(Deserialize)]
+#[serde(rename = "AclEntry")]
+struct BorrowedEntry<'a> {
+    permissions: Permissions,
+    #[serde(borrow)]
+    identity: BorrowedIdentity<'a>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename = "Identity")]
+struct BorrowedIdentity<'a> {
+    #[serde(borrow)]
+    scheme: Cow<'a, str>,
+    #[serde(borrow)]
+    id: Cow<'a, str>,
 }
 
 #[cfg(test)]

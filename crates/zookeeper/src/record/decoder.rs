@@ -55,6 +55,17 @@ impl Decoder {
         self.strings
     }
 
+    /// Skips `prefix` if the remaining bytes start with it, and returns whether they did. `strings` is the number of
+    /// strings in the prefix.
+    pub(super) fn skip_prefix(&mut self, prefix: &[u8], strings: usize) -> bool {
+        let is_found = self.bytes.starts_with(prefix);
+        if is_found {
+            self.bytes.advance(prefix.len());
+            self.strings += strings;
+        }
+        is_found
+    }
+
     /// Reads a 32-bit integer.
     ///
     /// # Errors

@@ -271,6 +271,11 @@ impl Record for Acl {
     const MIN_LEN: usize = 4;
 
     fn decode(input: &mut Decoder) -> Result<Self, DecodeError> {
+        // Most nodes are created with this ACL. Recognising its bytes saves five allocations.
+        const OPEN: &[u8] = b"\0\0\0\x01\0\0\0\x1f\0\0\0\x05world\0\0\0\x06anyone";
+        if input.skip_prefix(OPEN, 2) {
+            return Ok(Self::open());
+        }
         Vec::<AclEntry>::decode(input).map(Self::new)
     }
 

@@ -214,6 +214,17 @@ fn frame_lengths_that_are_negative_or_beyond_the_limit_are_refused() {
     }
 }
 
+#[test]
+fn open_acl_is_shared_instead_of_decoded() {
+    let mut bytes = BytesMut::new();
+    Acl::open().encode(&mut bytes);
+    Acl::read_only().encode(&mut bytes);
+    let mut input = Decoder::new(bytes.freeze());
+    assert!(std::ptr::eq(Acl::decode(&mut input).unwrap().entries(), Acl::open().entries()));
+    assert_eq!(Acl::decode(&mut input).unwrap(), Acl::read_only());
+    assert_eq!((input.remaining(), input.strings()), (0, 4));
+}
+
 fn text() -> impl Strategy<Value = Box<str>> {
     "[a-z/]{0,12}".prop_map(String::into_boxed_str)
 }
