@@ -1,6 +1,7 @@
 //! A large tree: its memory, the stalls while it grows, and the times for a restart and for catching up.
 
 use std::cell::Cell;
+use std::sync::mpsc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -10,7 +11,7 @@ use crate::ensemble::Ensemble;
 use crate::keys::KeySet;
 use crate::options::Options;
 use crate::report::{Report, Row, Unit};
-use crate::{load, watchers};
+use crate::{load, machine, watchers};
 
 /// The title, the unit and the value of a measurement.
 type Figure = (&'static str, Unit, f64);
@@ -48,7 +49,11 @@ async fn measure(ensemble: &mut Ensemble, options: &Options) -> Result<Vec<Figur
         }
         other.close().await.map(|()| longest)
     };
+    let (keep_syncing, stop) = mpsc::channel();
+    let bare_sync = tokio::task::spawn_blocking(move || machine::longest_sync(&stop));
     let (rate, stall) = tokio::try_join!(create, write)?;
+    drop(keep_syncing);
+    let bare_sync = bare_sync.await??;
     let (resident, peak) = (ensemble.memory("VmRSS")?, ensemble.memory("VmHWM")?);
 
     let ready = ensemble.restart().await?;
@@ -64,6 +69,7 @@ async fn measure(ensemble: &mut Ensemble, options: &Options) -> Result<Vec<Figur
     let mut figures = vec![
         ("create 100 B", Unit::PerSecond, rate),
         time("longest write of another client", stall),
+        time("longest sync of a separate file meanwhile", bare_sync),
         ("resident after the creates", Unit::Megabytes, resident),
         ("resident at the peak", Unit::Megabytes, peak),
         time("ready after a restart", ready),

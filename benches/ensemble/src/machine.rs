@@ -4,6 +4,7 @@ use std::io::{self, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::FileExt as _;
 use std::panic::resume_unwind;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -30,6 +31,21 @@ pub fn sync_latency(threads: usize, duration: Duration) -> Result<f64> {
         });
     }
     median(repeat_in_parallel(writers, duration)?.concat())
+}
+
+/// Writes and syncs 4 KiB every 5 ms, until the sender of `stop` is dropped. Returns the longest time from when a sync
+/// was due until it ended. So a pause of the whole machine counts too.
+pub fn longest_sync(stop: &Receiver<()>) -> Result<Duration> {
+    const PAUSE: Duration = Duration::from_millis(5);
+    let (file, block, mut longest) = (tempfile()?, random_bytes(4_096), Duration::ZERO);
+    let mut due = Instant::now() + PAUSE;
+    while stop.recv_timeout(PAUSE) == Err(RecvTimeoutError::Timeout) {
+        file.write_all_at(&block, 0)?;
+        file.sync_data()?;
+        longest = longest.max(due.elapsed());
+        due = Instant::now() + PAUSE;
+    }
+    Ok(longest)
 }
 
 /// Returns the bytes per second that `threads` append together, with a sync after each MiB.
