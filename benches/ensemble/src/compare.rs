@@ -10,6 +10,7 @@ use crate::ensemble::Ensemble;
 use crate::machine;
 use crate::options::Options;
 use crate::report::{Report, Row, Unit, median};
+use crate::system::System;
 use crate::workload::{LARGE_VALUES, Pattern, WORKLOADS, Workload, prepare};
 
 pub async fn run(options: &Options) -> Result<()> {
@@ -32,6 +33,12 @@ pub async fn run(options: &Options) -> Result<()> {
         .and_then(|()| fs::write(plot, comparison.report.plot()));
     written.with_context(|| format!("cannot write {}", plot.display()))?;
     eprintln!("the plot is in {}", plot.display());
+    // A program that is built for profiling writes its profile when it exits, but not when it is killed.
+    for ensemble in &mut comparison.ensembles {
+        if !matches!(ensemble.system, System::ZooKeeper | System::Etcd) {
+            ensemble.stop().await?;
+        }
+    }
     Ok(())
 }
 
@@ -91,20 +98,22 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Runs one turn, and prints its figure and the processor usage of the load generator.
+    /// Runs one turn, and prints its figure, the processor usage of the load generator, and the steal time.
     async fn turn(&mut self, workload: &Workload, index: usize, round: usize) -> Result<f64> {
         let processor_time = || Duration::try_from(clock_gettime(ClockId::ProcessCPUTime));
         let (ensemble, started, used) = (&mut self.ensembles[index], Instant::now(), processor_time()?);
+        let stolen = machine::steal_time()?;
         let result = workload.turn(ensemble, self.options, round, self.rate).await;
         let figure = result.with_context(|| ensemble.describe_failure())?;
         eprintln!(
-            "{}, round {}, {}: {} (took {:.1} s, load generator {:.0} % of a core)",
+            "{}, round {}, {}: {} (took {:.1} s, load generator {:.0} % of a core, steal time {:?})",
             workload.name,
             round + 1,
             ensemble.system.name(),
             workload.unit().format(figure),
             started.elapsed().as_secs_f64(),
             100.0 * (processor_time()? - used).div_duration_f64(started.elapsed()),
+            machine::steal_time()?.saturating_sub(stolen),
         );
         Ok(figure)
     }

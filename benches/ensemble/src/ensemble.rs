@@ -103,9 +103,10 @@ impl Ensemble {
         self.wait_until_ready().await
     }
 
-    /// Stops all servers with SIGTERM, and starts them again. Returns the time from the start until they are ready.
-    pub async fn restart(&mut self) -> Result<Duration> {
+    /// Stops all servers with SIGTERM, even if they are paused.
+    pub async fn stop(&mut self) -> Result<()> {
         self.signal(Signal::TERM)?;
+        self.signal(Signal::CONT)?;
         let signalled = Instant::now();
         for server in &mut self.servers {
             while server.child.try_wait()?.is_none() {
@@ -113,6 +114,12 @@ impl Ensemble {
                 sleep(POLL_INTERVAL).await;
             }
         }
+        Ok(())
+    }
+
+    /// Stops all servers, and starts them again. Returns the time from the start until they are ready.
+    pub async fn restart(&mut self) -> Result<Duration> {
+        self.stop().await?;
         let started = Instant::now();
         for server in &mut self.servers {
             server.child = server.command.spawn()?;

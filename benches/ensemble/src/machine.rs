@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use tempfile::tempfile;
 
 use crate::keys::random_bytes;
@@ -76,6 +76,13 @@ pub fn round_trip(duration: Duration) -> Result<f64> {
     let latencies = repeat(call, duration)?;
     echo.join().unwrap_or_else(|panic| resume_unwind(panic))?;
     median(latencies)
+}
+
+/// Returns how long the cores of this virtual machine have waited for its host, all cores together.
+pub fn steal_time() -> Result<Duration> {
+    let stat = std::fs::read_to_string("/proc/stat")?;
+    let hundredths: u64 = stat.split_whitespace().nth(8).context("/proc/stat has no steal time")?.parse()?;
+    Ok(Duration::from_millis(10 * hundredths))
 }
 
 fn repeat_in_parallel(
