@@ -96,7 +96,7 @@ enum Heap {
 /// The fields that keep their initial value in most nodes.
 #[derive(Debug)]
 pub(super) struct Extra {
-    /// The same bytes as in [`Heap::Plain`].
+    /// Moved here from [`Heap::Plain`].
     bytes: Box<[u8]>,
     /// The children, or `None` if there are none.
     pub(super) children: Option<Box<Children>>,

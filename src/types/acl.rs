@@ -181,7 +181,7 @@ impl<'de> Deserialize<'de> for Acl {
     }
 }
 
-/// An [`AclEntry`] that borrows its text from the input.
+/// An [`AclEntry`] that borrows its text from the input. Both types must have the same fields in the same order.
 #[derive(Deserialize)]
 #[serde(rename = "AclEntry")]
 struct BorrowedEntry<'a> {
