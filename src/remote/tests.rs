@@ -245,15 +245,16 @@ fn client_that_speaks_another_protocol_is_disconnected() {
 fn client_waits_for_a_server_that_starts_later() {
     run(async {
         let ensemble = LocalEnsemble::start(1).unwrap();
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        drop(listener);
+        // The port is bound, so no other test gets it. It refuses connections until `listen`.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = socket.local_addr().unwrap();
         let mut options = ConnectOptions::new().unwrap();
         options.client = ClientOptions { retry_max: Duration::from_millis(20), ..options.client };
         let connecting = tokio::spawn(async move {
             Client::connect_with(&address.to_string(), options).await.unwrap().sync().await
         });
-        let listener = TcpListener::bind(address).await.unwrap();
+        let listener = socket.listen(8).unwrap();
         let _service = tokio::spawn(RemoteClients::new(&ensemble.nodes()[0]).accept(listener));
         connecting.await.unwrap().unwrap();
     });

@@ -57,6 +57,10 @@ async fn ensemble_continues_from_one_of_three_servers_and_refuses_the_others() {
     servers.iter_mut().for_each(TestServer::run);
     let mut client = Client::connect(servers[0].client).await;
     assert_eq!(client.create("/kept", b"x").await, Some(0));
+    // The write needed only two servers. Wait until the third serves too.
+    for server in &servers {
+        server.mode().await;
+    }
     for server in &mut servers {
         assert_eq!(server.terminate().await, Some(0));
     }

@@ -71,6 +71,10 @@ async fn server_without_its_data_does_not_vote_until_it_has_recovered() {
     servers.iter_mut().for_each(TestServer::run);
     let mut client = Client::connect(servers[0].client).await;
     assert_eq!(client.create("/kept", b"x").await, Some(0));
+    // The write needed only two servers. Wait until the third serves too.
+    for server in &servers {
+        server.mode().await;
+    }
     for server in &mut servers {
         assert_eq!(server.terminate().await, Some(0));
     }

@@ -36,8 +36,11 @@ async fn lost_server_is_replaced_and_a_running_one_removed_while_a_client_writes
         (code == Some(0)).then_some(())
     })
     .await;
-    let members = servers[3].wait_for_command("members").await;
-    assert!(members.contains("server.4=127.0.0.1:") && !members.contains("server.2="), "{members}");
+    wait_until("server 4 knows the new members", || async {
+        let members = servers[3].wait_for_command("members").await;
+        (members.contains("server.4=127.0.0.1:") && !members.contains("server.2=")).then_some(())
+    })
+    .await;
     let mut client = Client::connect(servers[3].client).await;
     assert_eq!(client.set("/kept", b"y").await, Some(0));
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use tokio::process::Command;
 
 use super::client::Client;
-use super::harness::{PROGRAM, TempDir, TestServer};
+use super::harness::{PROGRAM, TempDir, TestServer, wait_until};
 
 /// Runs a server that does not start. Returns its exit code and its standard error.
 async fn run_refused_server(file: &Path) -> (Option<i32>, String) {
@@ -81,7 +81,10 @@ async fn server_runs_without_its_admin_port_if_that_is_in_use() {
     let _listener = TcpListener::bind(("127.0.0.1", server.admin)).unwrap();
     server.run();
     assert_eq!(server.mode().await, "standalone");
-    assert!(server.log().contains("the admin server could not listen at"), "{}", server.log());
+    wait_until("the error is logged", || async {
+        server.log().contains("the admin server could not listen at").then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]

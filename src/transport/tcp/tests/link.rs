@@ -34,6 +34,18 @@ pub(super) fn fake_peer(ports: &Ports, server: ServerId) -> TcpListener {
     TcpListener::from_std(listener).unwrap()
 }
 
+/// Reads the next frame, and returns its number. Skips the pings before it.
+pub(super) async fn read_frame(stream: &mut TcpStream) -> u64 {
+    let mut bytes = vec![0; frame(0).len()];
+    let (start, rest) = bytes.split_at_mut(4);
+    stream.read_exact(start).await.unwrap();
+    while start == b"QRT~" {
+        stream.read_exact(start).await.unwrap();
+    }
+    stream.read_exact(rest).await.unwrap();
+    codec::decode_frame(&Bytes::from(bytes)).unwrap()
+}
+
 #[tokio::test]
 async fn frames_go_both_ways_in_both_lanes() {
     let ports = Ports::of([ONE, TWO]);
@@ -129,9 +141,7 @@ async fn urgent_frames_pass_bulk_that_the_peer_does_not_read() {
     }
 
     one.send(TWO, Lane::Urgent, frame(5));
-    let mut arrived = vec![0; frame(5).len()];
-    urgent.read_exact(&mut arrived).await.unwrap();
-    assert_eq!(arrived, frame(5));
+    assert_eq!(read_frame(&mut urgent).await, 5);
     one.send(THREE, Lane::Bulk, frame(6));
     assert_eq!(next(&three).await, (ONE, 6));
     let waiting: usize = one.links().iter().map(|link| link.waiting_bytes).sum();

@@ -1,22 +1,13 @@
 //! Servers are added, removed and moved while the transport runs.
 
-use tokio::io::AsyncReadExt as _;
-use tokio::net::TcpStream;
-
 use super::handshake::read_until_closed;
-use super::link::{accept_both_lanes, fake_peer};
+use super::link::{accept_both_lanes, fake_peer, read_frame};
 use super::*;
 
 impl Ports {
     fn list(&self, servers: &[ServerId]) -> BTreeMap<ServerId, String> {
         servers.iter().map(|&server| (server, self.address(server).to_string())).collect()
     }
-}
-
-async fn read_frame(stream: &mut TcpStream) -> u64 {
-    let mut bytes = vec![0; frame(0).len()];
-    stream.read_exact(&mut bytes).await.unwrap();
-    codec::decode_frame(&Bytes::from(bytes)).unwrap()
 }
 
 #[tokio::test]

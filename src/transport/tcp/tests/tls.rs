@@ -127,7 +127,7 @@ async fn plaintext_on_a_port_with_tls_is_closed() {
     let two = ports.start(TWO);
     wait_for_links(&two, ONE, |link| matches!(link.error, Some(LinkError::Handshake(_)))).await;
     wait_for_links(&one, TWO, |link| matches!(link.error, Some(LinkError::Tls(_)))).await;
-    assert!(one.refused() > 0);
+    wait_until(|| one.refused() > 0).await;
 }
 
 #[tokio::test]
