@@ -94,7 +94,8 @@ def main():
     parser.add_argument("--rate", type=int, default=1_500, help="writes per second, all servers together")
     parser.add_argument("--rounds", type=int, default=10)
     parser.add_argument("--pause", type=float, default=3, help="seconds without a backup in each round")
-    parser.add_argument("--file", help="where to save the backups; by default on the disk of the servers")
+    parser.add_argument("--file", help="the path of the backups, without their numbers; by default on the disk of the servers")
+    parser.add_argument("--replace", action="store_true", help="replace the previous backup, and so include the cost of deleting it")
     options = parser.parse_args()
     servers = Servers(options.program)
     try:
@@ -123,9 +124,10 @@ def measure(servers, options):
     writes = []
     threading.Thread(target=collect, args=(results, writes), daemon=True).start()
     time.sleep(3)
-    file = options.file or os.path.join(servers.dir, "backup")
+    prefix = options.file or os.path.join(servers.dir, "backup")
     windows = []
     for number in range(options.rounds):
+        file = prefix if options.replace else f"{prefix}-{number}"
         began = time.monotonic()
         time.sleep(options.pause)
         middle = time.monotonic()
