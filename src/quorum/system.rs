@@ -79,20 +79,23 @@ impl QuorumSystem {
         }
     }
 
-    pub(super) fn largest_reached<T: Ord + Copy>(&self, of: &impl Fn(ServerId) -> Option<T>) -> Option<T> {
+    pub(super) fn largest_reached<T: Ord + Copy>(
+        &self,
+        value_of: &impl Fn(ServerId) -> Option<T>,
+    ) -> Option<T> {
         match self {
             Self::Majority(voters) => {
-                let values = voters.iter().map(|server| of(*server));
+                let values = voters.iter().map(|server| value_of(*server));
                 with_descending(voters.len(), None, values, |values| reached_by_majority(values))
             }
             Self::Groups(groups) => {
                 let count = groups_with_weight(groups).count();
-                let values = groups_with_weight(groups).map(|group| group.largest_reached(of));
+                let values = groups_with_weight(groups).map(|group| group.largest_reached(value_of));
                 with_descending(count, None, values, |values| reached_by_majority(values))
             }
             // A value counts only if both quorums have reached it, so take the smaller result. `None` is less than
             // every value.
-            Self::Both(both) => both.0.largest_reached(of).min(both.1.largest_reached(of)),
+            Self::Both(both) => both.0.largest_reached(value_of).min(both.1.largest_reached(value_of)),
         }
     }
 }
@@ -113,8 +116,8 @@ impl Group {
         won > self.weight / 2
     }
 
-    fn largest_reached<T: Ord + Copy>(&self, of: &impl Fn(ServerId) -> Option<T>) -> Option<T> {
-        let values = self.members.iter().map(|(server, weight)| (of(*server), *weight));
+    fn largest_reached<T: Ord + Copy>(&self, value_of: &impl Fn(ServerId) -> Option<T>) -> Option<T> {
+        let values = self.members.iter().map(|(server, weight)| (value_of(*server), *weight));
         with_descending(self.members.len(), (None, 0), values, |values| {
             let mut won = 0;
             let enough = values.iter().find(|(_, weight)| {

@@ -88,7 +88,10 @@ impl RecentChanges {
     /// leaves the store empty.
     pub fn record(&mut self, changes: &mut Vec<Change>) {
         let Some(zxid) = changes.first().map(|change| change.zxid) else { return };
-        debug_assert!(changes.iter().all(|change| change.zxid == zxid), "they are of one transaction");
+        debug_assert!(
+            changes.iter().all(|change| change.zxid == zxid),
+            "all changes must have the same zxid"
+        );
         if changes.len() > self.capacity {
             changes.clear();
             return self.reset(zxid);

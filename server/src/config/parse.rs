@@ -265,7 +265,7 @@ fn peers(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>, stand
             _ => {
                 let fix = "write ssl.quorum.keyStore.location=/path/peer.pem (private key and certificates) and \
                            ssl.quorum.trustStore.location=/path/ca.pem (the ensemble's own authority)";
-                settings.problem(Problem::at(tls, "the key file or the authorities are missing", fix));
+                settings.problem(Problem::at(tls, "the key store or the trust store is not set", fix));
                 PeerSecurity::Unspecified
             }
         };

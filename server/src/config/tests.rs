@@ -91,7 +91,7 @@ fn invalid_value_is_refused_with_its_line_and_a_fix() {
             "superDigest=…: not the digest of a super user",
         ),
         ("secureClientPort=2281", "there is no certificate for this port"),
-        ("sslQuorum=true", "the key file or the authorities are missing"),
+        ("sslQuorum=true", "the key store or the trust store is not set"),
         ("ssl.quorum.keyStore.location=/k.jks", "only PEM files are supported"),
         ("ssl.keyStore.password=x", "private keys with a password are not supported"),
         ("metricsProvider.className=org.example.Mine", "unknown metrics provider"),

@@ -57,9 +57,9 @@ impl RunningServer {
         let mut reloaded = Vec::new();
         let transport = peers::open(&plan.node, plan.peers.as_ref(), &quorum.handle, &mut reloaded).await?;
         let counters = Arc::new(Counters::default());
-        let observer = Arc::clone(&counters);
+        let monitor = Arc::clone(&counters);
         let (node, driver) =
-            Node::start_monitored(plan.node.clone(), transport, storage, clock.clone(), observer)?;
+            Node::start_monitored(plan.node.clone(), transport, storage, clock.clone(), monitor)?;
         let (mut service_tasks, mut tasks) = (JoinSet::new(), JoinSet::new());
         let host = Host::new(&cfg, &plan, Arc::clone(&counters));
         let services =

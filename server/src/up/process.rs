@@ -22,7 +22,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 const SHOWN_LOG_LINES: usize = 5;
 
 /// Runs the server of the configuration `file` in a process of its own, and starts it again if the process was killed
-/// or stopped. Sends its status to `rows`. Stops the server when the channel `up` is closed.
+/// or stopped. Sends its status to `rows`. Stops the server when the channel `shutdown` is closed.
 ///
 /// # Errors
 ///
@@ -31,7 +31,7 @@ pub(super) async fn supervise(
     program: PathBuf,
     file: impl AsRef<Path>,
     rows: mpsc::UnboundedSender<Row>,
-    mut up: watch::Receiver<()>,
+    mut shutdown: watch::Receiver<()>,
 ) -> Result<(), RunError> {
     let file = file.as_ref();
     let log = file.with_file_name("quorate.log");
@@ -44,21 +44,21 @@ pub(super) async fn supervise(
         let mut last = None;
         let is_stopping = tokio::select! {
             () = forward(reports, &rows, &mut last) => false,
-            _ = up.changed() => true,
+            _ = shutdown.changed() => true,
         };
         drop(stdin);
-        let status = end(&mut child).await.map_err(system)?;
+        let status = wait_or_kill(&mut child).await.map_err(system)?;
         if is_stopping {
             return Ok(());
         }
         if status.code().is_some_and(|code| code != 0) {
-            return Err(RunError::Server { file: file.to_owned(), status, log: end_of(&log) });
+            return Err(RunError::Server { file: file.to_owned(), status, log: log_tail(&log) });
         }
-        // Fails only if `up` is about to end.
+        // Sending fails only if `quorate up` is about to exit.
         last.map(|row: Row| rows.send(row.ended()));
         tokio::select! {
             () = sleep(RESTART_DELAY) => {}
-            _ = up.changed() => return Ok(()),
+            _ = shutdown.changed() => return Ok(()),
         }
     }
 }
@@ -87,13 +87,13 @@ async fn forward(
     while let Ok(Some(line)) = reports.next_line().await {
         if let Ok(row) = serde_json::from_str::<Row>(&line) {
             *last = Some(row.clone());
-            // Fails only if `up` is about to end.
+            // Sending fails only if `quorate up` is about to exit.
             let _ = rows.send(row);
         }
     }
 }
 
-async fn end(child: &mut Child) -> io::Result<ExitStatus> {
+async fn wait_or_kill(child: &mut Child) -> io::Result<ExitStatus> {
     if let Ok(status) = timeout(STOP_TIMEOUT, child.wait()).await {
         return status;
     }
@@ -102,7 +102,7 @@ async fn end(child: &mut Child) -> io::Result<ExitStatus> {
 }
 
 /// Returns the last lines of a log, which show why the server failed.
-fn end_of(log: &Path) -> String {
+fn log_tail(log: &Path) -> String {
     let text = std::fs::read_to_string(log).unwrap_or_default();
     let lines: Vec<_> = text.lines().collect();
     lines.get(lines.len().saturating_sub(SHOWN_LOG_LINES)..).unwrap_or_default().join("\n")

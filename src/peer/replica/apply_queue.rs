@@ -5,7 +5,8 @@ use crate::types::{Time, Transaction, Zxid, pop_front_if};
 use super::super::Limits;
 use super::super::core::{Core, PAUSE};
 
-/// How much work the transactions applied in one step may cost, in visited nodes. The last one may exceed it.
+/// The work limit for applying transactions in one step, counted in visited znodes. It is checked before each
+/// transaction, so the last transaction of a step may go over the limit.
 const MAX_APPLY_WORK: u64 = 10_000;
 
 /// Holds committed transactions that cannot be applied yet, because watch events or the answers to their client's

@@ -49,8 +49,7 @@ impl Learner {
         history_epoch: Epoch,
     ) -> Result<(), StepDownReason> {
         if core.is_replaced(self.leader, disk, history_epoch) {
-            let what =
-                "it leads with data that has since been replaced: are two servers running with this id?";
+            let what = "it leads with an outdated disk id: are two servers running with this id?";
             core.misbehaved(self.leader, what);
             return Err(StepDownReason::LeaderNotLeading);
         }
@@ -88,7 +87,7 @@ impl Learner {
         Ok(())
     }
 
-    /// Adopts the voters of the leader's ensemble, and the ensemble itself if this server belongs to none.
+    /// Adopts the leader's list of voters. If this server has no ensemble id yet, it also takes the leader's.
     pub(super) fn handle_membership(
         &mut self,
         core: &mut Core,
@@ -99,7 +98,7 @@ impl Learner {
         }
         let is_in_turn = !matches!(self.phase, LearnerPhase::Joining | LearnerPhase::Promising { .. });
         if !is_in_turn || membership.ensemble.is_none() || membership.voters.is_empty() {
-            core.misbehaved(self.leader, "it announces the voters out of turn");
+            core.misbehaved(self.leader, "it sent invalid or unexpected members");
             self.reset(core, "the leader misbehaved");
             return Ok(());
         }

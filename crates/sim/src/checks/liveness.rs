@@ -7,8 +7,8 @@ use quorate::types::{Epoch, ErrorCode, ServerId, Zxid};
 use crate::world::STORAGE_TIMEOUT;
 use crate::{Actor, CoveragePoint, Failure, Fault, JoinHandle, LinkFaults, Process, World, WorldConfig};
 
-/// How many periods of `limit` the servers get at most to catch up in `demand_progress`. They get another period only
-/// if the server that is furthest behind has advanced in the last one.
+/// The maximum number of times that `demand_progress` waits for the servers to catch up. Each wait lasts up
+/// to `limit`. It waits again only if the server that is furthest behind advanced during the previous wait.
 const CATCH_UP_PERIODS: u32 = 5;
 
 /// How long an idle ensemble must stay unchanged.
@@ -21,9 +21,11 @@ const SETTLE_PERIODS: u32 = 6;
 /// the votes of servers that find no leader.
 const IDLE_MESSAGES_PER_SECOND: u64 = 60;
 
-/// Returns the time in which the next write of every client must succeed once a healthy majority is undisturbed. In this time, the servers
-/// detect the loss of the leader and elect a new one, votes may be repeated once, the first candidate may fail, and the client searches
-/// for a serving server twice.
+/// Returns how long a client's next write may take after a quorum has been healed. This allows time for:
+///
+/// * detecting the loss of the leader;
+/// * an election in which the votes are resent once and the first candidate fails;
+/// * two attempts by the client to find a server that is serving.
 fn next_write_timeout(timing: &Timing, session_timeout: Duration) -> Duration {
     let election = timing.notification_max + timing.tick * timing.init_limit;
     timing.sync_timeout() + election + session_timeout * 2
@@ -191,8 +193,8 @@ impl World {
     }
 
     /// Checks that the next write of every client completes [in time](next_write_timeout), despite permanent faults
-    /// outside the core (the healed quorum). The write uses the active client of each of the first `clients` processes,
-    /// or a new client if its session has ended.
+    /// outside the core (the healed quorum). Each process in `0..clients` sends one write through its active
+    /// client. If that client's session has ended, the process uses a new client.
     ///
     /// # Errors
     ///
@@ -207,8 +209,8 @@ impl World {
         let leader = self.current_leader().map(|leader| leader.id());
         if leader.and_then(|leader| self.with_machine(leader, |machine| machine.disk.is_hung())) == Some(true)
         {
-            // If the disk has hung before, the leader assumes that it is only slow, and waits longer before it steps
-            // down. `Stress::HungDisk` checks that it steps down sooner if the disk was fast until then.
+            // Allow extra time: a leader whose disk has hung before treats the disk as slow, and steps down
+            // later. A leader whose disk was always fast steps down sooner; `Stress::HungDisk` checks that.
             limit += STORAGE_TIMEOUT;
         }
         let processes = (0..clients).filter_map(|number| self.process_numbered(number));
@@ -355,13 +357,13 @@ mod tests {
     fn demand(fault: impl Fn(&World)) -> Result<(), Failure> {
         let world = World::new(11);
         let core = all(&world);
-        let lived = world.run(async {
+        let outcome = world.run(async {
             world.leader().await;
             fault(&world);
             world.demand_liveness(&core, Vec::new(), LIMIT).await
         });
         world.end();
-        lived.and_then(|lived| lived)
+        outcome.and_then(|outcome| outcome)
     }
 
     fn violated(outcome: Result<(), Failure>) -> &'static str {
@@ -390,7 +392,7 @@ mod tests {
         (config.limits.snapshot_chunk, config.limits.log_window) = (16, 1);
         let world = World::with(11, config);
         let core = all(&world);
-        let lived = world.run(async {
+        let outcome = world.run(async {
             let away = follower(&world).await;
             away.crash();
             let client = world.client();
@@ -400,7 +402,7 @@ mod tests {
             world.demand_progress(&core, LIMIT / 10).await
         });
         world.end();
-        lived.and_then(|lived| lived)
+        outcome.and_then(|outcome| outcome)
     }
 
     #[test]
@@ -498,7 +500,7 @@ mod tests {
         (config.limits.snapshot_chunk, config.limits.snapshot_every, config.limits.log_window) = (16, 2, 1);
         config.files.preallocate = 0;
         let world = World::with(11, config);
-        let lived = world.run(async {
+        let outcome = world.run(async {
             let away = follower(&world).await;
             away.crash();
             let client = world.client();
@@ -513,12 +515,12 @@ mod tests {
             away.restart();
             fault(&world);
             let core: Vec<_> = all(&world).into_iter().filter(|server| *server != away.id()).collect();
-            let lived = world.demand_liveness(&core, Vec::new(), LIMIT).await;
+            let outcome = world.demand_liveness(&core, Vec::new(), LIMIT).await;
             assert!(world.hits(CoveragePoint::SnapshotNotSaved) > 5, "it repeats its request");
-            lived
+            outcome
         });
         world.end();
-        lived.and_then(|lived| lived)
+        outcome.and_then(|outcome| outcome)
     }
 
     #[test]
@@ -561,8 +563,8 @@ mod tests {
         let world = World::new(11);
         let core = all(&world);
         let stuck = world.spawn(std::future::pending());
-        let lived = world.run(world.demand_liveness(&core, vec![stuck], LIMIT)).unwrap();
-        assert!(matches!(lived, Err(Failure::TooSlow { .. })), "{lived:?}");
+        let outcome = world.run(world.demand_liveness(&core, vec![stuck], LIMIT)).unwrap();
+        assert!(matches!(outcome, Err(Failure::TooSlow { .. })), "{outcome:?}");
         world.end();
     }
 }

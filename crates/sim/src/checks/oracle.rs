@@ -60,7 +60,7 @@ struct ConnectedClient {
     /// The unanswered requests with their tags, in the order of their arrival.
     requests: VecDeque<(u64, Request)>,
     /// By tag: the minimum zxid of the reply. Only for syncs and linearizable reads.
-    least: BTreeMap<u64, Zxid>,
+    min_zxid: BTreeMap<u64, Zxid>,
 }
 
 impl ConnectedClient {
@@ -107,13 +107,13 @@ impl Oracle {
             Input::Connect(client, request) => {
                 owners.session_requested(server, *client);
                 let caller = Caller { session: SessionId::NONE, identities: request.identities.clone() };
-                let state = ConnectedClient { caller, requests: VecDeque::new(), least: BTreeMap::new() };
+                let state = ConnectedClient { caller, requests: VecDeque::new(), min_zxid: BTreeMap::new() };
                 replica.clients.insert(*client, state);
             }
             Input::Request(request) => {
                 if let Some(client) = replica.clients.get_mut(&request.client) {
                     if asks_for_latest(&request.request) {
-                        client.least.insert(request.tag, reference.last_up_to(Zxid::MAX));
+                        client.min_zxid.insert(request.tag, reference.last_up_to(Zxid::MAX));
                     }
                     match &request.request {
                         Request::AddIdentity(identity) => client.caller.identities.push(identity.clone()),
@@ -292,9 +292,13 @@ impl Replica {
         }
         let is_server_refusal =
             reply.result.as_ref().is_err_and(|refusal| SERVER_REFUSALS.contains(&refusal.code));
-        let least = client.least.remove(&reply.tag).filter(|least| reply.zxid < *least && !is_server_refusal);
-        if let Some(least) = least {
-            let what = format!("{request:?} shows {}, but {least} was committed when it arrived", reply.zxid);
+        let min_zxid = client
+            .min_zxid
+            .remove(&reply.tag)
+            .filter(|min_zxid| reply.zxid < *min_zxid && !is_server_refusal);
+        if let Some(min_zxid) = min_zxid {
+            let what =
+                format!("{request:?} shows {}, but {min_zxid} was committed when it arrived", reply.zxid);
             return Err(("LatestShown", what));
         }
         // The client may have added identities after it sent the request. The server may or may not have used these
@@ -318,9 +322,12 @@ impl Replica {
             }
             Request::Read { read, watch, level } => {
                 // A local read does not wait for earlier requests, so the client may already have seen a later state.
-                let free = *level == ReadLevel::Local && !watch;
-                if reply.zxid < self.applied && !free {
-                    let what = format!("{read:?} shows {} after {}", reply.zxid, self.applied);
+                let may_be_stale = *level == ReadLevel::Local && !watch;
+                if reply.zxid < self.applied && !may_be_stale {
+                    let what = format!(
+                        "{read:?} was answered at {}, but {} was already applied",
+                        reply.zxid, self.applied
+                    );
                     return Err(("ReadOrder", what));
                 }
                 self.advance(server, reply.zxid, reference, cluster)?;
@@ -522,8 +529,9 @@ fn is_possible_answer(
 }
 
 /// Returns an exclusive upper bound for the sequence number of a node that was created at `zxid`, if one is known. The
-/// parent's counter may already include later writes of the same multi. If those writes replaced the parent, the bound comes
-/// from the state before the multi.
+/// bound is normally the parent's sequence counter after `zxid`. But a multi can reset that counter by
+/// deleting and recreating the parent. So for a multi, the bound is at least the counter before the multi
+/// plus `of`, the number of writes in the multi.
 fn sequence_bound(parent: &str, zxid: Zxid, of: usize, reference: &ReferenceHistory) -> Option<u64> {
     let after = reference.created_below(parent, zxid)?;
     let earlier = reference.created_below(parent, just_before(zxid));

@@ -67,7 +67,7 @@ impl Ghost {
         replica: &Replica,
     ) -> Result<(), Violation> {
         let complete = self.initial.get(&epoch).is_some_and(|initial| replica.log.starts_with(initial));
-        let what = || format!("the disk of S{server} enters epoch {epoch} with {:?}", replica.log);
+        let what = || format!("S{server} saved epoch {epoch} without its initial history: {:?}", replica.log);
         if complete { Ok(()) } else { Err(Violation::new("EpochsFollowHistory", what())) }
     }
 }

@@ -84,7 +84,8 @@ pub(crate) enum Needs {
     Nothing,
     /// The node's status, at least to check whether there is a quorum.
     Status,
-    /// The counters of all connections, and also each connection if [`Word::lists_connections`].
+    /// The counters, summed over all connections. If [`Word::lists_connections`] is true, a report for each
+    /// connection is needed too.
     Connections,
     /// An inspection of the peer, with the detail of [`Word::detail`].
     Inspection,

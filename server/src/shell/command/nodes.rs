@@ -211,7 +211,7 @@ fn kind(call: &CommandCall<'_>) -> Result<CreateKind, CommandError> {
     })
 }
 
-/// Returns whether to register a watch: with -w, or with the deprecated syntax, a second argument.
+/// Returns whether the command asks for a watch. It does if it has `-w` or a second argument (deprecated).
 fn watch(call: &mut CommandCall<'_>, old: &str, new: &str) -> Result<bool, CommandError> {
     if call.args.arg_count() > 1 {
         call.deprecated(old, new)?;

@@ -104,7 +104,8 @@ async fn wrong_new_address_is_reported_and_the_old_connection_stays() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_frame_is_lost_when_a_connection_is_replaced() {
     let ports = Ports::of([ONE, TWO]);
-    // `ping` also limits the wait for a replaced connection. Make it long, so that a busy machine loses no frames.
+    // `limits.ping` is also the timeout for draining the old connection. Make it long, so that a busy machine
+    // loses no frames.
     let [mut first, mut second] = [ONE, TWO].map(|server| ports.config(server, Security::LoopbackOnly));
     (first.limits.ping, second.limits.ping) = (NEVER / 2, NEVER / 2);
     // The receiver's queue is short, so the sender is always blocked in the middle of a frame.

@@ -12,8 +12,8 @@ pub(super) struct CommittedDurability {
     events: usize,
 }
 
-/// The minimum number of events between two checks of all transactions. In a long history, the interval is four events
-/// per transaction.
+/// The minimum number of events between two calls of `check_all`. The actual interval is this number or four
+/// times the number of committed transactions, whichever is larger.
 const CHECK_ALL_AFTER: usize = 1_000;
 
 impl Invariant for CommittedDurability {
@@ -44,7 +44,8 @@ impl Invariant for CommittedDurability {
     }
 }
 
-/// Checks for every committed transaction which servers still have it, in a log with the same bytes or in a snapshot.
+/// Checks that enough servers still have each committed transaction. A server has a transaction if its
+/// snapshot covers the zxid, or if its log has the same payload at that zxid.
 fn check_all(cluster: &Cluster) -> Result<(), String> {
     let (damaged, sound): (Vec<_>, Vec<_>) = cluster.servers.iter().partition(|(_, view)| view.damaged);
     let mut logs: Vec<_> = sound

@@ -142,7 +142,7 @@ fn page_matches_the_run() {
     let is_outside = |actor: &i64| *actor < 4 && !core.contains(actor);
     assert!(
         periods.iter().all(|period| period[1] >= 0 || period[4..].iter().any(is_outside)),
-        "the core was healed"
+        "every fault in the core must have ended"
     );
 }
 
