@@ -1,5 +1,5 @@
 //! How long one turn of a whole peer takes while it saves a snapshot of a million nodes, and how long it takes to restore
-//! that snapshot: `cargo bench --bench pause`.
+//! that snapshot: `cargo bench --bench pause`. A number as argument sets another count of nodes.
 //!
 //! A single server whose disk takes no time. Each turn handles 64 writes to nodes all over the tree, sends their
 //! answers, and saves the next chunk of the snapshot, if there is one. The output shows the processor time of turns
@@ -32,7 +32,8 @@ const WRITES: u64 = 64;
 fn main() {
     // `cargo test` runs this only to check that it works.
     let usual = if std::env::args().any(|argument| argument == "--bench") { NODES } else { 10_000 };
-    for (what, nodes, len) in [("100 bytes", usual, 100), ("no data", usual, 0)] {
+    let nodes = std::env::args().find_map(|argument| argument.parse().ok()).unwrap_or(usual);
+    for (what, len) in [("100 bytes", 100), ("no data", 0)] {
         // The server draws a limit of at least half of this.
         let mut server = Server::new(2 * (nodes + DIRECTORIES + 1_000));
         let data = Bytes::from(vec![7; len]);
