@@ -43,7 +43,7 @@ fn main() {
         for node in 0..nodes {
             server.create(path_of(node), &data);
         }
-        server.turn();
+        server.answer_all();
         assert!(server.snapshot.is_empty(), "the snapshot must have all nodes");
         let (mut before, mut during) = (Pauses::default(), Pauses::default());
         let mut node = 0;
@@ -56,6 +56,7 @@ fn main() {
                 server.request(Write::SetData { path, data, expected: ExpectedVersion::Any });
             }
             server.turn();
+            assert_eq!(server.unanswered, 0, "one turn must answer all writes");
             let has_chunk = server.chunk.is_some();
             let pauses = if had_chunk || has_chunk { &mut during } else { &mut before };
             pauses.0.push(cpu_time() - turn);
@@ -144,6 +145,13 @@ impl Server {
         let (path, data, acl) = (path.into(), Some(data.clone()), Acl::open());
         self.request(Write::Create { path, data, acl, mode: CreateMode::PERSISTENT });
         if self.unanswered >= 500 {
+            self.answer_all();
+        }
+    }
+
+    /// Runs turns until all requests are answered. Creates in large directories can exceed the work limit of one step.
+    fn answer_all(&mut self) {
+        while self.unanswered > 0 {
             self.turn();
         }
     }
@@ -179,6 +187,5 @@ impl Server {
                 _ => {}
             }
         }
-        assert_eq!(self.unanswered, 0, "all requests are answered");
     }
 }

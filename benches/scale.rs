@@ -27,7 +27,9 @@ const FAN_OUT: u64 = 1_000;
 const ROUND: u64 = 5_000;
 
 fn main() {
-    let divisor = std::env::args().find_map(|argument| argument.parse().ok()).unwrap_or(1);
+    // `cargo test` runs this only to check that it works.
+    let usual = if std::env::args().any(|argument| argument == "--bench") { 1 } else { 50 };
+    let divisor = std::env::args().find_map(|argument| argument.parse().ok()).unwrap_or(usual);
     let mut bench = Bench::new();
     println!("| | bytes for each new one | longest step | get | set |\n|---|---:|---:|---:|---:|");
     for nodes in [1_000, 100_000, 10_000_000 / divisor] {

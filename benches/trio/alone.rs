@@ -1,6 +1,6 @@
 //! A single peer whose disk takes no time, and the cost of its steps.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use quorate::peer::{
@@ -31,7 +31,11 @@ pub struct SingleServer {
     /// The inputs with which the disk reports finished work. The server has not received them yet.
     finished: VecDeque<Input>,
     answers: BTreeMap<(ClientId, u64), Result<Answer, Refusal>>,
+    /// The clients whose connections the server has closed.
+    closed: BTreeSet<ClientId>,
     last_client: u64,
+    /// The client whose session was opened last.
+    last_connected: Option<ClientId>,
     tag: u64,
     /// The most work and the longest time of any step since [`take_largest`](Self::take_largest) was last called.
     largest: Step,
@@ -62,8 +66,19 @@ impl SingleServer {
         let config = PeerConfig::new(ClusterId::new(1), id, Ensemble::majority([id]), [7; 32]);
         let peer = Peer::new(config, recovered, None, now).expect("the configuration is valid");
         let (finished, answers, largest) = (VecDeque::new(), BTreeMap::new(), Step::default());
-        let mut server =
-            Self { peer, now, disk, finished, answers, last_client: 0, tag: 0, largest, is_timed: true };
+        let mut server = Self {
+            peer,
+            now,
+            disk,
+            finished,
+            answers,
+            closed: BTreeSet::new(),
+            last_client: 0,
+            last_connected: None,
+            tag: 0,
+            largest,
+            is_timed: true,
+        };
         server.step(Peer::handle_timeout);
         server.advance(Duration::from_secs(1));
         assert!(server.peer.status(server.now).serving);
@@ -88,8 +103,7 @@ impl SingleServer {
             accepts_read_only: false,
         };
         self.step(|peer, now| peer.handle_input(now, Input::Connect(client, request)));
-        self.settle();
-        client
+        self.run_until(client, |server| server.last_connected.take())
     }
 
     /// Closes the connection of a client.
@@ -111,11 +125,17 @@ impl SingleServer {
         self.tag += 1;
         let tag = self.tag;
         self.step(|peer, now| peer.handle_input(now, Input::Request(ClientRequest { client, tag, request })));
+        self.run_until(client, |server| server.answers.remove(&(client, tag)))
+    }
+
+    /// Runs until `poll` returns a result. Panics if the server closes the connection of `client` first.
+    fn run_until<T>(&mut self, client: ClientId, poll: impl Fn(&mut Self) -> Option<T>) -> T {
         loop {
             self.settle();
-            if let Some(answer) = self.answers.remove(&(client, tag)) {
-                return answer;
+            if let Some(result) = poll(self) {
+                return result;
             }
+            assert!(!self.closed.contains(&client), "the server has disconnected {client:?}");
             self.advance(Duration::from_millis(1));
         }
     }
@@ -181,6 +201,10 @@ impl SingleServer {
                 }
                 Output::Reply(reply) => {
                     self.answers.insert((reply.client, reply.tag), reply.result);
+                }
+                Output::Connected(connected) => self.last_connected = Some(connected.client),
+                Output::Closed { client, .. } => {
+                    self.closed.insert(client);
                 }
                 Output::Halt(why) => panic!("{why}"),
                 _ => {}
