@@ -34,8 +34,7 @@ fn main() {
     let usual = if std::env::args().any(|argument| argument == "--bench") { NODES } else { 10_000 };
     let nodes = std::env::args().find_map(|argument| argument.parse().ok()).unwrap_or(usual);
     for (what, len) in [("100 bytes", 100), ("no data", 0)] {
-        // The server draws a limit of at least half of this.
-        let mut server = Server::new(2 * (nodes + DIRECTORIES + 1_000));
+        let mut server = Server::new();
         let data = Bytes::from(vec![7; len]);
         for node in 0..DIRECTORIES {
             server.create(format!("/d{node}"), &data);
@@ -44,7 +43,11 @@ fn main() {
             server.create(path_of(node), &data);
         }
         server.answer_all();
-        assert!(server.snapshot.is_empty(), "the snapshot must have all nodes");
+        // A snapshot that has started during the creates lacks nodes. Measure the next one.
+        while !server.snapshot.is_empty() && server.saved.is_none() {
+            server.turn();
+        }
+        server.saved = None;
         let (mut before, mut during) = (Pauses::default(), Pauses::default());
         let mut node = 0;
         let started = cpu_time();
@@ -99,18 +102,17 @@ struct Server {
     unanswered: u64,
     /// The snapshot chunk that the disk is saving: its zxid and its offset.
     chunk: Option<(Zxid, u64)>,
-    /// All chunks so far.
+    /// The chunks of the newest snapshot so far.
     snapshot: Vec<SnapshotChunk>,
     saved: Option<u64>,
 }
 
 impl Server {
-    fn new(snapshot_every: u64) -> Self {
+    fn new() -> Self {
         let now = Now { time: Time::from_millis(1), wall: WallTime::from_millis(1_700_000_000_000) };
         let id = ServerId::new(1);
         let mut config = PeerConfig::new(ClusterId::new(1), id, Ensemble::majority([id]), [7; 32]);
         config.limits.requests_per_client = 1_024;
-        config.limits.snapshot_every = snapshot_every;
         config.limits.snapshot_len = u64::MAX;
         let recovered = Recovered {
             accepted_epoch: Epoch::ZERO,
@@ -176,6 +178,9 @@ impl Server {
             match output {
                 Output::Persist { id, .. } => self.peer.handle_input(self.now, Input::Persisted(id)),
                 Output::SaveSnapshot(chunk) => {
+                    if chunk.offset == 0 {
+                        (self.snapshot, self.saved) = (Vec::new(), None);
+                    }
                     self.chunk = Some((chunk.zxid, chunk.offset));
                     self.snapshot.push(chunk);
                 }
