@@ -47,7 +47,7 @@ fn main() {
         while !server.snapshot.is_empty() && server.saved.is_none() {
             server.turn();
         }
-        server.saved = None;
+        (server.snapshot, server.saved) = (Vec::new(), None);
         let (mut before, mut during) = (Pauses::default(), Pauses::default());
         let mut node = 0;
         let started = cpu_time();
