@@ -154,7 +154,9 @@ impl Server {
     /// Runs turns until all requests are answered. Creates in large directories can exceed the work limit of one step.
     fn answer_all(&mut self) {
         while self.unanswered > 0 {
+            let before = self.unanswered;
             self.turn();
+            assert!(self.unanswered < before, "each turn must answer a request");
         }
     }
 
