@@ -1,11 +1,11 @@
 //! Explores every behaviour of the production election, of the production ZAB and of whole peers within given bounds. (For five
 //! servers: every delay-bounded schedule.)
 //!
-//! `cargo run --release --features sim --example model_check` runs the usual cases. Arguments select the cases by a substring
-//! of their names. The largest searches run only if their full name is given. Exits with 0 only
+//! `cargo run --release --features sim --example model_check` runs all cases. Arguments select the cases by a substring
+//! of their names. The largest search runs only if its full name is given. Exits with 0 only
 //! if nothing is violated, all searches are complete, and every planted flaw is found.
 //!
-//! For the properties and the results see docs/model-checking.md.
+//! A run of all cases may exhaust the memory. For the properties and the results see docs/model-checking.md.
 
 use std::process::ExitCode;
 use std::time::Instant;
@@ -25,15 +25,11 @@ struct Case {
     bounds: Bounds,
     /// Whether the search must find a violation.
     flawed: bool,
-    /// Whether the case needs so much memory or time that it runs only if its full name is given.
+    /// Whether the case needs so much memory that it runs only if its full name is given.
     huge: bool,
 }
 
 impl Case {
-    fn huge(self) -> Self {
-        Self { huge: true, ..self }
-    }
-
     fn is_chosen(&self, filters: &[String]) -> bool {
         if self.huge {
             return filters.iter().any(|filter| filter == self.name);
@@ -107,7 +103,7 @@ fn broadcasts() -> Vec<Case> {
     vec![
         case("ZAB of 3: 2 transactions", two()),
         case("ZAB of 3: 2 transactions, 1 crash", ZabBounds { crashes: 1, ..two() }),
-        case("ZAB of 3: 2 transactions, 1 partition", ZabBounds { partitions: 1, ..two() }).huge(),
+        case("ZAB of 3: 2 transactions, 1 partition", ZabBounds { partitions: 1, ..two() }),
         case(
             "ZAB of 3: 2 transactions, 1 crash, 1 partition, 1 election, joined 3 times",
             ZabBounds { leads: 1, follows: 3, ..both() },
@@ -115,18 +111,18 @@ fn broadcasts() -> Vec<Case> {
         case(
             "ZAB of 3: 2 transactions, 1 crash, 1 partition, 2 elections, joined twice",
             ZabBounds { leads: 2, follows: 2, ..both() },
-        )
-        .huge(),
-        case(
-            "ZAB of 3: 2 transactions, 1 crash, 1 partition, 2 elections, joined 3 times",
-            ZabBounds { leads: 2, follows: 3, ..both() },
-        )
-        .huge(),
+        ),
+        Case {
+            huge: true,
+            ..case(
+                "ZAB of 3: 2 transactions, 1 crash, 1 partition, 2 elections, joined 3 times",
+                ZabBounds { leads: 2, follows: 3, ..both() },
+            )
+        },
         case(
             "ZAB of 3: 1 transaction, 1 crash, 1 partition, 2 elections, joined 3 times",
             ZabBounds { leads: 2, follows: 3, proposals: 1, ..both() },
-        )
-        .huge(),
+        ),
         case(
             "ZAB of 3: 1 transaction, 1 loss, 1 repeat",
             ZabBounds { proposals: 1, losses: 1, repeats: 1, ..two() },
@@ -165,18 +161,16 @@ fn peers() -> Vec<Case> {
         case("peers of 3: 1 delay, 1 crash", PeerBounds { delays: Some(1), crashes: 1, ..three() }),
         case("peers of 5: 2 delays", PeerBounds { delays: Some(2), ..PeerBounds::new(5) }),
         case("peers of 5: 1 crash", PeerBounds { crashes: 1, ..PeerBounds::new(5) }),
-        case("peers of 3: any order", PeerBounds { delays: None, ..three() }).huge(),
-        case("peers of 3: 1 delay, 2 deadlines", PeerBounds { delays: Some(1), deadlines: 2, ..three() })
-            .huge(),
-        case("peers of 3: 4 delays, 1 crash", PeerBounds { delays: Some(4), crashes: 1, ..three() }).huge(),
-        case("peers of 3: 1 deadline, 1 crash", PeerBounds { deadlines: 1, crashes: 1, ..three() }).huge(),
-        case("peers of 3: 2 crashes", PeerBounds { crashes: 2, ..three() }).huge(),
-        case("peers of 5: 3 delays", PeerBounds { delays: Some(3), ..PeerBounds::new(5) }).huge(),
+        case("peers of 3: any order", PeerBounds { delays: None, ..three() }),
+        case("peers of 3: 1 delay, 2 deadlines", PeerBounds { delays: Some(1), deadlines: 2, ..three() }),
+        case("peers of 3: 4 delays, 1 crash", PeerBounds { delays: Some(4), crashes: 1, ..three() }),
+        case("peers of 3: 1 deadline, 1 crash", PeerBounds { deadlines: 1, crashes: 1, ..three() }),
+        case("peers of 3: 2 crashes", PeerBounds { crashes: 2, ..three() }),
+        case("peers of 5: 3 delays", PeerBounds { delays: Some(3), ..PeerBounds::new(5) }),
         case(
             "peers of 5: 1 delay, 1 crash",
             PeerBounds { delays: Some(1), crashes: 1, ..PeerBounds::new(5) },
-        )
-        .huge(),
+        ),
         case("peers of 3: change from 3 voters to 1, 1 crash", change(&[1, 2, 3], &[3])),
         case("peers of 3: change from 2 voters to 3, 1 crash", change(&[1, 2], &[1, 2, 3])),
         case("peers of 3: change of 1 of 2 voters, 1 crash", change(&[1, 2], &[1, 3])),
@@ -197,7 +191,7 @@ fn main() -> ExitCode {
         .filter(|case| case.is_chosen(&filters))
         .collect();
     if cases.is_empty() {
-        eprintln!("no case matches {filters:?}; without arguments the usual cases run");
+        eprintln!("no case matches {filters:?}; without arguments all cases run");
         return ExitCode::FAILURE;
     }
     let mut good = true;
