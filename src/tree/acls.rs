@@ -1,4 +1,5 @@
 use std::collections::BTreeSet;
+use std::fmt;
 use std::hash::BuildHasher as _;
 
 use hashbrown::DefaultHashBuilder;
@@ -17,7 +18,7 @@ const FORGOTTEN_AT_ONCE: usize = 2;
 ///
 /// While a snapshot is running, no id is reused for another ACL ([`pin_ids`](Self::pin_ids)). The snapshot still writes
 /// nodes that have changed or were deleted since it began, with the ACL ids that they had.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct AclTable {
     slots: Vec<Option<SharedAcl>>,
     vacant: Vec<AclId>,
@@ -29,7 +30,20 @@ pub(super) struct AclTable {
     idle: Vec<AclId>,
 }
 
-#[derive(Debug)]
+/// Leaves out all that depends on the hasher's seed, because the model checker compares peers by their `Debug` output.
+impl fmt::Debug for AclTable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { slots, vacant, pinned, idle, by_hash: _, hasher: _ } = self;
+        let slots = slots.iter().map(|slot| slot.as_ref().map(|shared| (&shared.acl, shared.nodes)));
+        f.debug_struct("AclTable")
+            .field("slots", &Vec::from_iter(slots))
+            .field("vacant", vacant)
+            .field("pinned", pinned)
+            .field("idle", idle)
+            .finish_non_exhaustive()
+    }
+}
+
 struct SharedAcl {
     acl: Acl,
     hash: u64,

@@ -142,6 +142,14 @@ fn repeated_search_of_peers_visits_the_same_states() {
     assert_eq!((first.states, first.events), (second.states, second.events));
 }
 
+/// A random value in the `Debug` output of a peer would make every state a new one: about 40,000 here, instead of 1,200.
+#[test]
+fn equal_peers_count_as_one_state() {
+    let report = PeerBounds { delays: Some(3), ..PeerBounds::new(3) }.check();
+    assert_holds(&report, 10_000);
+    assert!(report.local_states < 5_000, "{} states of one server", report.local_states);
+}
+
 #[test]
 fn five_peers_are_correct_with_any_one_delay() {
     assert_holds(&PeerBounds { delays: Some(1), ..PeerBounds::new(5) }.check(), 2_000);
