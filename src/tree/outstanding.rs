@@ -1,4 +1,5 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
 
 use bytes::Bytes;
 use hashbrown::HashMap;
@@ -16,7 +17,7 @@ use super::tree::Tree;
 /// that changed it was applied ([`retire`](Self::retire)). Quota usage is an exception. It is recorded as a difference
 /// from the tree, so an applied transaction is counted twice until it is retired. Therefore call `retire` after each
 /// applied transaction, before the next write is prepared. A new leader starts with an empty value.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct OutstandingChanges {
     // A hash map, because each write needs about a dozen look-ups. Results that depend on its order are sorted.
     nodes: HashMap<ZnodePath, Projected<NodeView>>,
@@ -31,6 +32,22 @@ pub struct OutstandingChanges {
     /// The undo log of the multi that is being prepared, if any.
     undo: Option<Vec<Undo>>,
     soft_quota_exceeded: u64,
+}
+
+/// Sorts the nodes, because the model checker compares peers by their `Debug` output.
+impl fmt::Debug for OutstandingChanges {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { nodes, ephemerals, growth, limits, written, undo, soft_quota_exceeded } = self;
+        f.debug_struct("OutstandingChanges")
+            .field("nodes", &BTreeMap::from_iter(nodes))
+            .field("ephemerals", ephemerals)
+            .field("growth", growth)
+            .field("limits", limits)
+            .field("written", written)
+            .field("undo", undo)
+            .field("soft_quota_exceeded", soft_quota_exceeded)
+            .finish()
+    }
 }
 
 /// The future state of a node or of a quota's limits: `None` if it will not exist.

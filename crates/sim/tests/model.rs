@@ -137,9 +137,8 @@ fn three_peers_are_correct_with_a_crash_at_any_time() {
 
 #[test]
 fn repeated_search_of_peers_visits_the_same_states() {
-    let bounds = PeerBounds { delays: Some(1), ..PeerBounds::new(3) };
-    let [first, second] = [bounds.check(), bounds.check()];
-    assert_eq!((first.states, first.events), (second.states, second.events));
+    let bounds = PeerBounds { delays: Some(3), ..PeerBounds::new(3) };
+    assert_eq!(bounds.check(), bounds.check());
 }
 
 /// A random value in the `Debug` output of a peer would make every state a new one: about 40,000 here, instead of 1,200.
