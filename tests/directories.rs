@@ -1,6 +1,6 @@
 //! Data directories that this and earlier releases have written. Each later release must open them with their content.
 //!
-//! `QUORATE_WRITE_DIRECTORY=1` writes the directory of this release again. Do that only before the release.
+//! `QUORATE_WRITE_DIRECTORY=1` adds the directory of this release. An existing directory is never replaced.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::fmt::Write as _;
@@ -110,7 +110,7 @@ async fn list_nodes(client: &Client) -> Result<String, ClientError> {
 
 /// Writes the directory of this release.
 fn write(dir: &Path) {
-    drop(fs::remove_dir_all(dir));
+    assert!(!dir.exists(), "{} already exists; later releases must open it unchanged", dir.display());
     FileStorage::format(dir, &options()).unwrap();
     let list = with_server(dir, async |client, node| {
         write_nodes(client, node).await?;

@@ -15,6 +15,13 @@ impl Peer {
         }
     }
 
+    /// Sends the request of a connecting client to the leader. If there is no leader, refuses the client.
+    pub(super) fn forward_connect(&mut self, client: ClientId, request: LeaderRequest) {
+        if !self.send_to_leader(request) {
+            self.clients.refuse_connect(&mut self.core, client, CloseReason::NotServing);
+        }
+    }
+
     /// Sends a request to the leader, or handles it if this server leads. A read-only server answers the request
     /// itself. Returns `false` if the request was neither sent nor handled.
     pub(super) fn send_to_leader(&mut self, request: LeaderRequest) -> bool {
@@ -160,9 +167,7 @@ impl Peer {
                     self.clients.refuse_connect(core, client, CloseReason::Expired);
                 }
             }
-            LeaderReply::NotResumed { client, reason } => {
-                self.clients.refuse_connect(core, client, reason);
-            }
+            LeaderReply::NotResumed { client } => self.clients.refuse_resume(core, client),
             LeaderReply::NotOpened { client } => {
                 self.clients.refuse_connect(core, client, CloseReason::NotServing);
             }
@@ -188,6 +193,9 @@ impl Peer {
                 for (client, number) in self.clients.take_confirmed(token) {
                     self.clients.confirm(&mut self.core, client, number);
                     self.release_requests(client);
+                    if let Some(request) = self.clients.continue_resume(&mut self.core, client, number) {
+                        self.forward_connect(client, request);
+                    }
                 }
             }
         }

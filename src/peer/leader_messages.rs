@@ -8,16 +8,16 @@ use serde::{Deserialize, Serialize};
 use crate::codec::CodecError;
 use crate::types::{Caller, ClientId, ErrorCode, NumberedRequest, Password, SessionId, Write, Zxid};
 
+use super::MemberChange;
 use super::replica::Digest;
-use super::{CloseReason, MemberChange};
 
 /// A request from a server to its leader. Sent in the order of the clients' requests.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) enum LeaderRequest {
     /// Opens a new session for a client.
     Open { client: ClientId, number: u64, timeout_millis: u32 },
-    /// Resumes a session. `last_seen` is the largest zxid that the client has seen.
-    Resume { client: ClientId, session: SessionId, password: Password, last_seen: Zxid },
+    /// Resumes a session.
+    Resume { client: ClientId, session: SessionId, password: Password },
     /// Changes the tree.
     Write(ForwardedWrite),
     /// Closes the session of a client.
@@ -91,8 +91,8 @@ pub(super) struct HeartbeatAck {
 pub(super) enum LeaderReply {
     /// The client has resumed its session, with this timeout.
     Resumed { client: ClientId, session: SessionId, password: Password, timeout_millis: u32 },
-    /// The client cannot resume its session.
-    NotResumed { client: ClientId, reason: CloseReason },
+    /// The session does not exist, or the password is wrong.
+    NotResumed { client: ClientId },
     /// The leader cannot open or resume the session now.
     NotOpened { client: ClientId },
     /// Another connection has taken over the session.

@@ -11,7 +11,7 @@ use super::leader_messages::{HeartbeatAck, LeaderRequest};
 use super::{Answer, CloseReason, Connected, Peer, Role};
 
 /// The password of all read-only sessions. It is not a secret, but a sentinel that marks a session as read-only.
-pub(super) const PASSWORD: Password = Password::new(*b"read-only client");
+const PASSWORD: Password = Password::new(*b"read-only client");
 
 impl Connected {
     /// Returns whether the session is read-only, because the server has no leader.
@@ -75,6 +75,8 @@ impl Peer {
                     let refused = Err(ErrorCode::NotReadOnly.into());
                     self.clients.answer(&mut self.core, client, number, refused);
                     self.release_requests(client);
+                    // The client may have waited for the read index in order to resume its session.
+                    self.clients.refuse_connect(&mut self.core, client, CloseReason::NotServing);
                 }
             }
             LeaderRequest::ConfiguredMembers(_)

@@ -4,7 +4,7 @@ use crate::types::{ClientId, Epoch, VoterList};
 
 use super::leader_messages::LeaderRequest;
 use super::size::{expensive_cost, is_expensive_read, is_expensive_watch};
-use super::{CloseReason, Peer, PeerEvent, Request, SessionRequest};
+use super::{Peer, PeerEvent, Request, SessionRequest};
 
 /// The largest number of sessions in one report to the leader.
 const MAX_TOUCHED: usize = 100_000;
@@ -43,10 +43,8 @@ impl Peer {
     pub(super) fn handle_connect(&mut self, client: ClientId, request: SessionRequest) {
         let is_read_only = request.accepts_read_only && self.is_read_only(self.core.now.time);
         let is_serving = self.is_serving() || is_read_only;
-        if let Some(request) = self.clients.handle_connect(&mut self.core, is_serving, client, request)
-            && !self.send_to_leader(request)
-        {
-            self.clients.refuse_connect(&mut self.core, client, CloseReason::NotServing);
+        if let Some(request) = self.clients.handle_connect(&mut self.core, is_serving, client, request) {
+            self.forward_connect(client, request);
         }
     }
 

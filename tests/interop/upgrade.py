@@ -3,11 +3,17 @@
 
     tests/interop/upgrade.py --old OTHER/quorate --new target/debug/quorate
 
-`scripts/upgrade.sh` builds both programs from git. For comparison, all servers are first restarted without an upgrade. At the end
-every acknowledged write must exist on every server, and the longest pause must be below `--limit`. Needs only Python.
+`scripts/upgrade.sh` builds the old program from git. For comparison, all servers are first restarted without an upgrade.
+
+* After each restart, every server must resume a live session and refuse a closed session.
+* A restart may cause one election at most, and the longest pause must be below `--limit`.
+* At the end, every server must have all acknowledged writes and the ephemeral node of each writer.
+
+Needs only Python.
 """
 
 import argparse
+import atexit
 import shutil
 import signal
 import struct
@@ -18,28 +24,61 @@ from load import OPEN
 from members import Servers
 from wire import Closed, Session
 
+EPHEMERAL = 1
+CLOSE_SESSION = -11
+
+
+def resume(session, port, last_zxid=0):
+    """Returns a new connection for the session. Its id is 0 if the session has ended."""
+    return Session(f"127.0.0.1:{port}", resume=(session.id, session.password), last_zxid=last_zxid)
+
 
 class Writer(threading.Thread):
-    """Creates one node after the other, at the first server that accepts it."""
+    """Creates one node after the other. If its server stops, it resumes its session at the next server."""
 
     def __init__(self, name, ports):
         super().__init__(daemon=True)
-        self.name, self.ports, self.done, self.stops, self.longest = name, ports, [], False, 0.0
+        self.name, self.ports, self.stops, self.epochs = name, ports, False, set()
+        self.session = Session(f"127.0.0.1:{ports[0]}")
+        self.zxid = self.session.call("create", f"/{name}", b"", OPEN, EPHEMERAL).zxid
+        self.done, self.longest, self.last = [name], 0.0, time.monotonic()
         self.start()
 
     def run(self):
-        session, number, last = None, 0, time.monotonic()
+        connection, number = self.session, 0
         while not self.stops:
             number += 1
             try:
-                session = session or Session(f"127.0.0.1:{self.ports[0]}", timeout=5_000)
-                if session.call("create", f"/{self.name}-{number}", b"", OPEN, 0).error == 0:
+                connection = connection or resume(self.session, self.ports[0], self.zxid)
+                reply = connection.call("create", f"/{self.name}-{number}", b"", OPEN, 0)
+                if reply.error == 0:
+                    self.zxid = reply.zxid
+                    self.epochs.add(reply.zxid >> 32)
+                    self.longest, self.last = max(self.longest, time.monotonic() - self.last), time.monotonic()
                     self.done.append(f"{self.name}-{number}")
-                    self.longest, last = max(self.longest, time.monotonic() - last), time.monotonic()
             except (OSError, Closed, struct.error):
-                session = None
+                connection = None
                 self.ports.append(self.ports.pop(0))
                 time.sleep(0.01)
+
+    def await_writes(self, count, limit):
+        """Waits for `count` more writes. Fails after a pause of more than `limit` seconds."""
+        goal = len(self.done) + count
+        while len(self.done) < goal:
+            time.sleep(0.01)
+            pause = max(self.longest, time.monotonic() - self.last)
+            assert pause <= limit, f"a client waited for {pause:.3f} s"
+
+
+def check_sessions(ports):
+    """Moves a session from server to server. Then closes it, and checks that no server resumes it."""
+    session = Session(f"127.0.0.1:{ports[-1]}")
+    for port in ports:
+        moved = resume(session, port)
+        assert moved.id == session.id, f"the server at port {port} refused a live session"
+    moved.raw(CLOSE_SESSION)
+    for port in ports:
+        assert resume(session, port).id == 0, f"the server at port {port} resumed a closed session"
 
 
 def main():
@@ -49,30 +88,44 @@ def main():
     parser.add_argument("--limit", type=float, default=30.0, help="the longest pause of any client, in seconds")
     arguments = parser.parse_args()
     servers = Servers(arguments.old)
+    print(f"After a failure, the logs and data stay in {servers.dir}", flush=True)
+    atexit.register(lambda: [process.kill() for process in servers.processes.values()])
 
-    def restart_all(program):
-        servers.program = program
-        for server in "123":
-            servers.start(server, "123", "")
-            modes = servers.wait("123", 60, lambda modes: sorted(map(str, modes.values())) == ["follower", "follower", "leader"])
-            if modes:
-                raise SystemExit(f"server {server} does not serve with {program}: {modes}; the logs are in {servers.dir}")
+    def await_serving():
+        modes = servers.wait("123", 60, lambda modes: sorted(map(str, modes.values())) == ["follower", "follower", "leader"])
+        assert not modes, f"not all servers serve: {modes}"
+
+    def count_epochs():
+        for writer in writers:
+            writer.await_writes(100, arguments.limit)
+        return len(set().union(*(writer.epochs for writer in writers)))
 
     for server in "123":
         servers.start(server, "123", "")
-    servers.wait("123", 60)
+    await_serving()
     ports = [servers.clients[server] for server in "123"]
     writers = [Writer(f"w{number}", ports[number:] + ports[:number]) for number in range(3)]
-    for step, program in [("restart", arguments.old), ("upgrade", arguments.new), ("downgrade", arguments.old), ("upgrade", arguments.new)]:
+    up_and_down = [("upgrade", arguments.new), ("downgrade", arguments.old)]
+    steps = [("restart", arguments.old, "last")] + [(*step, leader) for leader in ["last", "first"] for step in up_and_down]
+    for step, program, leader in steps + [("upgrade", arguments.new, "last")]:
+        servers.program = program
+        epochs = [count_epochs()]
         for writer in writers:
             writer.longest = 0.0
-        restart_all(program)
-        time.sleep(1)
+        for server in sorted("123", key=lambda server: servers.mode(server) == "leader", reverse=leader == "first"):
+            if program == arguments.old:
+                # The old program lets a connecting client wait until it has read its log. So let the clients move first.
+                servers.processes[server].terminate()
+                servers.processes[server].wait(30)
+                count_epochs()
+            servers.start(server, "123", "")
+            await_serving()
+            epochs.append(count_epochs())
+            check_sessions(ports)
+        elections = [after - before for before, after in zip(epochs, epochs[1:])]
         longest = max(writer.longest for writer in writers)
-        count = sum(len(writer.done) for writer in writers)
-        print(f"{step}: longest pause {longest * 1000:.0f} ms, {count} writes so far", flush=True)
-        if longest > arguments.limit:
-            raise SystemExit(f"a client waited for {longest:.1f} s; the logs are in {servers.dir}")
+        print(f"{step}, leader {leader}: longest pause {longest * 1000:.0f} ms, elections per restart {elections}", flush=True)
+        assert max(elections) <= 1, "a restart caused more than one election"
     for writer in writers:
         writer.stops = True
         writer.join()

@@ -1,6 +1,7 @@
 //! The clients that are attached to this server: their requests, watches and heartbeats.
 
 mod backlog;
+mod connecting;
 mod event_lists;
 mod expensive_in_flight;
 mod heartbeats;
@@ -15,17 +16,15 @@ use crate::types::{ClientId, Origin, SessionId, Transaction, Txn};
 use crate::watch::{RecentChanges, Watches};
 
 use super::core::Core;
-use super::leader_messages::LeaderRequest;
-use super::read_only::is_read_only;
 use super::replica::ApplyOutcome;
-use super::{CloseReason, Connected, Output, SessionRequest};
+use super::{CloseReason, Connected, Output};
 
 use backlog::Backlog;
 use expensive_in_flight::ExpensiveInFlight;
 use heartbeats::Heartbeats;
 use overload::PendingEvents;
 use read_index::ReadIndexes;
-use table::{ClientTable, Connecting, PendingBody};
+use table::{ClientTable, PendingBody};
 use watch_load::WatchLoad;
 
 /// The clients of this server, and everything that the server keeps for them.
@@ -58,41 +57,6 @@ impl Clients {
             heartbeats: Heartbeats::default(),
             read_indexes: ReadIndexes::new(&mut core.rng),
         }
-    }
-
-    /// Handles a client that wants to open or resume a session. Returns the request to the leader, unless the client is
-    /// refused.
-    pub(super) fn handle_connect(
-        &mut self,
-        core: &mut Core,
-        is_serving: bool,
-        client: ClientId,
-        request: SessionRequest,
-    ) -> Option<LeaderRequest> {
-        let SessionRequest { resume, timeout_millis, last_seen, identities, accepts_read_only: _ } = request;
-        let refusal = if self.table.contains(client) {
-            Some(CloseReason::Overloaded)
-        } else if !is_serving || (resume.is_none() && last_seen > core.state.applied) {
-            // For a resumed session, the leader checks `last_seen` instead.
-            Some(CloseReason::NotServing)
-        } else if resume.as_ref().is_some_and(|(_, password)| is_read_only(password)) {
-            // A read-only session ends with its connection, so it cannot be resumed.
-            Some(CloseReason::Expired)
-        } else {
-            None
-        };
-        if let Some(reason) = refusal {
-            core.emit(Output::Closed { client, reason });
-            return None;
-        }
-        // The request number is random. Client ids can repeat after a restart of this server, and a transaction from
-        // before the restart must not be mistaken for the answer.
-        let number = core.rng.next_u64();
-        self.table.await_session(client, Connecting { number, identities });
-        Some(match resume {
-            Some((session, password)) => LeaderRequest::Resume { client, session, password, last_seen },
-            None => LeaderRequest::Open { client, number, timeout_millis },
-        })
     }
 
     /// Refuses a client that is still connecting.

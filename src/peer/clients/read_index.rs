@@ -5,7 +5,7 @@ use crate::types::{ClientId, SeededRng};
 use super::super::leader_messages::LeaderRequest;
 use super::Clients;
 
-/// Reads and syncs that wait for a read index from the leader.
+/// Reads and syncs that wait for a read index from the leader. A client that resumes its session may wait here too.
 #[derive(Debug)]
 pub(super) struct ReadIndexes {
     /// The client and request number of each waiting read or sync, keyed by the token of its `ReadIndex` request.

@@ -2,7 +2,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use crate::types::{
-    Caller, ClientId, Identity, IdentityKey, Read, Refusal, SessionId, WriteResult, Zxid, pop_front_if,
+    Caller, ClientId, Identity, IdentityKey, Password, Read, Refusal, SessionId, WriteResult, Zxid,
+    pop_front_if,
 };
 
 use super::super::leader_messages::LeaderRequest;
@@ -26,6 +27,10 @@ pub(super) struct ClientTable {
 pub(super) struct Connecting {
     pub(super) number: u64,
     pub(super) identities: Vec<Identity>,
+    /// The session to resume, or `None` for a new session.
+    pub(super) resume: Option<(SessionId, Password)>,
+    /// The largest zxid that the client has seen.
+    pub(super) last_seen: Zxid,
 }
 
 /// A client with a session.
@@ -105,7 +110,7 @@ impl ClientTable {
     /// Attaches a client that was connecting. Returns the client that had the session on this server before. The outer
     /// `None` means that the connecting client has disconnected.
     pub(super) fn attach(&mut self, client: ClientId, session: SessionId) -> Option<Option<ClientId>> {
-        let Connecting { number, identities } = self.connecting.remove(&client)?;
+        let Connecting { number, identities, .. } = self.connecting.remove(&client)?;
         let previous = self.by_session.insert(session, client);
         if let Some(gone) = previous.and_then(|previous| self.attached.remove(&previous)) {
             self.held_back_len -= gone.held_back_len();

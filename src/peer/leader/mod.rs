@@ -128,8 +128,8 @@ impl Leader {
                     self.reply(from, Zxid::ZERO, LeaderReply::NotOpened { client });
                 }
             }
-            LeaderRequest::Resume { client, session, password, last_seen } => {
-                self.resume_session(core, (from, client), (session, password), last_seen);
+            LeaderRequest::Resume { client, session, password } => {
+                self.resume_session(core, (from, client), (session, password));
             }
             LeaderRequest::Write(write) => {
                 let (client, number) = (write.client, write.number);

@@ -5,9 +5,9 @@ use std::time::Duration;
 use crate::session::negotiate_timeout;
 use crate::types::{ClientId, ErrorCode, Origin, Password, ServerId, SessionId, Time, Txn, Zxid};
 
+use super::super::PeerEvent;
 use super::super::core::Core;
 use super::super::leader_messages::{ForwardedWrite, LeaderReply};
-use super::super::{CloseReason, PeerEvent, read_only};
 use super::Leader;
 
 /// Sessions with at most this many ephemerals, and at most `Limits::deletions_per_step`, are closed as soon as their
@@ -46,35 +46,29 @@ impl Leader {
         core: &mut Core,
         (server, client): (ServerId, ClientId),
         (session, password): (SessionId, Password),
-        last_seen: Zxid,
     ) {
         if self.sessions.may_survive(session) {
             // The session is closing, but would survive a leader change, so it must not be reported as expired yet. By
             // the time the client retries, the close is proposed.
             return self.reply(server, Zxid::ZERO, LeaderReply::NotOpened { client });
         }
-        let is_known = core.zab.has_history_of(last_seen);
-        let timeout_millis = self.sessions.authenticate(&core.state, session, &password);
-        let Some(timeout_millis) = timeout_millis.filter(|_| is_known) else {
+        let Some(timeout_millis) = self.sessions.authenticate(&core.state, session, &password) else {
             // This refusal may be wrong if another leader has replaced this server, and this server does not know it
             // yet. In that case, the other leader may have created the session. Or this server may have proposed to
             // close the session, and that proposal will never be committed. So a quorum has to confirm first that this
             // server leads.
             let tip = core.zab.tip();
-            let is_of_ensemble = core.zab.membership().ensemble.is_none_or(|own| password.is_from(own));
-            let is_own = is_known && (is_of_ensemble || password == read_only::PASSWORD);
-            let reason = if is_own { CloseReason::Expired } else { CloseReason::OtherHistory };
-            return self.reply_if_leading(core, server, tip, LeaderReply::NotResumed { client, reason });
+            return self.reply_if_leading(core, server, tip, LeaderReply::NotResumed { client });
         };
         let displaced = self.sessions.owners.set(session, (server, client));
         self.sessions.deadlines.touch(core.now.time, session);
         self.close_moved(displaced);
-        // Before it serves the client, the client's server must apply the creation of the session and everything up to
-        // `last_seen`. And a quorum has to confirm first that this server leads. Otherwise another leader could expire
+        // Before it serves the client, the client's server must apply the creation of the session.
+        // And a quorum has to confirm first that this server leads. Otherwise another leader could expire
         // the session while the client believes it to be alive.
         // A session's id is normally the zxid of its creation. An id imported from ZooKeeper is not, and can be larger
         // than every zxid, so it is capped at the tip.
-        let known = Zxid::from_u64(session.as_u64()).min(core.zab.tip()).max(last_seen);
+        let known = Zxid::from_u64(session.as_u64()).min(core.zab.tip());
         let resumed = LeaderReply::Resumed { client, session, password, timeout_millis };
         self.reply_if_leading(core, server, known, resumed);
     }

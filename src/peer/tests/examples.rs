@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::election::{Notification, ServerState, Vote};
 use crate::peer::leader_messages::{ForwardedWrite, HeartbeatAck, LeaderReply, LeaderRequest, UrgentReply};
 use crate::peer::replica::Digest;
-use crate::peer::{CloseReason, Ensemble, MemberChange, Message};
+use crate::peer::{Ensemble, MemberChange, Message};
 use crate::session::{RecordedAnswer, SessionRecord};
 use crate::types::{
     Acl, Caller, ClientId, CreateMode, DiskId, DiskRecord, EnsembleId, EntryId, Epoch, ErrorCode,
@@ -139,7 +139,7 @@ pub(super) fn leader_requests() -> Vec<LeaderRequest> {
     let change = MemberChange { add: members(), remove, remove_others: false, expected: Some(ZXID) };
     vec![
         LeaderRequest::Open { client: CLIENT, number: 1, timeout_millis: 2 },
-        LeaderRequest::Resume { client: CLIENT, session: SESSION, password: PASSWORD, last_seen: ZXID },
+        LeaderRequest::Resume { client: CLIENT, session: SESSION, password: PASSWORD },
         LeaderRequest::Write(ForwardedWrite {
             client: CLIENT,
             number: 1,
@@ -174,7 +174,7 @@ pub(super) fn writes() -> Vec<Write> {
 pub(super) fn leader_replies() -> Vec<LeaderReply> {
     vec![
         LeaderReply::Resumed { client: CLIENT, session: SESSION, password: PASSWORD, timeout_millis: 1 },
-        LeaderReply::NotResumed { client: CLIENT, reason: CloseReason::Expired },
+        LeaderReply::NotResumed { client: CLIENT },
         LeaderReply::NotOpened { client: CLIENT },
         LeaderReply::Moved { client: CLIENT },
         LeaderReply::Denied { client: CLIENT, number: 1, code: ErrorCode::Throttled },

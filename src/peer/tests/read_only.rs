@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::cluster::{Cluster, Received, create, sid, write};
 use crate::peer::{Answer, CloseReason, ReadLevel, Request, Role};
-use crate::types::{ClientId, CreateMode, ErrorCode, Password, Read, SessionId, WatchEventKind};
+use crate::types::{ClientId, CreateMode, ErrorCode, Password, Read, SessionId, WatchEventKind, Zxid};
 
 const DELAY: Duration = Duration::from_secs(2);
 
@@ -113,4 +113,15 @@ fn server_without_its_data_is_not_read_only() {
     assert!(!cluster.status(sid(1)).read_only);
     cluster.accepts_read_only = true;
     assert_eq!(refusal(&mut cluster, None), Some(CloseReason::NotServing));
+}
+
+#[test]
+fn read_only_server_that_is_behind_a_resuming_client_sends_it_to_another_server() {
+    let mut cluster = cluster().run();
+    let owner = cluster.connect(sid(1));
+    let session = cluster.session(owner);
+    lose_quorum(&mut cluster);
+    cluster.accepts_read_only = true;
+    cluster.last_seen = Zxid::from_u64(cluster.status(sid(1)).applied.as_u64() + 1);
+    assert_eq!(refusal(&mut cluster, Some(session)), Some(CloseReason::NotServing));
 }
