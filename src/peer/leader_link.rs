@@ -22,6 +22,17 @@ impl Peer {
         }
     }
 
+    /// Asks the leader for a read index if any client waits for one. Closes those clients if the request cannot be sent.
+    pub(super) fn request_read_index(&mut self) {
+        let Some(token) = self.clients.take_read_index_token() else { return };
+        if !self.send_to_leader(LeaderRequest::ReadIndex { token }) {
+            for (client, _) in self.clients.take_confirmed(token) {
+                self.clients.refuse_connect(&mut self.core, client, CloseReason::NotServing);
+                self.clients.close(&mut self.core, client, CloseReason::NotServing);
+            }
+        }
+    }
+
     /// Sends a request to the leader, or handles it if this server leads. A read-only server answers the request
     /// itself. Returns `false` if the request was neither sent nor handled.
     pub(super) fn send_to_leader(&mut self, request: LeaderRequest) -> bool {

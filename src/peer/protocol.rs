@@ -65,10 +65,7 @@ impl Peer {
     /// to the log.
     pub(super) fn run_components(&mut self) {
         loop {
-            if let Some(request) = self.clients.request_read_index() {
-                // If the link is lost, all clients are disconnected anyway.
-                let _lost_with_the_link = self.send_to_leader(request);
-            }
+            self.request_read_index();
             if self.clients.heartbeats_due().is_some_and(|due| due <= self.core.now.time) {
                 self.report_heartbeats();
             }

@@ -2,7 +2,6 @@ use std::collections::BTreeMap;
 
 use crate::types::{ClientId, SeededRng};
 
-use super::super::leader_messages::LeaderRequest;
 use super::Clients;
 
 /// Reads and syncs that wait for a read index from the leader. A client that resumes its session may wait here too.
@@ -36,9 +35,9 @@ impl ReadIndexes {
 }
 
 impl Clients {
-    /// Returns one request for a read index. It covers all reads and syncs that arrived since the previous request.
-    pub(in super::super) fn request_read_index(&mut self) -> Option<LeaderRequest> {
-        self.read_indexes.open_token.take().map(|token| LeaderRequest::ReadIndex { token })
+    /// Returns the token for the next `ReadIndex` request, which covers all reads and syncs since the previous request.
+    pub(in super::super) fn take_read_index_token(&mut self) -> Option<u64> {
+        self.read_indexes.open_token.take()
     }
 
     /// Removes and returns the client and request number of each read or sync that waited for this read index.

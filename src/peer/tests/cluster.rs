@@ -235,6 +235,14 @@ impl Cluster {
         self.drain(server);
     }
 
+    /// Fills the server's queue of requests for the leader.
+    pub(super) fn fill_forward_queue(&mut self, server: ServerId) {
+        let payload = Bytes::from(vec![0; 1 << 20]);
+        while self.peers.get_mut(&server).unwrap().core.zab.forward(payload.clone()).is_ok() {
+            self.drain(server);
+        }
+    }
+
     /// Stops the server in an orderly way.
     pub(super) fn shut_down(&mut self, server: ServerId) {
         self.input(server, Input::Stop);

@@ -489,3 +489,19 @@ fn heartbeat_of_an_expired_session_is_not_answered() {
         assert!(!cluster.clients[&late].replies.contains_key(&heartbeat));
     }
 }
+
+#[test]
+fn clients_are_closed_if_their_server_cannot_ask_for_a_read_index() {
+    let mut cluster = Cluster::running(3);
+    let leader = cluster.leader().unwrap();
+    let follower = [1, 2, 3].map(sid).into_iter().find(|server| *server != leader).unwrap();
+    let syncing = cluster.connect(follower);
+    let session = cluster.session(syncing);
+    cluster.fill_forward_queue(follower);
+
+    cluster.send(syncing, Request::Sync);
+    assert_eq!(cluster.clients[&syncing].closed, Some(CloseReason::NotServing));
+    cluster.last_seen = Zxid::from_u64(cluster.status(follower).applied.as_u64() + 1);
+    let resuming = cluster.begin_connect(follower, Some(session));
+    assert_eq!(cluster.clients[&resuming].closed, Some(CloseReason::NotServing));
+}
