@@ -47,6 +47,9 @@ pub enum OpenError {
     /// The server has reached its limit of connections.
     #[error("the server has reached its limit of connections; connect to another, or raise the limit")]
     Full,
+    /// The server is still reading its snapshot and log, and cannot resume a session yet.
+    #[error("the server is still reading its data; connect to another, or try again later")]
+    Recovering,
 }
 
 /// The client's end of a connection to a node. The queues in both directions are bounded.

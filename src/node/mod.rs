@@ -29,7 +29,7 @@ mod unsent;
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
@@ -93,6 +93,7 @@ struct Target {
 struct Shared {
     next_client: AtomicU64,
     open_connections: AtomicUsize,
+    is_recovering: AtomicBool,
     /// Counts and limits the unsent bytes, summed over all clients.
     unsent: Arc<Budget>,
     config: NodeConfig,
@@ -149,6 +150,7 @@ impl Node {
         let shared = Arc::new(Shared {
             next_client: AtomicU64::new(first_client),
             open_connections: AtomicUsize::new(0),
+            is_recovering: AtomicBool::new(true),
             unsent: Budget::new(config.unsent_len),
             config,
             clock: Arc::clone(&clock),
@@ -156,6 +158,7 @@ impl Node {
         let node = Self { commands: Arc::new(commands), shared: Arc::clone(&shared) };
         let run = async move {
             let peer = recovery::recover(&shared.config, storage.as_ref(), clock.as_ref()).await?;
+            shared.is_recovering.store(false, Ordering::Relaxed);
             Driver::new(peer, shared, transport, storage, clock, receiver, monitor).await
         };
         Ok((node, NodeDriver(Box::pin(run))))
@@ -325,7 +328,8 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// Returns an error if the server has stopped, or has reached its limit of connections.
+    /// Returns an error if the server has stopped, or has reached its limit of connections. A request to resume a session also fails
+    /// while the server recovers its storage.
     pub fn open(&self, request: SessionRequest) -> Result<Connection, OpenError> {
         self.shared.open(&self.commands, request)
     }
@@ -370,6 +374,10 @@ impl Shared {
         // Checked first: a stopped server no longer decrements `open_connections`, so it could wrongly be reported as full.
         if commands.is_closed() {
             return Err(OpenError::Stopped);
+        }
+        // Recovery can take seconds. A client with a session should spend them at another server.
+        if request.resume.is_some() && self.is_recovering.load(Ordering::Relaxed) {
+            return Err(OpenError::Recovering);
         }
         let config = &self.config;
         let free = |open| (open < config.connections).then_some(open + 1);

@@ -33,8 +33,8 @@ use crate::storage::faulty::{FaultyStorage, disk_full};
 use crate::storage::{MemoryStorage, Storage as _, StorageError};
 use crate::transport::{Hub, HubTransport, Transport as _};
 use crate::types::{
-    ClientId, ClusterId, Epoch, ExpectedVersion, Lane, Now, Read, RequestPath, ServerId, WatchEvent,
-    WatchEventKind, WatchMode, Write, WriteResult, Zxid,
+    ClientId, ClusterId, Epoch, ExpectedVersion, Lane, Now, Password, Read, RequestPath, ServerId, SessionId,
+    WatchEvent, WatchEventKind, WatchMode, Write, WriteResult, Zxid,
 };
 
 /// A test fixture with one server, by default the only member of its ensemble.
@@ -477,4 +477,24 @@ fn usize_max_means_no_limit() {
     let mut world = World::new(config);
     let _events = world.node.events();
     world.connect();
+}
+
+#[test]
+fn resuming_client_does_not_wait_for_the_recovery() {
+    let transport = Arc::new(Hub::new(ClusterId::new(1)).join(ServerId::new(1)));
+    let (storage, clock) = (Arc::new(MemoryStorage::default()), Arc::new(ManualClock::default()));
+    let (node, driver) = Node::start(config(), transport, storage, clock).unwrap();
+    let request = SessionRequest {
+        resume: Some((SessionId::from_u64(1), Password::new([1; 16]))),
+        timeout_millis: 30_000,
+        last_seen: Zxid::ZERO,
+        identities: Vec::new(),
+        accepts_read_only: false,
+    };
+    assert_eq!(node.open(request.clone()).err(), Some(OpenError::Recovering));
+
+    let mut pool = LocalPool::new();
+    let _running = pool.spawner().spawn_local_with_handle(driver).unwrap();
+    pool.run_until_stalled();
+    assert_eq!(node.open(request).err(), None);
 }
