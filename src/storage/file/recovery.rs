@@ -12,7 +12,7 @@ use super::segment::{SEGMENT_HEADER_LEN, SegmentHeader, SegmentKind, segment_nam
 use super::snapshot::{
     SnapshotIdentity, SnapshotReader, UNFINISHED, received_name, received_zxid, snapshot_name, snapshot_zxid,
 };
-use super::survey::{Problem, Survey, holds_records, survey, wrong_owner};
+use super::survey::{Problem, Survey, holds_records, read_header, survey, wrong_owner};
 use super::version::{READABLE, START_LEN, version};
 use crate::storage::StorageError;
 use crate::storage::fs::{File, FileSystem};
@@ -35,6 +35,7 @@ pub(super) fn format(fs: Arc<dyn FileSystem>, options: &FileStorageOptions) -> R
         return Err(not_empty());
     }
     if !files.names.iter().any(|name| name == CONTROL) {
+        recovery.check_owner_of_segments(&files)?;
         return recovery.initialise_directory(&files, None).map(drop);
     }
     // There is a control file, but no data. A server may have opened the empty directory with `SyncBeforeVoting` and
@@ -165,6 +166,9 @@ impl Recovery<'_> {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
             Err(error) => return Err(to_error(error)),
         };
+        if matches!(loaded, None | Some(LoadedControl::MaybeOutdated(None))) {
+            self.check_owner_of_segments(files)?;
+        }
         let (file, what) = match loaded {
             Some(LoadedControl::Intact(file)) => (Some(file), None),
             Some(LoadedControl::MaybeOutdated(Some(file))) => {
@@ -192,6 +196,14 @@ impl Recovery<'_> {
             Some(file) => Ok(Some((file, control))),
             None => Ok(Some((self.create_control(&control)?, control))),
         }
+    }
+
+    /// Fails if a segment belongs to another server. Checksums depend on the owner, so such a segment would look empty.
+    fn check_owner_of_segments(&self, files: &Files) -> Result<(), StorageError> {
+        for name in files.segments.iter().map(|number| segment_name(*number)) {
+            read_header(&*self.open(&name)?, &self.fs.display(&name), self.options)?;
+        }
+        Ok(())
     }
 
     /// Returns a replacement for a lost control record. The accepted epoch is derived from the log later; the current

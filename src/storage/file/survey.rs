@@ -80,14 +80,7 @@ pub(super) fn survey(
         if let Some(Ok(next)) = numbers.get(index + 1).map(|next| fs.open(&segment_name(*next))) {
             next.prefetch();
         }
-        let mut header = [0; SEGMENT_HEADER_LEN as usize];
-        file.read_at(0, &mut header).map_err(&to_error)?;
-        let header = SegmentHeader::decode(&header);
-        if let Some(header) = &header
-            && (header.cluster, header.server) != (options.cluster, options.server)
-        {
-            return Err(wrong_owner(options, header.cluster, header.server));
-        }
+        let header = read_header(&*file, &fs.display(&name), options)?;
         let is_first = index == 0;
         let refusal = match &header {
             None => Some("the header is damaged"),
@@ -125,6 +118,23 @@ pub(super) fn survey(
     }
     surveyor.check_tail().map_err(io_error(|| "reading the end of the log".to_owned()))?;
     Ok(surveyor.finish(numbers.is_empty()))
+}
+
+/// Returns the header of a segment, or `None` if it is damaged. Fails if the segment belongs to another server.
+pub(super) fn read_header(
+    file: &dyn File,
+    path: &str,
+    options: &FileStorageOptions,
+) -> Result<Option<SegmentHeader>, StorageError> {
+    let mut header = [0; SEGMENT_HEADER_LEN as usize];
+    file.read_at(0, &mut header).map_err(io_error(|| format!("reading {path}")))?;
+    let header = SegmentHeader::decode(&header);
+    if let Some(header) = &header
+        && (header.cluster, header.server) != (options.cluster, options.server)
+    {
+        return Err(wrong_owner(options, header.cluster, header.server));
+    }
+    Ok(header)
 }
 
 /// Returns whether the file contains a record header that is valid for the segment with this number.

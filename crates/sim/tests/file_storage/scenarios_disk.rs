@@ -1,7 +1,7 @@
 //! Tests of disk failures: errors, full disks, bit rot and swapped disks.
 
 use super::support::*;
-use quorate::storage::{FileStorage, FileStorageOptions, RecoveryPolicy, StorageError};
+use quorate::storage::{FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy, StorageError};
 use quorate::types::{DiskState, Epoch, LeadershipId, LogEntry, LogOp, SeededRng, ServerId, Zxid};
 use quorate_sim::disk::{DiskFault, DiskLoss, SimDisk};
 
@@ -368,6 +368,21 @@ fn scn_67_a_directory_of_another_server_is_refused_untouched() {
     }
     one.swap(&two);
     assert_eq!(Driver::open_with(&one, options_of(1)).unwrap().1.log, entries(1, 1..=2, 40));
+}
+
+#[test]
+fn log_of_another_server_is_kept_even_if_its_control_file_is_missing() {
+    // With `Refuse`, the test driver tries to format the directory first.
+    for if_empty in [IfEmpty::Refuse, IfEmpty::SyncBeforeVoting] {
+        let disk = two_segments();
+        disk.lose_file("control");
+        let contents = || disk.files().iter().map(|name| disk.contents(name)).collect::<Vec<_>>();
+        let before = contents();
+        let other = FileStorageOptions { server: ServerId::new(2), if_empty, ..options() };
+        let error = Driver::open_with(&disk, other).err();
+        assert!(contents() == before, "the directory was changed");
+        assert!(matches!(error, Some(StorageError::WrongOwner { .. })), "{error:?}");
+    }
 }
 
 #[test]
