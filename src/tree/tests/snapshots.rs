@@ -44,16 +44,22 @@ fn new_snapshot_replaces_the_running_one_and_ending_it_stops_it() {
     assert!(leader.tree.write_snapshot(&mut records, 20) && records.is_empty());
 }
 
+/// Returns an ACL that no built-in node has.
+fn unique_acl() -> Acl {
+    Acl::new([Acl::open().entries(), Acl::read_only().entries()].concat())
+}
+
 #[test]
 fn running_snapshot_keeps_acls_that_no_node_has_any_more() {
     let mut leader = small();
-    leader.tree.begin_snapshot();
     let root = Caller { session: session(9), identities: vec![Identity::new("super", "")] };
+    leader.write_as(&root, &set_acl("/a/x", unique_acl())).unwrap();
+    leader.tree.begin_snapshot();
     leader.write_as(&root, &set_acl("/a/x", Acl::open())).unwrap();
-    // No node has the read-only ACL any more. If the running snapshot did not keep it, this new ACL would take its id.
+    // No node has the unique ACL any more. If the running snapshot did not keep it, this new ACL would take its id.
     leader.write_as(&digest_caller(7, "ann:h"), &set_acl("/a/y", Acl::creator_only())).unwrap();
     let copy = restore(&finish_snapshot(&mut leader.tree, BytesMut::new(), 1_000));
-    assert_eq!(copy.lookup("/a/x").unwrap().1, Acl::read_only());
+    assert_eq!(copy.lookup("/a/x").unwrap().1, unique_acl());
     assert_eq!(copy.lookup("/a/y").unwrap().1, Acl::open());
 }
 
@@ -62,14 +68,14 @@ fn scn_42_restored_tree_counts_the_nodes_of_each_acl() {
     let mut leader = TestLeader::new();
     for name in ["/a", "/b", "/c"] {
         leader.create(name);
-        leader.write(&set_acl(name, Acl::read_only())).unwrap();
+        leader.write(&set_acl(name, unique_acl())).unwrap();
     }
     let mut restored = TestLeader { tree: restore(&snapshot(&mut leader.tree, 100)), ..leader };
     // The ACL is removed with the last of its nodes. Then another ACL may take its id.
     let root = Caller { session: session(9), identities: vec![Identity::new("super", "")] };
     for name in ["/a", "/b"] {
         restored.write_as(&root, &delete(name)).unwrap();
-        assert_eq!(restored.tree.lookup("/c").unwrap().1, Acl::read_only(), "after {name}");
+        assert_eq!(restored.tree.lookup("/c").unwrap().1, unique_acl(), "after {name}");
     }
     restored.write_as(&root, &delete("/c")).unwrap();
     restored.write_as(&digest_caller(7, "ann:h"), &create("/d", CreateMode::PERSISTENT)).unwrap();
