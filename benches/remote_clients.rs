@@ -163,7 +163,8 @@ async fn hold_many(dir: &Path) {
         [0, 1].map(|at| (resident(processes[at]) - before[at]) / (CLIENTS - FIRST) as u64);
     clients.extend(more);
     println!(
-        "{CLIENTS} clients connected in {:.1} s: {of_server} bytes each in the server, {of_client} in the clients' process",
+        "{} more clients connected in {:.1} s: {of_server} bytes each in the server, {of_client} in the clients' process",
+        CLIENTS - FIRST,
         took.as_secs_f64()
     );
     // All are still served.
