@@ -1,7 +1,7 @@
 //! How long one turn of a whole peer takes while it saves a snapshot of a million nodes, and how long it takes to restore
-//! that snapshot: `cargo bench --bench pause`. A number as argument sets another count of nodes.
+//! that snapshot: `cargo bench --bench pause`. A numeric argument overrides the number of nodes.
 //!
-//! A single server whose disk takes no time. Each turn handles 64 writes to nodes all over the tree, sends their
+//! The bench runs a single server whose disk takes no time. Each turn handles 64 writes to nodes all over the tree, sends their
 //! answers, and saves the next chunk of the snapshot, if there is one. The output shows the processor time of turns
 //! with and without a snapshot.
 
@@ -168,8 +168,8 @@ impl Server {
             .handle_input(self.now, Input::Request(ClientRequest { client: CLIENT, tag: self.tag, request }));
     }
 
-    /// Advances the clock, reports what the disk has finished, then handles all outputs. A snapshot chunk stays with
-    /// the disk until the next turn.
+    /// Advances the clock, confirms the pending snapshot chunk, then handles all outputs. A new chunk is not confirmed
+    /// as saved until the next turn.
     fn turn(&mut self) {
         self.now.time += Duration::from_millis(10);
         self.peer.handle_timeout(self.now);

@@ -1,8 +1,8 @@
-//! Clients in other processes than the servers: `cargo bench --features tokio --bench remote_clients`.
+//! Measures clients that connect over the network: `cargo bench --features tokio --bench remote_clients`.
 //!
-//! * The same work through an embedded and a remote client of one server, in turn. What counts is the ratio.
-//! * The memory of 10,000 connected clients, in the process of the server and in that of the clients (Linux). Each of the two needs as many
-//!   open files, so run `ulimit -n 20000` first.
+//! * The same work through an embedded and a remote client of one server, in turn. The ratio is the main result.
+//! * The memory of 10,000 connected clients, in the server process and in the client process (Linux). Each process
+//!   needs one open file per client, so run `ulimit -n 20000` first.
 //! * How long it takes to hand a lock over while 100 clients want it.
 //!
 //! The servers' data is in the directory for temporary files. With `TMPDIR=/dev/shm`, the disk does not affect the figures.
@@ -30,7 +30,7 @@ const ROUNDS: usize = 9;
 const ROUND: Duration = Duration::from_millis(300);
 /// How many clients connect in total.
 const CLIENTS: usize = 10_000;
-/// How many clients connect before the memory is measured, so that what all clients share is not counted.
+/// How many clients connect before the memory is measured, so that memory shared by all clients is not counted.
 const FIRST: usize = 1_000;
 const CONTENDERS: usize = 100;
 const DATA: [u8; 100] = [7; 100];
@@ -42,7 +42,7 @@ fn main() {
         && serve == "serve"
     {
         let _server = runtime.block_on(start(Path::new(dir), 1, from_ref(peer), clients));
-        // Ends with the process that measures.
+        // Serve until the parent process exits, which closes stdin.
         io::stdin().read_to_end(&mut Vec::new()).expect("an open pipe");
         return;
     }
@@ -78,7 +78,7 @@ enum Work {
     Write,
 }
 
-/// Prints how long calls take through both kinds of clients. Both have the same server, and take turns.
+/// Prints how long calls take through both kinds of clients. Both clients use the same server, and take turns.
 async fn compare(server: &Server, address: &str) {
     let embedded = server.client().expect("valid options");
     embedded.create("/work", DATA).await.expect("a quorum");
@@ -144,7 +144,7 @@ async fn hold_once(client: Client) {
     lock.acquire().await.expect("a quorum").release().await.expect("a quorum");
 }
 
-/// Prints the memory that connected clients need. The server is a process of its own.
+/// Prints the memory that connected clients need. The server runs in a separate process.
 async fn hold_many(dir: &Path) {
     let [peer, address] = <[String; 2]>::try_from(free_addresses(2)).expect("two addresses");
     let mut server = serve(dir.to_owned(), &peer, &address);
@@ -167,7 +167,7 @@ async fn hold_many(dir: &Path) {
         CLIENTS - FIRST,
         took.as_secs_f64()
     );
-    // All are still served.
+    // Check that the server still answers every client.
     join_all(clients.iter().map(async |client| client.sync().await.expect("the client is served"))).await;
     server.kill().expect("a running server");
     server.wait().expect("a running server");

@@ -1,4 +1,5 @@
-//! What reads and writes cost as nodes, sessions and watches grow, and the memory of each: `cargo bench --bench scale`.
+//! Measures the cost of reads and writes as the numbers of nodes, sessions and watches grow, and the memory per node,
+//! session and watch: `cargo bench --bench scale`.
 //!
 //! One whole peer without disk and network. Needs 5 GB of memory. `scale 100` divides the largest numbers by 100.
 
@@ -86,7 +87,8 @@ impl Bench {
         println!("| {to} {what} | {each} | {longest:.1?} | {get} ns | {set} ns |");
     }
 
-    /// Returns the processor time of a request in the fastest round, in nanoseconds. The nodes are far apart.
+    /// Returns the processor time of a request in the fastest round, in nanoseconds. Consecutive requests use nodes
+    /// that are far apart in the tree.
     fn cost(&mut self, request: fn(RequestPath) -> Request) -> u128 {
         let round = |_| {
             let started = cpu_time();

@@ -1,10 +1,9 @@
 //! Runs two scenarios of a quorum again and again, each time with a fault at a different point:
 //! `cargo run --release --features sim --example crash_sweep`.
 //!
-//! At every disk operation that changes something, the sweep injects a crash and an I/O error before, during and after
-//! the operation, and a full disk. At every frame between servers, it tries to lose the frame, to duplicate it, and to
-//! crash the sender before and after it sends the frame. `--stride N` runs only every N-th point, `--seed S` uses
-//! another seed.
+//! For each operation that modifies the disk, the sweep injects these faults in turn: a full disk, and a crash or an I/O error
+//! before, during or after the operation. For each frame between servers, it drops the frame, duplicates it, or crashes the
+//! sender just before or after sending. `--stride N` runs only every N-th point, `--seed S` uses another seed.
 
 use std::process::ExitCode;
 use std::time::Instant;

@@ -25,7 +25,8 @@ type Result<T, E = Box<dyn Error + Send + Sync>> = std::result::Result<T, E>;
 /// A record of the journal.
 #[derive(Serialize, Deserialize)]
 enum Record {
-    /// The server started. Replaying this record drops the state that a restart drops.
+    /// The server started. Replaying this record calls `MemoryStorage::recover`, which drops any state that does not survive a
+    /// restart.
     Started,
     Operation(LogOp),
     Chunk(SnapshotChunk),
@@ -92,7 +93,7 @@ impl Storage for Journal {
         // `MemoryStorage` rejects invalid operations, so they never reach the journal.
         self.memory.write(batch.clone()).await?;
         let records = batch.ops.into_iter().flat_map(|op| match op {
-            // One record for each entry: the size of a record is limited, that of a batch is not.
+            // Write one record per entry, because a whole batch could exceed the size limit of a record.
             LogOp::Append(entries) => entries.into_iter().map(|entry| LogOp::Append(vec![entry])).collect(),
             op => vec![op],
         });

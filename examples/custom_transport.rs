@@ -1,5 +1,5 @@
-//! A custom transport: standard-library queues between the servers, which lose, duplicate and delay frames on
-//! purpose. First the conformance suite checks it, then a quorum runs over it.
+//! A custom transport: the servers are connected by standard-library queues that deliberately lose, duplicate and delay frames.
+//! The example checks the transport with the conformance suite, then runs a quorum over it.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};

@@ -1,9 +1,9 @@
 //! A session that expires exactly when the test wants, without waiting:
 //! `cargo run --features sim --example deterministic_expiry`.
 //!
-//! `Process::expire_session` completes at the moment when the quorum has committed the end of the session: not a
-//! microsecond earlier, and before any client is notified. A test can check the state at this moment, and then what
-//! follows, step by step.
+//! `Process::expire_session` completes at the moment when the quorum has committed the end of the session: not a microsecond
+//! earlier, and before any client is notified. A test can check the state at this moment, and then follow the consequences step
+//! by step.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ async fn loses_its_lock(world: &World) -> Time {
     let lock = waiting.exists("/lock").watch().await.expect("the quorum answers");
     println!("{} the lock is held and watched", world.now());
 
-    // The holder sends nothing any more, and nothing reports that it is gone: the leader must detect its silence.
+    // The holder goes silent without warning, so the leader must detect the silence and expire the session.
     let cut = world.now();
     let ended = holder.expire_session().await;
     let expired = world.now();
@@ -29,9 +29,8 @@ async fn loses_its_lock(world: &World) -> Time {
     let silent = expired.since(cut);
     assert!(silent > Duration::from_secs(9) && silent < Duration::from_secs(12), "{silent:?}");
 
-    // At this moment, the end of the session is the last committed transaction. Linearizable reads show that the lock
-    // is gone. The holder does not know it yet, and cannot: this is where faulty code continues to work without its
-    // lock.
+    // At this moment, the end of the session is the last committed transaction. Linearizable reads show that the lock is gone.
+    // The holder cannot know that yet. This is where faulty code continues to work without its lock.
     assert_eq!(world.counters().last_committed, end);
     assert_eq!(client.state(), SessionState::Disconnected);
     let seen = waiting.exists("/lock").linearizable().await.expect("the quorum answers");

@@ -17,7 +17,7 @@ use quorate::{ClusterId, ServerId};
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
-/// What the three servers share.
+/// The resources that the three servers share.
 struct Demo {
     dir: PathBuf,
     hub: Hub,

@@ -1,8 +1,8 @@
 //! A worker in its own process holds a lock, and writes and watches a node, while each server in turn is killed with
 //! SIGKILL and restarted.
 //!
-//! The worker must keep its session and its lock. Each write must be executed once, and the watch must report each of them. Runs for a minute, or
-//! for `-- --minutes N`.
+//! The worker must keep its session and its lock. Each write must be executed once, and the watch must report every write. Runs
+//! for a minute, or for `-- --minutes N`.
 #![expect(clippy::disallowed_methods, reason = "this program measures real time")]
 use std::process::{self, Child, Command, Stdio};
 use std::sync::Arc;

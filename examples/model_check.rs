@@ -1,5 +1,5 @@
-//! Explores every behaviour of the production election, of the production ZAB and of whole peers within given bounds. (For five
-//! servers: every delay-bounded schedule.)
+//! Model-checks the production code for leader election, ZAB and whole peers, by exploring every behaviour within given bounds.
+//! With five servers, only schedules with a bounded number of delays are explored.
 //!
 //! `cargo run --release --features sim --example model_check` runs all cases. Arguments select the cases by a substring
 //! of their names. The largest search runs only if its full name is given. Exits with 0 only

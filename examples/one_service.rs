@@ -1,5 +1,5 @@
-//! A service of 13 processes: three embed the servers of the quorum, ten do not. One of the 13 is the active worker. This program kills it, and
-//! prints how long the take-over took.
+//! A service of 13 processes: three embed the servers of the quorum, ten do not. One of the 13 is the active worker. This
+//! program kills that process, and prints how long the take-over took.
 //!
 //! `run_service` contains all of the service's coordination: a lock, a list of members, live configuration and one
 //! active worker.

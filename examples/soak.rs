@@ -126,7 +126,7 @@ fn main() -> ExitCode {
         eprintln!("none of these seeds draws the stress {stress:?}; nothing was run");
         return ExitCode::from(2);
     }
-    // With `--trace`, the pages replace this table.
+    // With `--trace`, the HTML pages replace the summary table.
     if !options.trace {
         println!("{}", totals.table(&options, started.elapsed()));
     }

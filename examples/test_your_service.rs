@@ -1,10 +1,10 @@
 //! Shows how to test a service that uses a quorum. The test finds a bug that the first version of almost every such
 //! service has.
 //!
-//! The code under test is ordinary async code that takes a `Client` and a `Clock`: a job that holds a lock while it books entries in a
-//! store outside of the quorum. The naive version continues until it notices that it has lost the lock. If it was paused or cut off while
-//! another process took the lock, that is too late. The fenced version sends the store a fencing token: the zxid that
-//! created the lock node. The store refuses every token older than the newest one it has seen.
+//! The code under test is ordinary async code that takes a `Client` and a `Clock`: a job that holds a lock while it books
+//! entries in a store outside of the quorum. The naive version continues until it notices that it has lost the lock. It notices
+//! too late if another process took the lock while the job was paused or cut off. The fenced version sends the store a fencing
+//! token: the zxid that created the lock node. The store refuses every token older than the newest one it has seen.
 //!
 //! Run it with `cargo run --release --features sim --example test_your_service`.
 

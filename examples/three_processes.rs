@@ -79,8 +79,8 @@ fn run(kills: usize) -> Result<()> {
     let kill = |mut server: Child| server.kill().and_then(|()| server.wait()).map(drop);
     let (mut acknowledged, mut times) = (BTreeSet::new(), Vec::new());
     let servers = (0..3).map(|n| start(n, "new")).collect::<Result<BTreeMap<_, _>>>().map(RefCell::new)?;
-    // Waits for a write after `after`, in `epoch` or later, by a server that `is_wanted` accepts. Returns the time, the
-    // server and the epoch.
+    // Waits for an acknowledged write that is reported no earlier than `after`, belongs to `epoch` or a later epoch, and comes
+    // from a server that `is_wanted` accepts. Returns the time, the server and the epoch.
     let mut wait = |after: Instant, epoch: u32, is_wanted: &dyn Fn(usize, &str) -> bool| {
         while after.elapsed() < TIMEOUT {
             for (number, server) in servers.borrow_mut().iter_mut() {

@@ -40,7 +40,7 @@ pub enum CodecError {
         /// The number of bytes that were given.
         found: usize,
     },
-    /// The bytes are not a frame of quorate, or one of another format version.
+    /// The bytes are not a quorate frame, or the frame has a different format version.
     #[error(
         "the frame starts with {0:02x?}: the sender is another program or another version; upgrade the older side"
     )]
@@ -70,10 +70,10 @@ pub(crate) struct Encoder {
     block: BytesMut,
 }
 
-/// The size of a block in bytes. A record that does not fit into the rest of a block starts the next one.
+/// The size of a block in bytes. A record that does not fit into the rest of a block starts a new block.
 const BLOCK_LEN: usize = 32 << 10;
 
-/// A block with less space left than this is not used any more: most records would have to be moved to the next one.
+/// A block with less space left than this is not used any more: most records would have to be moved to the next block.
 const MIN_BLOCK_REST: usize = 256;
 
 impl Encoder {
@@ -117,8 +117,8 @@ pub(crate) fn encode_to<T: Serialize>(out: &mut BytesMut, record: &T) {
     bincode::serde::encode_into_writer(record, BufferWriter(out), config()).expect("the record is encoded");
 }
 
-/// Appends a record to a stream of records. Each record is preceded by its length. `write` appends only the record's
-/// bytes.
+/// Appends a record to a stream of records. The closure `write` appends the record's bytes, and this function puts
+/// their length in front of them.
 pub(crate) fn append_record(stream: &mut BytesMut, write: impl FnOnce(&mut BytesMut)) {
     let start = stream.len();
     stream.put_u32(0);

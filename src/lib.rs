@@ -16,8 +16,8 @@
 //!
 //! # What we promise
 //!
-//! * *Writes* are linearizable, and durable on a quorum before they are acknowledged. Each is executed once, however
-//!   often the connection breaks.
+//! * *Writes* are linearizable, and durable on a quorum before they are acknowledged. Each is executed once, no matter
+//!   how often the connection breaks.
 //! * *Reads* are answered by the server that the client is connected to, in the session's order: a session sees its
 //!   own writes and never goes back in time, even when it moves to another server.
 //!   [`linearizable`](client::ReadCall::linearizable) reads cost a round trip to a quorum and no log write.

@@ -1,4 +1,4 @@
-//! Layer 8: [`LocalEnsemble`], servers and clients in one process, for first steps and tests.
+//! Layer 8: [`LocalEnsemble`], servers and clients in one process, for getting started and for tests.
 
 use std::sync::Arc;
 use std::{io, thread};
@@ -15,7 +15,7 @@ use crate::storage::MemoryStorage;
 use crate::transport::Hub;
 use crate::types::{ClusterId, ServerId};
 
-/// Servers in this process that keep their data in memory, for first steps and tests.
+/// Servers in this process that keep their data in memory, for getting started and for tests.
 ///
 /// A dedicated thread runs the servers and their clients, so calls can be awaited on any executor. Dropping the
 /// ensemble stops everything: calls fail from then on, and the thread ends. The exception is a server whose [`Node`]

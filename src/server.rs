@@ -211,7 +211,7 @@ impl Server {
     pub async fn stop(mut self) {
         if let Some(accepting) = self.accepting.take() {
             accepting.abort();
-            // Frees the port. The only error is that the task was aborted.
+            // Wait for the task to end, so that the port is free. The error only reports that the task was aborted.
             drop(accepting.await);
         }
         self.node.stop().await;

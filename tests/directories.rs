@@ -1,4 +1,4 @@
-//! Data directories that this and earlier releases have written. Each later release must open them with their content.
+//! Data directories that this and earlier releases have written. Each later release must open them and find the same content.
 //!
 //! `QUORATE_WRITE_DIRECTORY=1` adds the directory of this release. An existing directory is never replaced.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
@@ -21,7 +21,7 @@ use quorate::{Acl, ClusterId, ServerId};
 
 const CLUSTER: ClusterId = ClusterId::new(1);
 const SERVER: ServerId = ServerId::new(1);
-/// The list of all nodes, in each directory.
+/// The file in each directory that lists the expected nodes.
 const LIST: &str = "nodes.txt";
 const HOUR: Duration = Duration::from_secs(60 * 60);
 
@@ -33,7 +33,7 @@ fn options() -> FileStorageOptions {
     }
 }
 
-/// Runs a server on its own with the data in `dir`, and a client of it, until `use_client` completes.
+/// Runs a standalone server on the data in `dir`, with one client, until `use_client` completes.
 fn with_server<T>(dir: &Path, use_client: impl AsyncFnOnce(&Client, &Node) -> Result<T, ClientError>) -> T {
     let (mut pool, hub, clock) = (LocalPool::new(), Hub::new(CLUSTER), Arc::new(SystemClock::new().unwrap()));
     let mut config = PeerConfig::new(CLUSTER, SERVER, Ensemble::majority([SERVER]), [1; 32]);
@@ -53,7 +53,7 @@ fn with_server<T>(dir: &Path, use_client: impl AsyncFnOnce(&Client, &Node) -> Re
     result.unwrap()
 }
 
-/// Creates nodes of all kinds, of which a snapshot contains only some. The session stays open.
+/// Creates nodes of all kinds, some before a snapshot and some after it. The session stays open.
 async fn write_nodes(client: &Client, node: &Node) -> Result<(), ClientError> {
     let mut events = node.events();
     client.create("/plain", "data").await?;

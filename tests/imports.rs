@@ -1,4 +1,4 @@
-//! Checks the borders between the files of all crates: no import cycles, and one meaning for each public type name.
+//! Checks the module boundaries in all crates: no import cycles, and one meaning for each public type name.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by panicking")]
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! Checks the table in `docs/invariants.md`: every invariant has files that check it and tests, and all of them exist.
+//! Checks the table in `docs/invariants.md`: every invariant lists its checker files and its tests, and all of them exist.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "a test fails by panicking")]
 
 mod tables;

@@ -1,5 +1,4 @@
-//! Kills a process that writes to the storage with SIGKILL, at random times. Everything that it reported as durable must still be
-//! there.
+//! Sends SIGKILL at random times to a process that writes to the storage. Everything that it reported as durable must still be there.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -47,7 +46,7 @@ fn recover(dir: &Path) -> (FileStorage, Recovered) {
     (storage, recovered)
 }
 
-/// Writes until the process is killed. Prints what is durable: the epoch and the last zxid.
+/// Writes until the process is killed. Prints the epoch and the last zxid once they are durable.
 fn append(dir: &Path) {
     let (storage, found) = recover(dir);
     let epoch = found.accepted_epoch.next().unwrap();
@@ -91,11 +90,11 @@ fn acknowledged_writes_survive_sigkill() {
             let (epoch, tip) = line.strip_prefix("+ ")?.split_once(' ')?;
             Some((epoch.parse::<u32>().ok()?, tip.parse::<u64>().ok()?))
         });
-        // Kill it after a random number of batches, while it writes the next ones. Sometimes it has not written any yet.
+        // Kill the child after a random number of batches, while it writes the next ones. Sometimes it has not written any yet.
         let before_kill: Vec<_> = acknowledged.by_ref().take(rng.below(60) as usize).collect();
         child.kill().unwrap();
         child.wait().unwrap();
-        // What it printed before it died counts too.
+        // The lines that the child printed just before it died count as acknowledgements too.
         let acknowledged: Vec<_> = before_kill.into_iter().chain(acknowledged).collect();
         batches += acknowledged.len();
         (epoch, tip) = acknowledged.last().copied().unwrap_or((epoch, tip));

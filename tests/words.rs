@@ -1,4 +1,4 @@
-//! Checks that names and comments do not use private words again. CONTRIBUTING.md says how we write.
+//! Checks that names and comments avoid the project jargon in `PRIVATE_WORDS`. CONTRIBUTING.md says how we write.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::fs;

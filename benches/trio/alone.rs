@@ -26,7 +26,7 @@ pub struct Step {
 pub struct SingleServer {
     peer: Peer,
     now: Now,
-    /// What the disk holds, if the server can be [restarted](Self::restart).
+    /// The contents of the disk, if the server can be [restarted](Self::restart).
     disk: Option<Recovered>,
     /// The inputs with which the disk reports finished work. The server has not received them yet.
     finished: VecDeque<Input>,
@@ -141,7 +141,7 @@ impl SingleServer {
     }
 
     /// Sends all writes before the first is durable, then a ping. Returns the answer to the ping, which comes
-    /// after those to the writes. Does not check whether the writes were accepted.
+    /// after the answers to the writes. Does not check whether the writes were accepted.
     pub fn write_at_once(&mut self, client: ClientId, writes: Vec<Write>) -> Result<Answer, Refusal> {
         for write in writes {
             self.tag += 1;
@@ -172,7 +172,7 @@ impl SingleServer {
         std::mem::take(&mut self.largest)
     }
 
-    /// Reports to the server what its disk has finished, until there is nothing more.
+    /// Passes the disk's confirmations to the server until none is left.
     fn settle(&mut self) {
         while let Some(input) = self.finished.pop_front() {
             self.step(|peer, now| peer.handle_input(now, input));

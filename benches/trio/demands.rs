@@ -189,7 +189,7 @@ fn data_watches(count: usize) -> WatchRequest {
     }
 }
 
-/// Each recursive delete looks at all outstanding changes. Here these are 15,000 new nodes.
+/// Each recursive delete looks at all outstanding changes. In this case, 15,000 creates are outstanding.
 fn recursive_deletes(
     server: &mut SingleServer,
     client: ClientId,
@@ -204,7 +204,7 @@ fn recursive_deletes(
     report(server, "a multi of recursive deletes behind 1,000 outstanding writes");
 }
 
-/// Uses the longest possible ACL, and a client with the largest number of identities, none of which is in it.
+/// Uses the longest possible ACL, and a client with the largest number of identities, none of which is in the ACL.
 fn acls(server: &mut SingleServer, report: &mut impl FnMut(&mut SingleServer, &'static str)) {
     let stranger = server.connect();
     let entry = |n: usize| AclEntry {

@@ -79,7 +79,7 @@ impl Trio {
         self.peers[self.at].handle_input(self.now, Input::Request(request));
     }
 
-    /// Handles outputs until there are none, and no peer wants to continue at once.
+    /// Handles outputs and timeouts until no peer has an output or a timeout that is due immediately.
     pub fn run(&mut self) {
         loop {
             let mut idle = true;

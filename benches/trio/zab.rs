@@ -42,7 +42,7 @@ impl Trio {
         trio
     }
 
-    /// Handles outputs until there are none, and no server wants to continue at once.
+    /// Handles outputs and timeouts until no server has an output or a timeout that is due immediately.
     pub fn run(&mut self) {
         loop {
             let mut idle = true;

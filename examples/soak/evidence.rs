@@ -55,8 +55,8 @@ fn command(arguments: &str) -> String {
 }
 
 impl Evidence {
-    /// Runs a case again, records it, and writes its page, which shows the command `again`. Returns the path of the
-    /// page.
+    /// Reruns a case, records its events, and writes them as an HTML page. The page also shows `again`, the command that
+    /// reproduces the run. Returns the path of the page.
     pub fn page(&self, name: &str, case: &Case, report: &SwarmReport, again: &str) -> io::Result<String> {
         let (from, until) = self.window;
         let all = from == Time::ZERO && until == Time::from_micros(u64::MAX);

@@ -13,7 +13,7 @@ use super::evidence::{Evidence, moment};
 pub struct Options {
     /// What each world is checked for.
     pub mode: Mode,
-    /// The only kind of stress to run. Seeds that draw another are skipped.
+    /// The only kind of stress to run. Seeds that select a different kind are skipped.
     pub stress: Option<Stress>,
     /// The first seed.
     pub first: u64,

@@ -120,7 +120,7 @@ enum Command {
     Dump(DumpOptions),
     /// Create nodes from JSON Lines
     ///
-    /// Reads what `dump` writes. Replaces the data and the ACLs of nodes that exist, and deletes none. Ignores ephemeral nodes.
+    /// Reads the output of `dump`. Replaces the data and the ACLs of nodes that exist, and deletes none. Ignores ephemeral nodes.
     Load(LoadOptions),
     /// Import the data of a stopped ZooKeeper server
     ///

@@ -1,4 +1,4 @@
-//! Parts of JSON documents that the admin server and the commands for scripts have in common.
+//! JSON formatting shared by the admin server and the subcommands that print JSON.
 
 use quorate::recipes::Contender;
 use quorate::{Acl, Stat};

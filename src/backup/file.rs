@@ -7,8 +7,8 @@ use super::{BackupError, BackupFacts};
 
 use crate::storage::fs::{File, FileSystem as _, OsFileSystem};
 
-/// How many bytes are written between two syncs. If a server's log is on the same disk, the log's syncs wait for those
-/// of the backup. So each sync of the backup must be short.
+/// How many bytes are written between two syncs. If a server's log is on the same disk, the log's syncs wait for the
+/// backup's syncs, so each sync of the backup must be short.
 const SYNC_DISTANCE: u64 = 256 << 10;
 
 /// A backup file that is being written, for example from the bytes of a [`Backup`](super::Backup).
@@ -19,7 +19,7 @@ pub struct BackupFile {
     path: PathBuf,
     dir: OsFileSystem,
     name: String,
-    /// The name until the file is complete.
+    /// The temporary name, used until the file is complete.
     part: String,
     file: Box<dyn File>,
     len: u64,

@@ -3,11 +3,11 @@
 //! [`Node::backup`](crate::Node::backup) returns the state at one zxid as a stream of bytes. The server reads the state
 //! from its storage and keeps serving its clients. [`restore`] writes a backup into an empty directory, which becomes
 //! the data directory of the first server of a new ensemble. [`Survivor`] does the same with the data of a server whose
-//! ensemble has lost its majority. The other servers of the new ensemble start without data, and get it from the first
-//! one.
+//! ensemble has lost its majority. The other servers of the new ensemble start without data, and get the data from the
+//! first server.
 //!
-//! A backup contains everything: all nodes with their ACLs, and the sessions with their passwords. Only its owner may
-//! read the file.
+//! A backup contains everything: all nodes with their ACLs, and the sessions with their passwords. The file is readable
+//! only by its owner.
 //!
 //! ```no_run
 //! use std::sync::Arc;
@@ -21,7 +21,7 @@
 //! let facts = node.backup().await?.save("coordination.backup").await?;
 //! println!("saved {} nodes at {}", facts.znodes, facts.zxid);
 //!
-//! // Later, for server 1 of the new ensemble. Then start it with this directory.
+//! // Later, restore the backup for server 1 of the new ensemble. Then start that server with this directory.
 //! let options = FileStorageOptions::new(ClusterId::new(42), ServerId::new(1), IfEmpty::Refuse);
 //! restore("coordination.backup", Arc::new(OsFileSystem::new("data/1")?), &options)?;
 //! # Ok(())
@@ -31,7 +31,7 @@
 //! # Sessions
 //!
 //! The new ensemble has the sessions of the old one. A client that reconnects keeps its session, with its watches and
-//! ephemeral nodes. All other sessions expire. New zxids are larger than any that a client can have seen, so fencing
+//! ephemeral nodes. All other sessions expire. New zxids are larger than any zxid that a client could have seen, so fencing
 //! tokens keep growing.
 
 mod error;

@@ -14,18 +14,18 @@ use crate::types::{
     SessionId, SnapshotChunk, Transaction, Txn, VoterList, WallTime, WriteBatch, Zxid,
 };
 
-/// How many epochs a new ensemble skips. The old one may have had more elections after the backup. The zxids of those
+/// How many epochs a new ensemble skips. The old ensemble may have had more elections after the backup. The zxids of those
 /// epochs are never reused, so servers can recognise a client that has seen lost transactions.
 const SKIPPED_EPOCHS: u32 = 1 << 20;
 
 /// Restores a backup into an empty directory, for the first server of a new ensemble.
 ///
-/// `options` name the server and its ensemble, which may have other ids than those in the backup. At first this server
-/// is the only voter. The others must start without data and without the right to vote
+/// `options` contains the ids of the server and its ensemble. They may differ from the old ids. At first this server
+/// is the only voter. The other servers must start without data and without the right to vote
 /// ([`IfEmpty::SyncBeforeVoting`]). They get the data from this server, and then vote if they are configured to. The
 /// new ensemble refuses servers that still have the old ensemble's data.
 ///
-/// If this is interrupted, the directory contains the data of a server that does not vote. Remove the directory and
+/// If the restore is interrupted, the directory contains the data of a server that does not vote. Remove the directory and
 /// retry. Do not call this on the thread of an async executor, because it waits for the disk.
 ///
 /// # Errors
@@ -61,7 +61,7 @@ pub struct NewEnsemble {
 }
 
 impl NewEnsemble {
-    /// Prepares the directory `into` for the server that `options` name.
+    /// Prepares the directory `into` for the server specified in `options`.
     ///
     /// # Errors
     ///

@@ -19,7 +19,7 @@ use crate::storage::StorageError;
 /// A backup that is being made: the bytes of its file, as a stream.
 ///
 /// It is complete only if the stream ends without an error. [`BackupFile`] and [`check`](super::check) detect an
-/// incomplete one. Until it is dropped, this value holds a handle to the server, which keeps the server running. The
+/// incomplete backup. Until it is dropped, this value holds a handle to the server, which keeps the server running. The
 /// server keeps the data that the backup needs for up to an hour.
 #[must_use = "nothing is saved unless the stream is read"]
 pub struct Backup {
@@ -107,14 +107,14 @@ impl fmt::Debug for Backup {
     }
 }
 
-/// What comes next in the file.
+/// The part of the file to encode next.
 enum NextPart {
     Facts(BackupFacts, StateReader),
     State(StateReader),
     Nothing,
 }
 
-/// Returns the next bytes of the file, and what follows them.
+/// Returns the next bytes of the file, and the part to encode after them.
 async fn encode_next(
     (node, next): (Node, NextPart),
 ) -> Result<Option<(Bytes, (Node, NextPart))>, BackupError> {

@@ -12,8 +12,8 @@ use crate::types::{DiskState, Epoch, Recovered, Zxid};
 
 /// The data of a stopped server whose ensemble has lost its majority for good. The data is only read, never changed.
 ///
-/// If several servers are left, recover the one with the largest [epoch](Self::epoch) and, among those, the largest
-/// [zxid](Self::last).
+/// If several servers are left, recover the server with the largest [epoch](Self::epoch). If the epochs are equal,
+/// choose the largest [zxid](Self::last).
 pub struct Survivor {
     storage: FileStorage,
     options: FileStorageOptions,
@@ -21,7 +21,7 @@ pub struct Survivor {
 }
 
 impl Survivor {
-    /// Reads and checks the data in `dir`. `options` name the server.
+    /// Reads and checks the data in `dir`. `options` identifies the server.
     ///
     /// If files are damaged, only the intact data before the damage is used. A [conflict](StorageError::Conflict)
     /// between two histories is ignored: by recovering this server, the caller chooses this server's history.

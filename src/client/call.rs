@@ -17,8 +17,8 @@ use crate::node::{Clock, Sleep};
 /// quorum's answer. For a write, an answer means that the write was executed and is durable on a quorum.
 ///
 /// Calls of one client are executed and answered in the order in which they were issued. An issued call continues
-/// whether it is polled or not. Dropping a call that was sent does not cancel it. A dropped call that still waits for
-/// space in the client's [window](super::ClientOptions::window), or for the first session, may never be sent.
+/// whether it is polled or not. Dropping a call that was sent does not cancel it. A call might not be sent at all if it
+/// is dropped while waiting for the first session, or for space in the client's [window](super::ClientOptions::window).
 #[must_use = "a call does nothing unless it is awaited"]
 pub struct Call<T> {
     state: CallState,

@@ -49,7 +49,7 @@ pub struct ClientDriver {
     last_delivery: Time,
     /// When the last heartbeat was sent, or the connection was opened.
     last_heartbeat: Time,
-    /// The time that [`report_validity`](Self::report_validity) last passed to the handles.
+    /// The time that [`report_validity`](Self::report_validity) last passed to the `Client` handles.
     valid_until: Option<Time>,
     alarm: Alarm,
 }
@@ -210,7 +210,7 @@ impl ClientDriver {
         Ok(())
     }
 
-    /// Does what is due when the deadline has passed: opens a connection, leaves a silent server, sends a heartbeat,
+    /// Acts on the deadline if it has passed: opens a connection, disconnects from a silent server, sends a heartbeat,
     /// or ends the session.
     fn handle_deadline(&mut self, now: Time) -> Result<bool, SessionEnd> {
         if now < self.deadline() {
@@ -248,8 +248,8 @@ impl ClientDriver {
     }
 
     /// Returns when the client ends the session by itself: four thirds of the session timeout after the last delivery
-    /// from a server. `None` if it never does. Only the leader expires sessions, and it may have received a message
-    /// from the client after that delivery. The extra third allows for this.
+    /// from a server. Returns `None` if no such deadline applies. Only the leader expires sessions, and it may have
+    /// received a message from the client after that delivery. The extra third allows for this.
     ///
     /// Without [`expire_locally`](ClientOptions::expire_locally), this deadline applies only while the client closes
     /// the session, and only if no other call waits for an answer.
@@ -262,7 +262,7 @@ impl ClientDriver {
 
     /// Returns the time at which the client disconnects from its server, either because the server sends nothing or
     /// because the session may have expired. The second condition detects a server that is cut off from the leader:
-    /// such a server still answers reads, but no heartbeats.
+    /// such a server still answers reads, but not heartbeats.
     fn silence_deadline(&self) -> Time {
         let timeout = self.session.timeout();
         (self.last_delivery + timeout * 2 / 3).min(self.session.renewed_at() + timeout)

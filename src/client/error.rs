@@ -31,8 +31,9 @@ pub enum ClientError {
     /// executed. The session expires by itself.
     #[error("the client's driver was dropped; spawn it, and keep its executor running")]
     Stopped,
-    /// No answer arrived within the call's timeout. A call that was still waiting for space in the window is never sent.
-    /// Any other write may still be executed. Other calls are not affected.
+    /// No answer arrived within the call's timeout. A call that was still waiting for space in the client's
+    /// [window](super::ClientOptions::window) is never sent. Any other write may still be executed. Other calls are not
+    /// affected.
     #[error("no answer within the timeout; a write may still be executed")]
     TimedOut,
     /// All servers of the client have stopped, and none of its connectors can be pointed at a restarted server. A write

@@ -113,10 +113,10 @@ impl Drop for Handle {
 impl Client {
     /// Creates a client of these servers, and the future that drives it: spawn it on any executor.
     ///
-    /// The client tries the servers in turn, beginning with the first, so put the one in the same process first.
+    /// The client tries the servers in turn, beginning with the first, so list a server in the same process first.
     /// Calls may be made at once; they wait for the session. The future ends with the session.
     ///
-    /// A client of `&node`, or of [`node.connector()`](crate::node::Node::connector), does not keep that server
+    /// A client created from `&node`, or from [`node.connector()`](crate::node::Node::connector), does not keep that server
     /// running. When the last [`Node`](crate::node::Node) is dropped, the server stops, and the client moves to its
     /// other servers. If it has none, its calls fail with [`ServersStopped`](ClientError::ServersStopped). A client
     /// that is given the `Node` itself keeps the server running until the session ends.
@@ -208,7 +208,7 @@ impl Client {
     /// is no session yet, first waits for one.
     ///
     /// A process or machine that was suspended notices the loss only after it resumes. Only [fencing
-    /// tokens](crate::recipes::Guard::token) protect against what it does until then.
+    /// tokens](crate::recipes::Guard::token) protect against its actions before it notices.
     pub async fn session_lost(&self) {
         let (shared, clock) = (&self.handle.shared, &self.handle.clock);
         let mut states = shared.states_and_validity();
@@ -334,7 +334,7 @@ impl Client {
         })
     }
 
-    /// Changes the members of the ensemble. Resolves when the change is complete, with the members after it.
+    /// Changes the members of the ensemble. Resolves when the change is complete, and returns the new list of members.
     ///
     /// The client needs WRITE permission for `/zookeeper/config`. By default only the superuser has it. A client in a
     /// server's process can act as the superuser: see [`ClientOptions::identities`].
@@ -392,7 +392,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Returns an error if the client was already closed, or its driver was dropped.
+    /// Returns an error if the client was already closed, its session had already ended, or its driver was dropped.
     pub async fn close(&self) -> Result<(), ClientError> {
         let operation = Operation::Request(Request::CloseSession);
         Call::new(self.clone(), operation, |outcome| outcome.accepted().map(|_| ())).await

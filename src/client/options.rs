@@ -10,12 +10,12 @@ pub struct ClientOptions {
     /// The session timeout that the client requests. The quorum may grant a shorter or longer one, within its bounds.
     pub session_timeout: Duration,
     /// How many calls may be under way; further calls wait. A server accepts at most
-    /// [`requests_per_client`](crate::peer::Limits::requests_per_client) at a time. The client sends the others as
+    /// [`requests_per_client`](crate::peer::Limits::requests_per_client) at a time. The client sends the remaining calls as
     /// answers arrive.
     pub window: usize,
     /// How many bytes of writes may be under way; further calls wait. The leader accepts
-    /// [`outstanding_len`](crate::peer::Limits::outstanding_len) bytes of all clients together and refuses more, so
-    /// one client should use only a part of that. A single write may be larger than this.
+    /// [`outstanding_len`](crate::peer::Limits::outstanding_len) bytes from all clients together and refuses more, so
+    /// one client should use only a part of that limit. A single write may be larger than `window_len`.
     pub window_len: usize,
     /// How many events one persistent watch buffers for a slow reader before it reports that events were lost.
     pub watch_buffer: usize,
@@ -29,9 +29,9 @@ pub struct ClientOptions {
     ///
     /// By default it does not. It stays [`Disconnected`](super::SessionState::Disconnected) and keeps trying until a
     /// server answers, because a session can outlive an outage of the whole ensemble: a new leader gives each session
-    /// its full timeout again. With `true`, calls fail with [`SessionExpired`](super::ClientError::SessionExpired) at
-    /// that moment, which suits a service that exits when it loses its session. The session and its ephemeral nodes
-    /// may then still exist for a while.
+    /// its full timeout again. With `true`, calls fail with [`SessionExpired`](super::ClientError::SessionExpired) once
+    /// the four thirds have passed. This suits a service that exits when it loses its session. The session and its
+    /// ephemeral nodes may then still exist for a while.
     pub expire_locally: bool,
     /// Identities that need no credentials, such as the client's address.
     pub identities: Vec<Identity>,

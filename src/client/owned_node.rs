@@ -35,7 +35,7 @@ impl OwnedNode {
     ///
     /// # Errors
     ///
-    /// Returns an error if the session ends first, which deletes the node too, or if the quorum refuses. It refuses with
+    /// Returns an error if the session ends first (which also deletes the node), or if the quorum refuses. The code is
     /// [`NoNode`](crate::ErrorCode::NoNode) if another client has deleted the node.
     pub(crate) async fn delete(mut self) -> Result<(), ClientError> {
         let (done, deleted) = oneshot::channel();

@@ -30,7 +30,7 @@ impl Client {
 }
 
 impl OwnedNode {
-    /// Replaces the node by another ephemeral one, at `path`, in one transaction. If this fails, or the caller stops
+    /// Replaces the node with a new ephemeral node at `path`, in one transaction. If this fails, or the caller stops
     /// waiting, neither node is left.
     ///
     /// # Errors

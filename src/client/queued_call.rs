@@ -18,7 +18,7 @@ pub(super) type OutcomeSender = oneshot::Sender<Result<CallOutcome, ClientError>
 #[derive(Debug)]
 pub(super) struct QueuedCall {
     pub(super) operation: Operation,
-    /// How many bytes of the window the call takes.
+    /// How many bytes the call counts towards `ClientOptions::window_len`.
     pub(super) size: usize,
     pub(super) answer: OutcomeSender,
 }
@@ -37,7 +37,7 @@ impl QueuedCall {
     }
 }
 
-/// What a call asks for.
+/// The operation that a call requests.
 #[derive(Debug)]
 pub(super) enum Operation {
     /// A request to the server. A write gets its request id later, from the `SessionMachine`.

@@ -69,8 +69,8 @@ pub struct Watched<T> {
     pub watch: OneShotWatch,
 }
 
-/// A read. Sent when awaited. By default the server that the client is connected to answers it, in the session's
-/// order: after the session's own earlier writes, and never from an older state than the session has seen.
+/// A read. Sent when awaited. By default it is answered by the client's current server, in session order: after the
+/// session's own earlier writes, and never from an older state than the session has seen.
 #[must_use = "a read does nothing unless it is awaited"]
 pub struct ReadCall<T> {
     client: Client,

@@ -16,7 +16,7 @@ pub enum SessionState {
     /// The client is connected to a server and has a session that has not expired: the leader has acknowledged a
     /// heartbeat that was sent less than the session timeout ago.
     Connected,
-    /// The client has a session, but is connected to no server, or to one that is cut off from the leader. Calls
+    /// The client has a session, but is not connected, or its server is cut off from the leader. Calls
     /// wait. Meanwhile the quorum may end the session and give its locks to others, so a client that holds a lock should
     /// stop working until the client is connected again.
     Disconnected,

@@ -23,7 +23,7 @@ pub(super) struct Subscription {
     mailbox: Mailbox<WatchItem>,
     /// The stream has received all events up to this zxid.
     since: Zxid,
-    /// The events that the stream has received from its newest transaction, if that is later than `since`. More events
+    /// The events that the stream has received from its newest transaction, if that transaction is later than `since`. More events
     /// of that transaction may still be missing.
     newest: Vec<WatchEvent>,
     /// Whether the watch is registered at the server that the client is connected to.

@@ -37,7 +37,7 @@ impl Future for OneShotWatch {
 impl Drop for OneShotWatch {
     fn drop(&mut self) {
         let still_waits = matches!(self.event.try_recv(), Ok(None));
-        // Closed first, so that the driver sees that nobody waits any more.
+        // Close the channel first, so that the driver sees that nobody waits any more.
         self.event.close();
         if still_waits {
             // Fails only if the driver was dropped.
@@ -49,7 +49,7 @@ impl Drop for OneShotWatch {
 /// A persistent watch, as a `Stream`. After a reconnect it continues where it left off, without gaps or repeated
 /// events. If that is impossible, it reports [`WatchItem::Lost`].
 ///
-/// The stream ends with the session. Dropping it removes the watch.
+/// The stream ends with the session, or if a server refuses to register the watch again. Dropping the stream removes the watch.
 #[derive(Debug)]
 pub struct WatchStream {
     pub(super) id: u64,
@@ -58,7 +58,7 @@ pub struct WatchStream {
 }
 
 impl WatchStream {
-    /// Returns the next item, or `None` when the session has ended.
+    /// Returns the next item, or `None` when the stream has ended.
     pub async fn next(&mut self) -> Option<WatchItem> {
         std::future::poll_fn(|context| self.mailbox.poll_next(context)).await
     }
@@ -201,7 +201,7 @@ impl OneShots {
         }
     }
 
-    /// Returns the watches that are still waited for, to be registered again on a new connection.
+    /// Returns the watches that are still awaited, to be registered again on a new connection.
     pub(super) fn restore(&mut self) -> Vec<(OneShotKind, RequestPath)> {
         let mut waiting = Vec::new();
         for kind in [OneShotKind::Data, OneShotKind::Exist, OneShotKind::Child] {

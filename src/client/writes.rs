@@ -49,8 +49,7 @@ impl Create {
         self.lifetime(Lifetime::Container)
     }
 
-    /// Gives the node a time to live: it is deleted when it has had no children, and its data was not set, for
-    /// `duration`.
+    /// Gives the node a time to live: it is deleted after `duration` has passed with no children and no write to its data.
     pub fn ttl(mut self, duration: Duration) -> Self {
         match Ttl::new(duration) {
             Ok(ttl) => self.lifetime(Lifetime::Ttl(ttl)),
@@ -344,7 +343,7 @@ impl Multi {
         self
     }
 
-    /// Adds checks, before all other writes, that these nodes exist.
+    /// Adds checks that these nodes exist. The checks run before all other writes.
     pub(crate) fn only_if_exist(mut self, nodes: &[&ZnodePath]) -> Self {
         let check = |path: &&ZnodePath| Write::Check { path: (*path).into(), expected: ExpectedVersion::Any };
         self.writes = nodes.iter().map(check).chain(self.writes).collect();

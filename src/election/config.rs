@@ -8,7 +8,7 @@ use crate::types::ServerId;
 pub struct ElectionConfig {
     /// This server.
     pub server: ServerId,
-    /// The voters and their quorums. A server that is not a voter observes.
+    /// The voters and their quorums. A server that is not a voter is an observer.
     pub quorum: Quorum,
     /// All other members, including observers. Notifications from any other server are dropped.
     pub peers: Vec<ServerId>,
@@ -23,7 +23,7 @@ pub struct ElectionConfig {
 }
 
 impl ElectionConfig {
-    /// Returns the grace period: how long a candidate may take to show that it reaches a quorum.
+    /// Returns the grace period: how long a candidate may take to show that it has links in both directions to a quorum.
     pub(super) fn grace(&self) -> Duration {
         self.notification_min.saturating_mul(4)
     }

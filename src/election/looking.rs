@@ -5,11 +5,11 @@ use crate::types::{Epoch, ServerId, Time};
 
 use super::{ElectionConfig, Notification, ServerState, Vote};
 
-/// How many requests (notifications with `wants_answer`) in a row a peer may leave unanswered before its last
+/// How many consecutive requests (notifications with `wants_answer`) a peer may leave unanswered before its last
 /// notification is forgotten.
 const MAX_UNANSWERED: u32 = 3;
 
-/// What a server knows while it looks for a leader. Each election begins without any knowledge from earlier ones.
+/// The state of a server while it looks for a leader. None of this state carries over to the next election.
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Looking {
     /// The server itself as a candidate, or `None` if it votes for nobody.
@@ -28,7 +28,7 @@ pub(super) struct Looking {
     pub(super) resend_at: Time,
     /// When to lead, if a quorum still votes for this server.
     pub(super) lead_at: Option<Time>,
-    /// A leader that no quorum is known to follow, and when to join it anyway.
+    /// A leader that is not yet confirmed by a quorum, and the time at which this server joins it anyway.
     pub(super) join_at: Option<(Vote, Time)>,
     /// When the next grace period of a candidate ends.
     pub(super) grace_ends_at: Option<Time>,
@@ -82,15 +82,16 @@ impl Looking {
 
     /// Lets this server vote if a candidate asks for its vote, and this server may have become a voter without knowing.
     ///
-    /// That is so if the candidate has a later epoch. A candidate may also have stored the new voters, but not yet their
-    /// epoch. So a candidate of the same epoch gets the vote too, if it still has no quorum after the grace period.
+    /// This server may have missed a change of voters if the candidate has a later epoch. A candidate may also have
+    /// stored the new voters but not yet the new epoch. A candidate of the same epoch therefore gets the vote too, if
+    /// it still has no quorum after the grace period.
     pub(super) fn accept_vote_request(&mut self, config: &ElectionConfig, now: Time, request: &Notification) {
         let Some((candidate, own)) = request.candidate.zip(self.history).filter(|_| request.wants_answer)
         else {
             return;
         };
         let is_stuck = !request.reaches_quorum && self.since + config.grace() <= now;
-        // A server that has never had a leader has missed no change of the voters.
+        // Only a server that has had a leader can have missed a change of voters.
         let may_be_new =
             !config.is_voter() && own.epoch > Epoch::ZERO && candidate.freshness() >= own.freshness();
         if candidate.epoch > own.epoch || (is_stuck && may_be_new) {
@@ -117,7 +118,7 @@ impl Looking {
         self.reports.contains_key(&server)
     }
 
-    /// Returns whether `server` can be elected or has a leader, or `None` if this server does not hear it.
+    /// Returns whether `server` can be elected or has a leader, or `None` if there is no recent notification from it.
     pub(super) fn has_data(&self, server: ServerId) -> Option<bool> {
         self.last_notification(server).map(|notification| {
             notification.state != ServerState::Looking || notification.candidate.is_some()
@@ -154,10 +155,12 @@ impl Looking {
         })
     }
 
-    /// Returns the candidate to vote for at `now`: the one with the largest vote. The choice is between this server and
-    /// the peers that have links to it in both directions and a history at least as new as this server's.
+    /// Returns the candidate to vote for at `now`: the candidate with the largest `Vote`. This server is itself a
+    /// candidate. A peer is considered if it has links to this server in both directions, and its history is at least
+    /// as new as this server's.
     ///
-    /// A candidate that reaches no quorum after its grace period is passed over, if another one seems to reach one.
+    /// A candidate is passed over if it still reaches no quorum after its grace period, while another candidate reports
+    /// that it does.
     pub(super) fn best_candidate(&self, config: &ElectionConfig, round: u64, now: Time) -> Option<Vote> {
         let own = self.candidate?;
         let others = self.candidates(round).filter(|(_, _, vote)| vote.freshness() >= own.freshness());
@@ -185,7 +188,7 @@ impl Looking {
     /// Returns the other candidates of `round` that hear this server. For each, returns whether it reaches a quorum,
     /// when it became a candidate, and its vote.
     ///
-    /// This includes servers that are no longer voters as far as this server knows. They have not learned yet that the
+    /// This includes servers that are no longer voters as far as this server knows. Such servers have not learned yet that the
     /// change of voters is complete, and the election may still need them.
     fn candidates(&self, round: u64) -> impl Iterator<Item = (bool, Time, Vote)> + '_ {
         self.reports.values().filter_map(move |report| {
@@ -273,8 +276,8 @@ impl Looking {
 }
 
 impl Notification {
-    /// Returns whether the sender supports `leader`: it voted for it in the round that elected it, or it is settled and
-    /// reports the same leader and epoch.
+    /// Returns whether the sender supports `leader`: the sender voted for `leader` in `round`, or the sender is settled
+    /// (following or leading) and reports the same leader and epoch.
     ///
     /// For settled servers, rounds and zxids are not compared, because they differ between servers that joined at
     /// different times.

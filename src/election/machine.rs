@@ -34,7 +34,7 @@ pub struct Election {
     pending: BTreeMap<ServerId, bool>,
 }
 
-/// What an [`Election`] asks its host to do, or reports to it. The order matters.
+/// A request or a report from an [`Election`] to its host. The host must handle the outputs in order.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[must_use]
 pub enum ElectionOutput {
@@ -62,14 +62,13 @@ pub enum ElectionOutput {
     VoteChanged {
         /// The new vote.
         vote: Vote,
-        /// The server whose notification caused the change, or the candidate if none did.
+        /// The server whose notification caused the change, or the candidate itself if no notification caused it.
         proposed_by: ServerId,
     },
 }
 
 impl Election {
-    /// Creates an idle machine in round 0. Rounds are not stored: a server that restarts adopts the round of the
-    /// others.
+    /// Creates an idle machine in round 0. Rounds are not stored: a server that restarts adopts the round of the other servers.
     #[must_use]
     pub fn new(mut config: ElectionConfig, rng: SeededRng) -> Self {
         config.peers.retain(|peer| *peer != config.server);
@@ -107,8 +106,8 @@ impl Election {
     ///
     /// `candidate` describes this server's durable history; its `sid` is always set to this server. Pass `None` if the
     /// server may have lost data. It then looks for a leader, but votes for nobody and never counts towards a quorum.
-    /// An observer or a voter of weight 0 does not vote either. But if it has a `candidate`, it may start to vote when a
-    /// candidate asks for its vote, because it may have become a voter without knowing.
+    /// An observer or a voter of weight 0 does not vote either. However, such a server may have become a voter without
+    /// knowing. If `candidate` is `Some`, it may therefore start to vote when another server asks for its vote.
     pub fn start(&mut self, now: Time, candidate: Option<Vote>) {
         let has_vote = self.config.quorum.weight(self.config.server) > 0;
         let history = candidate.map(|candidate| Vote { sid: self.config.server, ..candidate });
@@ -144,7 +143,7 @@ impl Election {
 
     /// Handles a notification from `from`. The transport guarantees that `from` is the sender.
     ///
-    /// Drops notifications from unknown servers and from this server itself, and those that contradict themselves.
+    /// Drops the notification if it is inconsistent, or comes from an unknown server or from this server itself.
     pub fn handle_notification(&mut self, now: Time, from: ServerId, notification: Notification) {
         if self.config.peers.binary_search(&from).is_err() || !notification.is_valid(from) {
             return;
@@ -200,7 +199,7 @@ impl Election {
 
     /// Handles the end of a peer's process. Its last notification is forgotten.
     ///
-    /// Until the peer sends something again, a candidate with the votes of all others leads without the finalise wait,
+    /// Until the peer sends something again, a candidate with the votes of all remaining voters leads without the finalise wait,
     /// in this election and later ones.
     pub fn handle_peer_gone(&mut self, now: Time, peer: ServerId) {
         if self.config.peers.binary_search(&peer).is_err() {
@@ -213,7 +212,7 @@ impl Election {
         }
     }
 
-    /// Does what is due at `now`. It does no harm to call this too early.
+    /// Handles the deadlines that have passed at `now`. It does no harm to call this too early.
     pub fn handle_timeout(&mut self, now: Time) {
         let Some(looking) = &self.looking else { return };
         if looking.resend_at <= now {
@@ -305,7 +304,7 @@ impl Election {
     }
 
     /// Updates the vote, and leads or joins a leader if the election is decided. `from` is the sender of the
-    /// notification that caused this.
+    /// notification that caused this update.
     fn update(&mut self, now: Time, from: Option<ServerId>) {
         if self.try_join(now) {
             return;
@@ -394,9 +393,9 @@ impl Election {
     /// interval.
     fn ask_voters(&mut self, now: Time) {
         let Some(looking) = &mut self.looking else { return };
-        // Also ask every server that this server or a peer votes for. It may be a new voter that is unknown here. Also,
-        // a notification expires only after unanswered requests, so a server that is never asked would never be
-        // forgotten.
+        // Also ask every server that this server or a peer votes for. There are two reasons. First, that server may be
+        // a new voter that is unknown here. Second, a notification expires only after unanswered requests, so a server
+        // that is never asked would never be forgotten.
         let voted_for = looking.voted_for().chain(self.vote.map(|vote| vote.sid));
         let voters: BTreeSet<_> = self.config.quorum.voters().chain(voted_for).collect();
         for voter in voters {

@@ -9,7 +9,7 @@ use crate::types::ServerId;
 pub struct MissingVoters {
     /// Voters from which no notification has arrived.
     pub silent: Vec<ServerId>,
-    /// Voters that have no data or may have lost some. They wait for a leader that supplies it, and their votes do not
+    /// Voters that have no data or may have lost some. They wait for a leader to send them the data, and their votes do not
     /// count.
     pub without_data: Vec<ServerId>,
     /// The total number of voters.

@@ -7,7 +7,7 @@
 //! the order of [`Vote`]. The candidate that a quorum votes for in the same *round* becomes leader.
 //!
 //! A server numbers its elections, and that number is the round. A vote is valid only in its round. A server that
-//! receives a larger round adopts it. It answers a notification with a smaller round, but does not count the vote.
+//! receives a larger round adopts it. If a notification has a smaller round, the server answers it but does not count its vote.
 //!
 //! A server that follows a leader, or leads, is *settled*. It answers looking servers, so that they can join the
 //! leader, and does not take part in their election.
@@ -19,9 +19,10 @@
 //!    a candidate that it hears and that hears it. So a server that cannot receive or cannot send wins no vote, and a
 //!    leader's votes prove that it has links in both directions to a quorum. In ZooKeeper, servers pass on the votes of
 //!    others, and can elect a server that they cannot reach.
-//! 2. *The candidate decides first.* It leads after the finalise wait. The others join when the candidate itself
-//!    reports that it leads, so no server waits for a leader that died or changed its vote before it led. A server
-//!    joins at once if it voted for this leader or a quorum confirms it, otherwise after another finalise wait.
+//! 2. *The candidate decides first.* Once a quorum votes for it, it waits briefly for a better candidate (the *finalise
+//!    wait*), and then leads. The other servers join when the candidate itself reports that it leads, so no server
+//!    waits for a leader that died or changed its vote before it led. A server joins at once if it voted for this
+//!    leader or a quorum confirms it, otherwise after another finalise wait.
 //! 3. *A candidate that reaches no quorum gives way to one that does.* Every notification reports whether its sender
 //!    has links in both directions to a quorum of looking servers. After a grace period, a candidate without such links
 //!    loses against a candidate that has them, even if it ranks higher. So a server can win if it is the only one that

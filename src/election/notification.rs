@@ -25,7 +25,7 @@ pub enum ServerState {
 pub struct Notification {
     /// The state of the sender.
     pub state: ServerState,
-    /// The sender's round. For a settled server, the round in which its leader was elected.
+    /// The sender's round. For a settled server (one that is no longer looking), the round in which its leader was elected.
     pub round: u64,
     /// The candidate that the sender votes for, or the leader that it follows. `None` if the sender votes for nobody,
     /// because it is an observer or may have lost data.
@@ -39,12 +39,12 @@ pub struct Notification {
     /// Whether the sender has links in both directions to a quorum of looking voters that could vote for it, including
     /// itself. Always false for a settled server.
     pub reaches_quorum: bool,
-    /// Whether the sender asks for an answer. Answers never do.
+    /// Whether the sender asks for an answer. Always false in a notification that is only an answer.
     pub wants_answer: bool,
 }
 
 impl Notification {
-    /// Returns whether a correct server `from` can have sent this notification. If not, the receiver drops the whole
+    /// Returns whether a correct server `from` could have sent this notification. If not, the receiver drops the whole
     /// notification.
     pub(super) fn is_valid(&self, from: ServerId) -> bool {
         let own_candidate = self.candidate.is_none_or(|candidate| candidate.sid == from);

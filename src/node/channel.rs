@@ -1,7 +1,7 @@
 //! A bounded queue from one task to another, for the requests and deliveries of a connection.
 //!
-//! The channels of `futures` allocate each item on one thread and free it on the other. With many reads in flight, that
-//! took a seventh of the time.
+//! The channels of `futures` allocate each item on one thread and free it on the other. With many reads in flight, those
+//! allocations took a seventh of the running time.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

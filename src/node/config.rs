@@ -15,7 +15,7 @@ pub struct NodeConfig {
     pub connections: usize,
     /// How many requests of one connection may wait until the server processes them.
     pub inbound: usize,
-    /// How many deliveries may wait for one client. When there is one more, the client is disconnected as
+    /// How many deliveries may wait for one client. If the queue overflows, the client is disconnected as
     /// [`Overloaded`](crate::peer::CloseReason::Overloaded).
     ///
     /// All deliveries of one step are queued before the client can take the first. A multi, the end of a session with
@@ -41,7 +41,7 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
-    /// Creates a configuration from that of the peer, with defaults for the rest.
+    /// Creates a configuration from the peer's configuration, with defaults for the rest.
     #[must_use]
     pub fn new(peer: PeerConfig) -> Self {
         let outbound = outbound(&peer.limits);

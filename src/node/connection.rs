@@ -26,11 +26,11 @@ pub trait Connector: Send + Sync {
     ///
     /// # Errors
     ///
-    /// Returns an error if this server accepts no connection at present. Another server may.
+    /// Returns an error if this server cannot accept a connection now. Another server may still accept one.
     fn open(&self, request: SessionRequest) -> Result<Connection, OpenError>;
 }
 
-/// Why a server accepted no connection. Nothing was started.
+/// Why a server refused a connection. Nothing was started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
 pub enum OpenError {
@@ -39,7 +39,7 @@ pub enum OpenError {
     #[error("the server has stopped; connect to another, or start it again")]
     Stopped,
     /// The server has stopped, and this connector can never be pointed at a restarted one. A
-    /// [`Client`](crate::client::Client) removes the connector, and ends when it has no other.
+    /// [`Client`](crate::client::Client) removes the connector, and ends if that was its last connector.
     #[error(
         "the server has stopped, and this connector cannot reach a restarted one; create a new connector"
     )]
@@ -115,7 +115,7 @@ impl Connection {
         (connection, ServerEnd { inbound, outbound })
     }
 
-    /// Sets how many requests may be unanswered. If there is one more, the server closes the connection as
+    /// Sets how many requests may be unanswered. If the client exceeds this limit, the server closes the connection as
     /// [`Overloaded`](CloseReason::Overloaded).
     #[must_use]
     pub fn with_limit(mut self, unanswered: usize) -> Self {
@@ -257,7 +257,7 @@ impl Deliveries {
     }
 }
 
-/// The client takes no more deliveries. The waiting ones no longer count towards the memory limits, and no longer keep
+/// Stops receiving. The queued deliveries no longer count towards the memory limits, and no longer keep
 /// the server from reading the client's requests.
 impl Drop for Deliveries {
     fn drop(&mut self) {

@@ -79,7 +79,7 @@ fn found_size(found: &ReadResult) -> usize {
     }
 }
 
-/// Returns the size of the whole ACL. It may be a copy, in which password hashes are hidden, and not shared with the tree.
+/// Returns the size of the whole ACL. It may not be shared with the tree, because hiding its password hashes requires a copy.
 fn acl_size(acl: &Acl) -> usize {
     acl.entries().iter().map(|entry| size_of_val(entry) + identity_size(&entry.identity)).sum()
 }

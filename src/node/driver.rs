@@ -96,7 +96,7 @@ pub(super) struct Driver {
     held: HeldRequests,
     /// When the driver last passed `Input::KeepAlive` to the peer for the clients whose requests it holds back.
     held_reported_at: Time,
-    /// The running calls of the storage.
+    /// The storage calls in progress.
     io: FuturesUnordered<BoxFuture<'static, EndedCall>>,
     /// Calls that ended while outputs were carried out.
     completed: VecDeque<EndedCall>,
@@ -120,10 +120,11 @@ pub(super) struct Driver {
     closing: bool,
     /// When to check again whether the server serves.
     serving_check_at: Time,
-    /// Whether the server did not serve at the last check.
+    /// Whether the last check found that the server was not serving clients.
     was_not_serving: bool,
-    /// The commands of handles. Fields are dropped in order. Keep `commands` and `status_waiters` last: dropping them wakes
-    /// the callers that wait for the server to stop, and the port and the storage must be free by then.
+    /// The commands sent by `Node` handles and connectors. Fields are dropped in order. Keep `commands` and
+    /// `status_waiters` last: dropping them wakes the callers that wait for the server to stop, and the port and the
+    /// storage must be free by then.
     commands: mpsc::Receiver<Command>,
     /// Callers that wait for a change of the status, each with the last status that it has seen.
     status_waiters: Vec<(Box<Status>, oneshot::Sender<Status>)>,
@@ -205,7 +206,7 @@ impl Driver {
         self.peer.handle_input(now, input);
     }
 
-    /// Starts a call of the storage.
+    /// Starts a storage call.
     fn call_storage<F>(&mut self, now: Now, operation: &'static str, call: impl FnOnce(Arc<dyn Storage>) -> F)
     where
         F: Future<Output = Result<Completion, StorageError>> + Send + 'static,
@@ -246,7 +247,7 @@ impl Driver {
         is_due
     }
 
-    /// Fails if a call of the storage takes too long. A disk that hangs reports no error, and the server's clients would wait for ever.
+    /// Fails if a storage call takes too long. A disk that hangs reports no error, and the server's clients would wait for ever.
     fn check_hung_calls(&mut self, now: Now) -> Result<(), StorageError> {
         let Some(operation) = self.calls.hung(now.time) else { return Ok(()) };
         let operation = format!("{operation} in {}", self.storage.location());
@@ -541,7 +542,7 @@ impl Future for Driver {
                 return Poll::Ready(Ok(()));
             }
             any |= was_closing != (self.wrote_final_batch, self.closing);
-            // If anything happened, there is another turn: new calls of the storage must be polled before the task may sleep.
+            // If anything happened, there is another turn: new storage calls must be polled before the task may sleep.
             if !any && !self.set_alarm(context) {
                 return Poll::Pending;
             }

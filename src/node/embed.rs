@@ -20,9 +20,9 @@ impl Node {
     /// host name, on all interfaces. Either the directory is already [formatted](FileStorage::format), or
     /// `options` must specify how to treat an empty directory.
     ///
-    /// Call this within a tokio runtime that has I/O and time enabled and lives as long as the server, because the connections run
-    /// there. When that runtime ends, the server ends with [`TransportClosed`](super::NodeError::TransportClosed). The returned future
-    /// itself runs on any executor.
+    /// Call this within a tokio runtime that has I/O and time enabled. The connections run on that runtime, so it must
+    /// live as long as the server. When that runtime ends, the server ends with
+    /// [`TransportClosed`](super::NodeError::TransportClosed). The returned future itself runs on any executor.
     ///
     /// ```no_run
     /// use std::collections::BTreeMap;

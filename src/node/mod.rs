@@ -291,7 +291,7 @@ impl Node {
         &self.shared.config.peer.limits
     }
 
-    /// Returns the events of the server from now on. If the reader is too slow, events are dropped and counted.
+    /// Returns a stream of the server's future events. If the reader is too slow, events are dropped and counted.
     ///
     /// The stream ends when the server stops.
     #[must_use]
@@ -304,8 +304,8 @@ impl Node {
         events
     }
 
-    /// Asks the server to stop. The server accepts no more requests, waits until running writes have ended, disconnects its clients, and
-    /// its future returns `Ok`.
+    /// Asks the server to stop. The server accepts no more requests, waits for the writes in progress, and disconnects
+    /// its clients. Its future then returns `Ok`.
     ///
     /// A second call, or a call after the server has stopped, does nothing.
     pub fn shutdown(&self) {

@@ -68,7 +68,7 @@ async fn replay(peer: &mut Peer, storage: &dyn Storage) -> Result<(), NodeError>
     Ok(())
 }
 
-/// Restores the snapshot at `zxid`. The storage reads the next chunk while one is decoded.
+/// Restores the snapshot at `zxid`. The storage reads the next chunk while the current chunk is decoded.
 async fn restore(
     config: &NodeConfig,
     storage: &dyn Storage,

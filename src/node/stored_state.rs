@@ -30,12 +30,12 @@ pub(crate) enum StatePart {
 /// Reads the state at one zxid from a storage: a snapshot, if there is one, and the log after it.
 #[derive(Debug)]
 pub(crate) struct StateReader {
-    /// The zxid of the snapshot and the offset of its next chunk. `None` if nothing of it is left to read.
+    /// The zxid of the snapshot and the offset of its next chunk. `None` if there is no snapshot, or it has been read completely.
     snapshot: Option<(Zxid, u64)>,
     /// The last transaction that was read.
     after: Zxid,
     end: Zxid,
-    /// Pins the snapshot and the log: a running server does not purge them until this is dropped, for up to an hour.
+    /// Pins the snapshot and the log: a running server does not purge them until this is dropped or an hour has passed.
     _kept: Option<Arc<()>>,
 }
 

@@ -97,8 +97,8 @@ impl Unsent {
         }
     }
 
-    /// Waits until requests of the client are accepted. Is always ready after a cut-off, so that the server notices that the client
-    /// is gone.
+    /// Waits until requests of the client are accepted. Always returns `Ready` after a cut-off, so that the server
+    /// notices that the client is gone.
     pub(super) fn poll_accepts_requests(&self, context: &mut Context<'_>) -> Poll<()> {
         if self.accepts_requests() {
             return Poll::Ready(());

@@ -86,9 +86,9 @@ pub struct Limits {
     pub request_work: u64,
     /// How many unanswered requests one client may have, not counting heartbeats. At most 1,024.
     pub requests_per_client: usize,
-    /// How many bytes of unacknowledged answers the servers keep for one session. They keep the answer to each numbered
-    /// write until the client acknowledges it. Above this, new writes are refused with `Throttled`. The answer to the
-    /// last accepted write may take the total above the limit.
+    /// How many bytes of unacknowledged answers the servers keep for one session. If a write has a request id, they keep
+    /// its answer until the client acknowledges that answer. Above this limit, new writes are refused with `Throttled`.
+    /// The answer to the last accepted write may push the total above the limit.
     pub answers_len: usize,
     /// How many requests may wait at a leader before it refuses more with `Throttled`. Requests for new sessions are
     /// counted separately. Their limit is an eighth of this, but at least 64.
@@ -105,7 +105,7 @@ pub struct Limits {
     /// do 2,000 small answers.
     pub answer_work: u64,
     /// How many nodes a leader deletes by itself in one step: ephemerals of closed sessions, and expired containers and
-    /// TTL nodes. The rest follows in later steps. 1,000 take a few milliseconds.
+    /// TTL nodes. The rest follows in later steps. Deleting 1,000 nodes takes a few milliseconds.
     pub deletions_per_step: usize,
     /// How many identities one client may have.
     pub identities_per_client: usize,
@@ -129,10 +129,9 @@ pub struct Limits {
     /// How many log entries are kept in memory for learners that reconnect.
     pub log_window: usize,
     /// The largest number of transactions between two snapshots. For each snapshot a server draws a random limit
-    /// between half of this and all of it, so that the servers do not write their snapshots at the same time. In a
-    /// large tree the limit is multiplied by the number of nodes divided by 400,000, rounded down. With more than 16
-    /// MiB of data, the servers also take turns to write their snapshots. A server stops waiting for its turn once it
-    /// has reached four times the limit.
+    /// between 50% and 100% of this value, so that the servers do not write their snapshots at the same time. In a large
+    /// tree the limit is multiplied by `nodes / 400_000`, rounded down. With more than 16 MiB of data, the servers also
+    /// take turns to write their snapshots. A server stops waiting for its turn once it has reached four times the limit.
     pub snapshot_every: u64,
     /// The largest number of bytes of transactions between two snapshots. As with `snapshot_every`, a server draws a
     /// random limit and waits for its turn. It stops waiting at twice this value. If the state is larger than this
@@ -335,7 +334,7 @@ pub enum ConfigError {
     /// A limit is larger than a message between servers can carry.
     #[error("the limit `{0}` is too large; set it to at most {MAX_DATA_LEN} bytes")]
     LargeLimit(&'static str),
-    /// A client could have more writes in flight than the servers keep answers for.
+    /// `requests_per_client` exceeds the number of answers that the servers keep for a session.
     #[error("the limit `requests_per_client` is too large; set it to at most {MAX_UNACKNOWLEDGED_ANSWERS}")]
     TooManyRequests,
     /// A lower bound is above its upper bound.

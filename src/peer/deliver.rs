@@ -42,7 +42,7 @@ impl Peer {
         while self.apply_first_held() {}
     }
 
-    /// Like `apply_held`, but stops when the step reaches its limit. Returns whether it applied any.
+    /// Like `apply_held`, but stops when the step reaches its limit. Returns whether it made progress.
     pub(super) fn apply_some_held(&mut self) -> bool {
         let mut any = false;
         while self.has_unfinished()
@@ -59,7 +59,7 @@ impl Peer {
         self.replica.apply_queue.has_held() || self.clients.has_pending_events()
     }
 
-    /// Continues the pending watch events, or else applies the first held transaction. Returns whether it did either.
+    /// Continues processing the pending watch events, or else applies the first held transaction. Returns whether it did either.
     fn apply_first_held(&mut self) -> bool {
         if self.clients.has_pending_events() {
             self.clients.continue_pending_events(&mut self.core);

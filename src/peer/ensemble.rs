@@ -93,7 +93,7 @@ impl Ensemble {
         self.addresses.get(&server)
     }
 
-    /// Returns whether both have the same members in the same roles. Their addresses may differ.
+    /// Returns whether both ensembles have the same members in the same roles. Their addresses may differ.
     pub(super) fn has_same_members(&self, other: &Self) -> bool {
         self.members == other.members
     }

@@ -7,7 +7,7 @@ use crate::types::{
 
 use super::{MemberChange, Message};
 
-/// What a host passes to its [`Peer`](super::Peer).
+/// An input that a host passes to its [`Peer`](super::Peer).
 #[derive(Clone, Debug)]
 pub enum Input {
     /// A message arrived.
@@ -17,8 +17,9 @@ pub enum Input {
         /// The message.
         message: Message,
     },
-    /// The process of another server has ended, and all messages from it were passed in before. This is only a hint,
-    /// and harmless if it is wrong. With the hint, the servers replace a leader at once, without waiting for a timeout.
+    /// The process of another server has ended, and the host has already passed in all of that server's messages. This is
+    /// only a hint, and harmless if it is wrong. With the hint, the servers replace a leader at once, without waiting for
+    /// a timeout.
     PeerGone(ServerId),
     /// The batch with this id is durable, and so are all before it.
     Persisted(PersistId),
@@ -100,7 +101,7 @@ pub struct ClientRequest {
     pub request: Request,
 }
 
-/// What an attached client can request.
+/// An operation that an attached client can request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Request {
@@ -108,8 +109,8 @@ pub enum Request {
     Write {
         /// The change.
         write: Write,
-        /// The write's request id within its session. A numbered write is executed at most once, however often it is
-        /// sent, and each time gets the same answer.
+        /// The write's request id within its session. A numbered write is executed at most once, no matter how often it
+        /// is sent. Every retry gets the same answer.
         number: Option<NumberedRequest>,
     },
     /// Reads from the tree.
@@ -152,7 +153,7 @@ pub enum ReadLevel {
     /// The current state of this server. Does not even wait for the session's own writes, unless the server
     /// has [pending events](super::Status::has_pending_events).
     Local,
-    /// Includes the session's own earlier writes, and is never older than what the session has already seen.
+    /// Includes the session's own earlier writes, and is never older than any state that the session has already seen.
     #[default]
     Session,
     /// Includes every write that was acknowledged to any client before the read. Costs a round trip to a quorum, but no

@@ -7,7 +7,7 @@ use super::Peer;
 /// How many sessions, ephemerals and watched paths are listed in one step.
 const PAGE: usize = 1_000;
 
-/// How many bytes of a path count as one more item of a [`PAGE`].
+/// A path counts as one item of a [`PAGE`], plus one item for every `BYTES_PER_ITEM` bytes of its length.
 const BYTES_PER_ITEM: usize = 64;
 
 /// How much detail an inspection has.
@@ -68,11 +68,11 @@ pub struct ListCursor {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum ListPosition {
-    /// After this session.
+    /// In the list of sessions: after the given one, or at the start if there is none.
     Sessions(Option<SessionId>),
     /// In the list of this session's ephemerals: after the given one, or at the start if there is none.
     Ephemerals(SessionId, Option<u32>),
-    /// After this client.
+    /// In the list of clients with watches: after the given one, or at the start if there is none.
     Watches(Option<ClientId>),
     /// In the list of this client's watches: after the given path, or at the start if there is none.
     Paths(ClientId, Option<ZnodePath>),
@@ -88,7 +88,7 @@ impl ListCursor {
 }
 
 impl Peer {
-    /// Returns the details in one step. Use [`list_more`](Self::list_more) to build long lists in several.
+    /// Returns the details in one step. Use [`list_more`](Self::list_more) to build long lists in several steps.
     #[must_use]
     pub fn inspect(&self, detail: Detail) -> Inspection {
         let tree = &self.core.state.tree;

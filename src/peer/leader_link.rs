@@ -1,4 +1,4 @@
-//! Requests to the leader, and its replies. If this server leads itself, it handles them at once.
+//! Requests to the leader, and its replies. If this server is the leader, it handles them at once.
 
 use crate::types::{ClientId, ServerId, pop_front_if};
 use crate::zab::Confirmation;
@@ -156,7 +156,7 @@ impl Peer {
         self.clients.answer_heartbeats(&mut self.core, ack);
     }
 
-    /// Handles the replies of the leader in order, as far as their zxids are applied.
+    /// Handles the replies of the leader in order. Stops at the first reply whose zxid is not applied yet.
     pub(super) fn handle_leader_replies(&mut self) {
         while !self.clients.has_pending_events()
             && let Some(DeferredReply { reply, .. }) =

@@ -10,7 +10,7 @@ use super::{Ensemble, EnsembleError};
 /// new one and remove the old one in the same change.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct MemberChange {
-    /// The servers to add. One that is already a member gets this role and this address.
+    /// The servers to add. If a server is already a member, its role and address are updated.
     pub add: Ensemble,
     /// The servers to remove. Those that are not members are ignored.
     pub remove: Vec<ServerId>,

@@ -17,7 +17,7 @@ use super::{Ensemble, Message, Output, Peer, PeerConfig};
 /// The node with the members in effect.
 pub(super) const CONFIG: &str = "/zookeeper/config";
 
-/// The node with the new members while they are being changed.
+/// The node that holds the new members during a membership change.
 pub(super) const NEXT: &str = "/zookeeper/config/next";
 
 /// The comment in `/zookeeper/config` that precedes the hashes of the servers' configured lists.
@@ -28,7 +28,7 @@ const LISTS: &str = "# lists in the servers' own configurations:";
 pub(super) struct Members {
     /// The content of `/zookeeper/config`, or `None` if it is empty or from another ensemble.
     pub(super) current: Option<Arc<Configuration>>,
-    /// The new members while they are being changed.
+    /// The new members, while a membership change is in progress.
     pub(super) next: Option<Arc<Ensemble>>,
     /// The zxid of the last change of `CONFIG` or `NEXT`.
     pub(super) version: Zxid,

@@ -84,7 +84,7 @@ pub use replica::{
 
 /// One server of the quorum, as a pure state machine.
 ///
-/// A host passes in what happened ([`handle_input`](Self::handle_input), [`handle_timeout`](Self::handle_timeout)).
+/// A host passes in inputs and timeouts ([`handle_input`](Self::handle_input), [`handle_timeout`](Self::handle_timeout)).
 /// Then it carries out the outputs ([`poll_output`](Self::poll_output)) in order, until there are none left. A peer
 /// never reads a clock, draws entropy, touches a file or waits. The same inputs with the same configuration give the
 /// same outputs, byte for byte.
@@ -178,8 +178,9 @@ impl Peer {
         self.replica.replay_after(&self.core).filter(|_| !self.halted)
     }
 
-    /// Applies committed entries of the server's own log: those that `recovered` leaves out. They can be passed in
-    /// several batches, so that they need not fit in memory. The peer has no outputs until all of them are applied.
+    /// Applies the committed log entries between the snapshot and the entries that [`new`](Self::new) received in
+    /// `recovered`. The entries can be passed in several batches, so that they need not fit in memory. The peer has no
+    /// outputs until all of them are applied.
     pub fn replay(&mut self, entries: Vec<LogEntry>) {
         for LogEntry { zxid, payload, .. } in entries {
             if self.replica.replay_after(&self.core).is_some_and(|after| zxid.follows(after)) {
@@ -191,7 +192,7 @@ impl Peer {
         }
     }
 
-    /// Handles an input. The outputs follow from [`poll_output`](Self::poll_output).
+    /// Handles an input. Call [`poll_output`](Self::poll_output) to get the resulting outputs.
     pub fn handle_input(&mut self, now: Now, input: Input) {
         self.core.now = now;
         self.replica.apply_queue.begin_step();

@@ -16,7 +16,7 @@ use crate::zab::{CONFLICT_HELP, Conflict, SyncMode};
 
 use super::{Ensemble, Message};
 
-/// What a [`Peer`](super::Peer) asks of its host. Carry out the outputs in order.
+/// An instruction from a [`Peer`](super::Peer) to its host. Carry out the outputs in order.
 #[derive(Clone, Debug)]
 #[must_use]
 pub enum Output {
@@ -61,7 +61,7 @@ pub enum Output {
     /// parallel with a `Persist`.
     SaveSnapshot(SnapshotChunk),
     /// These are the members of the ensemble from now on, and their addresses. This server may be among them. Exchange
-    /// messages with no others. Members without a configured address are not listed.
+    /// messages only with members. Members without a configured address are not listed.
     SetPeers(BTreeMap<ServerId, String>),
     /// A client is attached.
     Connected(Connected),
@@ -335,7 +335,7 @@ pub enum PeerEvent {
         /// The session.
         session: SessionId,
     },
-    /// One transaction or a backlog of them caused too many watch events, so the clients with the most were
+    /// One transaction or a backlog of them caused too many watch events, so the clients with the most events were
     /// disconnected. They keep their sessions.
     TooManyEvents {
         /// The value of [`Limits::events_per_transaction`](super::Limits::events_per_transaction).
@@ -344,7 +344,7 @@ pub enum PeerEvent {
         disconnected: usize,
     },
     /// A committed transaction could not be applied to this server's state, and changed nothing. The state of this
-    /// server, or of the leader that proposed it, is wrong. The next comparison of states finds out which.
+    /// server, or of the leader that proposed it, is wrong. The next comparison of states shows which of the two is wrong.
     ApplyFailed {
         /// The zxid of the transaction.
         zxid: Zxid,
@@ -410,7 +410,7 @@ pub struct Status {
     pub server: ServerId,
     /// The members of the ensemble, as far as the server knows. A server that was removed is not among them.
     pub members: Arc<Ensemble>,
-    /// The new members, while they are being changed.
+    /// The new members, while a membership change is in progress.
     pub next_members: Option<Arc<Ensemble>>,
     /// Its role.
     pub role: Role,

@@ -27,7 +27,7 @@ impl Peer {
         }
         if from == self.core.config.server || self.core.members.known.member(from).is_none() {
             if from != self.core.config.server && matches!(message, Message::Zab(_)) {
-                // The sender found this leader just before the sender was removed. Without the new members, it would wait
+                // The sender was removed just after it found this leader. Without the new members, it would wait
                 // for an answer until its link is closed.
                 self.send_members(from);
             }
@@ -290,8 +290,8 @@ impl Peer {
         }
     }
 
-    /// Stops serving after the role has ended. Clients still get the answers to committed writes, as far as this step can
-    /// apply them. The election must not wait for a longer backlog.
+    /// Stops serving after the role has ended. Clients still get the answers to the committed writes that this step can
+    /// apply within its work limit. The election must not wait for a longer backlog.
     fn finish_serving(&mut self) {
         while !self.replica.apply_queue.is_step_full(&self.core)
             && let Some(delivery) = self.core.zab.poll_delivery()

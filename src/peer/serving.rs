@@ -1,4 +1,4 @@
-//! A server serves clients while it is connected to a leader, or leads itself.
+//! A server serves clients while it is connected to a leader, or is the leader.
 
 use crate::types::{ClientId, Epoch, VoterList};
 
@@ -19,7 +19,7 @@ impl Peer {
         self.core.event(PeerEvent::Serving { epoch });
         self.refresh_members();
         let list = self.core.config.ensemble.to_string();
-        // If the link is lost, this is sent to the next leader.
+        // If the link is lost, the list is sent again to the next leader.
         let _lost_with_the_link = self.send_to_leader(LeaderRequest::ConfiguredMembers(list));
         if self.replica.disk_full {
             self.report_disk_full();
@@ -35,8 +35,8 @@ impl Peer {
         self.leader_replies.clear();
         self.replica.handle_leader_lost(&mut self.core);
         self.clients.close_all(&mut self.core);
-        // Apply the held transactions. The clients that they waited for are gone, and all further work needs the
-        // resulting state.
+        // Apply the committed transactions that were held back for clients. Those clients are gone now, and all further
+        // work needs the up-to-date state.
         self.apply_held();
     }
 
@@ -48,8 +48,8 @@ impl Peer {
         }
     }
 
-    /// Runs twice per tick. Reports active sessions and heartbeats to the leader. A leader also compares the states,
-    /// deletes expired nodes, and raises the feature level when all members support a higher one.
+    /// Runs twice per tick. Reports active sessions and heartbeats to the leader. A leader also compares the servers'
+    /// digests, deletes expired nodes, and raises the feature level when all members support a higher one.
     pub(super) fn tick(&mut self) {
         self.next_tick = Some(self.core.now.time + self.core.config.timing.tick / 2);
         for sessions in self.clients.take_active().chunks(MAX_TOUCHED) {
@@ -104,8 +104,8 @@ impl Peer {
         }
     }
 
-    /// Returns whether a request is so expensive that others should overtake it. If it is a write, it should wait until
-    /// the server [has capacity for it](Self::accepts_expensive_write).
+    /// Returns whether a request is so expensive that cheaper requests should overtake it. An expensive write should
+    /// wait until the server [has capacity for it](Self::accepts_expensive_write).
     #[must_use]
     pub fn is_expensive(request: &Request) -> bool {
         match request {
@@ -118,8 +118,8 @@ impl Peer {
 
     /// Returns whether the server has capacity for an [expensive](Self::is_expensive) write of this client. The host
     /// should hold the write back until then, so that it does not delay others. There is no capacity while the client
-    /// waits for a `sync` or a linearizable read. The server would queue the client's writes during that wait, and send
-    /// them all at once afterwards.
+    /// waits for a `sync` or a linearizable read. Otherwise the server would queue the client's writes during that
+    /// wait, and send them all at once afterwards.
     #[must_use]
     pub fn accepts_expensive_write(&self, client: ClientId) -> bool {
         self.accepts_writes() && self.clients.accepts_expensive_write(&self.core.config.limits, client)

@@ -15,7 +15,8 @@ pub(super) const MAX_SIZE: usize = codec::MAX_BODY_LEN / 2;
 /// the encoded size. It also holds for the decoder's size accounting, which counts each integer at its full width.
 const OVERHEAD: usize = 96;
 
-/// The lowest cost of an expensive write. Cheaper writes are limited only by their number and size.
+/// A write is expensive if `cost_of` estimates at least this cost for it. Cheaper writes are limited only by their
+/// number and size.
 pub(super) const MIN_EXPENSIVE: u64 = 200;
 
 /// A multi-read with at least this many reads is expensive.
@@ -38,7 +39,8 @@ pub(super) fn is_expensive_read(read: &Read) -> bool {
     visits_many || paths_len(read) >= MIN_EXPENSIVE_PATHS_LEN
 }
 
-/// Returns whether a request for one watch has a long path. Restoring watches is split into batches instead.
+/// Returns whether a request for one watch has a long path. A `Restore` request never counts as expensive, because
+/// watches are restored in batches.
 pub(super) fn is_expensive_watch(watch: &WatchRequest) -> bool {
     match watch {
         WatchRequest::Add { path, .. }
@@ -62,9 +64,8 @@ fn paths_len(read: &Read) -> usize {
     }
 }
 
-/// Checks the size of a write before anything else is done with it. Servers could not log or send a write that is too
-/// large, and do not decode a multi within a multi. Returns an upper limit for the encoded size of its transaction, in
-/// bytes.
+/// Checks the size of a write before anything else is done with it. Servers cannot log or send an oversized write, and
+/// cannot decode a nested multi. Returns an upper limit for the encoded size of the write's transaction, in bytes.
 ///
 /// # Errors
 ///

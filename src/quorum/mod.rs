@@ -1,7 +1,7 @@
 //! Layer 2: quorums, the sets of servers that are enough to decide.
 //!
 //! A [`Quorum`] knows the voters and which sets of them are quorums. The safety of ZAB rests on two properties: any two
-//! quorums share a voter with weight, and every set that contains a quorum is a quorum.
+//! quorums share a voter of non-zero weight, and every set that contains a quorum is a quorum.
 
 mod system;
 
@@ -86,8 +86,9 @@ impl Quorum {
 
     /// Returns the weight of `server`.
     ///
-    /// It is 0 for a server that does not vote, and for a voter that never counts towards a quorum and must not lead.
-    /// While the ensemble changes, it is the larger of the server's old and new weights.
+    /// The weight is 0 for a server that does not vote. A voter can have weight 0 too: such a voter never counts
+    /// towards a quorum and must not lead. While the ensemble changes, the result is the larger of the server's old and
+    /// new weights.
     #[must_use]
     pub fn weight(&self, server: ServerId) -> u64 {
         self.system.weight(server)

@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use crate::types::ServerId;
 
-/// The rule by which sets of voters are quorums.
+/// The rule that decides which sets of voters are quorums.
 ///
 /// Invariant: lists of voters are sorted and have no duplicates.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]

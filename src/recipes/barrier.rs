@@ -34,7 +34,7 @@ impl Barrier {
         Ok(Self { client: client.clone(), path: ZnodePath::parse(path)? })
     }
 
-    /// Creates the barrier if it does not exist. It stays until a client removes it, also after the end of this session.
+    /// Creates the barrier if it does not exist. It stays until a client removes it, even after this session has ended.
     /// Missing parents are created as containers.
     ///
     /// # Errors

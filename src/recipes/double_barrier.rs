@@ -64,8 +64,8 @@ impl DoubleBarrier {
                 return Ok(BarrierMember { place, barrier: self.clone(), group });
             }
             match (waiting.get(count.saturating_sub(1)), inside.last()) {
-                // Too few members wait. The member that completes the group will write the barrier's node, which fires
-                // this watch.
+                // Too few members are waiting. The member that completes the group will write the barrier's node, which
+                // fires this watch.
                 (None, _) => drop(node.watch.await?),
                 (Some(_), Some((_, name))) => {
                     drop(node.watch);

@@ -9,7 +9,7 @@ use super::RecipeError;
 use super::place::{Place, wait_until_deleted};
 
 /// Something that this client holds, such as a lock, a permit or a membership. Dropping the guard releases it: the
-/// client's driver does that in the background, also after a reconnect.
+/// client's driver deletes the guard's node in the background, after reconnecting if necessary.
 ///
 /// The guard belongs to the client's session, and is lost when the session ends.
 #[derive(Debug)]
@@ -43,8 +43,8 @@ impl Guard {
 
     /// Returns the fencing token, a number that is larger for each later holder.
     ///
-    /// Pass it to whatever the lock protects, which must refuse tokens smaller than the largest it has seen. Then a
-    /// holder that has lost the lock without noticing cannot do harm.
+    /// Pass it to the resource that the lock protects. The resource must refuse tokens smaller than the largest it has
+    /// seen. Then a holder that has lost the lock without noticing cannot do harm.
     ///
     /// ```
     /// # use quorate::Zxid;
@@ -100,9 +100,9 @@ impl Guard {
     ///
     /// # Errors
     ///
-    /// Returns [`Removed`](RecipeError::Removed) if another client has deleted the guard's node. Nothing was written
-    /// then. If the session has ended, returns [`SessionExpired`](ClientError::SessionExpired); the write may have been
-    /// executed before the end.
+    /// Returns [`Removed`](RecipeError::Removed) if another client has deleted the guard's node. In that case nothing
+    /// was written. If the session has ended, returns [`SessionExpired`](ClientError::SessionExpired); the write may
+    /// have been executed before the session ended.
     pub async fn write(&self, add: impl FnOnce(Multi) -> Multi) -> Result<Vec<WriteResult>, RecipeError> {
         write_while_held(self.place.client(), &[self.path()], add).await
     }

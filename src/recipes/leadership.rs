@@ -60,7 +60,7 @@ impl Leadership {
     /// The work runs only while this client leads. If leadership is lost, the work's future is dropped at once, and the
     /// client becomes a candidate again: `work` is called once for each term. If no server answers, the client's own
     /// clock ends the term before another client can lead. This cannot stop code that blocks its thread, or a process
-    /// that was paused in the middle of a step. [`Term::write`] and [`Term::token`] protect against those.
+    /// that was paused in the middle of a step. [`Term::write`] and [`Term::token`] protect against both cases.
     ///
     /// When this returns, the client no longer leads. Dropping the future at any time ends the candidacy or the term.
     ///
@@ -86,7 +86,8 @@ impl Leadership {
             };
             let term = Term { client: client.clone(), path: guard.path().clone(), token: guard.token() };
             if let Some(result) = run_while_held(&guard, async { work(term).await }).await {
-                // The release continues in the background if a lost session ends this wait.
+                // Wait for the release, unless the session is lost first. In that case the release continues in the
+                // background.
                 drop(select(pin!(client.session_lost()), pin!(guard.release())).await);
                 return Ok(result);
             }
@@ -101,7 +102,7 @@ impl Leadership {
     }
 }
 
-/// Runs `work`. Returns `None` if the guard was lost before the end. The work is dropped before this returns.
+/// Runs `work`. Returns `None` if the guard was lost before the work finished. The work is dropped before this returns.
 async fn run_while_held<T>(guard: &Guard, work: impl Future<Output = T>) -> Option<T> {
     // `select` polls the first future first. So after a process pause, lost leadership is noticed before the work
     // continues.
@@ -111,7 +112,7 @@ async fn run_while_held<T>(guard: &Guard, work: impl Future<Output = T>) -> Opti
     }
 }
 
-/// A term of leadership, for the work that runs in it.
+/// One term of leadership. The leader's work receives it as an argument.
 ///
 /// Some work can continue for a moment after its term has ended; see [`Leadership::lead`]. So write to the quorum through
 /// [`write`](Self::write), and pass the [`token`](Self::token) to everything else that the work changes.
@@ -140,7 +141,7 @@ impl Term {
     }
 }
 
-/// A view of who leads. The client that uses it need not be a candidate.
+/// A view of the current leader. The client that uses it need not be a candidate.
 ///
 /// ```
 /// # use quorate::recipes::{Leadership, RecipeError};
@@ -158,7 +159,7 @@ impl Term {
 pub struct Leaders {
     client: Client,
     path: ZnodePath,
-    /// What `next` returned last.
+    /// The last result of `next`.
     reported: Option<Option<Contender>>,
     /// Fires when the leader may have changed.
     change: Option<OneShotWatch>,
@@ -189,7 +190,7 @@ impl Leaders {
         }
     }
 
-    /// Returns the leader, and a watch that reports when that may have changed.
+    /// Returns the leader, and a watch that fires when the leader may have changed.
     async fn read(&self) -> Result<(Option<Contender>, OneShotWatch), RecipeError> {
         let Self { client, path, .. } = self;
         loop {

@@ -84,7 +84,7 @@ impl Mirror {
 
     /// Returns the copy of a node; `None` if the node does not exist.
     ///
-    /// The data is up to date. In the stat, the fields about the children and the ACL may be older.
+    /// The data is up to date. In the stat, the fields about the children and the ACL may be out of date.
     #[must_use]
     pub fn get(&self, path: &str) -> Option<NodeData> {
         self.copy.lock().nodes.get(path).cloned()
@@ -104,8 +104,8 @@ impl Mirror {
         self.copy.lock().is_synced && self.client.state() == SessionState::Connected
     }
 
-    /// Returns whether all events that have arrived were applied to the copy. While the client is disconnected, no
-    /// events arrive.
+    /// Returns whether all events that have arrived were applied to the copy. Also returns `true` while the client is
+    /// disconnected, because no events can arrive.
     pub(super) fn is_idle(&self) -> bool {
         self.copy.lock().is_idle || self.client.state() != SessionState::Connected
     }

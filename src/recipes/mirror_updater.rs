@@ -71,8 +71,8 @@ impl Updater {
             self.update(found);
         } else if !self.is_synced() {
             // Two round trips are needed after a reconnect. By the time `exists` is answered, the client has learned
-            // whether the watch could be resumed. If not, it registers the watch again before it sends `sync`. So any
-            // gap in the events is reported before `sync` returns.
+            // whether the watch could be resumed. If it could not, the client registers the watch again before sending
+            // `sync`. So any gap in the events is reported before `sync` returns.
             self.events.receive_during(self.scope.client.exists(&self.scope.root).into_future()).await?;
             self.events.receive_during(self.scope.client.sync()).await?;
             self.handle_events().await?;
@@ -208,8 +208,8 @@ impl Scope {
         Ok(children)
     }
 
-    /// Returns `None` if the node does not exist, or if the client may not read it: the servers report no changes of such
-    /// a node either.
+    /// Returns `None` if the node does not exist, or if the client may not read it. An unreadable node counts as
+    /// missing, because the servers do not report its changes. An unreadable root is an error.
     fn if_visible<T>(
         &self,
         path: &ZnodePath,

@@ -56,9 +56,9 @@ impl Contender {
 
 /// Returns the contenders for the lock or leadership at `path`, in their order: the first one holds it.
 ///
-/// For a [`RwLock`](super::RwLock), the names of the nodes contain `__READ__` or `__WRIT__`: all readers before the first
-/// writer hold it. For a [`Semaphore`](super::Semaphore), pass the path of its node `leases`: with `n` permits, the
-/// first `n` contenders each hold a permit.
+/// For a [`RwLock`](super::RwLock), the names of the nodes contain `__READ__` or `__WRIT__`, and all readers before the
+/// first writer hold the lock. For a [`Semaphore`](super::Semaphore), pass the path of its node `leases`: with `n`
+/// permits, the first `n` contenders each hold a permit.
 ///
 /// # Errors
 ///
@@ -147,7 +147,8 @@ impl Place {
         Ok(Self { client: client.clone(), parent: parent.clone(), node })
     }
 
-    /// Waits until no contender of these kinds is in front. Wakes only when the nearest one leaves.
+    /// Waits until no contender of the `blocking` kinds is ahead in line. Wakes only when the nearest such contender
+    /// leaves.
     pub(super) async fn wait_for_turn(&self, blocking: NameMarkers) -> Result<(), RecipeError> {
         while let Some(previous) = self.previous(blocking).await? {
             wait_until_deleted(&self.client, &previous).await?;
@@ -209,7 +210,7 @@ impl Place {
         &self.client
     }
 
-    /// Returns the path of the node.
+    /// Returns the path of the contender's own node.
     pub(super) fn path(&self) -> &ZnodePath {
         &self.node.created().path
     }
@@ -298,7 +299,7 @@ pub(super) fn if_exists<T>(found: Result<T, ClientError>) -> Result<Option<T>, C
     }
 }
 
-/// Returns the names of these kinds with their sequence numbers, in order. Ignores all others.
+/// Returns the names that have one of the markers in `kinds`, each with its sequence number, sorted by that number.
 pub(super) fn sorted<'a>(names: &'a [Box<str>], kinds: NameMarkers) -> Vec<(u64, &'a str)> {
     let numbered = |name: &'a str| {
         let (start, number) = sequence(name)?;

@@ -156,7 +156,7 @@ pub struct Consumer {
     taken: BTreeSet<Box<str>>,
 }
 
-/// An item's name and the fields in it. Ordered as the items are processed.
+/// An item's name and the fields in it. Entries sort in processing order.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Entry {
     priority: u16,
@@ -220,7 +220,7 @@ impl Consumer {
         }
     }
 
-    /// Waits for a change, but at most this number of milliseconds.
+    /// Waits for a change, but no longer than `millis` milliseconds or `MAX_SLEEP`.
     async fn wait(&mut self, millis: Option<u64>) {
         let Some(watch) = &mut self.watch else { return };
         let clock = self.queue.client.clock();
@@ -291,7 +291,7 @@ impl Consumer {
     }
 }
 
-/// An item that this client is processing. Dropping it returns it to its original position in the queue.
+/// An item that this client is processing. If it is dropped, the item returns to its original position in the queue.
 #[derive(Debug)]
 #[must_use = "dropping the item returns it to the queue"]
 pub struct Item {

@@ -130,7 +130,7 @@ impl Registration {
 
     async fn update(&self, data: Option<Bytes>) -> Result<(), RecipeError> {
         let (done, outcome) = oneshot::channel();
-        // Fails only if the driver has ended. Then this drops `done`, so the outcome is an error.
+        // Fails only if the driver has ended. In that case `done` is dropped too, so awaiting `outcome` fails.
         drop(self.updates.unbounded_send(Update { data, done }));
         outcome.await.unwrap_or(Err(RecipeError::Ended))
     }
@@ -213,8 +213,8 @@ impl RegistrationState {
                     self.process_update(client, stat.version, found.watch).await?;
                     continue;
                 }
-                // Another process's node is replaced only at the first registration. If one appears later, that process is
-                // newer and keeps the path.
+                // Another process's node is replaced only at the first registration. If such a node appears later, it
+                // belongs to a newer registration, which keeps the path.
                 if owner == SessionId::NONE || (self.was_registered && !self.sessions.contains(&owner)) {
                     return Err(RecipeError::Taken(self.path.clone()));
                 }

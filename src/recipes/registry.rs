@@ -187,7 +187,8 @@ impl Instances {
         Ok(&self.instances)
     }
 
-    /// Waits until an instance is registered, changed or removed, then returns all, like [`current`](Self::current).
+    /// Waits until an instance is registered, changed or removed, then returns all enabled instances, like
+    /// [`current`](Self::current).
     ///
     /// # Errors
     ///

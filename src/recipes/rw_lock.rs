@@ -18,9 +18,10 @@ const ALL: NameMarkers = &["-__WRIT__", "__lock__", "-__READ__", "__rlock__"];
 
 /// A lock that several clients can hold to read, or one client to write. They get it in the order of arrival.
 ///
-/// Readers wait only for writers that came before them. The lock is not re-entrant: a client that holds it to write, and
-/// acquires it again, waits for itself. A writer needs no read lock to read, and can become a reader by
-/// [`downgrade`](WriteGuard::downgrade). A reader cannot become a writer, because two that try would wait for each other.
+/// Readers wait only for writers that came before them. The lock is not re-entrant: a client that holds it to write,
+/// and acquires it again, waits for itself. A writer needs no read lock to read, and can become a reader by
+/// [`downgrade`](WriteGuard::downgrade). A reader cannot become a writer, because two readers that both tried would
+/// wait for each other.
 ///
 /// It can be shared with processes that use Curator's `InterProcessReadWriteLock` at the same path, kazoo's `ReadLock`
 /// with `extra_lock_patterns=["__WRIT__"]`, or its `WriteLock` with `["__READ__", "__WRIT__"]`.
@@ -133,8 +134,8 @@ impl WriteGuard {
     ///
     /// # Errors
     ///
-    /// Returns an error if the session ends, or if the lock was lost. The lock is released then, and also if the caller
-    /// stops waiting.
+    /// Returns an error if the session ends, or if the lock was lost. The lock is released if this call fails, or if
+    /// the caller stops waiting.
     pub async fn downgrade(self) -> Result<Guard, RecipeError> {
         self.guard.change_kind("__WRIT__", "__READ__", &self.name).await
     }

@@ -61,7 +61,7 @@ impl MultiLock {
     /// # Errors
     ///
     /// Returns an error if the session ends, if the quorum refuses, or if a lock is lost while the client waits for the
-    /// next one. The client holds none of them then.
+    /// next one. After an error, the client holds none of the locks.
     pub async fn acquire(&self) -> Result<MultiGuard, RecipeError> {
         let mut held = self.none();
         for lock in &self.locks {
@@ -145,7 +145,8 @@ impl MultiGuard {
         join_all(self.guards.into_iter().map(Guard::release)).await.into_iter().collect()
     }
 
-    /// Checks that all locks are held at the same time. The first ones may have been lost during the wait for the others.
+    /// Checks that all locks are held at the same time. An earlier lock may have been lost while the client waited for
+    /// a later one.
     async fn checked(self) -> Result<Self, RecipeError> {
         self.write(|multi| multi).await?;
         Ok(self)

@@ -103,7 +103,7 @@ impl ClientTls {
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let identity = certificate
             .and_then(|certificate| x509::subject(certificate))
-            // Otherwise all clients without a subject would have the same identity.
+            // Ignore an empty subject. Otherwise all clients without a subject would share one identity.
             .filter(|subject| !subject.is_empty())
             .map(|subject| Identity::new("x509", &subject));
         Ok((Box::new(stream), identity))

@@ -94,7 +94,8 @@ impl Client {
         }
         if options.learn_servers {
             list.runtime.spawn(select(session, Box::pin(list.clone().learn(sender))).map(drop));
-            // Waits for the first list. The wait is limited, because the servers may refuse a second session.
+            // Wait until the member list has been read once. The wait is limited, because the servers may refuse a
+            // second session.
             if timeout(list.options.session_timeout, list.learned.changed()).await.is_err() {
                 tracing::warn!("the client has not learned the other servers yet; it keeps trying");
             }

@@ -34,7 +34,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 /// The timeout for writing one batch of requests to the connection.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How often each server must fail for the same reason before [`Client::connect`](crate::Client::connect) gives up.
+/// How many times each server must fail for the same reason before [`Client::connect`](crate::Client::connect) gives
+/// up.
 const MIN_FAILURES: u32 = 3;
 
 /// How long the failures must last before the client gives up. A temporary failure can look permanent: a server that is

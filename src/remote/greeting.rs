@@ -4,7 +4,8 @@ use super::{ConnectError, Refused, ServeError};
 use crate::transport::tcp::greeting::{ANSWER_LEN, GREETING_LEN, Greeting};
 use crate::types::VersionRange;
 
-/// The first bytes that a client sends. No client of ZooKeeper and no TLS client begins with them.
+/// The first bytes that a client sends. Neither a ZooKeeper client nor a TLS client starts a connection with these
+/// bytes.
 pub const GREETING_START: [u8; 4] = *b"QRT-";
 
 /// The protocol for clients.

@@ -39,7 +39,7 @@ pub(crate) const CONNECTIONS: usize = 500;
 /// How many KiB of a client's requests may wait for the node.
 pub(super) const WAITING_KIB: usize = 4 << 10;
 
-/// The length in bytes from which a request counts as long. Decoding it may take milliseconds.
+/// A request of at least this many bytes counts as long. Decoding it may take milliseconds.
 const LONG_REQUEST: usize = 64 << 10;
 
 /// How many bytes of deliveries are encoded before they are sent.
@@ -48,8 +48,8 @@ const BATCH_LEN: usize = 64 << 10;
 /// A request that takes this long to decode is slow.
 const SLOW: Duration = Duration::from_millis(1);
 
-/// The longest pause after a long request. The pause grows with the measured decoding time, which is far too long if
-/// the process was suspended meanwhile.
+/// The longest pause after a long request. The pause is proportional to the measured decoding time. Without this cap,
+/// it would be far too long if the process was suspended while decoding.
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
 /// How long a client with a session may be silent. This is only a fallback: the session expires much earlier.

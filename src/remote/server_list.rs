@@ -17,7 +17,7 @@ use crate::types::{HostPort, SeededRng, ZnodePath};
 /// The znode that lists the members.
 const CONFIG: &str = "/zookeeper/config";
 
-/// The addresses of the servers, and what a client needs to connect to them.
+/// The addresses of the servers, and the settings that a client needs to connect to them.
 #[derive(Clone)]
 pub(super) struct ServerList {
     /// The addresses of the connection string. They are kept, because the client may be unable to reach the learned ones.
@@ -107,7 +107,8 @@ async fn follow_members(client: &Client, learned: &watch::Sender<Vec<String>>) -
     }
 }
 
-/// Returns where the members accept clients. A member that listens on all its addresses is reached by its quorum host.
+/// Returns the addresses at which the members accept clients. If a member listens on all interfaces, the host of its
+/// quorum address is used.
 fn client_addresses(members: &Ensemble) -> Vec<String> {
     let address = |(server, _)| {
         let line = members.address(server)?;

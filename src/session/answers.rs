@@ -81,7 +81,7 @@ impl Answers {
             return;
         }
         self.last = request.id;
-        // Snapshots cannot contain a multi within a multi. The tree never answers with one.
+        // Snapshots cannot contain a multi within a multi. The tree never produces such a result.
         let is_multi = |result: &WriteResult| matches!(result, WriteResult::Multi(_));
         let answer = match answer {
             Ok(WriteResult::Multi(results)) if results.iter().any(is_multi) => {

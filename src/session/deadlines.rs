@@ -18,8 +18,8 @@ pub fn negotiate_timeout(requested_millis: u32, min: Duration, max: Duration) ->
 ///
 /// A session expires when the leader has not heard from it for the session's timeout, exact to the microsecond.
 /// Sessions expire in the order of their deadlines, and in the order of their ids where deadlines are equal. ZooKeeper
-/// rounds deadlines up to multiples of a tick to save work. Here that work is cheap: a touch writes one field, and a
-/// session moves to its new place in the queue only when its old deadline comes.
+/// rounds deadlines up to multiples of a tick to save work. Here exact deadlines are cheap: a touch writes one field,
+/// and a session moves to its new place in the queue only when its old deadline comes.
 ///
 /// *The stall guard.* A leader receives nothing while it is suspended, or while the code that drives it does not call
 /// it. Its clients must not lose their sessions because of such a stall. So every method with a `now` argument compares
@@ -27,10 +27,10 @@ pub fn negotiate_timeout(requested_millis: u32, min: Duration, max: Duration) ->
 /// gap. The guard must be longer than the longest pause between two calls of an idle leader, so call
 /// [`advance_clock`](Self::advance_clock) with every heartbeat.
 ///
-/// *Limit.* A leader that is always late, on a machine with too little processor time, still receives messages from
-/// its clients, and must expire dead sessions. A stall that moves the deadlines is called *excused*. The lengths of
-/// excused stalls are added up, and time without stalls reduces the sum again. While the sum exceeds `max_excused`,
-/// further stalls are not excused.
+/// *Limit.* On an overloaded machine, a leader may stall all the time. It still receives messages from its clients, and
+/// must still expire dead sessions. A stall that moves the deadlines is called *excused*. The lengths of excused stalls
+/// are added up, and time without stalls reduces the sum again. While the sum exceeds `max_excused`, further stalls are
+/// not excused.
 pub struct SessionDeadlines {
     stall_guard: Duration,
     max_excused: Duration,
@@ -71,8 +71,8 @@ impl SessionDeadlines {
         }
     }
 
-    /// Updates the clock of the stall guard, and does nothing else. A time before the latest one counts as the latest
-    /// one.
+    /// Updates the clock of the stall guard, and does nothing else. The clock never goes backwards: if `now` is earlier
+    /// than in a previous call, it is ignored.
     pub fn advance_clock(&mut self, now: Time) {
         if let Some(latest) = self.latest {
             let gap = now.since(latest);
@@ -102,7 +102,7 @@ impl SessionDeadlines {
         self.advance_clock(now);
         let running_time = self.running_time(now);
         let Some(entry) = self.entries.get_mut(&id) else { return false };
-        // Never earlier than before, since running time never goes backwards.
+        // The new deadline is never earlier than the old one, since running time never goes backwards.
         entry.deadline = running_time + entry.timeout;
         true
     }

@@ -149,7 +149,7 @@ fn leader_that_is_always_late_still_expires_dead_sessions() {
         deadlines.insert(at(0), id(1), millis(5_000));
         let mut now = at(0);
         while expired(&mut deadlines, now) == NOBODY {
-            // The leader processes what it received in the meantime.
+            // The leader processes the messages that arrived in the meantime.
             deadlines.advance_clock(now + Duration::from_micros(10));
             now += millis(gap);
             assert!(now <= at(5_000 + 10_000 + 3 * gap), "every {gap} ms: it never expires");

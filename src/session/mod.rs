@@ -1,9 +1,9 @@
 //! Layer 2: sessions. [`Sessions`] is the replicated session table. [`SessionDeadlines`] and [`SessionOwners`] exist on
-//! the leader only: when each session expires, and which connection owns it.
+//! the leader only. They track when each session expires, and which connection owns it.
 //!
 //! This module only reports which sessions have expired. The leader then closes them, and deletes their ephemerals,
 //! with a transaction. [`Sessions`] depends on the history alone and is equal on all replicas at the same zxid. A new
-//! leader gives every session a full timeout, and knows no owners.
+//! leader gives every session a full timeout, and starts with an empty table of owners.
 
 mod answers;
 mod deadlines;

@@ -147,8 +147,8 @@ impl Sessions {
         self.digest
     }
 
-    /// Returns `false` if a snapshot found sessions that do not match the digest, as
-    /// [`Tree::is_intact`](crate::tree::Tree::is_intact) does for nodes: then memory was corrupted.
+    /// Returns `false` if a snapshot found sessions that do not match the digest, which means that memory was
+    /// corrupted. [`Tree::is_intact`](crate::tree::Tree::is_intact) is the same check for nodes.
     #[must_use]
     pub fn is_intact(&self) -> bool {
         self.intact
@@ -249,8 +249,8 @@ impl Session {
         self.password
     }
 
-    /// Returns the encoded size, in bytes, of the answers from request id `acknowledged` on: those that the client does
-    /// not have.
+    /// Returns the encoded size, in bytes, of the unacknowledged answers: those whose request id is at least
+    /// `acknowledged`.
     pub(crate) fn unacknowledged_len(&self, acknowledged: RequestId) -> usize {
         self.answers.as_ref().map_or(0, |answers| answers.len_from(acknowledged))
     }

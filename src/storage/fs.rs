@@ -1,4 +1,4 @@
-//! The file system under a [`FileStorage`](super::FileStorage): one directory with few, synchronous operations. A
+//! The file system under a [`FileStorage`](super::FileStorage): one directory with a small set of synchronous operations. A
 //! simulated disk can take the place of a real one.
 
 use std::fs;
@@ -15,10 +15,10 @@ use std::path::{Path, PathBuf};
 /// 2. A removed file stays readable through handles that were opened before, until it is
 ///    [shrunk](File::shrink_removed).
 pub trait FileSystem: Send + Sync {
-    /// Creates an empty file for reading and writing. Fails with `AlreadyExists` if there is one.
+    /// Creates an empty file for reading and writing. Fails with `AlreadyExists` if the name is taken.
     fn create_new(&self, name: &str) -> io::Result<Box<dyn File>>;
 
-    /// Opens a file for reading and writing. Fails with `NotFound` if there is none.
+    /// Opens a file for reading and writing. Fails with `NotFound` if the file does not exist.
     fn open(&self, name: &str) -> io::Result<Box<dyn File>>;
 
     /// Renames a file.
@@ -43,7 +43,7 @@ pub trait FileSystem: Send + Sync {
 
 /// An open file. Offsets are in bytes from its start.
 pub trait File: Send + Sync {
-    /// Reads into `buffer` and returns the number of bytes read. Fewer than requested only at the end of the file.
+    /// Reads into `buffer` and returns the number of bytes read. A short read happens only at the end of the file.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize>;
 
     /// Writes all of `bytes`. The file grows as needed, with zeros where nothing was written.
@@ -64,7 +64,7 @@ pub trait File: Send + Sync {
         Ok(self.len()? == 0)
     }
 
-    /// Frees up to `len` bytes at the end of a removed file. Other handles can no longer read them. Returns whether
+    /// Frees up to `len` bytes at the end of a removed file. Other handles can no longer read the freed bytes. Returns whether
     /// more can be freed. Does nothing if the file still has a name, such as a hard link in a backup.
     ///
     /// By default this does nothing, and the space is freed all at once when the file is closed.

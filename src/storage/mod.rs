@@ -28,14 +28,14 @@ use crate::types::{LogEntry, Recovered, SnapshotChunk, VersionRange, WriteBatch,
 /// Every implementation MUST follow these rules. The conformance suite checks most of them. It does not check
 /// I/O errors, calls that run at the same time, or what a storage reports after it has lost data.
 ///
-/// 1. `recover` is called once, before anything else. It validates the data and reports exactly what was durable.
+/// 1. `recover` is called once, before anything else. It validates the data and reports exactly the durable state.
 /// 2. `write` applies the steps of a batch in order. `Ok` means that all steps are durable: they survive a power cut.
 ///    After an `Err`, any prefix of the steps may be durable; the storage is poisoned and every later call fails.
 ///    There is one exception: if a step is invalid in the current state, the whole batch fails with
 ///    [`Refused`](StorageError::Refused), none of its steps is applied, and the storage keeps working. `write` is
 ///    never called while another `write` is running.
-/// 3. `read_log` and the snapshot methods may run at the same time as a `write`. They see the log either before or
-///    after it.
+/// 3. `read_log` and the snapshot methods may run at the same time as a `write`. They see the log as it was either before
+///    or after that `write`.
 /// 4. `save_snapshot` receives the chunks of one snapshot in order, starting at offset 0. `Ok` for the last chunk
 ///    means that the snapshot is durable. Until then, `recover` does not report it. A chunk at offset 0 discards an
 ///    unfinished snapshot.
@@ -43,15 +43,15 @@ use crate::types::{LogEntry, Recovered, SnapshotChunk, VersionRange, WriteBatch,
 ///    entry, or the start of the log. Any other snapshot comes from another history, or is ahead of the log. It can
 ///    be read, and [`LogOp::ResetTo`](crate::types::LogOp::ResetTo) can make it the start of the history, but a
 ///    restart removes it. [`LogOp::TruncateAfter`](crate::types::LogOp::TruncateAfter) removes every snapshot after
-///    its zxid, [`LogOp::ResetTo`](crate::types::LogOp::ResetTo) every other snapshot. Both do the same with an
-///    unfinished snapshot: its next chunk is refused.
-/// 6. `recover` reports the zxid of the last [`Committed`](crate::types::LogOp::Committed) step, or, if a power cut
-///    lost that entry, the zxid of the last surviving entry before it. A truncation or a reset to an earlier zxid is
-///    refused. After a [`Conflict`](crate::types::LogOp::Conflict) `recover` fails with [`StorageError::Conflict`],
+///    its zxid, and [`LogOp::ResetTo`](crate::types::LogOp::ResetTo) removes all snapshots except its target. These rules also
+///    apply to an unfinished snapshot: once it is removed, its next chunk is refused.
+/// 6. `recover` reports the zxid of the last [`Committed`](crate::types::LogOp::Committed) step. If a power cut lost the
+///    entry with that zxid, `recover` reports the last surviving entry before it. A truncation or a reset to an earlier
+///    zxid is refused. After a [`Conflict`](crate::types::LogOp::Conflict) step, `recover` fails with [`StorageError::Conflict`],
 ///    until a person has chosen between the histories.
-/// 7. A storage that [may have lost data](crate::types::DiskState::MaybeLost) reports that after every restart, until a
-///    [`LogOp::CurrentEpoch`](crate::types::LogOp::CurrentEpoch) is durable. That step means that a leader has
-///    synchronised the server.
+/// 7. A storage that [may have lost data](crate::types::DiskState::MaybeLost) reports the possible loss after every
+///    restart, until a [`LogOp::CurrentEpoch`](crate::types::LogOp::CurrentEpoch) is durable. That step means that a leader
+///    has synchronised the server.
 ///
 /// ZAB defines which steps are valid: each entry follows its predecessor, epochs never decrease, the current epoch is
 /// at most the accepted one, a truncation names a zxid in the log and leaves enough to rebuild the state, and a reset
@@ -64,8 +64,8 @@ pub trait Storage: Send + Sync {
     /// Applies the steps of a batch in order and makes them durable.
     async fn write(&self, batch: WriteBatch) -> Result<(), StorageError>;
 
-    /// Returns the entries after `after`, in order and without gaps: at least one if there is one, and then as many as
-    /// fit in `limit` bytes of payload. Fails with [`NotFound`](StorageError::NotFound) if `after` was never in the
+    /// Returns the entries after `after`, in order and without gaps, up to `limit` bytes of payload. The first entry is
+    /// returned even if it exceeds `limit`. Fails with [`NotFound`](StorageError::NotFound) if `after` was never in the
     /// history, or has been removed.
     async fn read_log(&self, after: Zxid, limit: usize) -> Result<Vec<LogEntry>, StorageError>;
 

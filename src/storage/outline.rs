@@ -82,7 +82,7 @@ impl Outline {
         Ok(())
     }
 
-    /// Records that everything up to `zxid` is committed. The log may end before it.
+    /// Records that everything up to `zxid` is committed. The log may end before `zxid`.
     pub(crate) fn add_committed(&mut self, zxid: Zxid) {
         self.committed = self.committed.max(zxid);
     }
@@ -154,7 +154,8 @@ impl Outline {
         zxid == self.start || self.runs.iter().any(|run| run.first <= zxid && zxid <= run.last)
     }
 
-    /// Returns whether there is a complete snapshot at `zxid`. It may belong to another history and wait for a reset.
+    /// Returns whether there is a complete snapshot at `zxid`. The snapshot may belong to another history, in which case
+    /// only a reset can make it usable.
     pub(crate) fn has_snapshot(&self, zxid: Zxid) -> bool {
         self.snapshots.contains(&zxid)
     }

@@ -1,4 +1,4 @@
-//! A conformance suite for transports. The author of a transport runs it in one line.
+//! A conformance suite for transports. To run it, implement [`TestNetwork`] and call [`check`].
 //!
 //! ```
 //! use quorate::ServerId;
@@ -35,7 +35,7 @@ const TWO: ServerId = ServerId::new(2);
 const ABSENT: ServerId = ServerId::new(3);
 const STRANGER: ServerId = ServerId::new(99);
 
-/// How often the suite calls `pause`, at most, while it waits for a frame that must arrive.
+/// The maximum number of `pause` calls while the suite waits for a frame that must arrive.
 const MAX_PAUSES: usize = 10_000;
 
 /// The lengths of the frames' contents: empty, small, around the sizes of packets and buffers, and large.
@@ -54,13 +54,14 @@ const PER_ROUND: usize = 10;
 /// The network under test, for an ensemble of the servers 1, 2 and 3.
 #[async_trait]
 pub trait TestNetwork: Send + Sync {
-    /// Starts the transport of `server`. If it ran before, its older transport was dropped, and this is its restart.
+    /// Starts the transport of `server`. A second call for the same server simulates a restart; the suite drops the
+    /// previous transport first.
     async fn start(&self, server: ServerId) -> Box<dyn Transport>;
 
     /// Lets other tasks run: sleeps for a millisecond, or yields, whichever the executor offers.
     async fn pause(&self);
 
-    /// Returns the address of a server for [`Transport::set_peers`]. The default is for a transport that needs none.
+    /// Returns the address of a server for [`Transport::set_peers`]. The default is for a transport that needs no addresses.
     fn address(&self, _server: ServerId) -> String {
         String::new()
     }

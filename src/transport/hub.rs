@@ -50,8 +50,8 @@ impl Hub {
         self.shared.cluster
     }
 
-    /// Connects a server to all others. If it was connected before, this is its restart: the older transport is
-    /// closed, and the frames that waited in it are lost.
+    /// Connects a server to all others. Joining again with the same id acts as a restart: the previous transport is closed,
+    /// and the frames queued in it are lost.
     #[must_use]
     pub fn join(&self, server: ServerId) -> HubTransport {
         let inbox = Arc::new(Inbox::new(URGENT, BULK));
@@ -62,12 +62,12 @@ impl Hub {
         HubTransport { hub: self.clone(), server, inbox }
     }
 
-    /// Cuts the link between two servers, in both directions. Frames that have already arrived stay.
+    /// Cuts the link between two servers, in both directions. Frames that have already arrived can still be received.
     pub fn disconnect(&self, one: ServerId, other: ServerId) {
         self.lock().cut.insert(pair(one, other));
     }
 
-    /// Repairs the link between two servers. Frames that were sent meanwhile are lost.
+    /// Repairs the link between two servers. Frames that were sent while the link was cut are lost.
     pub fn reconnect(&self, one: ServerId, other: ServerId) {
         self.lock().cut.remove(&pair(one, other));
     }

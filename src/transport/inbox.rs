@@ -112,7 +112,7 @@ impl Inbox {
         .await
     }
 
-    /// Drops the waiting frames and ends every [`Inbox::recv`], now and later.
+    /// Drops the waiting frames and makes all pending and future calls of [`Inbox::recv`] return `None`.
     pub(super) fn close(&self) {
         let mut state = self.state.lock();
         let mut wakers = std::mem::take(&mut state.receivers);

@@ -137,7 +137,7 @@ pub trait Transport: Send + Sync {
     /// this server itself. Returns without waiting for the network.
     ///
     /// From then on, frames to and from servers that are not in the list are dropped. Connections to servers whose
-    /// address is unchanged stay open, so that a change disturbs nobody else.
+    /// address is unchanged stay open, so that a membership change does not disturb those servers.
     ///
     /// The default implementation does nothing. It is right for a transport that finds each server by its id.
     fn set_peers(&self, _peers: &BTreeMap<ServerId, String>) {}

@@ -24,7 +24,7 @@ pub(super) fn finish(acl: &Acl, caller: &[Identity], limit: usize) -> Result<Acl
     if entries.is_empty() || entries.len() > limit {
         return Err(ErrorCode::InvalidAcl);
     }
-    // Only for look-ups, so its random order has no effect.
+    // This set is never iterated, so its random order has no effect.
     let mut seen = HashSet::with_capacity(entries.len());
     let mut finished = Vec::with_capacity(entries.len());
     let mut add = |permissions, identity| {

@@ -10,11 +10,11 @@ use super::digest;
 
 pub(super) use super::ids::AclId;
 
-/// How many unused ACLs are removed for each one that is acquired.
+/// How many unused ACLs are removed by each call of `acquire`, at most.
 const FORGOTTEN_AT_ONCE: usize = 2;
 
-/// Interns ACLs: stores each distinct ACL once, with a reference count. ACLs are found by their hash. So finding and
-/// removing one stays cheap even if there are many long, nearly equal ACLs.
+/// Interns ACLs: stores each distinct ACL once, with a reference count. ACLs are indexed by hash, so look-up and removal
+/// stay cheap even if there are many long, nearly equal ACLs.
 ///
 /// While a snapshot is running, no id is reused for another ACL ([`pin_ids`](Self::pin_ids)). The snapshot still writes
 /// nodes that have changed or were deleted since it began, with the ACL ids that they had.
@@ -30,7 +30,7 @@ pub(super) struct AclTable {
     idle: Vec<AclId>,
 }
 
-/// Leaves out all that depends on the hasher's seed, because the model checker compares peers by their `Debug` output.
+/// Omits the fields that depend on the hasher's seed, because the model checker compares peers by their `Debug` output.
 impl fmt::Debug for AclTable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { slots, vacant, pinned, idle, by_hash: _, hasher: _ } = self;
@@ -105,7 +105,7 @@ impl AclTable {
         }
     }
 
-    /// Keeps every id in use until [`unpin_ids`](Self::unpin_ids), so that none is reused for another ACL.
+    /// Reserves all assigned ids until [`unpin_ids`](Self::unpin_ids), so that none is reused for another ACL.
     pub(super) fn pin_ids(&mut self) {
         self.pinned = true;
     }

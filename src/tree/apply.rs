@@ -138,7 +138,7 @@ impl Application<'_> {
         let Ok(nodes) = self.tree.subtree(top, path, |_| Ok::<(), Infallible>(()));
         let count = u32::try_from(nodes.len()).unwrap_or(u32::MAX);
         self.tree.uncount(top);
-        // The list has parents before children and younger siblings first. In reverse it is the order of deletion.
+        // The list has parents before children and younger siblings first. Reversing the list gives the order of deletion.
         for (id, path) in nodes.into_iter().rev() {
             self.remove(id, path);
         }

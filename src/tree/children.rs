@@ -30,7 +30,7 @@ pub(super) struct Children {
     ordinals: Vec<u64>,
     /// The ordinal of the child that was added last.
     last: u64,
-    /// All slots before this one are empty. This makes it cheap to remove children from the front, as a queue does.
+    /// All slots before this index are empty. This makes it cheap to remove children from the front, as a queue does.
     front: usize,
     len: usize,
     /// The parent's key in the digest: a hash of its path. The children's keys are computed from it.
@@ -48,7 +48,7 @@ impl Children {
         Self { parent_key, ..Self::default() }
     }
 
-    /// Adds a child. Unless its ordinal is larger than all others, call [`sort`](Self::sort) before any other method.
+    /// Adds a child. If children are added out of ordinal order, call [`sort`](Self::sort) before any other method.
     pub(super) fn add(&mut self, ordinal: u64, id: NodeId, name: &[u8]) {
         self.push(ordinal, id);
         self.names_len += name.len();

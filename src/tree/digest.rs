@@ -1,7 +1,8 @@
-//! The digest of the tree: a wrapping sum of two terms for each node, one for its data and one for the rest. So when a
+//! The digest of the tree: a wrapping sum of two terms for each node, one for its data and one for its metadata. So when a
 //! child is created or deleted, only a few words of the parent are hashed again, and not its data.
 //!
-//! Replicas compare the digest, and snapshots contain it. So a change here is a change of format.
+//! Replicas compare the digest, and snapshots contain it. Changing how the digest is computed therefore changes the wire
+//! and snapshot formats.
 
 use twox_hash::XxHash3_64;
 use xxhash_rust::xxh3::xxh3_64;

@@ -1,4 +1,4 @@
-//! A dry run of a multi: checks whether all of it can be applied before any of it is.
+//! A dry run of a multi: checks that every operation can be applied before the first operation changes the tree.
 
 use std::borrow::Cow;
 use std::convert::Infallible;
@@ -19,7 +19,7 @@ struct NodeSummary {
 /// The tree, and the nodes that the operations so far have changed.
 struct DryRun<'a> {
     tree: &'a Tree,
-    // A hash map: no result depends on its random order.
+    // A hash map is safe here, because no result depends on its random iteration order.
     nodes: HashMap<Cow<'a, str>, Option<NodeSummary>>,
 }
 

@@ -64,8 +64,8 @@ impl Tree {
         }
     }
 
-    /// Removes a node that has no children and is not reserved. Call [`uncount`](Self::uncount) first, for this node or
-    /// one above it.
+    /// Removes a node that has no children and is not reserved. Call [`uncount`](Self::uncount) first, for this node or for
+    /// the root of the subtree that is being deleted.
     pub(super) fn remove(&mut self, id: NodeId, zxid: Zxid, time: WallTime) {
         self.unindex_node(id);
         let Some(node) = self.slab.remove(id) else { return };

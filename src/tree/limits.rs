@@ -3,7 +3,7 @@ use std::time::Duration;
 /// Limits a batch of paths: no more are added once their total length reaches this many bytes.
 pub(super) const LISTED_LEN: usize = 1 << 16;
 
-/// Limits of a tree. Use the same values on all servers, except for `lookup_seed`. They have no effect on applied
+/// Limits of a tree. Use the same values on all servers, except for `lookup_seed`. The limits have no effect on applied
 /// transactions, but with different limits one server refuses a request that another accepts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TreeLimits {
@@ -13,10 +13,11 @@ pub struct TreeLimits {
     pub multi_ops: usize,
     /// The largest cost of one write or of one [`Read::Multi`](crate::types::Read::Multi), in steps. More expensive
     /// requests are refused with [`TooExpensive`](crate::ErrorCode::TooExpensive), so that no request keeps a server
-    /// busy for long. An operation costs five steps, plus two for each element of its path. So does each node that is
-    /// deleted with a subtree. Long paths cost more. In a multi, each recursive delete after the first also costs steps
-    /// for scanning all outstanding changes: those of the multi itself and those of other writes. So a busy leader
-    /// accepts fewer recursive deletes in one multi. A thousand steps take half a millisecond to one millisecond.
+    /// busy for long. An operation costs five steps, plus two for each element of its path. Each node that a recursive
+    /// delete removes is charged in the same way. Long paths cost more. In a multi, each recursive delete after the first
+    /// also costs steps for scanning all outstanding changes: those of the multi itself and those of other writes. So a
+    /// busy leader accepts fewer recursive deletes in one multi. A thousand steps take half a millisecond to one
+    /// millisecond.
     pub request_work: u64,
     /// The largest number of reads in a [`Read::Multi`](crate::types::Read::Multi).
     pub multi_reads: usize,

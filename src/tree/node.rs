@@ -16,7 +16,7 @@ pub(super) use super::ids::NodeId;
 /// the root has sequence number 0.
 pub(super) const FIRST_ORDINAL: u64 = 2;
 
-/// The lifetime of a node, with the data needed to end it.
+/// The lifetime of a node, with the data that determines when the node is removed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Kind {
     /// Exists until a client deletes it.
@@ -25,7 +25,7 @@ pub(super) enum Kind {
     Ephemeral(SessionId),
     /// Is removed some time after its last child was deleted. Holds the time of that deletion.
     Container(WallTime),
-    /// Is removed when it has no children and its data is older than this.
+    /// Is removed when it has no children and its data is older than this TTL.
     Ttl(Ttl),
 }
 
@@ -64,8 +64,8 @@ impl Kind {
 
 /// A znode, in 48 bytes and one allocation.
 ///
-/// Most nodes of a large tree are persistent, have little data and never had children. Only the others need a second
-/// allocation, for their [`Extra`] fields.
+/// Most nodes of a large tree are persistent, have little data and never had children. Any other node needs a second
+/// allocation, for its [`Extra`] fields.
 #[derive(Debug)]
 pub(super) struct Node {
     heap: Heap,
@@ -210,7 +210,7 @@ impl Node {
 
     /// Returns the last element of the path.
     pub(super) fn name(&self) -> &str {
-        // The name is valid UTF-8 unless memory is corrupted. The next snapshot detects that.
+        // The name is valid UTF-8 unless memory is corrupted. The next snapshot detects such corruption.
         std::str::from_utf8(self.name_bytes()).unwrap_or("?")
     }
 

@@ -16,7 +16,7 @@ use super::tree::Tree;
 /// record stays for a while after its transaction was applied. A record can be dropped as soon as the last transaction
 /// that changed it was applied ([`retire`](Self::retire)). Quota usage is an exception. It is recorded as a difference
 /// from the tree, so an applied transaction is counted twice until it is retired. Therefore call `retire` after each
-/// applied transaction, before the next write is prepared. A new leader starts with an empty value.
+/// applied transaction, before the next write is prepared. A new leader starts with no outstanding changes.
 #[derive(Default)]
 pub struct OutstandingChanges {
     // A hash map, because each write needs about a dozen look-ups. Results that depend on its order are sorted.
@@ -91,14 +91,14 @@ pub(super) struct NodeView {
 }
 
 impl OutstandingChanges {
-    /// Creates an empty value: no outstanding transactions.
+    /// Creates an empty set of outstanding changes.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Drops the records that no transaction after `applied` has changed. The tree must have applied all transactions up
-    /// to `applied`.
+    /// Drops the records that were last changed by `applied` or an earlier transaction. The tree must have applied all
+    /// transactions up to `applied`.
     pub fn retire(&mut self, applied: Zxid) {
         while let Some((zxid, _)) = self.written.front()
             && *zxid <= applied
@@ -214,7 +214,7 @@ impl OutstandingChanges {
         self.set_limits(tree, zxid, path, Some(data));
     }
 
-    /// Records a delete. `node` is the state before it.
+    /// Records a delete. `node` is the state of the node before the delete.
     pub(super) fn record_delete(&mut self, tree: &Tree, zxid: Zxid, path: &ZnodePath, node: &NodeView) {
         self.detach(tree, zxid, path);
         self.record_gone(tree, zxid, path.clone(), node);

@@ -20,7 +20,8 @@ use super::tree::Tree;
 /// [`TreeLimits::request_work`](super::TreeLimits::request_work).
 const OPERATION_COST: u64 = 5;
 
-/// ACL entries after this many cost three steps instead of one, because each server decodes and sorts their text.
+/// The number of ACL entries that cost one step each. Further entries cost three steps each, because each server decodes
+/// and sorts their text.
 const LONG_ACL: usize = 16;
 
 /// The cost of each node that is deleted with a subtree, without its path.
@@ -45,13 +46,13 @@ const COMPARED_PER_STEP: usize = 16;
 
 impl Tree {
     /// Checks `write` on the leader, and returns the transaction to propose as `zxid` at `time`. The check assumes that
-    /// all outstanding transactions are applied. The new transaction is added to them.
+    /// all outstanding transactions are applied. The new transaction is added to `outstanding`.
     ///
     /// The caller must have checked that the session exists.
     ///
     /// # Errors
     ///
-    /// Returns the error that ZooKeeper would return first. Then nothing is added to `outstanding`.
+    /// Returns the error that ZooKeeper would return first. On error, nothing is added to `outstanding`.
     pub fn prepare(
         &self,
         outstanding: &mut OutstandingChanges,
@@ -90,8 +91,8 @@ impl Tree {
     /// Returns at most `limit` paths, or fewer if they are long. Records that transaction `zxid` deletes them. Call
     /// this again after that transaction is applied.
     ///
-    /// Returns `None`, and records nothing, if all remaining ephemerals fit into one transaction. Then
-    /// [`prepare_close`](Self::prepare_close) ends the session.
+    /// Returns `None`, and records nothing, if all remaining ephemerals fit into one transaction. In that case, call
+    /// [`prepare_close`](Self::prepare_close) to end the session.
     pub fn prepare_partial_close(
         &self,
         outstanding: &mut OutstandingChanges,
@@ -154,7 +155,7 @@ struct Validator<'a> {
     has_scanned: bool,
 }
 
-/// The remaining steps that one write may cost. Applying a write costs about as much as checking it.
+/// The number of steps that a write may still spend. Applying a write costs about as much as checking it.
 struct WorkBudget {
     left: u64,
 }

@@ -10,7 +10,7 @@ use super::tree::Tree;
 
 impl Tree {
     /// Returns the paths of at most `limit` containers and TTL nodes that the leader can remove at `now`, or fewer if
-    /// their paths are long. Those that became due first come first. The list may include nodes that an outstanding
+    /// their paths are long. The paths are sorted by due time, earliest first. The list may include nodes that an outstanding
     /// transaction already deletes.
     #[must_use]
     pub fn nodes_to_reap(&self, now: WallTime, limit: usize) -> Vec<ZnodePath> {
@@ -18,7 +18,7 @@ impl Tree {
         self.list_due(due.take(limit))
     }
 
-    /// Returns further nodes that the leader can remove: those that became due after `trusted` and up to `now`.
+    /// Returns the removable nodes that became due after `trusted` and no later than `now`.
     /// `trusted` is the wall-clock time with forward jumps smoothed out, and `stable_for` is the time since the wall
     /// clock last jumped forward. A node is skipped if its TTL (for a container, the grace period) is longer than
     /// `stable_for`, because the jump alone may have made it due. Checks at most `limit` nodes, starting with those

@@ -17,7 +17,7 @@ pub(super) fn put_node(out: &mut BytesMut, id: NodeId, node: &Node, acl: Option<
     let (kind, detail) = node.kind().numbers();
     let revision = node.revision();
     let (czxid, ctime) = (node.czxid().as_u64(), node.ctime().as_millis());
-    // Most of these are small, so that they take one byte each.
+    // Most of these numbers are small, so their varints take one byte each.
     let numbers = [
         u64::from(id.0),
         u64::from(node.parent.0),
@@ -53,7 +53,7 @@ pub(super) fn put_node(out: &mut BytesMut, id: NodeId, node: &Node, acl: Option<
     }
 }
 
-/// Decodes what [`put_node`] wrote. The node has no children yet. Returns `None` if the record is invalid.
+/// Decodes a record written by [`put_node`]. The node has no children yet. Returns `None` if the record is invalid.
 pub(super) fn read_node(mut record: &[u8]) -> Option<(NodeId, Node, Option<Acl>)> {
     let mut numbers = [0; 16];
     for number in &mut numbers {

@@ -23,13 +23,13 @@ pub(crate) struct TreeRestore {
     names: NameIndexBuilder,
     /// The attached nodes that may have children, parents first.
     parents: Vec<NodeId>,
-    /// The same nodes, by their ids in the snapshot.
+    /// The nodes in `parents`, by their ids in the snapshot.
     parent_ids: NodeIdMap,
     /// The nodes that are not attached yet, by the id of their parent in the snapshot.
     orphans: BTreeMap<NodeId, Vec<RestoredId>>,
     /// The ids of the restored ACLs, by their ids in the snapshot.
     acls: BTreeMap<AclId, AclId>,
-    /// The name of the node that is being attached. A field only to reuse its memory.
+    /// The name of the node that is being attached. This is a field only so that its allocation is reused.
     name: Vec<u8>,
 }
 

@@ -18,7 +18,7 @@ const STEP_WORK: usize = 1 << 14;
 /// The work of writing a node, in visited slots. It is high because the node's parts are scattered in memory.
 const NODE_WORK: usize = 6;
 
-/// A running snapshot. Slots before `next` are written. Slots from `end` on did not exist when the snapshot began.
+/// A running snapshot. Slots before `next` have already been written. Slots from `end` on did not exist when the snapshot began.
 /// Before a node in between changes or is removed, its old state is saved in `saved`, and its slot is skipped from
 /// then on.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub(super) struct RunningSnapshot {
     saved: VecDeque<(NodeId, Node, u64)>,
     /// One bit for each slot: whether its node is already saved, or was created after the snapshot began.
     skipped: Vec<u64>,
-    /// Which ACLs are written, by id.
+    /// Whether each ACL has already been written, indexed by ACL id.
     acls: Vec<bool>,
     digest: u64,
     /// The digest computed from the written nodes.
@@ -39,7 +39,7 @@ pub(super) struct RunningSnapshot {
 }
 
 impl Tree {
-    /// Begins a snapshot of the current state. If another one is running, it is abandoned.
+    /// Begins a snapshot of the current state. A snapshot that is still running is abandoned.
     pub(crate) fn begin_snapshot(&mut self) {
         self.end_snapshot();
         self.acls.pin_ids();
@@ -56,7 +56,7 @@ impl Tree {
     }
 
     /// Appends the next nodes of the running snapshot to `out`, until `out` has `max` bytes or `STEP_WORK` is used up.
-    /// Returns whether the snapshot is complete. Changes to the tree between two calls do not appear in it.
+    /// Returns whether the snapshot is complete. Changes to the tree between two calls do not appear in the snapshot.
     pub(crate) fn write_snapshot(&mut self, out: &mut BytesMut, max: usize) -> bool {
         let Some(snapshot) = &mut self.snapshot else { return true };
         let mut work = 0;

@@ -20,7 +20,7 @@ const RESERVED: [&str; 4] = ["/", "/zookeeper", "/zookeeper/quota", "/zookeeper/
 /// The znode tree of one replica.
 ///
 /// It is deterministic: trees that applied the same transactions in the same order are equal in everything visible,
-/// including the order of children. No method panics on input, and none recurses with the depth of a path.
+/// including the order of children. No method panics on input, and stack use does not depend on the depth of a path.
 #[derive(Debug)]
 pub struct Tree {
     pub(super) limits: TreeLimits,
@@ -54,7 +54,7 @@ impl Tree {
         let zookeeper = tree.insert_reserved(tree.root, "zookeeper", 0, &Acl::open(), 0);
         tree.zookeeper = zookeeper;
         tree.quota_root = tree.insert_reserved(zookeeper, "quota", 0, &Acl::open(), 0);
-        // ZooKeeper shows -1 as its ACL version.
+        // ZooKeeper reports an ACL version of -1 for `/zookeeper/config`.
         tree.insert_reserved(zookeeper, "config", 1, &Acl::read_only(), -1);
         tree
     }
@@ -136,8 +136,8 @@ impl Tree {
         self.digest
     }
 
-    /// Returns `false` if a snapshot found nodes that do not match the digest: then memory was corrupted. The digest is
-    /// updated with each transaction, and each complete snapshot computes it again from the nodes.
+    /// Returns `false` if a snapshot found nodes that do not match the digest, which means that memory was corrupted. The
+    /// digest is updated with each transaction, and each complete snapshot computes it again from the nodes.
     #[must_use]
     pub fn is_intact(&self) -> bool {
         self.intact

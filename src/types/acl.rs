@@ -45,7 +45,7 @@ impl Acl {
     /// Returns the ACL that lets everyone do everything, `world:anyone:cdrwa`.
     #[must_use]
     pub fn open() -> Self {
-        // Shared, because most nodes are created with this ACL, and a new one needs four allocations.
+        // Shared, because most nodes are created with this ACL, and building a new `Acl` needs four allocations.
         static OPEN: LazyLock<Acl> = LazyLock::new(|| Acl::world(Permissions::ALL));
         OPEN.clone()
     }

@@ -40,7 +40,7 @@ pub(super) struct AclIndex {
     filter: [u64; 4],
     /// The multiplier that maps an identity's hash to its bit in `filter`. Odd, and random like `hasher`.
     filter_seed: u64,
-    /// Sorted. So each network comes after all networks that contain it.
+    /// The networks of the `ip` entries, sorted so that each network comes after all networks that contain it.
     networks: Vec<IndexedNetwork>,
 }
 

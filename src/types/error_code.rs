@@ -21,7 +21,7 @@ pub enum ErrorCode {
     /// An argument is wrong: an invalid path, mode or time to live, or a reserved node.
     #[error("an argument is wrong: an invalid path, mode, time to live or limit, or a reserved node")]
     BadArguments = -8,
-    /// A server that should become a voter is not synced, or too few of the other new voters are.
+    /// A server that should become a voter is not synced, or too few of the other new voters are synced.
     #[error(
         "the members were not changed, because the new voters are not all running and synced; start them, then try again"
     )]
@@ -32,7 +32,7 @@ pub enum ErrorCode {
     /// The node does not exist.
     #[error("no such node")]
     NoNode = -101,
-    /// The ACL does not allow it.
+    /// The ACL does not allow the operation.
     #[error("the ACL does not allow it")]
     NoAuth = -102,
     /// The node does not have the expected version.

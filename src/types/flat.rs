@@ -1,7 +1,7 @@
 //! Lists of operations that must not be nested.
 //!
 //! A multi contains operations, but no other multi. The types do not rule this out, so bytes from a malicious peer or a
-//! damaged file could be nested deeply enough to overflow the decoder's stack. [`flat`] refuses the second level.
+//! damaged file could be nested deeply enough to overflow the decoder's stack. [`flat`] refuses a list that is nested in another.
 
 use std::cell::Cell;
 
@@ -27,7 +27,7 @@ impl Drop for ListGuard {
     }
 }
 
-/// Decodes a list. Fails within another list that is decoded by this function.
+/// Decodes a list. Fails if this function is already decoding an enclosing list.
 pub(super) fn flat<'de, D, T>(deserializer: D) -> Result<Vec<T>, D::Error>
 where
     D: Deserializer<'de>,

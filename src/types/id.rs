@@ -150,7 +150,7 @@ impl Password {
         Self(bytes)
     }
 
-    /// Creates a password for a session of this ensemble from random bytes. The last four are replaced by a part of the
+    /// Creates a password for a session of this ensemble from random bytes. The last four bytes are replaced by a part of the
     /// ensemble's id, so that a server can recognise a client from another ensemble.
     #[must_use]
     pub fn for_ensemble(ensemble: EnsembleId, mut random: [u8; 16]) -> Self {
@@ -201,8 +201,8 @@ impl fmt::Debug for Password {
 
 /// The id of a client's connection to a server.
 ///
-/// A session that reconnects or moves gets a new one. The id has a meaning only on that server, which does not use it
-/// again until it restarts.
+/// A session that reconnects or moves gets a new `ClientId`. An id is meaningful only on the server that assigned it, and
+/// is not reused until that server restarts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct ClientId(u64);
 

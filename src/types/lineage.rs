@@ -7,8 +7,8 @@ use super::Zxid;
 
 /// The random id of one leader's attempt to establish an epoch. Every entry of the log contains it.
 ///
-/// Servers that lost data, or were restored from a backup, may not know that an epoch was already used. Then a second
-/// leader can use it again. The entries of both leaders have the same zxids, and only this id tells them apart.
+/// Servers that lost data, or were restored from a backup, may not know that an epoch was already used. As a result, a
+/// second leader can reuse that epoch. The entries of both leaders have the same zxids, and only this id tells them apart.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct LeadershipId(u64);
 
@@ -55,7 +55,7 @@ impl EntryId {
 ///
 /// The entries of an epoch are numbered from 1 without gaps, so the last one implies all others. Entries of the same
 /// leadership are the same in all histories, and so is everything before them: a server appends the entries of a
-/// leader only when it has the history that the leader began with.
+/// leader only after it has adopted that leader's initial history.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Lineage {
     /// In ascending order.
@@ -74,7 +74,7 @@ impl Lineage {
     /// How many epochs are kept. With one election per day this covers almost three years.
     const MAX_EPOCHS: usize = 1_024;
 
-    /// Adds the next entry of the history, or the last one of the next epoch.
+    /// Adds the next entry of the history, or skips ahead to the last entry of the next epoch.
     pub fn push(&mut self, end: EntryId) {
         match self.ends.back_mut() {
             Some(last) if last.zxid.epoch() == end.zxid.epoch() => *last = end,
@@ -103,7 +103,7 @@ impl Lineage {
         self.ends.back().map_or(Zxid::ZERO, |end| end.zxid)
     }
 
-    /// Returns whether `entry` may be the next one.
+    /// Returns whether `entry` may directly follow the last entry of the history.
     #[must_use]
     pub(crate) fn is_followed_by(&self, entry: EntryId) -> bool {
         self.ends.back().map_or(entry.zxid.follows(Zxid::ZERO), |last| entry.follows(*last))
@@ -160,7 +160,7 @@ mod tests {
         Zxid::new(Epoch::new(epoch), counter)
     }
 
-    /// Returns the lineage with these ends of epochs: epoch, last counter, leadership.
+    /// Builds a lineage from the last entry of each epoch, given as `(epoch, counter, leadership)`.
     fn lineage(ends: &[(u32, u32, u64)]) -> Lineage {
         let mut lineage = Lineage::default();
         for (epoch, counter, leadership) in ends {

@@ -10,7 +10,7 @@ use super::{EntryId, Epoch, LeadershipId, Membership, Zxid};
 pub struct LogEntry {
     /// The zxid of the transaction.
     pub zxid: Zxid,
-    /// The leadership that made the entry.
+    /// The leadership that proposed the entry.
     pub leadership: LeadershipId,
     /// The encoded transaction. ZAB and the storage do not decode it.
     #[serde(deserialize_with = "super::shared::bytes")]
@@ -44,7 +44,7 @@ pub enum LogOp {
     Committed(Zxid),
     /// Remove every entry after this zxid. It must be the zxid of a log entry or of the newest snapshot.
     TruncateAfter(Zxid),
-    /// Save a copy of every entry after this one, where an operator can find it. The next step removes these entries.
+    /// Copy all entries after this zxid to a place where an operator can find them. The next step removes these entries.
     BackUpAfter(Zxid),
     /// Make the saved snapshot with this zxid the start of the history. Removes all entries and all other snapshots.
     ResetTo(Zxid),
@@ -116,10 +116,10 @@ pub struct Recovered {
     /// The zxid before the first entry that [`read_log`](crate::storage::Storage::read_log) can return. At most the
     /// zxid of `snapshot`.
     pub log_start: Zxid,
-    /// Describes the older entries that the field `log` leaves out: the last such entry of each epoch. The field `log`
+    /// A summary of the older entries that are omitted from `log`: the id of the last omitted entry of each epoch. `log`
     /// begins right after the last entry of this list.
     ///
-    /// A storage may leave out committed entries, so that a server never needs its whole log in memory. If this is
+    /// A storage may leave out committed entries, so that a server never needs its whole log in memory. If this list is
     /// empty, `log` begins right after the snapshot.
     pub epoch_ends: Vec<EntryId>,
     /// The newest entries, up to the end of the log and without a gap.
@@ -157,7 +157,7 @@ pub enum DiskState {
 
 /// The priority of a message.
 ///
-/// A transport keeps the order within a lane as well as it can, and never lets an urgent message wait for a bulk one.
+/// A transport keeps the order within a lane on a best-effort basis, and never lets an urgent message wait for a bulk one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Lane {
     /// Votes and heartbeats.

@@ -37,13 +37,13 @@ impl ChildNames {
         self.blocks.iter().flat_map(|block| names_in(block)).filter_map(|name| std::str::from_utf8(name).ok())
     }
 
-    /// Creates a list from blocks that contain `count` names together.
+    /// Creates a list from blocks that contain `count` names in total.
     pub(crate) fn from_blocks(blocks: Vec<Arc<Vec<u8>>>, count: usize) -> Self {
         Self { blocks, count }
     }
 
-    /// Returns the encoded names, without the first `skip` blocks of them. Each name is preceded by its length in four
-    /// bytes, as in ZooKeeper's protocol.
+    /// Returns the encoded names block by block, skipping the first `skip` blocks. Each name is preceded by its length in
+    /// four bytes, as in ZooKeeper's protocol.
     pub fn blocks(&self, skip: usize) -> impl Iterator<Item = &[u8]> {
         self.blocks.get(skip..).unwrap_or_default().iter().map(|block| block.as_slice())
     }

@@ -216,7 +216,7 @@ impl RequestPath {
         &self.0
     }
 
-    /// Returns the path of the parent: what comes before the last slash. `None` if there is no slash.
+    /// Returns the path of the parent: the text before the last slash. `None` if there is no slash.
     #[must_use]
     pub fn parent_str(&self) -> Option<&str> {
         parent_of(&self.0)
@@ -299,7 +299,8 @@ fn validate(path: &str) -> Result<(), PathError> {
 /// Returns whether the path is valid and all printable ASCII, as most paths are. Any other path needs [`find_error`].
 fn is_valid_ascii(path: &[u8]) -> bool {
     let Some((b'/', rest)) = path.split_first() else { return false };
-    // The length of the current element, which saturates because only 0 to 2 matter, and whether it is all dots.
+    // `len` is the length of the current element. It may saturate, because all lengths above 2 are treated alike. `dots`
+    // is whether the element consists only of dots.
     let (mut len, mut dots) = (0u8, true);
     let is_element = |len: u8, dots: bool| len > 0 && !(dots && len <= 2);
     for byte in rest {

@@ -177,7 +177,7 @@ pub enum Read {
     },
     /// Several reads that see the tree at the same point in time.
     ///
-    /// Each one succeeds or fails by itself. But if there are too many, or their results are too large together, the
+    /// Each one succeeds or fails independently. But if there are too many, or their combined results are too large, the
     /// whole request is refused with `BadArguments`.
     Multi(#[serde(deserialize_with = "super::flat::flat")] Vec<Read>),
 }

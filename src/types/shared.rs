@@ -1,9 +1,9 @@
 //! Decodes byte fields without copying them.
 //!
-//! A payload goes from the frame in which it arrived to the log, the other servers and the state machine. A serde
-//! decoder sees only a slice, which it can only copy. [`decode_sharing`] remembers the buffer that the slice belongs
-//! to, so that fields marked with [`bytes`], [`optional_bytes`] or [`bytes_list`] can share its memory. In any other
-//! decoder these fields are copied.
+//! A payload goes from the frame in which it arrived to the log, the other servers and the state machine. A serde decoder
+//! sees only a borrowed slice, so it would normally have to copy the payload. [`decode_sharing`] remembers the buffer
+//! that the slice belongs to, so that fields marked with [`bytes`], [`optional_bytes`] or [`bytes_list`] can share its
+//! memory. In any other decoder these fields are copied.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -33,7 +33,7 @@ pub(crate) fn decode_sharing<R>(source: Bytes, min_shared_len: usize, decode: im
         return decode(&source);
     }
     SOURCE.set(Source { bytes: source, min_shared_len });
-    // With a guard, the record is decoded right into the return value instead of being moved there.
+    // Clearing `SOURCE` in a guard lets the record be decoded directly into the return value, which saves a move.
     let _guard = ClearSource;
     SOURCE.with_borrow(|source| decode(&source.bytes))
 }

@@ -38,7 +38,7 @@ impl Time {
     }
 
     /// Returns the earliest of the deadlines that are set. Hosts poll deadlines in every step, and this compiles to much
-    /// less than `flatten().min()`.
+    /// less code than `flatten().min()`.
     #[inline]
     pub(crate) fn earliest<const N: usize>(deadlines: [Option<Self>; N]) -> Option<Self> {
         deadlines.iter().fold(None, |earliest, &deadline| match (earliest, deadline) {

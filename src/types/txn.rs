@@ -8,7 +8,7 @@ use super::{
 /// A transaction: a state change, who requested it, and when. The log stores its zxid beside it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Transaction {
-    /// The session that requested it, or [`SessionId::NONE`] if the quorum acts by itself.
+    /// The session that requested it, or [`SessionId::NONE`] if no session requested it.
     pub session: SessionId,
     /// The leader's wall-clock time when it created the transaction.
     pub time: WallTime,

@@ -2,7 +2,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The number of a leadership. Each new leader has a larger one than all leaders before it.
+/// The number of a leadership. Each new leader has a larger epoch than all leaders before it.
 ///
 /// It is the high half of every [`Zxid`] that the leader assigns.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]

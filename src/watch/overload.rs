@@ -12,17 +12,17 @@ use crate::types::{Change, ChangeKind, ClientId, ZnodePath};
 use super::Watches;
 use super::tables::WatchKind;
 
-/// A client with at most this many events is never disconnected for them. So a small transaction reaches any number of
-/// watchers.
+/// A client that receives at most this many events from a transaction is never disconnected to meet the limit. So a small
+/// transaction reaches any number of watchers.
 const FEW_EVENTS: usize = 4;
 
-/// How often the changes of a transaction trigger the watches of each kind at each path. The key includes the length of
-/// the path, so that a long path is not compared with all its ancestors.
+/// How often the changes of a transaction trigger the watches of each kind at each path. The key has the path's length
+/// before the path, so that a long path is not compared byte by byte with each of its ancestors.
 type Triggers = BTreeMap<(WatchKind, usize, ZnodePath), usize>;
 
 /// An incremental search for clients that would receive too many events. Such clients are *forgotten*: they lose all
-/// their watches, and the caller disconnects them. The search visits each matching watch twice, one path at a time: to
-/// count the events, and to remove the watches of the forgotten clients.
+/// their watches, and the caller disconnects them. The search visits each matching watch twice, one path at a time: first
+/// to count the events, then to remove the watches of the forgotten clients.
 #[derive(Debug)]
 pub(crate) struct EventLimiter {
     limit: usize,
@@ -127,7 +127,8 @@ impl Watches {
 
     /// Returns `false` if the changes cannot cause more than `limit` events. Uses only the watcher count of each path.
     fn may_exceed(&self, changes: &[Change], limit: usize) -> bool {
-        // A change triggers a watch at most once. The count does not include the watches of disconnected clients.
+        // A change triggers a watch at most once. But `count` omits the remaining watches of disconnected clients, so
+        // this shortcut is valid only if there are none.
         if self.count().saturating_mul(changes.len()) <= limit && !self.needs_clean_up() {
             return false;
         }
@@ -146,7 +147,7 @@ impl Watches {
         triggers
     }
 
-    /// Calls `visit` for each kind of watch and each path that the passes of these changes look up.
+    /// Calls `visit` with each watch kind and path that these changes can trigger.
     fn visit_passes(&self, changes: &[Change], mut visit: impl FnMut(WatchKind, &str)) {
         for Change { path, kind, .. } in changes {
             visit(WatchKind::Data, path.as_str());

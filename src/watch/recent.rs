@@ -15,11 +15,11 @@ pub struct Compacted {
     pub through: Zxid,
 }
 
-/// The maximum length of all stored paths together, in bytes, regardless of the number of changes.
+/// The maximum total length of the stored paths, in bytes, regardless of the number of changes.
 const MAX_PATHS_LEN: usize = 4 << 20;
 
-/// The maximum memory for the ACLs of all stored changes, in bytes. A change keeps its ACL in memory after the node
-/// is deleted, and one ACL may have megabytes.
+/// The maximum memory for the ACLs of all stored changes, in bytes. A change keeps its ACL in memory after the node is
+/// deleted, and one ACL can take up megabytes.
 const MAX_ACLS_LEN: usize = 8 << 20;
 
 /// How many bytes of each ACL do not count towards `MAX_ACLS_LEN`. So ACLs of up to about ten entries never shorten the
@@ -38,12 +38,12 @@ pub struct RecentChanges {
     /// The paths of the changes, one after the other, so that forgetting a change only moves an offset. If each path
     /// had its own allocation, freeing it would cause a cache miss.
     paths: VecDeque<u8>,
-    /// The length of all forgotten paths together, in bytes.
+    /// The total length of all forgotten paths, in bytes.
     forgotten: u64,
     /// The sum of [`StoredChange::acls_len`].
     acls_len: usize,
     capacity: usize,
-    /// All changes after this zxid are stored, and none up to it.
+    /// All changes after this zxid are stored. Changes at or before it are not.
     compacted_through: Zxid,
 }
 
@@ -171,7 +171,7 @@ impl RecentChanges {
         Ok(events)
     }
 
-    /// Returns the number of stored changes after `since`: those that a [`replay`](Self::replay) looks at.
+    /// Returns the number of stored changes after `since`. A [`replay`](Self::replay) has to scan all of them.
     #[must_use]
     pub fn count_after(&self, since: Zxid) -> usize {
         self.changes.len() - self.changes.partition_point(|change| change.zxid <= since)

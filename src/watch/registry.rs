@@ -11,7 +11,7 @@ use super::tables::{WatchKind, WatchKinds, WatchTable};
 /// How many paths of a disconnected client are cleaned up at once.
 const CLEAN_UP_BATCH: usize = 1_000;
 
-/// Looking up this many bytes of a long path takes as long as looking up one short path.
+/// The clean-up cost of long paths: looking up this many bytes of a path takes about as long as looking up one short path.
 const BYTES_PER_SHORT_PATH: usize = 4 << 10;
 
 /// The watches of the clients that are connected to this server.
@@ -28,7 +28,8 @@ pub struct Watches {
     size: WatchSize,
     /// Clients that have disconnected, with their watches that still have to be removed from the tables.
     gone: VecDeque<(ClientId, IntoIter<ZnodePath, WatchKinds>)>,
-    /// The clients that receive the event of the current pass, and those of the previous pass. Empty between calls.
+    /// Scratch space for `fire`, empty between calls: the clients found by the current pass and by the previous pass. A
+    /// pass is one search for the watches at a path.
     recipients: Vec<ClientId>,
     previous_recipients: Vec<ClientId>,
 }
@@ -93,14 +94,14 @@ impl Watches {
         }
     }
 
-    /// Registers a one-shot watch on the data and the existence of a node, which does not have to exist. This is the
-    /// watch of `exists`, and of `get` if the node exists.
+    /// Registers a one-shot watch on the data and the existence of a node, which does not have to exist. An `exists`
+    /// request registers this kind of watch, and so does a `get` of an existing node.
     pub fn watch_data(&mut self, client: ClientId, path: &ZnodePath) {
         self.add(client, path, WatchKind::Data);
     }
 
-    /// Registers a one-shot watch on the list of a node's children. This is the watch of `get_children` if the node
-    /// exists.
+    /// Registers a one-shot watch on the list of a node's children. A `get_children` request registers this kind of watch
+    /// if the node exists.
     pub fn watch_children(&mut self, client: ClientId, path: &ZnodePath) {
         self.add(client, path, WatchKind::Child);
     }
@@ -126,8 +127,8 @@ impl Watches {
 
     /// Removes all watches of a client that has disconnected permanently.
     ///
-    /// If it has many, some stay in the tables until [`clean_up`](Self::clean_up) removes them. Until then `fire` may
-    /// call `permits` for this client, and `permits` must return `false`.
+    /// If the client has many watches, some stay in the tables until [`clean_up`](Self::clean_up) removes them. Until
+    /// then `fire` may call `permits` for this client, and `permits` must return `false`.
     pub fn forget_client(&mut self, client: ClientId) {
         self.forget_client_lazily(client);
         self.clean_up(CLEAN_UP_BATCH);
@@ -141,8 +142,8 @@ impl Watches {
         self.gone.push_back((client, paths.into_iter()));
     }
 
-    /// Removes the remaining watches of disconnected clients at up to `paths` paths, or fewer if the paths are long.
-    /// Returns how much of this budget is left.
+    /// Removes the remaining watches of disconnected clients. Visits at most `paths` paths, or fewer if the paths are
+    /// long. Returns how much of this budget is left.
     pub fn clean_up(&mut self, paths: usize) -> usize {
         let mut budget = paths;
         while budget > 0 {
@@ -253,7 +254,7 @@ impl Watches {
         self.clients.iter().map(|(client, state)| (*client, state.paths.keys()))
     }
 
-    /// Returns the first client after `client` that has watches, or the first of all for `None`.
+    /// Returns the first client after `client` that has watches. If `client` is `None`, searches from the beginning.
     #[must_use]
     pub fn next_client_after(&self, client: Option<ClientId>) -> Option<ClientId> {
         let from = client.map_or(Bound::Unbounded, Bound::Excluded);

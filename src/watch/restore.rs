@@ -28,12 +28,13 @@ impl Watches {
     /// registered again. Persistent watches are always registered again.
     ///
     /// `lookup` returns the node at a path, if it exists. Only the node's current state is considered: a node that was
-    /// deleted and created again has changed once, and one that was created and deleted again has not changed.
+    /// deleted and created again counts as changed once, and a node that was created and deleted again counts as
+    /// unchanged.
     ///
     /// `permits` returns whether the client may READ a node with this ACL. Without that permission, the client receives
-    /// no event, and its one-shot watch is not registered again. So a list of guessed paths does not reveal changes to
-    /// such nodes. In ZooKeeper it would. If a node no longer exists, it has no ACL, and its deletion is always
-    /// reported. All events have [`Zxid::ZERO`].
+    /// no event, and its one-shot watch is not registered again. So, unlike in ZooKeeper, a client cannot detect changes
+    /// to unreadable nodes by sending guessed paths. If a node no longer exists, it has no ACL, and its deletion is
+    /// always reported. All events have [`Zxid::ZERO`].
     pub fn restore(
         &mut self,
         client: ClientId,

@@ -29,8 +29,9 @@ pub(super) struct WatchTable {
     lengths: Option<BTreeMap<usize, usize>>,
 }
 
-/// The clients that watch a path, in order. Most paths have only one, which needs no allocation. Several clients
-/// are kept in a sorted list, which is faster to read than a set. One transaction may have to read millions of entries.
+/// The clients that watch a path, in order. Most paths have only one watcher, which needs no allocation. Several clients
+/// are kept in a sorted list, which is faster to read than a set. That matters because one transaction may have to read
+/// millions of entries.
 #[derive(Debug)]
 enum Watchers {
     One(ClientId),

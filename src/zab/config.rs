@@ -69,8 +69,8 @@ impl ZabConfig {
     }
 }
 
-/// Returns whether a server's clients wait noticeably while it applies this many entries of this total size. Long
-/// entries take longer to apply, so fewer of them suffice.
+/// Returns whether a backlog of `entries` entries, with a total size of `bytes`, takes so long to apply that clients
+/// notice. Large entries take longer to apply, so their threshold is lower.
 pub(super) const fn is_long_lag(entries: usize, bytes: usize) -> bool {
     entries > 2_048 || (entries > 256 && bytes > 1 << 20)
 }

@@ -38,7 +38,7 @@ pub(super) struct Core {
     /// The id of this server's data. It is stored with the membership.
     pub(super) disk_id: DiskId,
     is_disk_id_stored: bool,
-    /// The quorums that decide: those of `membership`, or of the configuration while there is no ensemble.
+    /// The quorum rule in effect. It comes from `membership`, or from the configuration until this server joins an ensemble.
     pub(super) quorum: Quorum,
     /// For each voter, the last committed entry that it is known to have acknowledged.
     pub(super) acknowledged: BTreeMap<ServerId, Zxid>,
@@ -79,7 +79,7 @@ pub(super) struct Core {
 /// this much takes a few milliseconds. Heartbeats are sent and received between steps.
 pub(super) const DELIVERY_BUDGET: usize = 256 << 10;
 
-/// If work is left at the end of a step, the next step is due this much later: as soon as time has moved on.
+/// The delay until the next step if work is left over. It is just long enough for the clock to advance.
 pub(super) const STEP_GAP: Duration = Duration::from_micros(1);
 
 impl Core {
@@ -155,8 +155,7 @@ impl Core {
         self.dirty = true;
     }
 
-    /// Requests a durable write. If it appends entries, the commit point is written before them, so that the commit
-    /// point survives a restart.
+    /// Requests a durable write. If it appends entries, the commit point is written first, so that it survives a restart.
     pub(super) fn persist(&mut self, op: LogOp) -> Ticket {
         if matches!(op, LogOp::Append(_)) {
             self.persist_committed();
@@ -245,16 +244,16 @@ impl Core {
         self.current.max(self.history.tip().epoch())
     }
 
-    /// Returns whether the data with the id `disk` is outdated. `history_epoch` is the epoch of the history in that
-    /// data. The data is outdated if a later epoch has recorded another disk id for `server`. It may then lack entries
-    /// that the server has acknowledged.
+    /// Returns whether `server` runs on outdated data, given the disk id and the history epoch that it reports. The data
+    /// is outdated if a later epoch has recorded another disk id for `server`. Outdated data may lack entries that the
+    /// server has acknowledged.
     pub(super) fn is_replaced(&self, server: ServerId, disk: DiskId, history_epoch: Epoch) -> bool {
         let known = self.membership.disks.get(&server);
         known.is_some_and(|known| known.disk != disk && known.since > history_epoch)
     }
 
     /// Records that a voter has acknowledged all entries up to `zxid`, and returns whether the record has changed. Only
-    /// committed entries are recorded, because a later leader may remove the others.
+    /// committed entries are recorded, because a later leader may remove uncommitted entries.
     pub(super) fn record_acknowledged(&mut self, server: ServerId, zxid: Zxid) -> bool {
         let zxid = zxid.min(self.history.committed());
         let known = self.acknowledged.get(&server).copied().unwrap_or(Zxid::ZERO);
@@ -294,8 +293,8 @@ impl Core {
         self.set_membership(Membership { previous: None, ..self.membership.clone() });
     }
 
-    /// Returns the ensemble that this server's history belongs to. `None` if it may still join any, because it has
-    /// received nothing from an established leader.
+    /// Returns the ensemble that this server's history belongs to. `None` if it may still join any ensemble, because it
+    /// has received nothing from an established leader.
     pub(super) fn ensemble(&self) -> Option<EnsembleId> {
         let is_free = self.membership.is_founding() && self.history.tip() == Zxid::ZERO;
         self.membership.ensemble.filter(|_| !is_free)
@@ -427,8 +426,8 @@ impl Core {
         }
     }
 
-    /// Returns when this server must give up its role because its disk hangs while a quorum continues without it.
-    /// `None` unless more is committed than is durable here.
+    /// Returns when this server must give up its role because its disk hangs while a quorum continues without it. `None`
+    /// if all committed entries are durable on this server.
     pub(super) fn disk_deadline(&self) -> Option<Time> {
         let is_behind = self.history.committed() > self.history.durable();
         if is_behind { self.disk.deadline(self.config.sync_timeout) } else { None }

@@ -4,8 +4,8 @@ use crate::types::Time;
 
 /// A detector that distinguishes a slow disk from a hung one.
 ///
-/// A disk that always takes a second is slow, and the server waits for it. A disk that always took milliseconds, and
-/// now takes more than a second, hangs.
+/// A disk that always takes a second is slow, and the server waits for it. A disk counts as hung if its writes used to
+/// take milliseconds and the current write takes more than a second.
 #[derive(Clone, Hash, Debug, Default)]
 pub(super) struct DiskWatch {
     /// When the write in progress started.
@@ -37,8 +37,8 @@ impl DiskWatch {
         self.recent
     }
 
-    /// Returns when the disk counts as hung if the write in progress is not durable by then: after `least`, or after
-    /// twice the time of recent writes if that is longer.
+    /// Returns the deadline of the write in progress, after which the disk counts as hung. The write may take `least`, or
+    /// twice the duration of recent writes, whichever is longer.
     pub(super) fn deadline(&self, least: Duration) -> Option<Time> {
         self.writing_since.map(|since| since + least.max(self.recent * 2))
     }

@@ -4,8 +4,8 @@ use crate::types::{Epoch, Lineage, LogEntry, Recovered, Zxid};
 
 /// The history of a server: its entries, and how many of them are durable, committed and delivered.
 ///
-/// The latest entries are kept in memory: all that are not delivered, and some more for learners that lag. Of older
-/// entries only the zxids are known, as one run for each epoch.
+/// The latest entries are kept in memory, in the *window*: all undelivered entries, plus some delivered entries for
+/// learners that lag. For older entries, only the zxids are kept, as one [`Run`] for each epoch.
 ///
 /// Invariants: `base <= delivered <= committed`; the entries have no gap; delivered entries are durable and committed.
 #[derive(Clone, Hash, Debug)]
@@ -61,16 +61,16 @@ impl Run {
     }
 }
 
-/// The index of the first entry in the window when a process starts. Earlier entries have smaller indexes and later
-/// ones larger, so this is far from both ends of `u64`.
+/// The index of the first entry in the window when a process starts. Indexes extend from here in both directions, so the
+/// value is far from both ends of the `u64` range.
 const FIRST_INDEX: u64 = 1 << 62;
 
 /// The maximum size of the delivered entries in the window, in bytes.
 const MAX_WINDOW_BYTES: usize = 64 << 20;
 
 impl History {
-    /// Creates the history of a restarted server. All of it is durable, and committed as far as the storage knows.
-    /// `lineage` is that of the newest snapshot.
+    /// Creates the history of a restarted server. All entries are durable. They count as committed up to the stored
+    /// commit point. `lineage` is that of the newest snapshot.
     pub(super) fn new(recovered: Recovered, lineage: Lineage, limit: usize) -> Self {
         let snapshot = recovered.snapshot.filter(|snapshot| *snapshot > Zxid::ZERO);
         let committed = recovered.committed;
@@ -143,7 +143,7 @@ impl History {
     /// Appends entries. The caller has checked that each one follows the one before it.
     pub(super) fn extend(&mut self, entries: &[LogEntry]) {
         for of_epoch in entries.chunk_by(|one, next| one.zxid.epoch() == next.zxid.epoch()) {
-            // Only the first entry of an epoch can start a run. The others are copied at once.
+            // Only the first entry of an epoch can start a run. The remaining entries are copied in bulk.
             if let Some((first, rest)) = of_epoch.split_first()
                 && self.append(first.clone())
                 && let (Some(last), Some(run)) = (rest.last(), self.runs.back_mut())
@@ -428,8 +428,9 @@ impl History {
         }
     }
 
-    /// Creates the runs for the log before the window. `ends` holds the last zxid of each epoch there. If it is empty,
-    /// only the epoch of `base` is known. An epoch has no gaps.
+    /// Creates the runs for the log before the window. `ends` holds the last zxid of each epoch in that part of the log.
+    /// If `ends` is empty, only the epoch of `base` is known. The last zxid is enough to describe a run, because an epoch
+    /// has no gaps.
     fn seed_runs(&mut self, mut ends: Vec<Zxid>) {
         let (start, end) = (self.log_start, self.base);
         if start >= end {

@@ -10,7 +10,7 @@ use super::message::{Body, LinkId, ZabMessage};
 const MIN_BANDWIDTH: u64 = 32;
 
 /// One end of a link. It assigns sequence numbers to outgoing messages, checks those of incoming messages, and tracks
-/// what the other end has received.
+/// which messages the other end has received.
 ///
 /// A slow transmission is not a loss, however long it takes. So losses are detected by sequence numbers, not by timers:
 /// the next message shows the gap. If no message follows, a [`Body::SentCount`] shows it.
@@ -31,9 +31,9 @@ pub(super) struct LinkEnd {
 pub(super) enum Admission {
     /// This is the next message.
     Accept,
-    /// The message arrived before: drop it.
+    /// The message was already received: drop it.
     Duplicate,
-    /// A message before it is missing: reset the link.
+    /// An earlier message is missing: reset the link.
     Gap,
 }
 
@@ -98,7 +98,7 @@ impl LinkEnd {
         sent > self.received
     }
 
-    /// Records how many numbered messages the other end has received. Returns whether that is progress.
+    /// Records how many numbered messages the other end has received. Returns whether the count has advanced.
     pub(super) fn acknowledge(&mut self, now: Time, received: u64) -> bool {
         let waiting = self.sent.saturating_sub(received);
         let before = self.in_flight.len();
@@ -117,8 +117,8 @@ impl LinkEnd {
         Duration::from_millis(self.in_flight_bytes as u64 / MIN_BANDWIDTH)
     }
 
-    /// Returns when to give up the link because nothing that was sent arrives: after `timeout`, plus the time that the
-    /// messages in flight need on a slow link.
+    /// Returns when to give up the link if none of the messages in flight arrives: after `timeout`, plus the time that
+    /// the messages in flight need on a slow link.
     pub(super) fn deadline(&self, timeout: Duration) -> Option<Time> {
         self.has_in_flight().then(|| self.progress + timeout + self.transfer_time())
     }

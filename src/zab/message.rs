@@ -14,7 +14,7 @@ use super::history::entry_size;
 
 /// The id of one link between a learner and its leader. Messages of any other link are dropped.
 ///
-/// The learner chooses it: a random number that it draws at its start, and a count of the links opened since.
+/// The learner chooses the id. It consists of a random number drawn at startup, and a count of the links opened since then.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct LinkId {
     /// The incarnation of the learner's process: a random number.
@@ -79,9 +79,9 @@ pub enum Body {
     },
     /// Learner: reports its promise and its history, both durable (ACKEPOCH; ACK-E of the paper).
     AckEpoch(AckEpoch),
-    /// Leader: announces the ensemble, and the voters that decide from this epoch on. Sent before any entries, unless
-    /// the learner already knows the voters. A voter sends the message back once it has durably recorded that only the
-    /// new voters decide.
+    /// Leader: announces the ensemble, and the voters that form quorums from this epoch on. Sent before any entries,
+    /// unless the learner already knows the voters. A voter sends the message back once it has durably recorded that a
+    /// change of the voters is complete.
     Membership(Box<Membership>),
     /// Leader: states how the learner's history becomes a prefix of the leader's (DIFF, TRUNC, SNAP).
     Sync(SyncMode),
@@ -229,7 +229,7 @@ pub(super) fn request_size(payload: &Bytes) -> usize {
 }
 
 /// How many bytes of a learner's requests may wait for the leader. That is about 1,300 small writes. With a larger
-/// window, no write would be executed sooner, and a client with a single write would wait behind all of them.
+/// window, no write would be executed sooner, and a client with a single write would wait behind all the queued requests.
 pub(super) const REQUEST_WINDOW: u64 = 128 << 10;
 
 /// How long a server waits for others. Leader and learner report these timeouts to each other. A learner uses the
@@ -247,7 +247,7 @@ impl Timeouts {
     /// The longest timeout that is accepted from another server.
     const LONGEST: Duration = Duration::from_secs(60);
 
-    /// Returns the longer timeouts. Those of `other`, another server, are capped.
+    /// Returns the longer value of each timeout. `other` comes from another server, so its values are capped at `LONGEST`.
     pub(super) fn max(self, other: Self) -> Self {
         Self {
             sync: self.sync.max(other.sync.min(Self::LONGEST)),
@@ -256,12 +256,12 @@ impl Timeouts {
     }
 }
 
-/// What a learner reports about itself when it opens a link.
+/// The state that a learner reports when it opens a link.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Join {
     /// The feature levels that it supports.
     pub levels: VersionRange,
-    /// Its ensemble and the voters that it knows. The ensemble is `None` if it may join any.
+    /// Its ensemble and the voters that it knows. The ensemble is `None` if the learner may still join any ensemble.
     pub membership: Membership,
     /// The id of its data.
     pub disk: DiskId,
@@ -286,7 +286,7 @@ pub struct Join {
 pub struct AckEpoch {
     /// The leader's epoch.
     pub epoch: Epoch,
-    /// What the learner promised.
+    /// Whether the learner promised the epoch to this leader.
     pub promise: Promise,
     /// The newest epoch whose initial history is completely in the learner's log.
     pub current: Epoch,
@@ -294,7 +294,7 @@ pub struct AckEpoch {
     pub lineage: Lineage,
 }
 
-/// What a learner promised about the leader's epoch.
+/// Whether a learner has promised the leader's epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Promise {
     /// The learner promised the epoch to this leadership.
@@ -341,6 +341,6 @@ pub enum JoinRefusal {
     NotAMember,
     /// The learner reports a promised epoch that is implausibly large.
     Epoch,
-    /// The learner's history contradicts the history of this epoch, which the leader and a quorum have.
+    /// The learner's history contradicts the history of the leader and its quorum. Contains the leader's epoch.
     ConflictingHistory(Epoch),
 }

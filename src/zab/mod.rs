@@ -113,7 +113,7 @@ impl Zab {
     }
 
     /// Starts the next epoch to change the voters. The epoch has the new voters if a quorum of the current voters and a
-    /// quorum of the new voters take part. If too few new voters do, it keeps the current voters.
+    /// quorum of the new voters take part. If too few new voters take part, the epoch keeps the current voters.
     /// [`membership`](Self::membership) shows the result. Has no effect unless this server is an established leader and
     /// any earlier change is complete.
     pub fn change_voters(&mut self, now: Time, voters: VoterList) {
@@ -174,7 +174,7 @@ impl Zab {
 
     /// Handles a report that `peer` is a candidate in an election, with a history of `epoch`. If this server is synced
     /// with `peer` as its leader, then `peer` has restarted or stepped down, so this server steps down at once. The
-    /// report is ignored if `epoch` is older than this server's current epoch, because it may be a delayed one.
+    /// report is ignored if `epoch` is older than this server's current epoch, because such a report may be stale.
     pub fn handle_candidate(&mut self, now: Time, peer: ServerId, epoch: Epoch) {
         if self.is_synced() && self.leader() == Some(peer) && epoch >= self.core.current {
             self.core.advance(now);
@@ -226,8 +226,7 @@ impl Zab {
         }
     }
 
-    /// Returns the last entry of each epoch up to `zxid`, which must be in the history. Store it with a snapshot of this
-    /// zxid.
+    /// Returns the last entry of each epoch up to `zxid`, which must be in the history. Store the result with the snapshot at `zxid`.
     #[must_use]
     pub fn lineage(&self, zxid: Zxid) -> Lineage {
         let mut lineage = self.core.history.lineage().clone();
@@ -251,7 +250,7 @@ impl Zab {
         let tip = self.core.history.tip();
         let common = self.core.history.lineage().common_with(&lineage);
         self.core.received_lineage = Some(lineage);
-        // If the common entry is older than the known epochs, there is no sign of a conflict.
+        // The lineages do not reach back to a common entry. That is no evidence of a conflict, so accept the snapshot.
         let Some(common) = common else { return true };
         if common < self.core.history.committed() {
             self.core.saving = None;
@@ -449,7 +448,7 @@ impl Zab {
 
     /// Returns whether a follower lags far behind the commits, or has rejoined and has not been sent all entries yet.
     /// Such a follower catches up sooner if less is proposed in the meantime. Under full load it may never catch up,
-    /// unless it is faster than the others. Leader only.
+    /// unless it is faster than the other followers. Leader only.
     #[must_use]
     pub fn has_follower_behind(&self) -> bool {
         match &self.role {
@@ -512,8 +511,8 @@ impl Zab {
         !self.core.reads.is_empty()
     }
 
-    /// Returns what this server may claim in an election: its current epoch and its last entry. `None` while it
-    /// [is not settled](Self::is_settled) or may have lost acknowledged data.
+    /// Returns the position that this server may claim in an election: its current epoch and its last entry. `None` while
+    /// it [is not settled](Self::is_settled) or may have lost acknowledged data.
     #[must_use]
     pub fn candidate(&self) -> Option<(Epoch, Zxid)> {
         (self.is_settled() && !self.core.may_have_lost_data)
@@ -533,7 +532,7 @@ impl Zab {
         &self.core.membership
     }
 
-    /// Returns the ensemble that this server's history belongs to. `None` if it may still join any.
+    /// Returns the ensemble that this server's history belongs to. `None` if it may still join any ensemble.
     #[must_use]
     pub fn ensemble(&self) -> Option<EnsembleId> {
         self.core.ensemble()
@@ -544,7 +543,7 @@ impl Zab {
         self.core.history.snapshot()
     }
 
-    /// Returns the quorums that decide, as far as this server knows.
+    /// Returns the quorum rule in effect, as far as this server knows.
     #[must_use]
     pub fn quorum(&self) -> &Quorum {
         &self.core.quorum
@@ -607,8 +606,8 @@ impl Zab {
         self.core.history.committed()
     }
 
-    /// Returns the zxid of the last entry that was delivered with [`ZabOutput::Deliver`], or of the snapshot if there
-    /// was none after it.
+    /// Returns the zxid of the last entry that was delivered with [`ZabOutput::Deliver`], or the zxid of the snapshot if
+    /// no later entry was delivered.
     #[must_use]
     pub fn delivered(&self) -> Zxid {
         self.core.history.delivered()

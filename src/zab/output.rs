@@ -63,8 +63,8 @@ pub enum ZabOutput {
         /// The maximum size of the chunk, in bytes.
         limit: usize,
     },
-    /// Leader: take a snapshot, then call [`handle_own_snapshot`](super::Zab::handle_own_snapshot). A learner needs one
-    /// at or after `at_least`, and there is none. The entry at `at_least` is already delivered.
+    /// Leader: take a snapshot, then call [`handle_own_snapshot`](super::Zab::handle_own_snapshot). A learner needs a
+    /// snapshot at or after `at_least`, and there is none. The entry at `at_least` is already delivered.
     SnapshotNeeded {
         /// The smallest zxid that the snapshot may have.
         at_least: Zxid,
@@ -86,8 +86,8 @@ pub enum ZabOutput {
         /// The reply.
         payload: Bytes,
     },
-    /// Learner: process a reply that the leader sent [ahead of all others](super::Zab::reply_urgent). It implies
-    /// nothing about what is delivered.
+    /// Learner: process a reply that the leader sent [ahead of all others](super::Zab::reply_urgent). Entries that were
+    /// committed before the reply may not have been delivered yet.
     RepliedUrgent {
         /// The reply.
         payload: Bytes,
@@ -138,7 +138,7 @@ pub enum StepDownReason {
     /// This server must not lead: it may have lost acknowledged data, or it has no vote.
     #[error("this server must not lead")]
     MustNotLead,
-    /// The disk hangs while those of other servers work.
+    /// This server's disk hangs while the disks of other servers work.
     #[error("the disk hangs; this server takes no part until it responds")]
     DiskHangs,
     /// The leader was silent for too long.
@@ -182,7 +182,7 @@ pub enum ZabEvent {
     },
     /// Two servers have histories that contradict each other. Nothing was removed.
     Conflict(Conflict),
-    /// These voters decide from now on.
+    /// Only these voters form quorums from now on.
     NewVoters(VoterList),
     /// This server is configured to run alone. It left the given ensemble and continues as an ensemble of its own.
     BecameStandalone(Membership),

@@ -14,8 +14,9 @@ pub(super) enum Decision {
 
 /// Decides how to synchronise a learner with the history `learner`.
 ///
-/// Zxids alone do not show what two histories have in common (ZOOKEEPER-1154, ZOOKEEPER-2832): the entries of one epoch
-/// are the same only if one leadership made them. Comparing the [`Lineage`] of both histories finds the common part.
+/// Zxids alone do not show which entries two histories have in common (ZOOKEEPER-1154, ZOOKEEPER-2832): two entries with
+/// the same zxid are equal only if the same leadership proposed them. Comparing the [`Lineage`] of both histories finds
+/// the common part.
 pub(super) fn decide(history: &History, learner: &Lineage, needs_snapshot: bool) -> Decision {
     let tip = learner.tip();
     let common = history.lineage().common_with(learner).filter(|common| *common >= history.start());

@@ -9,8 +9,8 @@ pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Returns the names of all functions of the libraries and their tests that follow a line like `#[test]` or
-/// `#[tokio::test]`. This includes the properties, which are inside a macro.
+/// Returns the names of all test functions in `src`, `tests` and `crates`. A test function follows a line like `#[test]`
+/// or `#[tokio::test]`. This includes property tests, which are inside a macro.
 pub fn tests() -> BTreeSet<String> {
     let mut folders = vec![root().join("src"), root().join("tests"), root().join("crates")];
     let mut names = BTreeSet::new();

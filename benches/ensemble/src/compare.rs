@@ -23,7 +23,7 @@ pub async fn run(options: &Options) -> Result<()> {
     }
     let mut comparison = Comparison { options, ensembles, rate: options.rate, report: Report::new(options)? };
     let result = comparison.measure_all().await;
-    // The finished workloads are useful even after a failure.
+    // Print the results of the finished workloads even if a later workload has failed.
     print!("{}", comparison.report.table());
     result?;
     let plot = &options.plot;

@@ -10,7 +10,7 @@ use crate::etcd::EtcdConnection;
 use crate::system::System;
 use crate::zookeeper::ZooKeeperConnection;
 
-/// How long to wait for anything that must happen.
+/// How long to wait for a server to start, reply or stop before the benchmark fails.
 pub const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy, PartialEq)]
@@ -51,7 +51,7 @@ impl Connection {
         }
     }
 
-    /// Sends the queued requests, and waits for at least one reply. Adds the `due` of each to `answered`.
+    /// Sends the queued requests, and waits for at least one reply. Appends the due time of each answered request to `answered`.
     ///
     /// Returns an error if a request fails. Nothing is lost if the future is dropped.
     pub async fn exchange(&mut self, answered: &mut Vec<Instant>) -> Result<()> {

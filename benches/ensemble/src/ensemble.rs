@@ -65,7 +65,7 @@ impl Ensemble {
         Ok(ensemble)
     }
 
-    /// Waits until a write succeeds through each server. That server has then applied all earlier writes.
+    /// Waits until a write succeeds through each server. This proves that each server has applied all earlier writes.
     pub async fn wait_until_ready(&mut self) -> Result<()> {
         let started = Instant::now();
         while let Err(error) = try_join_all(self.servers.iter().map(|one| self.probe(one.port))).await {
@@ -128,7 +128,7 @@ impl Ensemble {
         Ok(started.elapsed())
     }
 
-    /// Restarts the last server of quorate without its data. Returns the time from the start until it is ready.
+    /// Restarts the last server of a quorate ensemble without its data. Returns the time from the start until it is ready.
     pub async fn replace_last(&mut self) -> Result<Duration> {
         let id = self.servers.len().to_string();
         let data = self.dir.path().join(&id).join("data");

@@ -22,7 +22,7 @@ impl KeySet {
         (0..self.count.div_ceil(KEYS_PER_PARENT)).map(move |parent| format!("{}/d{parent:06}", self.root))
     }
 
-    /// Replaces `path` with that of `key`. This runs for every request, so it avoids `format!`.
+    /// Overwrites `path` with the path of `key`. This runs for every request, so it avoids `format!`.
     pub fn write_path(self, key: usize, path: &mut Vec<u8>) {
         path.clear();
         path.extend_from_slice(self.root.as_bytes());

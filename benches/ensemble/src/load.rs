@@ -87,7 +87,7 @@ pub async fn create(
     Ok(replies as f64 / started.elapsed().as_secs_f64())
 }
 
-/// Sends a request for each reply, until the window or the requests end. Returns the number of replies in the window.
+/// Sends a new request for each reply, until `window` ends or no requests are left. Returns the number of replies in the window.
 async fn closed_loop(
     connections: Vec<Connection>,
     in_flight: usize,
@@ -138,7 +138,8 @@ pub async fn one_at_a_time(
 
 /// Offers `rate` requests per second, however fast the replies are. Returns the latencies in milliseconds.
 ///
-/// A latency counts from the time at which the request was due, even if its connection was full then.
+/// A latency counts from the time at which the request was due, even if the request had to wait because its connection
+/// had too many requests in flight.
 pub async fn open_loop(
     ensemble: &Ensemble,
     options: &Options,
@@ -179,7 +180,7 @@ pub async fn open_loop(
 async fn schedule(connections: Vec<UnboundedSender<Instant>>, rate: f64, end: Instant) -> Result<()> {
     // Tokio's timers are late by up to a millisecond, which is longer than a write takes.
     let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
-    // It can be read like a pipe: each read waits for the next tick.
+    // The timerfd can be read like a pipe: each read waits for the next tick.
     let mut timer = pipe::Receiver::from_owned_fd_unchecked(timer)?;
     let period = Itimerspec { it_interval: TICK.try_into()?, it_value: TICK.try_into()? };
     let started = Instant::now();
@@ -197,7 +198,7 @@ async fn schedule(connections: Vec<UnboundedSender<Instant>>, rate: f64, end: In
     Ok(())
 }
 
-/// Empties `answered`, and records the latencies of the requests that were not due before `start`.
+/// Empties `answered`, and records the latencies of the requests that were due at or after `start`.
 fn record(answered: &mut Vec<Instant>, start: Instant, latencies: &mut Vec<f64>) {
     let now = Instant::now();
     latencies

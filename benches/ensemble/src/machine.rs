@@ -14,7 +14,8 @@ use tempfile::tempfile;
 use crate::keys::random_bytes;
 use crate::report::median;
 
-/// Returns the median milliseconds to write and sync 4 KiB of a preallocated file, while `threads` do so at once.
+/// Returns the median time to write and sync 4 KiB of a preallocated file, in milliseconds. `threads` threads write
+/// concurrently, each to its own file.
 pub fn sync_latency(threads: usize, duration: Duration) -> Result<f64> {
     const BLOCKS: u64 = 2_048;
     let block = &random_bytes(4_096);
@@ -34,7 +35,7 @@ pub fn sync_latency(threads: usize, duration: Duration) -> Result<f64> {
 }
 
 /// Writes and syncs 4 KiB every 5 ms, until the sender of `stop` is dropped. Returns the longest time from when a sync
-/// was due until it ended. So a pause of the whole machine counts too.
+/// was due until it ended. Measuring from the due time also captures pauses of the whole machine.
 pub fn longest_sync(stop: &Receiver<()>) -> Result<Duration> {
     const PAUSE: Duration = Duration::from_millis(5);
     let (file, block, mut longest) = (tempfile()?, random_bytes(4_096), Duration::ZERO);
@@ -48,7 +49,7 @@ pub fn longest_sync(stop: &Receiver<()>) -> Result<Duration> {
     Ok(longest)
 }
 
-/// Returns the bytes per second that `threads` append together, with a sync after each MiB.
+/// Returns the combined bytes per second of `threads` threads. Each appends to its own file and syncs after every MiB.
 pub fn bandwidth(threads: usize, duration: Duration) -> Result<f64> {
     let block = &random_bytes(1 << 20);
     let files = (0..threads).map(|_| tempfile()).collect::<io::Result<Vec<_>>>()?;
@@ -58,7 +59,7 @@ pub fn bandwidth(threads: usize, duration: Duration) -> Result<f64> {
     Ok((blocks * block.len()) as f64 / started.elapsed().as_secs_f64())
 }
 
-/// Returns the median milliseconds of a TCP round trip of 128 bytes between two threads.
+/// Returns the median time of a 128-byte TCP round trip between two threads, in milliseconds.
 pub fn round_trip(duration: Duration) -> Result<f64> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let mut client = TcpStream::connect(listener.local_addr()?)?;
@@ -96,7 +97,7 @@ fn repeat_in_parallel(
     })
 }
 
-/// Repeats `action` for `duration`. Returns the milliseconds of each call.
+/// Repeats `action` for `duration`. Returns the time of each call, in milliseconds.
 fn repeat(mut action: impl FnMut() -> io::Result<()>, duration: Duration) -> io::Result<Vec<f64>> {
     let (end, mut latencies) = (Instant::now() + duration, Vec::new());
     while Instant::now() < end {

@@ -23,7 +23,7 @@ impl Unit {
     }
 }
 
-/// One figure of all systems.
+/// One measurement, with a result for each system.
 pub struct Row {
     pub title: String,
     unit: Unit,
@@ -33,7 +33,7 @@ pub struct Row {
 }
 
 impl Row {
-    /// Returns the row for `figures`, which has the rounds of each system.
+    /// Creates a row of medians. `figures` holds one list per system, with one result per round.
     pub fn new(title: &str, unit: Unit, figures: Vec<Vec<f64>>) -> Result<Self> {
         let medians = figures.into_iter().map(median).collect::<Result<_>>()?;
         Ok(Self { title: title.to_owned(), unit, medians, limit: None })
@@ -95,7 +95,7 @@ impl Report {
         table
     }
 
-    /// Returns a bar chart. In each row, the best system has the full length.
+    /// Returns a bar chart. In each row, the best system has a bar of full length.
     pub fn plot(&self) -> String {
         const COLOURS: [&str; 5] = ["#999999", "#e69f00", "#0072b2", "#009e73", "#cc79a7"];
         const LINE_HEIGHT: usize = 16;

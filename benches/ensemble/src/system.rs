@@ -38,7 +38,7 @@ pub struct Member {
 }
 
 impl System {
-    /// Returns the systems in a comma-separated list that can run. Prints why the others are skipped.
+    /// Parses a comma-separated list of system names. Skips each system that cannot run, and prints the reason.
     pub fn find(names: &str, programs: &[String], observers: usize) -> Result<Vec<Self>> {
         let missing = |path: &str| !Path::new(path).exists();
         let mut systems = Vec::new();

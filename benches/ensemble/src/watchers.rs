@@ -12,7 +12,7 @@ use crate::connection::{Operation, TIMEOUT};
 use crate::ensemble::Ensemble;
 use crate::zookeeper::ZooKeeperConnection;
 
-/// Changes `watched`, which `count` clients of the last server watch. Returns the time until all have their events, and
+/// Changes `watched`, which `count` clients of the last server watch. Returns the time until every watcher has its event, and
 /// the longest write to `other` that a client of the leader made meanwhile.
 pub async fn measure(
     ensemble: &Ensemble,
@@ -41,7 +41,7 @@ pub async fn measure(
     let receive = async {
         for watcher in &mut watchers {
             timeout(TIMEOUT, watcher.receive_event()).await??;
-            // The writer shares this thread.
+            // Yield, because the writer runs on the same thread.
             yield_now().await;
         }
         done.set(true);

@@ -1,4 +1,4 @@
-//! The workloads, and one turn of each.
+//! The workloads, and how to run a turn: one measurement of one system under one workload.
 
 use anyhow::{Context as _, Result};
 
@@ -28,7 +28,7 @@ pub struct Workload {
     pub pattern: Pattern,
 }
 
-/// The workloads in the order in which they run: `p99` needs the result of `set`, and YCSB the keys of `create`.
+/// The workloads in the order in which they run: `p99` needs the result of `set`, and YCSB needs the keys of `create`.
 pub const WORKLOADS: &[Workload] = &[
     Workload::new("one-write", "one write at a time, median", Pattern::OneWrite),
     Workload::new("set", "set 100 B", Pattern::Uniform { percent_gets: 0 }),

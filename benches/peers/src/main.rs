@@ -1,4 +1,4 @@
-//! Commits through three servers on one thread: quorate beside other libraries. README.md describes the method.
+//! Compares the commit rates of quorate and other libraries, each with three servers on one thread. README.md describes the method.
 
 mod omnipaxos_trio;
 mod openraft_trio;
@@ -17,9 +17,9 @@ use rustix::time::{ClockId, clock_gettime};
 
 const USAGE: &str = "usage: peers-bench [--rounds N]";
 const BATCHES: [u64; 4] = [1, 64, 256, 1_024];
-/// The commits of a round that are not measured.
+/// The number of unmeasured commits at the start of each round.
 const WARM_UP: u64 = 2_048;
-/// The commits of a round that are measured.
+/// The number of measured commits in each round.
 const COMMITS: u64 = 16_384;
 
 /// A function that runs one round with a batch size, and returns the commits per second.
@@ -39,7 +39,7 @@ trait Consensus: Sized {
     /// Starts the servers, and elects a leader.
     fn start() -> Result<Self>;
 
-    /// Proposes `payload` `batch` times at the leader, and runs until all of it is committed.
+    /// Proposes `payload` `batch` times at the leader, and runs until the whole batch is committed.
     fn commit_batch(&mut self, batch: u64, payload: &Bytes) -> Result<()>;
 }
 

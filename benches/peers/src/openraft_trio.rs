@@ -38,7 +38,7 @@ pub struct OpenRaftTrio {
 
 impl Consensus for OpenRaftTrio {
     fn start() -> Result<Self> {
-        // As for the other libraries, no time passes: there are no heartbeats and no timeouts.
+        // As with the other libraries, no time passes: there are no heartbeats and no timeouts.
         let config = Config {
             enable_tick: false,
             heartbeat_interval: 10_000,

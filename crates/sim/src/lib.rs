@@ -23,7 +23,7 @@
 //! | `machine` | tasks in virtual time, clocks, the network, and disks that lose unsynced data |
 //! | `world` | an ensemble and its clients, the handles that a test uses, and random clients |
 //! | `faults` | single faults, plans of random ones, and permanent ones |
-//! | `stress` | heavy load or one fault in a healthy ensemble, and the limits on what other clients may notice |
+//! | `stress` | heavy load or one fault in a healthy ensemble, and the limits on how much other clients may be affected |
 //! | `checks` | the invariants, the expected replies and watch events, and the progress that a quorum must make |
 //! | `search` | random worlds, sweeps that inject a fault at each point of one run, and shrinking of failing cases |
 //! | `report` | the trace and its hash, failures, cases as text, and the page |

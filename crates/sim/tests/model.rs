@@ -141,7 +141,8 @@ fn repeated_search_of_peers_visits_the_same_states() {
     assert_eq!(bounds.check(), bounds.check());
 }
 
-/// A random value in the `Debug` output of a peer would make every state a new one: about 40,000 here, instead of 1,200.
+/// A random value in the `Debug` output of a peer would make equal states look different. This search would then find about
+/// 40,000 per-server states instead of 1,200.
 #[test]
 fn equal_peers_count_as_one_state() {
     let report = PeerBounds { delays: Some(3), ..PeerBounds::new(3) }.check();

@@ -247,7 +247,8 @@ fn keep_links(world: &World, kept: impl Fn(&SimServer, &SimServer) -> bool) {
     }
 }
 
-/// SCN-34: only one server, the hub, can reach a quorum. The old leader still reaches the hub, but must let it lead.
+/// SCN-34: only one server, the hub, can reach a quorum. The old leader still reaches the hub, but must step down so that
+/// the hub can lead.
 #[test]
 fn scn_34_only_server_that_reaches_a_quorum_becomes_leader() {
     quorate_sim::check_with(0..2, &five_servers(), async |world: World| {
@@ -299,7 +300,7 @@ fn scn_37_server_that_receives_nothing_does_not_disturb_the_leader() {
 /// stay fast, and the leader must not change.
 #[test]
 fn expensive_requests_do_not_block_other_writers() {
-    // The servers are as slow as with a tree that is ten times as large.
+    // Slow the servers down, to simulate a tree ten times the size of the one in this test.
     let config = WorldConfig { work_time: Duration::from_micros(1), ..WorldConfig::default() };
     quorate_sim::check_with(0..1, &config, async |world: World| {
         let (heavy, other) = (world.client(), world.client());

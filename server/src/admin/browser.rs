@@ -20,8 +20,8 @@ const MAX_CHILDREN: usize = 500;
 /// The maximum length of data that is shown, in bytes.
 const MAX_DATA_LEN: usize = 16 << 10;
 
-/// Reads the tree as an unauthenticated client, so it can show only what everyone may read. It has a session only while
-/// the admin page is in use.
+/// Reads the tree as an unauthenticated client, so it can show only world-readable nodes. It has a session only while the admin
+/// page is in use.
 pub(super) struct Browser {
     node: Node,
     clock: Arc<dyn Clock>,
@@ -32,7 +32,7 @@ pub(super) struct Browser {
 /// Why a node cannot be shown.
 #[derive(Debug)]
 pub(super) enum BrowseError {
-    /// The node does not exist, or not everyone may read it.
+    /// The node does not exist, or is not world-readable.
     Refused(ErrorCode),
     /// The server did not answer, for example because it has no quorum.
     Unavailable(String),

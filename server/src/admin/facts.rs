@@ -26,8 +26,8 @@ impl Facts {
         Self::collect_detail(admin, Detail::Counts).await
     }
 
-    /// Collects the state with the lists of connections, sessions and watches. Leaves out the paths that not everyone may
-    /// list.
+    /// Collects the state with the lists of connections, sessions and watches. Includes only the paths that every client is
+    /// allowed to list.
     pub(super) async fn collect_with_lists(admin: &Admin) -> Result<Self, NodeStopped> {
         Self::collect_detail(admin, Detail::PublicLists).await
     }

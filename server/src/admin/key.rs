@@ -10,15 +10,15 @@ const NAME: &str = "quorate.key";
 
 /// The secret that authenticates subcommands such as `quorate backup` to the running server.
 ///
-/// The server writes a new one to its data directory at each start. Only the OS user that runs the server can read that
-/// file, and that user can read all data anyway.
+/// The server writes a new key to its data directory at each start. Only the OS user that runs the server can read that file,
+/// and that user can read all data anyway.
 pub(crate) struct Key(String);
 
 impl Key {
     /// Writes a new key to `data_dir`.
     pub(crate) fn create(data_dir: &Path) -> io::Result<Self> {
         let file = data_dir.join(NAME);
-        // Removed first, because an existing file keeps its permissions.
+        // Remove the old file first: overwriting it would keep its permissions.
         match fs::remove_file(&file) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}

@@ -19,7 +19,7 @@ use tokio::time::{Instant, Sleep, sleep};
 /// The maximum number of open connections. Further ones wait in the system's backlog, where they need no file descriptor.
 const MAX_CONNECTIONS: usize = 64;
 
-/// How long a connection may take to begin a request, to send the rest of it, and to accept more of the response.
+/// How long a client may take for each of these steps: beginning a request, sending the rest of it, and reading more of the response.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A listener with a limited number of connections.

@@ -44,8 +44,8 @@ pub(super) async fn change(
     }
     let Ok(status) = admin.node.status().await else { return unavailable("the server is stopping") };
     let is_member = |server: ServerId| status.members.member(server).is_some();
-    // Refuse to replace a server that is not a member, unless all new servers are members already: then the request only repeats
-    // a completed change.
+    // Refuse to replace a server that is not a member. The exception is a retry of a completed replacement, in which case all
+    // the new servers are already members.
     if let Some(unknown) = change.remove.iter().find(|server| !is_member(**server))
         && change.add.members().any(|(server, _)| !is_member(server))
     {

@@ -178,8 +178,9 @@ fn key(data_dir: &Path) -> Option<Key> {
     key.ok()
 }
 
-/// Refuses requests for other hosts. This prevents DNS rebinding: another web site can point its own name at a loopback
-/// address, and make the browser send requests there. Such requests have the site's name in their `Host` header.
+/// Refuses requests whose `Host` header names anything but a loopback host. This prevents DNS rebinding: another web site can
+/// point its own name at a loopback address, and make the browser send requests there. Such requests have the site's name in
+/// their `Host` header.
 async fn require_loopback_host(State(()): State<()>, request: Request, next: Next) -> Response {
     let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
     if host.is_none_or(is_loopback_host) {

@@ -43,9 +43,9 @@ impl OtherServers {
         Self { me, port, cache: Mutex::default() }
     }
 
-    /// Finds the client address of each other server. If a `server.N` line has no client port, the local server's
-    /// client port is assumed. Members on one host cannot all use that port, so a server without a client port is left
-    /// out if it shares its host with another member.
+    /// Finds the client address of each other server. If a `server.N` line has no client port, the local server's client port
+    /// is assumed. That assumption fails when several members share a host, so such a server is left out unless its line has a
+    /// client port.
     fn addresses(&self, members: &Ensemble) -> BTreeMap<ServerId, HostPort> {
         let lines: Vec<_> =
             members.members().filter_map(|(server, _)| Some((server, members.address(server)?))).collect();

@@ -61,7 +61,7 @@ pub fn mirror(options: &MirrorOptions) -> ExitCode {
         }
         let mut text = write(imported, plan, new)?;
         if !ensemble.is_stopped() {
-            text += "ZooKeeper still runs, or one of its servers cannot be reached. What clients write to it from now on is not in this \
+            text += "ZooKeeper still runs, or one of its servers cannot be reached. Any further writes to ZooKeeper will be missing from this \
                      data.\n";
         }
         Ok(text)
@@ -112,8 +112,8 @@ impl ZooKeeper {
 
     /// Keeps a copy of the ensemble's data until all servers have stopped, or `signal` is disconnected. Then returns the copy.
     ///
-    /// A leader does not wait until its observers have received all commits. So after the leader is lost, the copy is
-    /// discarded if a quorum is still running, because that quorum could have newer data.
+    /// A leader does not wait until its observers have received all commits. If a quorum is still running after the leader is
+    /// lost, that quorum could have newer data, so the copy is discarded.
     fn follow(&self, signal: &Receiver<Infallible>) -> Result<ZooKeeperMirror, MirrorError> {
         let mut copy = None;
         let mut last_error = String::new();

@@ -1,4 +1,4 @@
-//! The known keys: those that have an effect, those that have none and why, and suggestions for misspelt ones.
+//! Lists the known configuration keys, explains why some have no effect, and suggests corrections for misspelt keys.
 
 use strsim::levenshtein;
 
@@ -91,8 +91,8 @@ const UNSUPPORTED_PROTECTION: &[&str] = &[
     "ssl.quorum.ocsp",
 ];
 
-/// Keys that are accepted but have no effect, each with the reason. Names that end with `.` or `_`, and `largeRequest`, stand for
-/// all keys with that prefix.
+/// Keys that are accepted but have no effect, each with the reason. A name that ends with `.` or `_` is matched as a prefix,
+/// and so is `largeRequest`.
 const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("admin.idleTimeout", "the admin server has a fixed timeout for idle connections"),
     ("authProvider.", "the schemes are world, auth, digest, ip and, over TLS, x509; others cannot be added"),

@@ -1,9 +1,9 @@
 //! Parses and validates a `zoo.cfg` without any I/O: text in, a [`ServerPlan`] or a list of problems out.
 //!
-//! The text is parsed into [`Properties`], and these into a [`ZooCfg`]. The [`ZooCfg`] and the state of the data directory
-//! together give the [`ServerPlan`]. An invalid value is refused; the message names the line, the error and what to write instead. A key
-//! that is unknown or has no effect here is accepted with a [`Warning`]. A key that enables a security feature which quorate does
-//! not have is refused.
+//! The text is parsed into [`Properties`], which are then parsed into a [`ZooCfg`]. The [`ZooCfg`] and the state of the data
+//! directory together give the [`ServerPlan`]. An invalid value is refused; the message names the line, the error and what to
+//! write instead. A key that is unknown or has no effect here is accepted with a [`Warning`]. A key that enables a security
+//! feature which quorate does not have is refused.
 
 mod ensemble;
 mod keys;

@@ -16,10 +16,10 @@ const SUBDIRECTORY: &str = "quorate";
 /// The maximum number of open connections if `maxCnxns` sets no limit.
 const MAX_CONNECTIONS: usize = 100_000;
 
-/// How long a server looks for a leader before it becomes read-only: this duration or one tick, whichever is longer. As in ZooKeeper.
+/// How long a server looks for a leader before it becomes read-only. As in ZooKeeper, it waits one tick instead if that is longer.
 const READ_ONLY_AFTER: Duration = Duration::from_secs(2);
 
-/// The file in `dataDir` that records that the server has had data. If the data is missing later, it was lost; the server is not new.
+/// A marker file in `dataDir`, written once the server has data. It distinguishes a server that has lost its data from a new server.
 pub const HAD_DATA: &str = "quorate.had-data";
 
 /// What was found in the data directory.
@@ -43,10 +43,10 @@ pub struct ServerPlan {
     pub directories: Directories,
     /// How the storage is opened.
     pub storage: FileStorageOptions,
-    /// Whether a server without data may start as a member of a new ensemble and vote. It may if the file `initialize`
-    /// exists. Without that file, `db.autocreate` decides. If that is not set either, the server may start as new only
-    /// if it never had data, whether quorate's or ZooKeeper's. If this field is `false`, a server without data does not
-    /// vote until a leader has synchronised it, and a standalone one does not start.
+    /// Whether a server without data may start as a member of a new ensemble and vote. It may if the file `initialize` exists.
+    /// Without that file, `db.autocreate` decides. If `db.autocreate` is not set, the server may start as new only if it never
+    /// had data, whether quorate's or ZooKeeper's. If this field is `false`, a server without data does not vote until a leader
+    /// has synchronised it, and a standalone one does not start.
     pub may_start_new: bool,
     /// The connection to the other servers, or `None` for a standalone server.
     pub peers: Option<PeerPlan>,

@@ -152,7 +152,8 @@ fn flush(units: &mut Vec<u16>, plain: &mut String) {
     units.clear();
 }
 
-/// Parses `true`, `yes`, `false` or `no`, in upper or lower case. ZooKeeper accepts only one of the two pairs, depending on the key.
+/// Parses `true`, `yes`, `false` or `no`, in upper or lower case. ZooKeeper accepts either `true`/`false` or `yes`/`no`,
+/// depending on the key.
 pub(super) fn parse_flag(value: &str) -> Option<bool> {
     match value.to_ascii_lowercase().as_str() {
         "true" | "yes" => Some(true),

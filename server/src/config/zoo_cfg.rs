@@ -11,7 +11,7 @@ use quorate_zookeeper::words::WordSet;
 pub struct ZooCfg {
     /// The path of the file, as the user wrote it.
     pub file: Arc<str>,
-    /// `dataDir`: the directory of `myid`, and of the directory `quorate` with the snapshots and the log.
+    /// `dataDir`: contains `myid` and the subdirectory `quorate`, which holds the snapshots and the log.
     pub data_dir: PathBuf,
     /// `dataLogDir`: the directory of the log, if it is a separate one.
     pub data_log_dir: Option<PathBuf>,
@@ -78,7 +78,7 @@ pub struct EnsembleServer {
 /// How the servers of an ensemble authenticate each other.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PeerSecurity {
-    /// The file does not configure it. This is valid only if all servers are on this machine.
+    /// No authentication is configured. This is valid only if all servers are on this machine.
     Unspecified,
     /// `quorumInsecureTrustedNetwork=true`, a key that only quorate has.
     TrustedNetwork,

@@ -47,7 +47,7 @@ pub async fn load(options: LoadOptions) -> ExitCode {
     report(store_all(&options).await)
 }
 
-/// What was done with a line.
+/// The outcome of loading one line.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stored {
     Created,

@@ -9,7 +9,7 @@ use quorate::zab::SyncMode;
 
 use super::Summary;
 
-/// Counts what one server has done since it started.
+/// The activity counters of one server, accumulated since it started.
 #[derive(Debug, Default)]
 pub struct Counters(Mutex<CounterState>);
 
@@ -32,7 +32,7 @@ pub struct Totals {
     pub election: Summary,
     /// `looking_count`: elections that this server started.
     pub looking: u64,
-    /// `unavailable_time`: how long each period lasted in which the server did not serve clients.
+    /// `unavailable_time`: the length of each period in which the server did not serve clients.
     pub unavailable: Summary,
     /// `proposal_count`: transactions that this server proposed as the leader.
     pub proposals: u64,

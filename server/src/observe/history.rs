@@ -13,7 +13,7 @@ const MAX_SAMPLES: usize = 600;
 #[derive(Debug, Default)]
 pub struct History(Mutex<HistoryState>);
 
-/// What a server did since the previous sample.
+/// A server's activity since the previous sample.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub struct Sample {
     /// When the sample was taken, in milliseconds since 1970.

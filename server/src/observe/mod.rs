@@ -1,7 +1,7 @@
-//! Counts and durations of what a server does, for metrics, charts and the status screen.
+//! Counts and durations of a server's operations, for metrics, charts and the status screen.
 //!
 //! [`Counters`] sees all inputs and outputs of the node (as its [`Monitor`](quorate::node::Monitor)) and keeps totals.
-//! [`History`] keeps one sample of them per second.
+//! [`History`] keeps one sample of these totals per second.
 
 mod counters;
 mod history;

@@ -21,7 +21,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long `status` waits for an answer.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Starts the server of the configuration `file` in the background. Returns once the server listens or has failed.
+/// Starts the server configured in `file` in the background. Returns once the server listens or has failed.
 pub async fn start(file: &Path) -> ExitCode {
     let Some(loaded) = load_config(file) else { return ExitCode::from(2) };
     for warning in &loaded.warnings {
@@ -66,13 +66,13 @@ pub async fn start(file: &Path) -> ExitCode {
     }
 }
 
-/// Stops the server of the configuration `file`. Returns once its process has ended.
+/// Stops the server configured in `file`. Returns once its process has ended.
 pub async fn stop(file: &Path) -> ExitCode {
     let Some(loaded) = load_config(file) else { return ExitCode::from(2) };
     if stop_running(&loaded.cfg).await { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Stops the server of the configuration `file` if it runs, and starts it.
+/// Stops the server configured in `file` if it is running, then starts it.
 pub async fn restart(file: &Path) -> ExitCode {
     let Some(loaded) = load_config(file) else { return ExitCode::from(2) };
     if !stop_running(&loaded.cfg).await {
@@ -81,7 +81,7 @@ pub async fn restart(file: &Path) -> ExitCode {
     start(file).await
 }
 
-/// Prints the client address and the mode of the server of the configuration `file`.
+/// Prints the client address and the mode of the server configured in `file`.
 pub async fn status(file: &Path) -> ExitCode {
     let Some(loaded) = load_config(file) else { return ExitCode::from(2) };
     let Some(listen) = &loaded.plan.clients.plain else {

@@ -24,9 +24,8 @@ pub(crate) struct Ports {
     secure: Option<TcpSocket>,
 }
 
-/// Binds the ports for clients. This happens before the data directory is changed. If the ports are in use, an earlier
-/// process of this server may still be running with a previous `dataDir`. The directory that is configured now must
-/// then stay unchanged.
+/// Binds the ports for clients. Call this before opening the storage. If the ports are in use, this server may already be
+/// running with a different `dataDir`, and the failed start must not change the data in the newly configured directory.
 pub(super) async fn bind_ports(clients: &Clients) -> Result<Ports, RunError> {
     Ok(Ports {
         plain: bind_port("the client port", clients.plain.as_ref()).await?,
@@ -122,7 +121,7 @@ fn start(
     Ok(service)
 }
 
-/// Binds the port at the configured host, or at every address of the machine if there is none: IPv4 and IPv6 where the machine has both.
+/// Binds the port at the configured host. Without a host, binds the wildcard address, for both IPv4 and IPv6 if the machine has both.
 async fn bind(listen: &Listen) -> io::Result<TcpSocket> {
     let Some(host) = &listen.host else {
         return match bind_at((Ipv6Addr::UNSPECIFIED, listen.port).into()) {

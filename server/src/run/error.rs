@@ -159,8 +159,7 @@ fn certificate_advice(error: &TransportError) -> &'static str {
     }
 }
 
-/// Returns what the operator must do before starting the server without the damaged data. This text is added
-/// to the storage's message.
+/// Returns advice on how to restart the server safely without its damaged data. The advice is appended to the storage's error message.
 const fn advice(error: &StorageError) -> &'static str {
     match error {
         StorageError::Damaged { .. }
@@ -168,7 +167,7 @@ const fn advice(error: &StorageError) -> &'static str {
         | StorageError::LogMissing { .. }
         | StorageError::Conflict(_) => {
             ". If you start the server without this data, keep the file quorate.had-data in dataDir, or write db.autocreate=false in \
-             zoo.cfg. Otherwise the server votes before it has recovered what it acknowledged, and the ensemble can lose acknowledged writes"
+             zoo.cfg. Otherwise the server votes before it has recovered its data, and the ensemble can lose acknowledged writes"
         }
         _ => "",
     }

@@ -83,8 +83,8 @@ fn remove_initialize(data_dir: &Path, is_new: bool) -> Result<(), RunError> {
     }
 }
 
-/// Writes the file which records that the server has had data. It matters only if the data is lost later, so a failure does not keep
-/// the server from starting.
+/// Writes the marker file `HAD_DATA`. The marker matters only if the data is lost later, so a failure does not keep the server
+/// from starting.
 fn write_had_data(data_dir: &Path) {
     let file = data_dir.join(HAD_DATA);
     let text = "This server has had data. If the data is lost, the server does not vote until it has received the data from other \

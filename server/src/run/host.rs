@@ -8,7 +8,7 @@ use crate::admin::{disk, settings};
 use crate::config::{ServerPlan, ZooCfg};
 use crate::observe::Counters;
 
-/// The facts for four-letter words that the node cannot provide: settings, directories and metrics.
+/// Supplies the four-letter words with data that the node does not have: settings, directories and metrics.
 pub(super) struct Host {
     settings: Vec<(String, String)>,
     directories: [PathBuf; 2],

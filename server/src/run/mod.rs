@@ -30,7 +30,7 @@ pub use pid_file::{Holder, PidFile, find_holder};
 pub(crate) use quorum_thread::EVENT_INTERVAL;
 pub use server::RunningServer;
 
-/// Runs the server of the configuration `file` until it receives a signal to stop, or fails.
+/// Runs the server configured in `file` until it receives a signal to stop, or fails.
 pub async fn main(file: &Path, format: LogFormat, detached: bool) -> ExitCode {
     logging::start(format);
     if detached {
@@ -40,7 +40,7 @@ pub async fn main(file: &Path, format: LogFormat, detached: bool) -> ExitCode {
     match serve(file).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            // The log may be JSON, or go to another place. So print the reason as plain text too.
+            // The log may be JSON, or go elsewhere, so print the reason as plain text too.
             tracing::error!("{failure}");
             eprintln!("quorate: {failure}");
             failure.exit_code()

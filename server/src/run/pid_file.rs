@@ -7,8 +7,8 @@ use super::RunError;
 
 const NAME: &str = "quorate.pid";
 
-/// The file that contains the id of the process that uses a data directory. It is locked as long as the process lives, so that an id left
-/// behind by a crash is not mistaken for a running process.
+/// A file with the id of the process that uses a data directory. The file is locked as long as the process lives, so that an id
+/// left behind by a crash is not mistaken for a running process.
 #[derive(Debug)]
 pub struct PidFile {
     file: File,
@@ -92,8 +92,8 @@ pub fn find_holder(data_dir: &Path) -> io::Result<Holder> {
     Ok(Holder::None)
 }
 
-/// Returns whether the pid file in `data_dir` contains this process id. Takes no lock, because that would make a server
-/// that is just starting fail to lock the file.
+/// Returns whether the pid file in `data_dir` contains this process id. Takes no lock, because a server that is just starting
+/// could then fail to lock the file.
 pub(crate) fn pid_file_contains(data_dir: &Path, pid: u32) -> bool {
     fs::read_to_string(path(data_dir)).is_ok_and(|text| text.trim().parse() == Ok(pid))
 }

@@ -155,7 +155,7 @@ impl RunningServer {
     }
 }
 
-/// Opens the admin server and the port for metrics. As in ZooKeeper, the server also runs without them if they cannot be opened.
+/// Opens the admin server and the port for metrics. As in ZooKeeper, the server keeps running if they cannot be opened.
 async fn open_admin(
     tasks: &mut JoinSet<()>,
     admin: &Arc<Admin>,

@@ -2,8 +2,8 @@ use std::io;
 
 use quorate::storage::fs::{DirLock, File, FileSystem, OsFileSystem};
 
-/// Presents two directories as one: snapshots are in the first, and everything else, mainly the log, is in the second. So the log can have its
-/// own disk, as configured by `dataLogDir`.
+/// Presents two directories as one: snapshots are in the first, and everything else, mainly the log, is in the second. This
+/// lets the log have its own disk, as configured by `dataLogDir`.
 #[derive(Debug)]
 pub(super) struct SplitFileSystem {
     snapshots: OsFileSystem,

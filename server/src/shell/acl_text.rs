@@ -1,7 +1,7 @@
 use quorate::{Acl, AclEntry, Identity, Permissions};
 
-/// Parses an ACL like zkCli: `scheme:id:perms[,…]`. Invalid parts are left out. The second returned value contains an error message for
-/// each of them.
+/// Parses an ACL like zkCli: `scheme:id:perms[,…]`. Invalid parts are left out. Returns the ACL, and an error message
+/// for each invalid part.
 pub(super) fn parse(text: &str) -> (Acl, Vec<String>) {
     let mut errors = Vec::new();
     let entries: Vec<_> = text.split(',').filter_map(|entry| parse_entry(entry, &mut errors)).collect();

@@ -150,7 +150,7 @@ impl Write for Answer<'_> {
     }
 
     /// Forwards to `out.write_fmt`. The default method would write the text in several pieces, even if `out` can write
-    /// it in one.
+    /// it all at once.
     fn write_fmt(&mut self, text: Arguments<'_>) -> io::Result<()> {
         if self.style == Style::Json { self.text.write_fmt(text) } else { self.out.write_fmt(text) }
     }
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn json_answer_is_one_document_also_if_it_is_empty() {
+    fn json_answer_is_one_document_even_if_it_is_empty() {
         assert_eq!(printed(Style::Json, |_| Ok(())), "{}\n");
         assert_eq!(printed(Style::Json, |answer| writeln!(answer, "a\nb")), "{\"output\":\"a\\nb\"}\n");
         assert_eq!(printed(Style::Json, |answer| answer.data(Some(b"x\"y"))), "{\"data\":\"x\\\"y\"}\n");

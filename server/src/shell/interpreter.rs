@@ -97,7 +97,7 @@ impl Shell {
         Ok(next)
     }
 
-    /// Runs a command and prints its failure, if it fails. Returns an error only if the output cannot be written.
+    /// Runs a command, and prints an error message if the command fails. Returns an error only if the output cannot be written.
     pub(super) fn run(
         &mut self,
         words: &[String],
@@ -105,7 +105,7 @@ impl Shell {
         err: &mut dyn Write,
     ) -> io::Result<Next> {
         let result = self.dispatch(words, out, err);
-        // `quit` does not change the exit code, which is that of the command before it.
+        // `quit` keeps the exit code of the previous command.
         if !matches!(result, Ok(Next::Quit)) {
             self.succeeded = result.is_ok();
         }

@@ -83,7 +83,7 @@ mod tests {
             data_length: 2,
             num_children: 8,
         };
-        // What zkCli.sh 3.8.0 printed for such a node.
+        // zkCli.sh 3.8.0 printed this text for such a node.
         assert_eq!(
             printed(|out| print_stat(out, &stat, &TimeZone::UTC)),
             "cZxid = 0x678\nctime = Sat Nov 21 18:34:23 UTC 2026\nmZxid = 0x688\n\

@@ -72,7 +72,8 @@ pub(super) fn run(options: ShellOptions) -> io::Result<bool> {
         if !line.trim_start().starts_with("addauth") {
             editor.add_history_entry(line.trim()).map_err(into_io_error)?;
         }
-        // Do not lock the output: another thread prints the events, and a command waits until the events before its answer are printed.
+        // Do not lock the output: another thread prints the events, and a command gets its answer only after all
+        // earlier events have been printed. Holding the lock could deadlock.
         let next = shell.run_line(&line, &mut io::stdout(), &mut io::stderr())?;
         client.replace(shell.client());
         if next == Next::Quit {

@@ -1,7 +1,7 @@
 //! `quorate up`: runs a whole ensemble on this machine, for development.
 //!
-//! These are real servers. Each has its own process, `zoo.cfg` and data directory. So one can be killed to watch how the
-//! others continue.
+//! These are real servers. Each has its own process, `zoo.cfg` and data directory. You can therefore kill one server
+//! and watch the others continue.
 
 mod configs;
 mod process;

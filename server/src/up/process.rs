@@ -38,7 +38,7 @@ pub(super) async fn supervise(
     let system = |source| RunError::System { what: "process", source };
     loop {
         let mut child = spawn(&program, file, &log).map_err(system)?;
-        // The server stops when this is dropped.
+        // The server stops when `stdin` is dropped.
         let stdin = child.stdin.take();
         let reports = child.stdout.take().map(|reports| BufReader::new(reports).lines());
         let mut last = None;

@@ -5,7 +5,8 @@ use quorate::Zxid;
 
 use super::row::Row;
 
-/// Shows the status of the servers. On a terminal it redraws one page in place. Elsewhere it prints a line for each change.
+/// Shows the status of the servers. On a terminal it redraws one page in place. If the output is not a terminal, it
+/// prints a line for each change.
 #[derive(Debug)]
 pub(super) struct Screen {
     heading: String,
@@ -13,7 +14,7 @@ pub(super) struct Screen {
     started: bool,
     /// The latest row of each server.
     rows: BTreeMap<u64, Row>,
-    /// The line that was last printed for each server, unless the output is a terminal.
+    /// The line that was last printed for each server. Not used if the output is a terminal.
     last_lines: BTreeMap<u64, String>,
 }
 

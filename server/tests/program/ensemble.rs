@@ -95,7 +95,7 @@ async fn server_without_its_data_does_not_vote_until_it_has_recovered() {
     assert_eq!(client.get("/kept").await, Some(Ok(b"x".to_vec())));
 }
 
-/// Only `myid` is left in the directories, so the servers look like those of a new ensemble.
+/// Without the volumes, the data directories have a `myid` but no data, so the servers appear to be a new ensemble.
 #[tokio::test]
 async fn data_survives_a_start_of_all_servers_without_their_volumes() {
     let dir = TempDir::new();

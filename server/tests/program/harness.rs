@@ -56,8 +56,8 @@ impl Drop for TempDir {
 
 /// Returns free ports that no other test of this process gets.
 ///
-/// They are below 32,768. The system uses higher ports for outgoing connections, so it could take such a port before its server
-/// has started.
+/// They are below 32,768. The system uses higher ports for outgoing connections, so a higher port could be taken before
+/// the test's server binds it.
 pub(crate) fn free_ports<const N: usize>() -> [u16; N] {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     // Other test processes begin at other ports.
@@ -99,8 +99,8 @@ impl TestServer {
                 format!("server.{n}=127.0.0.1:{quorum}:{election}{role}\n")
             })
             .collect();
-        // An hour, so that no leader steps down on a busy machine. Failover is still fast, because the servers detect a
-        // process exit without a timeout.
+        // Both limits are an hour, so that no leader steps down on a busy machine. Failover is still fast, because the
+        // servers detect a process exit without a timeout.
         let extra_config = format!("initLimit=7200\nsyncLimit=7200\n{lines}{extra_config}");
         let servers = ports.iter().zip(1..).map(|([.., client, admin], n)| {
             let server = Self::new(&dir.0.join(format!("{n}")), *client, *admin, &extra_config);

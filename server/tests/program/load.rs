@@ -53,7 +53,7 @@ fn node_does_not_run_on_the_threads_that_serve_clients() {
     assert!(block_on(server.node().status()).is_ok());
 }
 
-/// The allocator decides when it returns memory to the system. So this test checks only that the program uses mimalloc.
+/// Checks only that the program uses mimalloc, because a test cannot control when the allocator returns memory to the system.
 #[tokio::test]
 async fn program_uses_the_allocator_that_returns_memory() {
     let output = Command::new(PROGRAM).arg("--version").env("MIMALLOC_VERBOSE", "1").output().await.unwrap();

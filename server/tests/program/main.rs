@@ -1,5 +1,5 @@
-//! Tests of the program as processes, with real ports on the loopback address and real files. No test waits for a fixed time: it polls for the
-//! expected result until a deadline.
+//! Tests that run the program in child processes, with real ports on the loopback address and real files. No test waits
+//! for a fixed time: it polls for the expected result until a deadline.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

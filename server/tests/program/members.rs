@@ -49,8 +49,8 @@ async fn lost_server_is_replaced_and_a_running_one_removed_while_a_client_writes
     wait_until("server 3 says that it was removed", || async {
         let log = servers[2].log();
         // If server 3 was the leader, it may find the new leader before the new leader has applied the removal. Server
-        // 3 then tries to join for `initLimit` (an hour here) before it reports its removal. So accept an attempt to
-        // join too.
+        // 3 then tries to join for `initLimit` (an hour here) before it reports its removal. The test therefore also
+        // accepts a logged attempt to join.
         let joins =
             log.split_once("voters=1, 4").is_some_and(|(_, later)| later.contains("a leader was found"));
         (joins || log.contains("it was removed from the ensemble")).then_some(())

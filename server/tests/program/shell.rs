@@ -41,7 +41,7 @@ async fn start_server() -> (TempDir, TestServer, String) {
 }
 
 #[tokio::test]
-async fn shell_that_accepts_it_reads_from_a_server_without_a_quorum() {
+async fn read_only_shell_reads_from_a_server_without_a_quorum() {
     let dir = TempDir::new();
     let mut servers = TestServer::three(&dir, "readonlymode.enabled=true\n");
     servers[0].run();
@@ -147,7 +147,7 @@ async fn chroot_applies_to_every_path() {
     assert_eq!(run(&address_with_chroot, &["ls", "/"]).await.out, "[a]\n");
     assert_eq!(run(&address_with_chroot, &["get", "/b"]).await.err, "Node does not exist: /b\n");
     assert_eq!(run(&address, &["get", "/app/a"]).await.out, "data\n");
-    // Below a chroot, this name is not reserved.
+    // Below a chroot, `/zookeeper` is not reserved.
     assert_eq!(run(&address_with_chroot, &["create", "/zookeeper"]).await.code, Some(0));
     assert_eq!(run(&address_with_chroot, &["deleteall", "/zookeeper"]).await.code, Some(0));
     assert_eq!(run(&address, &["ls", "/app"]).await.out, "[a]\n");

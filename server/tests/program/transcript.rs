@@ -9,8 +9,8 @@ use tokio::time::timeout;
 use super::client::SESSION_TIMEOUT;
 use super::harness::{DEADLINE, PROGRAM, TempDir, TestServer};
 
-/// The root path as the recording shows it, and the one that this test uses. The second has the same length as the real
-/// root path of the recorded zkCli run, because some error messages contain an index into the path.
+/// The placeholder for the root path in the recording, and the root path of this test. This test's path is as long as
+/// the path that the recorded zkCli run used, because some error messages contain an index into the path.
 const ROOT: (&str, &str) = ("/ROOT", "/interop-r");
 
 /// A command and the lines that it printed. Lines of standard output start with `  | `, and those of standard error with `  ! `.
@@ -55,7 +55,8 @@ fn parse_exchanges(text: &str) -> Vec<Exchange> {
     exchanges
 }
 
-/// A running shell. After each command it runs two more, whose output marks the end of the command's output on both streams.
+/// A running shell. Each command is followed by two marker commands. Their output shows where the command's output ends
+/// on standard output and on standard error.
 struct Shell {
     input: ChildStdin,
     out: Lines<BufReader<ChildStdout>>,

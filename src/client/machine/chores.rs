@@ -1,4 +1,4 @@
-//! The requests that a client makes by itself, above all to restore its state on a new connection.
+//! Chores: the requests that a client makes by itself, mainly to restore its state on a new connection.
 
 use std::collections::BTreeSet;
 
@@ -52,8 +52,8 @@ impl SessionMachine {
         self.restoring = self.chores.len();
     }
 
-    /// Queues an acknowledgement if the servers keep many answers that the client already has, and no write is under
-    /// way that acknowledges them.
+    /// Queues an acknowledgement if more than `MAX_KEPT_ANSWERS` received answers are unacknowledged. Does nothing
+    /// while a write is pending, because writes carry acknowledgements themselves.
     pub(super) fn acknowledge(&mut self) {
         let mut chores = self.chores.iter().chain(self.chores_sent.values());
         let is_queued = chores.any(|chore| *chore == Chore::Acknowledge);
@@ -94,7 +94,7 @@ impl SessionMachine {
             }
             Chore::Resume(id) | Chore::Add(id) => {
                 let Some(subscription) = self.subscriptions.get_mut(*id) else {
-                    // The stream was dropped: there is one chore less to wait for.
+                    // The stream was dropped: there is one fewer chore to wait for.
                     let waited_for = usize::from(matches!(chore, Chore::Resume(_)));
                     self.restoring = self.restoring.saturating_sub(waited_for);
                     return None;

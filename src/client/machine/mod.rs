@@ -30,7 +30,7 @@ const MAX_MOVED_RETRIES: u8 = 3;
 pub(super) struct SessionMachine {
     identity: Option<(SessionId, Password)>,
     timeout: Duration,
-    /// The largest zxid that the client has seen. A server that is behind it refuses the client.
+    /// The largest zxid that the client has seen. A server that is behind this zxid refuses the client.
     last_seen: Zxid,
     /// All watch events up to this zxid have arrived.
     events_through: Zxid,
@@ -38,14 +38,14 @@ pub(super) struct SessionMachine {
     next_write: RequestId,
     /// How many answers to writes have arrived. A multi with `n` operations counts as `n + 1` answers.
     answers: u64,
-    /// How many of these answers the client has acknowledged. The servers keep the others.
+    /// How many of these answers the client has acknowledged. The servers keep the unacknowledged answers.
     acknowledged: u64,
     /// The heartbeats without an answer, by tag, and when each was sent.
     heartbeats: BTreeMap<u64, Time>,
     /// When the last connect request was sent.
     requested_at: Time,
     /// The time at which the client sent the newest heartbeat or connect request that the leader has confirmed. The
-    /// session does not expire until its timeout has passed since then.
+    /// session lasts for at least one session timeout from this time.
     renewed_at: Time,
     /// The calls without an answer, in the order of issue. The first `sent` of them were sent on this connection.
     calls: VecDeque<PendingCall>,
@@ -410,7 +410,7 @@ impl SessionMachine {
         self.advance_events_through(reply.zxid);
         let Some(call) = self.calls.remove(at) else { return DriverAction::Reconnect };
         self.sent -= 1;
-        // A release takes no space in the window.
+        // A `Release` is not counted in the client's window of calls.
         if !matches!(call.body, CallBody::Release(_)) {
             self.answered.add(call.size);
         }

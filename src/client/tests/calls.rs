@@ -124,7 +124,7 @@ fn calls_wait_while_the_window_is_full() {
         let requests = link.requests();
         let paths: Vec<_> = requests.iter().map(|(_, request)| set_of(request).0).collect();
         assert_eq!(paths, expected);
-        // The oldest call is answered, which lets one more in.
+        // The oldest call is answered, which makes space for one more call in the window.
         link.answer(tag, set());
         world.run();
     }
@@ -137,7 +137,7 @@ fn unpolled_call_does_not_block_others() {
     let mut world = World::with(1, options);
     let mut link = world.attach();
     let first = world.issue(world.client.set("/1", "x"));
-    // As in a `select!` whose task is busy with another branch.
+    // This call is polled once and then left alone, as in a `select!` whose task is busy with another branch.
     let mut held = world.client.set("/2", "x").into_future();
     assert!((&mut held).now_or_never().is_none());
     let third = world.issue(world.client.set("/3", "x"));
@@ -333,7 +333,7 @@ fn children_are_fetched_page_by_page() {
 }
 
 #[test]
-fn identity_is_proved_first_on_every_connection() {
+fn credentials_are_sent_first_on_every_connection() {
     let mut world = World::new();
     let mut link = world.attach();
     let proved = world.issue(world.client.add_auth("digest", "ann:secret"));

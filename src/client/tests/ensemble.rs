@@ -94,7 +94,7 @@ impl World {
         *self.slots[index].0.lock() = Some((node, abort));
     }
 
-    /// Stops a server between two of its turns, without a clean shutdown.
+    /// Stops a server between two polls of its driver, without a clean shutdown.
     pub(super) fn crash(&mut self, index: usize) {
         let (_, abort) = self.slots[index].0.lock().take().expect("the server is running");
         abort.abort();
@@ -311,7 +311,7 @@ pub(super) fn client_follows_a_server_that_restarts_in_the_same_process() {
         world.run(async move { writer.create(format!("/{round}"), "").await }).unwrap();
         assert_eq!(client.session_id(), Some(session));
     }
-    // Without this clone, the client's connector can never be pointed at a restarted server.
+    // Once the test drops its clone, the client's connector can never be pointed at a restarted server.
     drop(connector);
     world.crash(0);
     let reader = client.clone();
@@ -479,7 +479,7 @@ pub(super) fn ephemeral_of_a_killed_client_is_deleted_when_its_session_expires()
     let gone = world.run(async move {
         client.create("/e", "").ephemeral().await.unwrap();
         let watched = other.exists("/e").watch().await.unwrap();
-        // As if its process was killed.
+        // Stop the client's driver, as if its process had been killed.
         abort.abort();
         let since = clock.now().time;
         let event = watched.watch.await.unwrap();

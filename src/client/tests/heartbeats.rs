@@ -1,4 +1,4 @@
-//! Tests of what a client sends by itself: heartbeats, and acknowledgements of the answers to its writes.
+//! Tests of the requests that a client sends by itself: heartbeats, and acknowledgements of the answers to its writes.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ fn an_idle_client_sends_a_heartbeat_every_third_of_the_timeout() {
     }
 }
 
-/// Reads all the time until the client is disconnected. The server answers every read at once. It answers only the
+/// Keeps reading until the client is disconnected. The server answers every read at once. It answers only the
 /// first `answered` heartbeats, shortly before the session times out. Returns how long the client was connected.
 fn connected_while_reading(answered: usize) -> Duration {
     let mut world = World::new();

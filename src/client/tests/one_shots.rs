@@ -1,5 +1,5 @@
-//! One-shot watches against a naive model: no matter when watches are dropped or connections break, no change is lost,
-//! and the server keeps no watch that nobody waits for.
+//! Tests one-shot watches against a naive model. No matter when watches are dropped or connections break, no change is lost,
+//! and the server keeps only the watches that are still awaited.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

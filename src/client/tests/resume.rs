@@ -1,4 +1,4 @@
-//! Persistent watches against a naive model: no matter when connections break, each reader receives every event after
+//! Tests persistent watches against a naive model. No matter when connections break, each reader receives every event after
 //! its start exactly once and in order.
 
 use std::collections::VecDeque;

@@ -29,7 +29,7 @@ pub(super) fn scn_46_a_leader_whose_disk_fails_stops_at_once_and_another_takes_o
         writer.set("/n", "1").await.unwrap();
         clock.now().time.since(since)
     });
-    // The old leader does not keep running without being able to commit: its driver has ended and reported the cause.
+    // The old leader cannot commit, so it has stopped: its driver has ended and reported the cause.
     let node = world.slots[leader].node().unwrap();
     assert_eq!(world.run(async move { node.status().await.map(drop) }), Err(NodeStopped));
     assert_ne!(world.leader(), leader);

@@ -202,7 +202,7 @@ fn removal_never_removes_a_later_watch() {
         let is_registered = answer.is_ok();
         link.reply(tag, answer);
         world.run();
-        // If the read was refused, only the dropped watch is registered.
+        // If the read was refused, the server's registration served only the dropped watch, so the client removes it.
         let removals = link.requests();
         assert_eq!(removals.is_empty(), is_registered);
         removals.into_iter().for_each(|(tag, _)| link.answer(tag, Answer::Done));

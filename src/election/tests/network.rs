@@ -40,9 +40,9 @@ struct Server {
     election: Option<Election>,
     /// The history on its disk, or `None` if the disk may have lost data.
     history: Option<Vote>,
-    /// When its role stopped working.
+    /// Since when the server has been a leader without a quorum, or a follower without a leader.
     failing_since: Option<Time>,
-    /// Whether its role works: a leader has an epoch, a follower is synced.
+    /// Whether the server has settled into its role: as a leader it has a new epoch, as a follower it is synced.
     settled: bool,
     /// A generation counter for its role, incremented with each election.
     role: u64,
@@ -106,7 +106,7 @@ impl Network {
         }
     }
 
-    /// Creates an ensemble of voters with the ids from 1 on.
+    /// Creates an ensemble of voters with the ids `1..=voters`.
     pub(super) fn of(voters: u64) -> Self {
         Self::new(voters, Quorum::majority((1..=voters).map(sid)), &[])
     }
@@ -375,7 +375,7 @@ impl Network {
             && self.is_linked(server, leader)
     }
 
-    /// Returns whether `leader` leads, and a quorum that it reaches follows it.
+    /// Returns whether `leader` leads, and has working links to a quorum that follows it.
     fn is_established(&self, leader: ServerId) -> bool {
         self.follows(leader, leader) && self.quorum.is_reached(|server| self.follows(server, leader))
     }

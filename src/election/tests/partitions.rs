@@ -36,7 +36,7 @@ fn hub_that_alone_reaches_a_majority_becomes_leader() {
 
 #[test]
 fn scn_35_hub_leads_if_a_quorum_has_no_fresher_history() {
-    // SCN-35: the hub lacks only entries that no quorum has.
+    // SCN-35: the hub (server 3) lacks some entries, but only a minority has them.
     let mut net = Network::of(5);
     (1..=5).for_each(|server| net.history(server, 1, 7));
     net.history(5, 1, 9);

@@ -7,8 +7,8 @@ use crate::election::{Election, ElectionOutput, Notification, ServerState};
 use crate::quorum::Quorum;
 use crate::types::{SeededRng, Time};
 
-/// The time after the last fault within which all servers follow one leader: the longest notification interval, the
-/// time until a role is given up, and an election.
+/// How soon after the last fault all servers must follow one leader. This allows for the longest notification interval,
+/// the timeout after which a server gives up its role, and an election.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(8);
 
 /// Runs twenty seconds of random faults: lost, duplicated, delayed and reordered messages, links cut in one or both

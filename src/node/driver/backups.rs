@@ -13,8 +13,8 @@ use crate::types::{LogOp, Now, Time, WriteBatch, Zxid};
 /// How long the server keeps data for one backup. Without a limit, a backup that never ends would fill the disk.
 const MAX_AGE: Duration = Duration::from_secs(60 * 60);
 
-/// After each read, a backup pauses for this many times the duration of the read. At full speed, it would take a
-/// processor and the disk away from the clients' writes.
+/// After each read, a backup pauses for the duration of the read multiplied by this factor. At full speed, the backup
+/// would take a processor and the disk away from the clients' writes.
 const PAUSE_AFTER_READ: u32 = 50;
 
 /// The upper limit for that pause. It allows about 10 MB per second.

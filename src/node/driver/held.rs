@@ -21,11 +21,12 @@ pub(super) struct HeldRequests {
     read_at: Time,
 }
 
-/// After a turn with an expensive read, the server does other work for this many times the duration of that turn. So expensive reads
-/// delay others little, even if clients send them without pause.
+/// After a turn of the driver's loop with an expensive read, the next such read waits for the duration of that turn
+/// multiplied by this factor. This leaves most of the time for other requests, even if clients send expensive reads
+/// continuously.
 const PAUSE_AFTER_READ: u32 = 3;
 
-/// The upper limit for that pause. Without it, a turn during which the whole process was suspended would cause a very long one.
+/// The upper limit for that pause. Without it, a turn during which the whole process was suspended would cause a very long pause.
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 
 /// A client, the tag of its request, and the request.

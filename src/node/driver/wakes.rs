@@ -18,7 +18,7 @@ const BATCH: usize = 256;
 /// How often the driver checks whether the last client of a batch has taken its events.
 const CHECK_INTERVAL: Duration = Duration::from_micros(250);
 
-/// The longest wait for the last client of a batch, which may never take its events. Then the next batch is woken.
+/// How long to wait for the last client of a batch before waking the next batch anyway. That client may never take its events.
 const MAX_WAIT: Duration = Duration::from_millis(10);
 
 /// The clients that have events, but were not woken yet.

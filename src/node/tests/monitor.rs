@@ -1,4 +1,4 @@
-//! What a monitor sees.
+//! Tests of the calls that a `Monitor` receives.
 
 use futures::executor::block_on;
 

@@ -1,4 +1,4 @@
-//! What a clean stop leaves in the storage.
+//! Tests of the storage's contents after a clean shutdown.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! What a server does when its storage fails.
+//! Tests of how a server handles storage failures.
 
 use super::*;
 

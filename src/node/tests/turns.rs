@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Advances the clock with each request, and records the clients whose requests each turn processed.
+/// Advances the clock with each request, and records the sender of each request, grouped by turn.
 struct RequestCost {
     clock: ManualClock,
     cost: Duration,

@@ -16,8 +16,8 @@ use super::watching::{RESTORE_COST, take_restore_batch};
 /// How many watched paths of disconnected clients are removed between two checks of the budget.
 const CLEANUP_BATCH: usize = 100;
 
-/// How many watched paths of disconnecting clients are removed immediately, in total. The rest is deferred. Like the
-/// budget, this is renewed whenever the time advances.
+/// How many watched paths are removed immediately when clients disconnect, summed over all clients. The remaining paths
+/// are removed later. Like the work budget, this allowance is renewed whenever the time advances.
 const IMMEDIATE_CLEANUPS: usize = 1_000;
 
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub(super) struct Backlog {
     /// When the budget was last renewed.
     budget_time: Time,
     budget_left: u64,
-    /// What is left of [`IMMEDIATE_CLEANUPS`].
+    /// The unused part of [`IMMEDIATE_CLEANUPS`].
     cleanups_left: usize,
     /// Clients with deferred answers, in the order in which they will be answered. Some may have disconnected.
     deferred_clients: VecDeque<ClientId>,
@@ -69,7 +69,7 @@ impl Backlog {
 }
 
 impl Clients {
-    /// Answers the client's requests in order, as far as they are ready and the budget allows.
+    /// Answers the client's requests in order, until one is not ready or the budget is spent.
     pub(super) fn answer_ready_requests(&mut self, core: &mut Core, id: ClientId) {
         self.backlog.renew_budget(core.now.time);
         while let Some(client) = self.table.get_mut(id).filter(|client| !client.is_deferred) {
@@ -110,7 +110,7 @@ impl Clients {
         self.backlog.cleanups_left = self.clean_up_watches(core, self.backlog.cleanups_left);
     }
 
-    /// Removes the watches of disconnected clients at up to `paths` paths. Returns `paths` minus the number of paths
+    /// Cleans up at most `paths` paths that disconnected clients were watching. Returns `paths` minus the number of paths
     /// cleaned up.
     fn clean_up_watches(&mut self, core: &mut Core, paths: usize) -> usize {
         let left = self.watches.clean_up(paths);

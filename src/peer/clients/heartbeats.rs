@@ -1,9 +1,9 @@
 //! Client heartbeats, which are answered once the leader has acknowledged them.
 //!
-//! An answered heartbeat guarantees that the session does not expire until its timeout has passed since the heartbeat
-//! was sent, whatever happens to servers and links. The reason: the leader still had a quorum after it recorded the
-//! heartbeat. So any later leader starts after that, and gives each session its full timeout again. As a result, two
-//! connected clients never both have good reason to believe that they hold the same lock.
+//! An answered heartbeat guarantees that the session lives for at least its timeout, counted from when the heartbeat was
+//! sent. This holds whatever happens to servers and links, because the leader still had a quorum after it recorded the
+//! heartbeat. Any later leader therefore starts after the heartbeat was sent, and gives each session its full timeout
+//! again. As a result, two connected clients never both have good reason to believe that they hold the same lock.
 
 use std::collections::BTreeSet;
 

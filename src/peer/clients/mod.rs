@@ -125,7 +125,7 @@ impl Clients {
         origin.and_then(|origin| self.table.get(origin.client)).is_some_and(|client| client.is_deferred)
     }
 
-    /// Answers the client that waits for an applied transaction, if it is attached to this server.
+    /// Answers the client that requested an applied transaction, if that client is connected to this server.
     fn answer_origin(&mut self, core: &mut Core, transaction: &Transaction, outcome: ApplyOutcome) {
         let origin = local_origin(core, transaction);
         if let Txn::CreateSession { timeout_millis, password } = transaction.txn {

@@ -82,7 +82,8 @@ impl Clients {
         }
         self.handle_changes(core, &mut changes);
         self.answer_origin(core, &transaction, outcome);
-        // Heartbeats and deferred answers must not wait for the next transaction, whose events may be pending again.
+        // Answer heartbeats and deferred requests now. The next transaction may have pending events too, which would
+        // delay these answers again.
         if let Some(ack) = heartbeat_ack {
             self.answer_heartbeats(core, &ack);
         }

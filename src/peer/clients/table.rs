@@ -107,7 +107,7 @@ impl ClientTable {
         self.connecting.remove(&client).is_some()
     }
 
-    /// Attaches a client that was connecting. Returns the client that had the session on this server before. The outer
+    /// Attaches a client that was connecting. Returns the session's previous client on this server, if there was one. The outer
     /// `None` means that the connecting client has disconnected.
     pub(super) fn attach(&mut self, client: ClientId, session: SessionId) -> Option<Option<ClientId>> {
         let Connecting { number, identities, .. } = self.connecting.remove(&client)?;

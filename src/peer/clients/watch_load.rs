@@ -17,7 +17,7 @@ use super::Clients;
 /// How long the server must have worked on a backlog of transactions before it disconnects any watcher.
 const GRACE: Duration = Duration::from_millis(50);
 
-/// A client is *busy* if it is expected to get more events than this until the server has caught up. That is twice the
+/// A client is *busy* if it is expected to get more events than this before the server has caught up. That is twice the
 /// default limit on the writes that one client may have in flight.
 const MAX_QUIET_EVENTS: u64 = 2_048;
 
@@ -33,7 +33,7 @@ pub(super) struct WatchLoad {
     transactions: u64,
     /// How long it took to apply those transactions. Waiting for the disk or the quorum does not count.
     took: Duration,
-    /// When the last transaction was applied, if the next one was ready then.
+    /// When the last transaction was applied. `None` if the next transaction was not committed and durable by that time.
     busy_at: Option<Time>,
     by_client: BTreeMap<ClientId, u64>,
     /// The number of events for all clients since the last search for busy clients.

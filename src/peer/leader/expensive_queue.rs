@@ -25,7 +25,7 @@ use super::proposals::Load;
 /// until the first heartbeat after this time has passed.
 const FOLLOWER_WAIT: Duration = Duration::from_millis(100);
 
-/// While expensive writes are applied within this time after their proposal, twice as many may be in flight. That keeps
+/// As long as expensive writes are applied within this time of being proposed, twice as many may be in flight. That keeps
 /// disks and links busy, and other writes still wait only briefly. Proposing a multi restores the normal limit, because
 /// a multi keeps the processors busy.
 const QUICK_COMMIT: Duration = Duration::from_millis(30);

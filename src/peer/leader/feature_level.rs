@@ -4,8 +4,8 @@ use super::super::core::Core;
 use super::Leader;
 
 impl Leader {
-    /// Raises the feature level if all members support a higher one. The level is raised at least to this server's
-    /// lowest level. The members need not be checked for that level, because those that do not support it cannot join.
+    /// Raises the feature level if all members support a higher one. The new level is at least the lowest level that this
+    /// server supports. That minimum needs no check, because only members that support it can join.
     pub(in super::super) fn raise_feature_level(&mut self, core: &mut Core) {
         let known = self.proposed_level.max(core.state.feature_level);
         if core.config.highest_introduced <= known {

@@ -68,7 +68,7 @@ impl Leader {
     }
 
     /// Starts a change that a client requests. The client gets its reply when the change is complete or undone. To cancel a
-    /// change in progress, a client requests the members that are in effect.
+    /// change in progress, a client requests the current members as the new member list.
     ///
     /// # Errors
     ///
@@ -303,7 +303,8 @@ impl Leader {
 }
 
 /// Refuses a client's write to `/zookeeper/config` or a node below it, which only the leader changes. The ACL only
-/// selects the error code. It must not decide more, because an outstanding transaction may already have replaced it.
+/// selects the error code. It must not decide whether the write is refused, because an outstanding transaction may
+/// already have replaced the ACL.
 pub(super) fn check_protected(core: &Core, caller: &Caller, write: &Write) -> Result<(), Refusal> {
     let (writes, is_multi) = if let Write::Multi(writes) = write {
         (&writes[..], true)

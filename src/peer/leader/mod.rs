@@ -1,4 +1,4 @@
-//! What a server does only while it leads: it validates the requests of all servers, proposes the resulting
+//! The leader's part of a peer. The leader validates the requests of all servers, proposes the resulting
 //! transactions, and ends sessions and nodes that have expired.
 
 mod comparison;
@@ -93,7 +93,7 @@ impl Leader {
         }
     }
 
-    /// Returns the request if it can be handled now. Otherwise it waits for the next epoch, or in the queue of
+    /// Returns the request if it can be handled now. Otherwise the request waits for the next epoch, or in the queue of
     /// expensive writes.
     pub(super) fn admit(
         &mut self,
@@ -212,7 +212,7 @@ impl Leader {
     }
 
     /// Returns when the next sessions are to be closed. None are closed while the next epoch is starting: the requests
-    /// that wait for it may show that a session is alive.
+    /// that wait for that epoch may show that a session is alive.
     pub(super) fn next_expiry(&self, core: &Core) -> Option<Time> {
         if self.epoch_accepts_proposals(core) { self.sessions.next_expiry() } else { None }
     }
@@ -229,7 +229,7 @@ impl Leader {
     /// While a follower is behind, the share is much smaller. That gives the follower time to catch up.
     pub(super) fn has_capacity(&self, core: &Core, own: bool) -> bool {
         let limits = &core.config.limits;
-        // Looking at the followers is the expensive part, and a light load does not need it.
+        // Try the smaller share first. A light load fits it, which avoids the expensive check of the followers.
         self.fits_share::<192>(limits, own)
             || (self.fits_share::<8>(limits, own) && !core.zab.has_follower_behind())
     }

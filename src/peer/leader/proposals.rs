@@ -12,7 +12,7 @@ const MAX_COUNTED_OPERATIONS: usize = 40;
 /// The limit on outstanding session creations is never lower than this.
 const MIN_OPEN_LIMIT: usize = 64;
 
-/// Outstanding proposals. They are kept so that the leader need not decode what it encoded itself.
+/// Outstanding proposals. They are kept so that the leader need not decode its own transactions when they are committed.
 #[derive(Debug)]
 pub(super) struct Proposals {
     leader: ServerId,

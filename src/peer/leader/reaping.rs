@@ -28,8 +28,7 @@ impl TrustedClock {
     /// node lives for at least half of its TTL.
     ///
     /// A node that was created after the jump has a timestamp from the new wall clock, which is ahead of the trusted
-    /// time. So a node may also expire by the new wall clock, but only if the jump was longer ago than the node's time
-    /// to live.
+    /// time. So a node may also expire by the new wall clock, but only once its full TTL has passed since the jump.
     fn advance(&mut self, now: Now) -> (WallTime, Duration) {
         let passed = i64::try_from(now.time.since(self.clocks.time).as_millis()).unwrap_or(i64::MAX);
         let most = |before: WallTime| {

@@ -7,7 +7,7 @@ use crate::types::{ClientId, ErrorCode, Origin, Password, ServerId, SessionId, T
 use super::super::ReplicatedState;
 use super::super::core::Core;
 
-/// What only the leader knows about sessions: when they expire, which connection owns each, and which ones are being
+/// The leader's unreplicated information about sessions: when they expire, which connection owns each, and which ones are being
 /// opened or closed.
 #[derive(Debug)]
 pub(super) struct SessionTracker {
@@ -18,8 +18,8 @@ pub(super) struct SessionTracker {
     /// Sessions that are being closed. They accept no requests. The value is `true` once a closing transaction is
     /// proposed.
     closing: BTreeMap<SessionId, bool>,
-    /// Closing sessions that need another proposal, each with the request to close it, if a client sent one. The first
-    /// has waited longest.
+    /// Sessions that need another proposal before they are closed, in the order in which they were queued. The `Origin`
+    /// identifies the client's close request, if there was one.
     half_closed: VecDeque<(SessionId, Option<Origin>)>,
     /// Closing sessions for which the deletion of some ephemerals is proposed but not applied.
     part_in_flight: BTreeMap<SessionId, Option<Origin>>,
@@ -114,8 +114,8 @@ impl SessionTracker {
         self.closing.insert(session, true);
     }
 
-    /// Returns whether the session is to be closed, but nothing is proposed for that yet. If this leader is lost, the
-    /// session continues.
+    /// Returns whether the session is marked as closing, but no closing transaction is proposed yet. Such a session
+    /// survives if this leader is lost.
     pub(super) fn may_survive(&self, session: SessionId) -> bool {
         self.closing.get(&session) == Some(&false)
     }

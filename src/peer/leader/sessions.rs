@@ -10,8 +10,8 @@ use super::super::core::Core;
 use super::super::leader_messages::{ForwardedWrite, LeaderReply};
 use super::Leader;
 
-/// Sessions with at most this many ephemerals, and at most `Limits::deletions_per_step`, are closed as soon as their
-/// client asks for it, if there is capacity. Others wait for the next batch.
+/// A client's close request is proposed at once if the session has at most this many ephemerals and the leader has
+/// capacity. Otherwise it waits for the next batch. `Limits::deletions_per_step` applies instead if it is lower.
 const FEW_EPHEMERALS: usize = 16;
 
 /// The pause between two batches of expired sessions.

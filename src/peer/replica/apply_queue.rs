@@ -42,7 +42,7 @@ impl ApplyQueue {
         !self.held.is_empty()
     }
 
-    /// Returns whether more is held than the limits for outstanding writes allow.
+    /// Returns whether the held transactions exceed the limits for outstanding writes.
     pub(in super::super) fn exceeds_limits(&self, limits: &Limits) -> bool {
         self.held.len() > limits.outstanding || self.held_len > limits.outstanding_len
     }
@@ -66,8 +66,8 @@ impl ApplyQueue {
         (self.work_before_step, self.step_full_at) = (None, None);
     }
 
-    /// Returns whether this step must not apply more transactions, nor handle more requests of other servers. Each step
-    /// can apply at least one transaction.
+    /// Returns whether this step has reached its work limit. If so, it must stop applying transactions and handling
+    /// requests of other servers. Each step can apply at least one transaction.
     pub(in super::super) fn is_step_full(&mut self, core: &Core) -> bool {
         let done = core.work_done();
         let is_step_full = done - *self.work_before_step.get_or_insert(done) >= MAX_APPLY_WORK;

@@ -6,8 +6,8 @@
 //! which servers are right, and all of them continue.
 //!
 //! Digests are not written to the log, where a wrong one would outlive the state it was computed from. A server takes
-//! its snapshots at these zxids, and writes them once the digest is verified. So a wrong state does not become durable
-//! either.
+//! its snapshots at these zxids, and writes each snapshot only once its digest is verified. So a wrong state does not
+//! become durable either.
 
 use std::collections::VecDeque;
 

@@ -44,7 +44,7 @@ struct Header {
 pub(super) struct SnapshotWriter {
     zxid: Zxid,
     offset: u64,
-    /// Records, or the rest of one, for the next chunk.
+    /// Encoded records for the next chunk. The buffer may start in the middle of a record.
     buffer: BytesMut,
 }
 

@@ -18,7 +18,7 @@ const FULL_SHARE: u64 = 1024;
 /// snapshot.
 const NODES_PER_INTERVAL: u64 = 400_000;
 
-/// From this size of the state, in bytes, a snapshot delays the fsyncs of the log. So the servers take turns to write
+/// Once the state has this many bytes, writing a snapshot delays the fsyncs of the log. So the servers take turns to write
 /// their snapshots.
 const LARGE_STATE: u64 = 16 << 20;
 
@@ -102,7 +102,7 @@ impl SnapshotTasks {
                 || has_reached(OVERDUE * FULL_SHARE, OVERDUE_LEN * FULL_SHARE))
     }
 
-    /// Removes and returns the chunk in flight if it is this one.
+    /// Removes and returns the chunk in flight if it has this zxid and offset.
     fn take_in_flight(&mut self, zxid: Zxid, offset: u64) -> Option<InFlightChunk> {
         self.in_flight.take_if(|chunk| chunk.zxid == zxid && chunk.offset == offset)
     }
@@ -169,8 +169,8 @@ impl Replica {
         }
     }
 
-    /// Starts to write the unverified snapshot, if there is one. Called when a quorum has its state, or when the state
-    /// cannot be compared.
+    /// Starts to write the unverified snapshot, if there is one. Called when a quorum is known to have the same state as
+    /// the snapshot, or when the state cannot be compared.
     pub(super) fn confirm_snapshot(&mut self) {
         let snapshots = &mut self.snapshots;
         if let Some(writer) = snapshots.unverified.take() {
@@ -188,7 +188,7 @@ impl Replica {
     }
 
     /// Requests a snapshot at or after this zxid, because a learner cannot be synchronised without one. Returns whether
-    /// the states have to be compared for it.
+    /// the states have to be compared so that a new snapshot can start.
     pub(in super::super) fn request_snapshot(&mut self, at_least: Zxid) -> bool {
         let is_missing = self.snapshots.own.as_ref().is_none_or(|own| own.zxid() < at_least);
         if is_missing {

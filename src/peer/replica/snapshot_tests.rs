@@ -119,7 +119,7 @@ proptest! {
     #[test]
     fn arbitrary_bytes_are_refused_without_a_panic(bytes in vec(any::<u8>(), 0..300), max in 1..50_usize) {
         prop_assert!(load(&bytes, max).is_err());
-        // A valid header, so that the rest is read as nodes.
+        // Prepend a valid header, so that the rest is read as nodes.
         let header_len = 4 + usize::from(saved()[3]);
         prop_assert!(load(&[&saved()[..header_len], &bytes].concat(), max).is_err());
     }
@@ -133,8 +133,8 @@ proptest! {
         let version_at = digest_version_at(&bytes);
         for (at, byte) in damage {
             let at = at.index(bytes.len());
-            // Keep the digest's version intact: a digest of another version is not compared, so only the
-            // checksums of the storage and of the links would find the other damage.
+            // Keep the digest's version intact. With a different version, the restore would skip the digest check, and
+            // only the storage and network checksums could detect the remaining damage.
             if at != version_at {
                 bytes[at] = byte;
             }

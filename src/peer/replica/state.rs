@@ -25,8 +25,8 @@ pub struct ReplicatedState {
 /// The result of applying one transaction.
 #[derive(Debug)]
 pub(in super::super) struct ApplyOutcome {
-    /// The zxid for the answer. For a retried write it is that of the retry, not of the first execution, so that a
-    /// client never sees zxids go backwards.
+    /// The zxid for the answer. A retried write gets the zxid of the retry rather than of the first execution, so that
+    /// a client never sees zxids go backwards.
     pub(in super::super) zxid: Zxid,
     pub(in super::super) result: Result<WriteResult, Refusal>,
 }
@@ -114,7 +114,7 @@ impl ReplicatedState {
 }
 
 pub(super) fn tree_limits(config: &PeerConfig) -> TreeLimits {
-    // Secret, so that nobody can choose names that collide in the hash table. No output depends on it.
+    // The seed is secret, so that nobody can choose names that collide in the hash table. No output depends on it.
     let lookup_seed = SeededRng::new(config.seed).next_u64();
     let Limits { data_len, request_work, .. } = config.limits;
     let container_grace = config.timing.container_grace;

@@ -42,7 +42,7 @@ fn is_answered(cluster: &Cluster, client: ClientId, tag: u64) -> bool {
     cluster.clients[&client].replies.contains_key(&tag)
 }
 
-/// Returns whether the server has committed transactions that it does not apply yet.
+/// Returns whether the server has committed transactions that it has not applied yet.
 fn holds_back(cluster: &Cluster, server: ServerId) -> bool {
     let status = cluster.status(server);
     status.applied < status.committed.min(status.logged)
@@ -116,7 +116,7 @@ fn deferred_reads_do_not_see_later_writes_of_their_client() {
         for level in [ReadLevel::Session, ReadLevel::Linearizable] {
             let (client, other) = (cluster.connect(server), cluster.connect(server));
             let get = Request::Read { read: Read::Get { path: "/w".into() }, level, watch: false };
-            // The following writes wait while the server writes this one to its disk, and are then committed together.
+            // This write keeps the disk busy. The following writes queue up behind it, and are committed together.
             cluster.send(other, write(set("/w", "0")));
             let mut tags = begin(&mut cluster, client, 5);
             tags.push(cluster.send(client, get.clone()));
@@ -200,7 +200,7 @@ fn held_transactions_are_applied_when_the_server_stops_serving() {
 #[test]
 fn client_that_holds_up_too_many_transactions_is_closed() {
     for (waiting, closed) in [(2, None), (3, Some(CloseReason::Overloaded))] {
-        // The leader accepts more outstanding requests than this server.
+        // Only server 1, a follower, gets a low limit of outstanding requests. The leader keeps the default.
         let few = |config: &mut PeerConfig| {
             small_budget(config);
             if config.server == sid(1) {

@@ -72,7 +72,7 @@ fn first_start_of_five() {
     assert_eq!(roles(&cluster, &[1, 2]), [Looking, Looking]);
     assert_eq!(cluster.take_votes(), [(2, 2, 2), (1, 2, 2)]);
 
-    // Both change their votes to server 3, which then has three votes of five.
+    // Servers 1 and 2 change their votes to server 3, which then has three votes of five.
     cluster.start(sid(3));
     cluster.run_for(settle);
     assert_eq!(roles(&cluster, &[1, 2, 3]), [Following, Following, Leading]);
@@ -167,8 +167,7 @@ fn scn_29_all_members_of_an_epoch_send_the_same_vote() {
     );
 
     // Server 1 restarts, and then server 5 joins for the first time. Each needs a quorum of equal votes to find the
-    // leader. Server 3 stays down, so there is no vote to spare: the servers that already run must all send the same
-    // one.
+    // leader. Server 3 stays down, so there is no vote to spare: all running servers must send the same vote.
     for server in [1, 3] {
         cluster.stop(sid(server));
     }
@@ -213,8 +212,8 @@ fn returning_leader_rolls_back() {
     cluster.create(client, "/new", CreateMode::PERSISTENT);
     cluster.events.clear();
 
-    // Server 2 returns with an extra entry of its old epoch. It has to truncate that entry, and receives what it
-    // missed.
+    // Server 2 returns with an extra entry of its old epoch. It has to truncate that entry, and receives the entries
+    // that it missed.
     cluster.start(sid(2));
     cluster.await_serving();
     assert!(cluster.events.iter().any(|(server, event)| {

@@ -315,8 +315,8 @@ fn refused_requests_are_answered_in_order() {
         cluster.run_until("answers", |c| c.clients[&client].replies.contains_key(&seen));
         let replies = &cluster.clients[&client].replies;
         assert!(replies[&taken].1.is_ok() && replies[&seen].1.is_ok());
-        // Writes from other servers wait for capacity. The leader's own clients do not wait in this test, so the leader
-        // refuses their write.
+        // Writes forwarded by a follower wait until the leader has capacity. This test applies no backpressure to the
+        // leader's own client, so that client's second write is refused.
         let expected = (cluster.leader() == Some(sid(server))).then_some(ErrorCode::Throttled);
         assert_eq!(code(replies[&refused].1.clone()), expected);
     }

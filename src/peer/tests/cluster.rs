@@ -71,7 +71,7 @@ enum ScheduledEvent {
     Input { server: ServerId, incarnation: u64, input: Box<Input> },
 }
 
-/// What a client has received.
+/// Everything that a client has received.
 #[derive(Default)]
 pub(super) struct TestClient {
     pub(super) server: Option<ServerId>,

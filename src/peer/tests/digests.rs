@@ -24,8 +24,8 @@ fn change(cluster: &mut Cluster, client: ClientId, path: &str, to: &'static str)
     assert!(matches!(answer, Ok(Answer::Written(WriteResult::DataSet(_)))), "{answer:?}");
 }
 
-/// Creates the node `/config` on all servers, and flips a bit of it in the memory of one: the leader (`leads`) or a
-/// follower.
+/// Creates the node `/config` on all servers, and flips a bit of its data in the memory of one server: the leader
+/// (`leads`) or a follower.
 fn with_flipped_bit(tune: fn(&mut PeerConfig), leads: bool) -> (Cluster, ServerId) {
     let mut cluster = Cluster::new(3).tuned(tune).run();
     let leader = cluster.leader().unwrap();

@@ -14,7 +14,8 @@ fn others(than: ServerId) -> [ServerId; 2] {
     [others[0], others[1]]
 }
 
-/// Writes at a server that serves. Tries again with another connection if the connection is closed.
+/// Creates `path` through any server that is serving clients. Tries again with another connection if the connection is
+/// closed.
 #[track_caller]
 fn write_anywhere(cluster: &mut Cluster, path: &str) {
     let serving = |c: &Cluster| [1, 2, 3].map(sid).into_iter().find(|server| c.status(*server).serving);

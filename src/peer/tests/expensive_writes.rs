@@ -113,7 +113,8 @@ fn more_large_writes_are_in_flight_while_they_commit_quickly() {
         cluster.run_for(Duration::from_millis(200));
 
         let before = cluster.status(leader).committed.counter();
-        // The leader can commit without its own disk, but applies nothing. So it proposes no more than its limit.
+        // With a hung disk, the leader still commits writes but cannot apply them. They all stay in flight, so the
+        // number of commits shows how many writes the leader allows in flight.
         cluster.hang_disk(leader);
         for client in clients {
             cluster.send(client, large());
@@ -129,7 +130,8 @@ fn more_large_writes_are_in_flight_while_they_commit_quickly() {
 
 #[test]
 fn clients_of_a_follower_leave_capacity_for_those_of_the_leader() {
-    // Writes may use 100 outstanding proposals. The leader's clients and the followers' clients may each always use 50.
+    // Writes may use 100 outstanding proposals. The leader's clients and the followers' clients are each guaranteed 50
+    // of them.
     let mut cluster = Cluster::new(3).tuned(|config| config.limits.outstanding = 800).run();
     let leader = cluster.leader().unwrap();
     let (own, other) = (cluster.connect(leader), cluster.connect(sid(1)));

@@ -1,4 +1,5 @@
-//! What servers write to their logs and send to each other. Servers of the previous release must be able to read it.
+//! The formats of log entries and of messages between servers. Servers of the previous release must be able to read
+//! them.
 
 use std::time::Duration;
 
@@ -96,7 +97,8 @@ fn scn_48_decoded_transactions_have_the_same_effect() {
     assert_eq!(changes, changes_again);
 }
 
-/// If this test fails, a server of the previous release could not read what this one writes, or the other way round.
+/// If this test fails, a server of the previous release cannot read this release's log entries or messages, or the
+/// other way round.
 #[test]
 fn existing_formats_are_unchanged() {
     let mut list = FormatList::default();

@@ -1,4 +1,4 @@
-//! Details for operators.
+//! Tests of the lists of ephemerals and watches that operators can inspect.
 
 use super::cluster::{Cluster, create, read, sid, write};
 use crate::peer::{Detail, Inspection, ListCursor, Request, WatchRequest};

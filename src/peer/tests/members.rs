@@ -51,7 +51,7 @@ fn members(cluster: &Cluster, server: u64) -> Vec<ServerId> {
     cluster.status(sid(server)).members.members().map(|(member, _)| member).collect()
 }
 
-/// Lets some seconds pass. These clients keep their sessions alive.
+/// Runs the cluster for `seconds`, and keeps the sessions of `clients` alive meanwhile.
 fn run_with_clients(cluster: &mut Cluster, seconds: u64, clients: &[ClientId]) {
     for _ in 0..seconds {
         for client in clients {

@@ -6,7 +6,7 @@ use super::cluster::{Cluster, Received, create, set, sid, write};
 use crate::peer::{Answer, CloseReason, PeerConfig, PeerEvent, ReadLevel, Request, WatchRequest};
 use crate::types::{ClientId, CreateMode, Read, WatchMode, Write};
 
-/// Creating this many nodes fills a step.
+/// Creating this many nodes uses up the work budget of one step.
 const NODES: usize = 2_000;
 
 #[test]
@@ -34,7 +34,7 @@ fn watcher_with_too_many_events_is_disconnected_and_misses_nothing() {
     assert!(matches!(resumed, Ok(Answer::Resumed { missed }) if missed.len() == 10));
 }
 
-/// Three servers, with two clients at server 2 that watch everything.
+/// Starts three servers, with two clients at server 2 that watch everything.
 fn watched_cluster(tune: fn(&mut PeerConfig)) -> (Cluster, [ClientId; 2]) {
     let mut cluster = Cluster::new(3).tuned(tune).run();
     let watchers = [2, 2].map(|server| cluster.connect(sid(server)));
@@ -120,8 +120,8 @@ fn server_that_loses_its_link_keeps_pending_events_for_clients_that_resume() {
     assert!(matches!(resumed, Ok(Answer::Resumed { missed }) if missed.len() == 2 * NODES));
 }
 
-/// Commits `bursts` times 1,000 writes to a node that 30 clients of server 2 watch. The disks are slow, and one step of
-/// server 2 takes `slow_step`. Returns how many of these clients were disconnected.
+/// Commits `bursts` times 1,000 writes to one node, which is watched by 30 clients of server 2. The disks are slow, and
+/// one step of server 2 takes `slow_step`. Returns how many of these clients were disconnected.
 fn disconnected_watchers(bursts: usize, slow_step: Duration) -> usize {
     let mut cluster = Cluster::new(3).tuned(|config| config.limits.events_per_transaction = 600).run();
     let writers: Vec<_> = (0..bursts).map(|_| cluster.connect(sid(3))).collect();

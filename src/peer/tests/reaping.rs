@@ -15,7 +15,8 @@ fn clock_jump_at_most_halves_the_lifetime_of_ttl_nodes() {
         let client = cluster.connect(sid(1));
         cluster.exists(client, path)
     };
-    // At the second jump, the leader's trusted time has not caught up with the first jump yet.
+    // The leader follows a jump of the wall clock only gradually. When the clock jumps for the second time, the leader
+    // has not caught up with the first jump yet.
     for (old, new) in [("/old", "/new"), ("/old-again", "/new-again")] {
         let client = cluster.connect(sid(1));
         cluster.create(client, old, minute);

@@ -15,7 +15,7 @@ pub(super) struct Record {
     pub(super) hash: u64,
     /// The number of outputs of each kind, for each server.
     pub(super) count: BTreeMap<(ServerId, &'static str), usize>,
-    /// The ZAB messages since they were last taken, if they are recorded.
+    /// The ZAB messages sent since the test last emptied this list. `None` if messages are not recorded.
     pub(super) messages: Option<Vec<String>>,
 }
 

@@ -208,7 +208,7 @@ fn scn_33_clients_stay_connected_when_the_zxid_counter_rolls_over() {
     let clients = [1, 2, 3].map(|server| cluster.connect(sid(server)));
     cluster.create(clients[0], "/e", CreateMode::EPHEMERAL);
     for _ in 0..20 {
-        // All at once, so that some arrive between two epochs.
+        // Send the writes at the same time, so that some arrive between two epochs.
         let tags = clients.map(|client| {
             let write = create("/s-", CreateMode::PERSISTENT_SEQUENTIAL);
             (client, cluster.send(client, Request::Write { write, number: None }))
@@ -263,7 +263,7 @@ fn scn_40_snapshot_contains_a_multi_completely_or_not_at_all() {
         let server = sid(round % 2 + 2);
         cluster.stop(server);
         cluster.start(server);
-        // This is the state of the newest snapshot.
+        // Right after the restart, the server has the state of its newest snapshot.
         assert_eq!((cluster.status(server).znodes - bare) % 20, 0);
         cluster.run_until("a leader", |c| c.leader().is_some());
         cluster.await_serving();
@@ -449,7 +449,7 @@ fn stopped_leader_is_replaced_without_waiting_for_a_timeout() {
 
 #[test]
 fn servers_whose_ticks_differ_keep_their_leader() {
-    // This happens while `tick` is being changed server by server.
+    // Ticks differ while an operator changes `tick` on one server after another.
     for tune in [slow_tick_of(1), slow_tick_of(3)] {
         let mut cluster = Cluster::new(3).tuned(tune).run();
         cluster.events.clear();

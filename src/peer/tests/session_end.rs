@@ -12,7 +12,7 @@ fn few_removals(config: &mut PeerConfig) {
     config.limits.deletions_per_step = 10;
 }
 
-/// Starts three servers, and connects a client to `server` whose session has many ephemerals.
+/// Starts three servers, and connects a client to `server`. The client creates many ephemerals.
 fn with_owner(server: u64) -> (Cluster, ClientId) {
     let mut cluster = Cluster::new(3).tuned(few_removals).run();
     let owner = cluster.connect(sid(server));
@@ -126,8 +126,8 @@ fn inspection_lists_are_complete_after_several_steps() {
     assert_eq!(sorted(&inspection.watches[0].paths), paths);
 }
 
-/// A client must not learn that its session has ended before the close is proposed: if the leader were lost then, the
-/// session would continue.
+/// A client must not learn that its session has ended before the close is proposed: if the leader failed before
+/// proposing it, the session would continue.
 #[test]
 fn client_does_not_learn_of_an_end_that_is_not_proposed_yet() {
     let (mut cluster, owner) = with_owner(3);
@@ -144,7 +144,7 @@ fn client_does_not_learn_of_an_end_that_is_not_proposed_yet() {
     assert_eq!(cluster.clients[&late].closed, Some(CloseReason::Expired));
 }
 
-/// As above, for a write that arrives before anything is proposed.
+/// A write that arrives before the close is proposed must not reveal the end of the session either.
 #[test]
 fn write_before_the_end_of_its_session_is_proposed_does_not_report_the_end() {
     let (mut cluster, owner) = with_owner(3);

@@ -1,4 +1,4 @@
-//! Sessions from the view of clients.
+//! Sessions from the clients' point of view.
 
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ fn a_silent_session_expires_after_its_timeout_and_not_before() {
 
 #[test]
 fn ping_just_before_the_deadline_keeps_the_session() {
-    // Servers report active sessions every half tick, and this timeout is not a multiple of that.
+    // Servers report active sessions every half tick, and the session timeout (5 s) is not a multiple of that interval.
     let mut cluster = Cluster::new(3).tuned(|config| config.timing.tick = Duration::from_millis(300)).run();
     let leader = cluster.leader().unwrap();
     let client = cluster.connect(leader);
@@ -156,7 +156,8 @@ fn session_closed_during_a_resume_is_not_resumed() {
     }
 }
 
-/// Returns why each server closes a connection of a client that has seen `last_seen`.
+/// Tries to resume the session of `owner` at each server, claiming to have seen `last_seen`. Returns each server's
+/// reason for refusing, or `None` if the server accepts.
 fn refusals(cluster: &mut Cluster, owner: ClientId, last_seen: Zxid) -> [Option<CloseReason>; 3] {
     let known = cluster.session(owner);
     cluster.last_seen = last_seen;
@@ -183,7 +184,7 @@ fn client_that_has_seen_what_the_ensemble_lacks_is_refused_by_every_server() {
         .run_until("all have it", |c| [1, 2, 3].iter().all(|server| c.status(sid(*server)).applied == seen));
     assert_eq!(refusals(&mut cluster, owner, seen), [None; 3]);
     assert_eq!(refusals(&mut cluster, owner, lost), [Some(CloseReason::OtherHistory); 3]);
-    // The same when the ensemble has gone on in a later epoch.
+    // The results are the same after the ensemble has moved on to a later epoch.
     cluster.last_seen = Zxid::ZERO;
     cluster.stop(first);
     cluster.run_until("another leads", |c| c.leader().is_some_and(|leader| leader != first));
@@ -263,7 +264,7 @@ fn write_on_the_old_connection_is_refused_and_closes_it() {
     assert!(!cluster.exists(new, "/late"));
 }
 
-/// Curator's `KillSession` and kazoo's `expire_session` do this.
+/// Curator's `KillSession` and kazoo's `expire_session` end a session by closing it from a second connection.
 #[test]
 fn close_from_a_second_connection_expires_the_first() {
     for (first, second) in [(1, 2), (2, 1), (3, 2), (2, 3)] {

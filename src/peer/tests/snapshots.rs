@@ -16,8 +16,8 @@ fn small_limits(config: &mut PeerConfig) {
     config.limits.log_window = 5;
 }
 
-/// Starts three servers, and stops one that then misses more entries than the leader keeps in its log. Returns the
-/// stopped server.
+/// Starts three servers, and stops a follower. The follower then misses more entries than the leader keeps in its log.
+/// Returns the stopped server.
 fn far_behind() -> (Cluster, ServerId) {
     let mut cluster = Cluster::new(3).tuned(small_limits).run();
     let leader = cluster.leader().unwrap();
@@ -133,8 +133,8 @@ fn abandoned_transfer_does_not_block_own_snapshots() {
     assert!(abandoned > 3, "only {abandoned} transfers were abandoned");
 }
 
-/// Returns the zxid counters of the snapshots that each server saved while a client created 100 nodes with names of
-/// `len` digits.
+/// Creates 100 nodes with names of `len` digits. Returns, for each server, the zxid counters of the snapshots that it
+/// saved meanwhile.
 fn saved_while_writing(len: usize, tuned: fn(&mut PeerConfig)) -> Vec<Vec<u32>> {
     let mut cluster = Cluster::new(3).tuned(tuned).run();
     let client = cluster.connect(cluster.leader().unwrap());

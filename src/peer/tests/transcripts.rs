@@ -164,7 +164,7 @@ impl Player {
         }
     }
 
-    /// Writes what happened since the last command.
+    /// Writes the messages, events and replies since the last command.
     fn write_new_events(&mut self, out: &mut String) {
         let messages = self.cluster.record.messages.replace(Vec::new()).unwrap_or_default();
         for message in messages.iter().filter(|_| !self.quiet) {

@@ -6,8 +6,7 @@ use super::cluster::{Cluster, sid};
 use crate::peer::{Ensemble, Halt, PeerConfig, PeerEvent, UnsupportedLevel};
 use crate::types::{CreateMode, VersionRange};
 
-/// Configures a release: the highest feature level that it supports, and the highest to which it raises the ensemble as
-/// leader.
+/// Configures a release: the highest feature level that it supports, and the highest level that it activates as leader.
 type Release = fn(&mut PeerConfig);
 
 fn release(config: &mut PeerConfig, supported: u16, introduced: u16) {

@@ -33,8 +33,8 @@ pub trait Harness: Send + Sync {
     /// Opens the store, like a server that starts. The storage that was opened before has been dropped.
     fn open(&self) -> Box<dyn Storage>;
 
-    /// Simulates a power cut: data that is not durable may be lost. Called after the storage is dropped and before
-    /// the next `open`. If this does nothing, as by default, only restarts are tested.
+    /// Simulates a power cut: data that is not durable may be lost. Called after the storage is dropped and before the
+    /// next `open`. The default implementation does nothing, so only restarts are tested.
     fn power_cut(&self) {}
 }
 

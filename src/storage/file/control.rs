@@ -106,8 +106,9 @@ impl ControlFile {
         &self.record
     }
 
-    /// Writes the newest record to its slot and makes it durable. A recovery repeats this, because the previous
-    /// process may have ended before its sync. If the power fails meanwhile, the record in the other slot is valid.
+    /// Writes the newest record to its slot and makes it durable. Recovery calls this too, because the previous process
+    /// may have exited before it synced the record. If the power fails meanwhile, the record in the other slot is
+    /// valid.
     pub(super) fn persist(&self) -> io::Result<()> {
         for copy in 0..COPIES {
             let block = self.sequence % 2 * COPIES + copy;
@@ -287,7 +288,7 @@ mod tests {
         let Ok(LoadedControl::MaybeOutdated(Some(first))) = ControlFile::load(Arc::clone(&file)) else {
             panic!("the damage was not found");
         };
-        // The recovery ends after its first write.
+        // Simulate a recovery that is interrupted after its first write.
         first.persist().unwrap();
         let Ok(LoadedControl::Intact(second)) = ControlFile::load(file) else {
             panic!("it is still damaged")

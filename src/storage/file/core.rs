@@ -28,8 +28,8 @@ pub(super) struct Core {
     fs: Arc<dyn FileSystem>,
     /// The same file system as `fs`, with the methods that manage the disk space reserve.
     reserve: ReserveFileSystem,
-    /// Set when the storage is closed or dropped, to cancel its purges. A purge may take minutes, and the next one removes
-    /// whatever a cancelled one has left.
+    /// Set when the storage is closed or dropped, to cancel its purges. A purge may take minutes, and cancelling it is
+    /// safe: the next purge removes the files that are left.
     closing: AtomicBool,
     saving: Mutex<Option<SnapshotWriter>>,
     log: Mutex<Option<Log>>,
@@ -240,13 +240,13 @@ impl Core {
         let damage = match chunk {
             Ok(Some(chunk)) => return Ok(chunk),
             Ok(None) => "it is damaged".to_owned(),
-            // This does not mean that the file is damaged.
+            // Running out of file descriptors does not mean that the file is damaged.
             Err(error @ StorageError::TooManyFiles { .. }) => return Err(error),
             Err(error) => error.to_string(),
         };
-        // Drop the unreadable snapshot from the outline. If a purge or a truncation has just removed it, there is
-        // nothing to warn about. A running server does not need the snapshot: the server's state is in memory, and the
-        // next snapshot replaces this one. The file stays until a purge.
+        // Drop the unreadable snapshot from the outline (the in-memory summary of the stored zxids). If a purge or a
+        // truncation has just removed it, there is nothing to warn about. A running server does not need the snapshot:
+        // the server's state is in memory, and the next snapshot replaces this one. The file stays until a purge.
         if index.lock().outline.drop_snapshot(at) {
             tracing::warn!(file = %self.snapshot_path(at), offset, %damage, "a snapshot can no longer be read and is ignored");
         }
@@ -278,8 +278,8 @@ impl Core {
         if let Some(writer) = saving.take() {
             writer.finish().map_err(&to_error)?;
         }
-        // A snapshot outside this log belongs to another history, unless a reset adopts it. So its file gets a
-        // different name. Otherwise a recovery would conclude that the log has lost entries.
+        // A snapshot whose zxid is not in this log belongs to another history, until a `ResetTo` adopts it. Its file
+        // gets a different name: if it had the usual name, a recovery would conclude that the log has lost entries.
         let is_own = index.lock().outline.contains(chunk.zxid);
         let name = if is_own { snapshot_name(chunk.zxid) } else { received_name(chunk.zxid) };
         self.fs.rename(UNFINISHED, &name).map_err(&to_error)?;

@@ -20,7 +20,7 @@ pub(super) const CONFLICT: &str = "conflict";
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 /// Preallocation is skipped after a batch of at least this length, in bytes.
 const LARGE_BATCH: usize = 64 << 10;
-/// The capacity that the buffer keeps after a larger batch, in bytes.
+/// After each batch, the write buffer shrinks to at most this capacity, in bytes.
 const BUFFER_KEPT: usize = 4 << 20;
 /// The log is evicted from the page cache in pieces of this length, in bytes.
 const EVICTED_AT_ONCE: u64 = 4 << 20;
@@ -61,8 +61,8 @@ pub(super) struct ActiveSegment {
 
 impl Log {
     /// Applies operations in order; the caller has validated them. Consecutive operations that change the same file are
-    /// written together. Otherwise each is durable before the next one starts. Returns the zxid up to which the log
-    /// should be purged, if `ops` contains a purge.
+    /// written together. Apart from that, each operation is durable before the next one starts. Returns the zxid up to
+    /// which the log should be purged, if `ops` contains a purge.
     pub(super) fn apply(&mut self, ops: Vec<LogOp>) -> Result<Option<Zxid>, StorageError> {
         let mut purge = None;
         let mut entries: Vec<LogEntry> = Vec::new();
@@ -322,7 +322,7 @@ impl Log {
         Ok(())
     }
 
-    /// Renames the leader's snapshot that has become the start of the history.
+    /// Gives a snapshot received from the leader its regular file name, now that this server's history starts with it.
     fn adopt_snapshot(&self, zxid: Zxid) -> Result<(), StorageError> {
         match self.fs.rename(&received_name(zxid), &snapshot_name(zxid)) {
             // There is no `.received` file: the snapshot already belonged to this history.

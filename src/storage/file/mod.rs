@@ -2,7 +2,7 @@
 //!
 //! | file | content |
 //! |---|---|
-//! | `control` | epochs, voters, whether data may have been lost, where the log starts: two slots written in turn, two copies each |
+//! | `control` | epochs, voters, whether data may have been lost, where the log starts: two alternating slots, each stored twice |
 //! | `log-<number>` | a log segment: a header, then records that are chained by their checksums |
 //! | `snapshot-<zxid>` | a complete snapshot, with a checksum for each block and one for the whole file |
 //! | `snapshot-<zxid>.received` | a snapshot from a leader that is not part of the history yet |
@@ -13,7 +13,7 @@
 //! | `lock` | locked while the storage is open |
 //!
 //! A batch costs one write and one sync of the log. If the batch changes an epoch, `control` is written and synced too.
-//! All data is checked by checksum when it is read. Files are not mapped into memory, and the storage does not cache
+//! Every read verifies checksums. Files are not mapped into memory, and the storage does not cache
 //! their contents. On Linux, logs and snapshots are evicted from the page cache soon after they are written.
 
 mod control;
@@ -52,12 +52,12 @@ pub(crate) use scan::complete_records;
 
 /// A [`Storage`] in a directory of files.
 ///
-/// Writes, snapshots, reads and purges have one thread each. So no call blocks the executor, and no write waits for a
-/// snapshot. A storage opened with [`open_inline`](Self::open_inline) has no threads and does the work within the
-/// calls, which is what a simulator needs. An operation is completed even if its future is dropped.
+/// Writes, snapshots, reads and purges each have a dedicated thread, so no call blocks the executor, and no write waits for a
+/// snapshot. A storage opened with [`open_inline`](Self::open_inline) has no threads and does the work on the caller's
+/// thread, as a simulator requires. An operation is completed even if its future is dropped.
 ///
 /// Dropping the storage never blocks, even if the disk hangs. The directory is unlocked when the last operation has
-/// finished. If [`close`](Storage::close) was awaited before, dropping unlocks the directory at once.
+/// finished. If [`close`](Storage::close) has already completed, dropping the storage unlocks the directory at once.
 pub struct FileStorage {
     core: Arc<Core>,
     pace: Arc<Pace>,
@@ -164,7 +164,7 @@ impl FileStorage {
                 let result = work(&core);
                 // Dropped before the result is sent: the receiver may drop the storage and open the directory again.
                 drop(core);
-                // Sending fails if the future was dropped. Then nobody needs the result.
+                // Sending fails only if the future was dropped, in which case nobody needs the result.
                 let _ = done.send(result);
             }),
         )?;
@@ -193,7 +193,7 @@ impl Storage for FileStorage {
                 // fails, the storage is poisoned, and the next call returns the reason.
                 let (core, pace, hurry) = (self.core.clone(), self.pace.clone(), self.pace.hurry());
                 let purge = move || {
-                    // The guard made earlier purges skip their pauses while this one was queued. Drop it now, so that
+                    // While this purge was queued, `hurry` made earlier purges skip their pauses. Drop the guard now, so that
                     // this purge frees space at the normal pace.
                     drop(hurry);
                     drop(core.purge(zxid, Some(&pace)));
@@ -234,7 +234,7 @@ impl Storage for FileStorage {
         self.core.cancel_purges();
         let _hurry = self.pace.hurry();
         for worker in [Worker::Writes, Worker::Snapshots, Worker::Reads, Worker::Purges] {
-            // An error means that the thread has ended. Then it has no work left.
+            // An error means that the thread has ended, so there is nothing to wait for.
             let _ = self.run(worker, |_| Ok(())).await;
         }
     }

@@ -13,15 +13,16 @@ pub struct FileStorageOptions {
     pub recovery: RecoveryPolicy,
     /// The maximum length of a log segment, in bytes. From 4 KiB to 1 GiB; other values are clamped.
     pub segment_len: u64,
-    /// How far ahead the log file is filled with zeros, in bytes. Most writes then do not change the length of the
-    /// file. The write that extends the file waits until the zeros are written.
+    /// How far ahead the log file is filled with zeros, in bytes. Preallocation lets most writes leave the file length
+    /// unchanged. A write that extends the file waits until the zeros are written.
     pub preallocate: u64,
     /// How much disk space is reserved for the log, in bytes. When the disk is full, the server continues with this
     /// reserve: the ensemble refuses writes that add data, and deleting nodes frees space. With 0, a server stops
     /// when its disk is full.
     pub reserve: u64,
-    /// How many snapshots a purge keeps at or before its zxid, at least 1. The log after the oldest of them is kept
-    /// too. Every purge verifies the checksums of the newest of them; older ones are verified only once.
+    /// How many snapshots a purge keeps at or before the zxid that it purges up to. The minimum is 1. The log after the
+    /// oldest kept snapshot is kept too. The newest of these snapshots has its checksums verified by every purge; the older
+    /// snapshots are verified only once.
     ///
     /// A server purges up to its second newest snapshot, so its directory contains one snapshot more than this number.
     pub snapshots_kept: usize,
@@ -56,16 +57,17 @@ impl FileStorageOptions {
 /// What to do if a server's directory is empty.
 ///
 /// An empty directory alone never means that the server is new and may vote. Only a call of
-/// [`FileStorage::format`](super::FileStorage::format) means that. If a server votes after it lost data that it had
+/// [`FileStorage::format`](super::FileStorage::format) marks a server as new. If a server votes after it lost data that it had
 /// acknowledged, the whole ensemble can lose that data.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub enum IfEmpty {
     /// Fail with [`Unformatted`](crate::storage::StorageError::Unformatted), so that an operator notices.
     #[default]
     Refuse,
-    /// Start, but do not vote until a leader has synchronised this server. For a server that lost its data or joins an
-    /// existing ensemble. Until then its data counts as [possibly lost](crate::types::DiskState::MaybeLost). This can
-    /// be the setting for every start, as long as the servers that keep their data always include a quorum.
+    /// Start, but do not vote until a leader has synchronised this server. Use this for a server that lost its data or
+    /// joins an existing ensemble. Until the server is synchronised, its data counts as [possibly
+    /// lost](crate::types::DiskState::MaybeLost). It is safe to use this setting at every start, as long as the servers that keep
+    /// their data always include a quorum.
     SyncBeforeVoting,
 }
 

@@ -17,10 +17,10 @@ use crate::types::{EntryId, LeadershipId, LogEntry, Zxid};
 /// | 40..44 | flags |
 /// | 44..48 | CRC32C of the segment's identity, the record's offset and the 44 bytes above |
 ///
-/// The header is followed by the payload, zeros up to a multiple of 8, the CRC32C of the payload (continued from the
-/// one in the header), and the end mark. The checksums cover the segment's identity and the record's offset. So a
-/// record is invalid at any other offset or in any other segment. A lost record breaks the chain. The marks and the
-/// flags are never zero. So if a record has only zeros in its first or last sector, that sector was never written.
+/// The header is followed by the payload, zeros up to a multiple of 8, the CRC32C of the payload (seeded with the header's
+/// checksum), and the end mark. The checksums cover the segment's identity and the record's offset. So a record is invalid
+/// at any other offset or in any other segment. A lost record breaks the chain. The marks and the flags are never zero. So
+/// if a record has only zeros in its first or last sector, that sector was never written.
 pub(super) const HEAD_LEN: usize = 48;
 /// How many bytes of the header its checksum covers.
 const COVERED_LEN: usize = HEAD_LEN - 4;
@@ -90,8 +90,8 @@ impl Head {
         record_len(self.payload_len as usize)
     }
 
-    /// Returns whether a sector of the payload contains only zeros. In such a record, a sector of zeros is no sign of
-    /// a torn write.
+    /// Returns whether a sector of the payload contains only zeros. In such a record, a sector of zeros does not indicate a
+    /// torn write.
     pub(super) const fn has_zero_sector(&self) -> bool {
         self.flags & HAS_ZERO_SECTOR != 0
     }

@@ -53,7 +53,7 @@ pub(super) fn format(fs: Arc<dyn FileSystem>, options: &FileStorageOptions) -> R
 ///
 /// Nothing is changed until it is certain that the directory belongs to this server and that the recovery policy allows
 /// the server to continue. The only exception is an interrupted reset, which is completed first. If the power fails in
-/// the middle, the next recovery does the same again.
+/// the middle, the next recovery repeats the work.
 pub(super) fn recover(
     fs: Arc<dyn FileSystem>,
     options: &FileStorageOptions,
@@ -137,8 +137,8 @@ impl Recovery<'_> {
         Ok(Files { names, segments, snapshots })
     }
 
-    /// Completes a reset that was interrupted: the leader's snapshot at the start of the log becomes part of this
-    /// history.
+    /// Completes a reset that was interrupted: if the log starts at the zxid of a snapshot received from a leader, renames
+    /// that snapshot so that it becomes part of this history.
     fn finish_reset(&self, control: &Control, files: &Files) -> Result<(), StorageError> {
         for zxid in files.names.iter().filter_map(|name| received_zxid(name)) {
             let (from, to) = (received_name(zxid), snapshot_name(zxid));
@@ -243,7 +243,7 @@ impl Recovery<'_> {
         Ok(true)
     }
 
-    /// Returns why a server with an empty directory must not vote. Fails if it must not even start.
+    /// Returns the reason why a server with an empty directory must not vote. Fails if `if_empty` forbids the server to start.
     fn empty_directory_reason(&self) -> Result<String, StorageError> {
         match self.options.if_empty {
             IfEmpty::Refuse => Err(StorageError::Unformatted(self.fs.display(""))),
@@ -297,7 +297,8 @@ impl Recovery<'_> {
         if verified == snapshots { Ok(survey) } else { with(&verified) }
     }
 
-    /// Returns the complete snapshots of this server. Only the newest `verified` of them are checked byte by byte.
+    /// Returns the complete snapshots of this server. Verifies their checksums, newest first, until `verified` snapshots
+    /// have passed. For older snapshots, checks only the header, the trailer and the length.
     fn complete_snapshots(&self, files: &Files, verified: usize) -> Result<BTreeSet<Zxid>, StorageError> {
         let mut sound = BTreeSet::new();
         for zxid in files.snapshots.iter().rev() {
@@ -457,7 +458,7 @@ impl Recovery<'_> {
     ///
     /// A sync alone is not enough: after a failed sync, the operating system treats the pages as written. So the data
     /// of the last write is written again. Earlier data is known to be durable, because each record stores how much of
-    /// the segment was durable before it was written.
+    /// the segment was durable before the record was written.
     fn persist_tail(&self, survey: &Survey) -> Result<ActiveSegment, StorageError> {
         let Some(segment) = survey.segments.last() else {
             return Err(StorageError::Refused("the log has no segment".to_owned()));

@@ -11,14 +11,15 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::storage::fs::File;
 
-/// How many bytes are freed in one step, at least. A step also frees as many bytes as the storage has written since the
+/// The minimum number of bytes freed in one step. In addition, a step frees as many bytes as the storage has written since the
 /// previous step.
 const STEP_LEN: u64 = 1 << 20;
 
 /// The pause between two steps.
 const PAUSE: Duration = Duration::from_millis(40);
 
-/// The pace at which space is freed. It is faster than the storage writes, so the disk does not get fuller meanwhile.
+/// The pace at which space is freed. Space is freed faster than the storage writes new data, so disk usage does not grow
+/// while files are being released.
 #[derive(Default)]
 pub(super) struct Pace {
     state: Mutex<PaceState>,

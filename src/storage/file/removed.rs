@@ -1,4 +1,4 @@
-//! Keeps a copy of the entries that are removed from the log. It may be the last copy of an acknowledged write.
+//! Keeps a copy of the entries that are removed from the log. They may include the last copy of an acknowledged write.
 
 use super::io_error;
 use super::log::Log;

@@ -16,7 +16,7 @@ const PIECE_LEN: usize = 256 << 10;
 
 /// A file system on which the log can use reserved space when the disk is full.
 ///
-/// Snapshots cannot use the reserve: a single one could take all of it, and the server can do without a new snapshot.
+/// Snapshots cannot use the reserve: a single snapshot could use it up, and the server can do without a new snapshot.
 #[derive(Clone)]
 pub(super) struct ReserveFileSystem {
     reserve: Arc<Reserve>,
@@ -47,7 +47,7 @@ impl ReserveFileSystem {
         self.reserve.is_used.load(Ordering::Relaxed)
     }
 
-    /// Creates the reserve, if it does not exist and the disk has free space for twice its length.
+    /// Creates the reserve file if it is missing and the free disk space is at least twice the size of the reserve.
     pub(super) fn restore(&self) -> io::Result<()> {
         self.reserve.restore()
     }
@@ -80,7 +80,7 @@ impl Reserve {
 
     fn fill(&self) -> io::Result<()> {
         let file = self.fs.create_new(RESERVE)?;
-        // Not zeros: some file systems store them without using disk space.
+        // Write non-zero bytes, because some file systems store zeros without using disk space.
         let piece: Vec<u8> = (0..PIECE_LEN).map(|at| (at % 251) as u8 + 1).collect();
         let mut at = 0;
         while at < self.len * 2 {

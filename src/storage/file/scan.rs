@@ -30,7 +30,7 @@ pub(super) enum Slot {
         /// The offset of the next record.
         end: u64,
     },
-    /// No valid record. Contains the header if at least that is valid.
+    /// No valid record. Contains the header if the header itself is valid.
     NoRecord(Option<Head>),
 }
 
@@ -39,7 +39,7 @@ pub(super) enum Slot {
 pub(super) enum Tail {
     /// Nothing was written there.
     Clean,
-    /// Parts of the last write. It was not finished, and so not acknowledged.
+    /// Fragments of the last write, which never finished and was therefore never acknowledged.
     Torn,
     /// A record that was written completely and damaged later. It may have been acknowledged.
     DamagedLastRecord,
@@ -103,7 +103,7 @@ impl SegmentReader {
     /// Classifies the data from offset `at` on, where there is no valid record. `head` is the header that
     /// [`slot`](Self::slot) found there, if any.
     ///
-    /// Before a record is written, its place contains zeros or is after the end of the file, and a disk writes whole
+    /// A record is always written over zeros or past the end of the file, and a disk writes whole
     /// sectors. So a record with a sector of zeros was torn by a power cut. Its sync never finished, so it was never
     /// acknowledged. A record that ends in zeros also counts as torn, in case a disk writes only part of a sector.
     ///
@@ -147,8 +147,7 @@ impl SegmentReader {
                         continue;
                     }
                     let position = from + index * ALIGN;
-                    // Read directly from the file: the buffer of this reader still contains the piece that is being
-                    // searched.
+                    // Read directly from the file, so that this reader's buffer keeps the piece that is being searched.
                     let mut bytes = [0; HEAD_LEN];
                     let count = self.file.read_at(position, &mut bytes)?;
                     let head = bytes.get(..count).and_then(|bytes| Head::parse(bytes, seed, position));
@@ -173,7 +172,7 @@ impl SegmentReader {
     }
 
     /// Returns whether a sector of the `len` bytes at `at` is missing or contains only zeros. Checks the first and
-    /// the last sector, and the others only if `any` is set.
+    /// the last sector, and the sectors in between only if `any` is set.
     fn has_missing_sector(&mut self, at: u64, len: u64, any: bool) -> io::Result<bool> {
         let end = at + len;
         let mut from = at;

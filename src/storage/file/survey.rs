@@ -26,8 +26,8 @@ pub(super) struct Survey {
     pub(super) outline: Outline,
     /// The segments in use. The last one ends after its last valid record.
     pub(super) segments: Vec<Segment>,
-    /// The entries that follow the newest intact snapshot and are not known to be committed. They are few: at most what
-    /// was in flight at one time.
+    /// The entries that follow the newest intact snapshot and are not known to be committed. The list is short: it holds no
+    /// more entries than were in flight at one time.
     pub(super) entries: VecDeque<LogEntry>,
     /// The history is committed up to this zxid. The log may end before it.
     committed: Zxid,
@@ -92,8 +92,8 @@ pub(super) fn survey(
             Some(_) => None,
         };
         if let Some(what) = refusal {
-            // A power cut during the creation of a segment leaves a file without valid header and records. It is
-            // ignored.
+            // A power cut during the creation of a segment leaves a file with no valid header and no records. Such a file
+            // is ignored.
             let is_unfinished =
                 !is_first && index + 1 == numbers.len() && !holds_records(&file, options, *number)?;
             if !is_unfinished {

@@ -6,7 +6,8 @@
 //! | 7 | the version of its format |
 //! | 8..12 | CRC32C of these eight bytes, big-endian |
 //!
-//! So a program can distinguish a file of a newer version from a damaged one. All files of a directory share one version.
+//! The fixed layout lets a program distinguish a file of a newer version from a damaged one. All files of a directory share
+//! one version.
 
 use bytes::BufMut as _;
 use crc32c::crc32c;

@@ -45,7 +45,7 @@ struct PeerConnection {
 struct RejectedConnection {
     address: SocketAddr,
     error: LinkError,
-    /// Why the connecting server was refused. `None` if the handshake failed before it sent its server id.
+    /// Why the connecting server was refused. `None` if the handshake failed before that server sent its id.
     problem: Option<String>,
 }
 
@@ -54,7 +54,7 @@ impl Acceptor {
         Self { shared, handshakes: JoinSet::new(), order: VecDeque::new(), last_problem: None }
     }
 
-    /// Runs until the listener is closed or this is dropped.
+    /// Runs until the listener is closed or the future is dropped.
     pub(super) async fn run(mut self) {
         loop {
             tokio::select! {
@@ -145,8 +145,8 @@ async fn accept(shared: &Shared) -> Option<std::io::Result<(TcpStream, SocketAdd
     .await
 }
 
-/// Finds out which server has connected, and answers whether it is accepted. Changes nothing else. Sets `problem` to the reason when
-/// a server is refused.
+/// Identifies the connecting server, and replies with an acceptance or a refusal. Does not change the transport's state.
+/// Sets `problem` to the reason when a server is refused.
 async fn handshake(
     shared: &Shared,
     stream: TcpStream,

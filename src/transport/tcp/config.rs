@@ -40,8 +40,8 @@ impl TcpConfig {
         Self { cluster, server, listen, peers, security, limits: TcpLimits::default() }
     }
 
-    /// Creates a configuration with default limits for a server that listens at its own address in `peers`. So all servers can
-    /// share one list.
+    /// Creates a configuration with default limits for a server that listens at its own address in `peers`. This lets all
+    /// servers share one list.
     ///
     /// If that address is a host name, the server listens at every IPv4 address of the machine: the name may not
     /// resolve yet when the server starts, and may resolve to another address later, as in Kubernetes. `localhost` is
@@ -157,7 +157,7 @@ pub struct TcpLimits {
     pub urgent: QueueLimit,
     /// The capacity of a bulk queue. There are two for each peer: outgoing and incoming.
     pub bulk: QueueLimit,
-    /// Timeout for opening a TCP connection. The name lookup before that has its own timeout of the same length. While
+    /// Timeout for opening a TCP connection. The preceding name lookup has its own timeout of the same length. While
     /// no address of the peer is known, the lookup may take 10 seconds instead.
     pub connect: Duration,
     /// Timeout for TLS and the handshake together.
@@ -171,7 +171,8 @@ pub struct TcpLimits {
     pub retry_min: Duration,
     /// The longest backoff between two attempts to connect.
     pub retry_max: Duration,
-    /// How many accepted connections may be in the handshake at once. When there is one more, the oldest is closed.
+    /// How many accepted connections may be in the handshake at once. When a new connection exceeds this limit, the oldest
+    /// handshake is aborted.
     pub handshakes: usize,
 }
 

@@ -32,7 +32,7 @@ pub(super) struct Dialler {
     /// The peer's address. The channel is marked as changed when the connection should be opened again, and closed when
     /// the peer is removed.
     address: watch::Receiver<String>,
-    /// The last successful connection: the peer's address, and what it was resolved to.
+    /// The configured address and the resolved socket address of the last successful connection.
     last_address: Option<(String, SocketAddr)>,
 }
 
@@ -47,7 +47,7 @@ impl Dialler {
         Self { shared, outbox, peer, lane, address, last_address: None }
     }
 
-    /// Runs until the peer is removed, or this is dropped.
+    /// Runs until the peer is removed, or the future is dropped.
     pub(super) async fn run(mut self) {
         let shared = Arc::clone(&self.shared);
         let limits = &shared.limits;
@@ -192,7 +192,7 @@ impl Dialler {
         name: &str,
         addresses: Vec<SocketAddr>,
     ) -> Result<(TcpStream, SocketAddr), LinkError> {
-        // An address that never answers must not use up the time for the others.
+        // An address that never answers must not use up the whole timeout, so each address gets an equal share.
         let share = self.shared.limits.connect / u32::try_from(addresses.len().max(1)).unwrap_or(1);
         let mut error = LinkError::Connect(format!("{name}: no address for this name"));
         // Whether every address refused the connection.
@@ -299,8 +299,8 @@ fn cannot_connect(name: &str, error: &io::Error) -> LinkError {
     LinkError::Connect(format!("{name}: {error}"))
 }
 
-/// Returns the addresses to try. The name is resolved for every connection, because the peer may have moved. If that fails, or takes
-/// longer than `limit`, the result is the last known address.
+/// Returns the addresses to try. The name is resolved for every connection, because the peer may have moved. If the lookup
+/// fails, or takes longer than `limit`, the result is the last known address.
 async fn resolve(
     lookup: impl Future<Output = io::Result<Vec<SocketAddr>>>,
     last_address: Option<SocketAddr>,

@@ -9,8 +9,9 @@ use crate::types::ServerId;
 /// Detects that a peer's process has ended, based on the state of the connections to and from the peer.
 ///
 /// When a process ends, the operating system closes all its connections and refuses new ones. Neither alone is proof: the network
-/// can break a connection, and a server refuses connections until it listens. So a peer is gone when it was connected before, the
-/// last connection that it made to this server has ended, and it refused the latest connection from this server.
+/// can break a connection, and a server refuses connections until it listens. A peer therefore counts as gone only if three
+/// conditions hold: it was connected before, all its connections to this server have ended, and it refused this server's
+/// latest connection attempt.
 #[derive(Default, Debug)]
 pub(super) struct GonePeers {
     peers: Mutex<BTreeMap<ServerId, Presence>>,

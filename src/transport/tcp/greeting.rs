@@ -2,16 +2,16 @@ use bytes::{Buf as _, BufMut as _};
 
 use crate::types::VersionRange;
 
-/// A protocol over TCP, between servers or for clients. The first message on a connection names it:
+/// A protocol over TCP, between servers or for clients. The first message on a connection identifies the protocol:
 ///
 /// | bytes | field, integers big-endian |
 /// |---|---|
 /// | 0..8 | magic |
 /// | 8..10 | the lowest version that the sender supports |
-/// | 10..12 | the highest one |
+/// | 10..12 | the highest version that the sender supports |
 ///
 /// The other side answers with the magic, the version that both use from then on (the highest that both support), and a
-/// byte that is 0 if it accepts the connection. The two messages stay the same in all versions.
+/// status byte, where 0 means that the connection is accepted. The two messages stay the same in all versions.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Greeting {
     pub(crate) magic: [u8; 8],

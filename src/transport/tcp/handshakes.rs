@@ -58,7 +58,7 @@ impl HandshakeThreads {
         let job = AssertUnwindSafe(job).catch_unwind().map(drop);
         let turn = self.next.fetch_add(1, Ordering::Relaxed) % self.queues.len();
         if let Some(queue) = self.queues.get(turn) {
-            // A thread lives as long as its queue. If it were gone, the job would be dropped, and `outcome` would fail.
+            // A thread lives as long as its queue. If the thread had ended, the job would be dropped, and `outcome` would fail.
             drop(queue.unbounded_send(job.boxed()));
         }
         outcome.await.map_err(|_| io::Error::other("the TLS handshake panicked"))

@@ -15,7 +15,7 @@ pub(super) const PROTOCOL: Greeting = Greeting { magic: *b"QRT-peer", versions: 
 /// | 0..12 | [`Greeting`] |
 /// | 12..20 | cluster id |
 /// | 20..28 | the server that connects |
-/// | 28..36 | the server that it expects at the address |
+/// | 28..36 | the server that the sender expects to reach |
 /// | 36 | lane: 0 urgent, 1 bulk |
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Hello {

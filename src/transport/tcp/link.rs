@@ -26,7 +26,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 pub(crate) struct FrameReader<R> {
     stream: R,
     buffer: BytesMut,
-    /// The longest time without any data.
+    /// How long a read waits for data before it fails.
     idle_timeout: Duration,
     /// The largest accepted frame, in bytes.
     max_len: usize,
@@ -42,7 +42,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Self { max_len, ..self }
     }
 
-    /// Sets the longest time without any data.
+    /// Sets how long a read waits for data before it fails.
     pub(crate) fn set_idle_timeout(&mut self, idle_timeout: Duration) {
         self.idle_timeout = idle_timeout;
     }

@@ -48,9 +48,9 @@ const BACKLOG: u32 = 1024;
 
 /// A [`Transport`] over TCP.
 ///
-/// Each server opens two connections to each peer, one per lane, and sends on those. It receives on the connections that its
-/// peers open. So urgent frames never wait for bulk frames, a slow or unreachable peer does not delay the others, and the servers
-/// can start in any order.
+/// Each server opens two connections to each peer, one per lane, and uses them for sending. It receives on the connections
+/// that its peers open. So urgent frames never wait for bulk frames, a slow or unreachable peer does not delay the others,
+/// and the servers can start in any order.
 ///
 /// A connection begins with a handshake that names the ensemble, the two servers and the lane. An unexpected server is refused
 /// before anything changes. A second connection for the same peer and lane replaces the first, after the remaining frames of the
@@ -92,7 +92,7 @@ pub struct LinkStatus {
     /// How many frames were dropped so far, because the queue was full or the peer was unreachable for a long time. Frames that
     /// were in transit when a connection broke are not counted.
     pub dropped: u64,
-    /// Why there is no connection, or why the open one cannot be replaced by one with the new address or certificate.
+    /// Why there is no connection, or, if a connection is open, why reconnecting with the new address or certificate fails.
     pub error: Option<LinkError>,
 }
 
@@ -172,7 +172,7 @@ impl TcpTransport {
     ///
     /// # Errors
     ///
-    /// Returns an error if the certificates cannot be used, or the transport does not use TLS. Then nothing changes.
+    /// Returns an error if the certificates cannot be used, or the transport does not use TLS. In both cases nothing changes.
     pub fn replace_certificates(&self, certificates: &TlsConfig) -> Result<(), TransportError> {
         let tls = self.shared.tls.as_ref().ok_or(TransportError::NoTls)?;
         if tls.replace(certificates, self.shared.server)? {
@@ -215,7 +215,7 @@ impl TcpTransport {
 
 #[async_trait]
 impl Transport for TcpTransport {
-    /// Drops the frame if `to` is not a peer, or if it is not exactly one frame of [`codec`].
+    /// Drops the frame if `to` is not a peer, or if `frame` is not exactly one frame of [`codec`].
     fn send(&self, to: ServerId, lane: Lane, frame: Bytes) {
         let Some(outbox) = self.shared.peers.outbox(to, lane) else { return };
         // If the data is not exactly one frame, the peer would close the connection, and valid frames in transit would

@@ -83,7 +83,7 @@ impl Outbox {
         self.frame_added.notified().await;
     }
 
-    /// Ends the wait in [`Self::reachable`]: the peer has just connected, so it can probably be reached.
+    /// Ends the wait in [`Self::reachable`]: the peer has just connected to this server, so it can probably be reached.
     pub(super) fn set_reachable(&self) {
         self.reachable.notify_one();
     }

@@ -25,7 +25,7 @@ struct PeersState {
 
 /// The connections to and from one peer. They are closed when this is dropped.
 struct PeerLinks {
-    /// Where to connect. The diallers are notified of each change, and when this is dropped.
+    /// Where to connect. The diallers are notified when the address changes and when this sender is dropped.
     address: watch::Sender<String>,
     urgent: LaneLinks,
     bulk: LaneLinks,
@@ -39,7 +39,7 @@ struct LaneLinks {
     reader: Option<Reader>,
 }
 
-/// A task that ends when this is dropped.
+/// A handle that aborts its task when dropped.
 pub(super) struct Task(pub(super) JoinHandle<()>);
 
 impl Drop for Task {
@@ -51,7 +51,7 @@ impl Drop for Task {
 /// A task that receives on a connection.
 struct Reader {
     task: Task,
-    /// The task of the connection that this one replaces. The older task has to end before this one starts to receive.
+    /// The task that reads the previous connection of this lane. It has to end before `task` starts to receive.
     older: Option<AbortHandle>,
 }
 
@@ -116,7 +116,7 @@ impl Peers {
     pub(super) fn set_reader(&self, peer: ServerId, lane: Lane, start: impl FnOnce(Option<Task>) -> Task) {
         if let Some(links) = self.0.lock().links.get_mut(&peer) {
             let reader = &mut links.lane(lane).reader;
-            // Drop the current reader if it still waits for its predecessor. So a peer has at most two connections per lane.
+            // Drop the current reader if it still waits for its predecessor. This limits a peer to two connections per lane.
             let is_waiting =
                 |reader: &Reader| reader.older.as_ref().is_some_and(|older| !older.is_finished());
             let task = reader.take().filter(|reader| !is_waiting(reader)).map(|reader| reader.task);

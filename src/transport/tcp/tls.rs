@@ -25,7 +25,7 @@ pub(super) struct Tls {
     threads: HandshakeThreads,
 }
 
-/// The certificates of a transport, as given and ready for use.
+/// The configured certificates of a transport, with the connector and the acceptor built from them.
 struct Certificates {
     config: TlsConfig,
     connector: TlsConnector,
@@ -43,7 +43,8 @@ impl Tls {
         Ok(Self { cluster, current, threads })
     }
 
-    /// Uses these certificates from now on. Returns whether they differ from the ones before. After an error nothing has changed.
+    /// Uses these certificates from now on. Returns whether they differ from the previous certificates. After an error
+    /// nothing has changed.
     pub(super) fn replace(&self, config: &TlsConfig, server: ServerId) -> Result<bool, TransportError> {
         let new = Certificates::of_server(config, self.cluster, server)?;
         let old = std::mem::replace(&mut *self.current.write(), new);
@@ -87,7 +88,7 @@ impl Tls {
 }
 
 impl Certificates {
-    /// Checks that the certificate is valid for `server`.
+    /// Parses `config`, and checks that its certificate is valid for `server`.
     fn of_server(config: &TlsConfig, cluster: ClusterId, server: ServerId) -> Result<Self, TransportError> {
         let chain = certificates("the chain of certificates", &config.chain)?;
         check_own(&chain, cluster, server)?;
@@ -147,7 +148,7 @@ fn end_entity<'a>(chain: Option<&'a [CertificateDer<'static>]>) -> Option<&'a Ce
     chain.and_then(<[_]>::first)
 }
 
-/// Checks that a certificate is valid for `server`, and not for all servers through a wildcard.
+/// Checks that a certificate is valid for `server`, and has no wildcard that matches every server.
 fn check_identity(
     certificate: Option<&CertificateDer<'_>>,
     cluster: ClusterId,

@@ -169,10 +169,10 @@ fn restore(mut records: &[u8]) -> Tree {
     restore.finish().unwrap()
 }
 
-/// Everything that is visible of a node.
+/// The client-visible state of a node.
 type Shown = (ZnodePath, Option<Bytes>, Stat, Acl, Vec<Box<str>>);
 
-/// Returns everything that is visible of a tree, sorted by path.
+/// Returns the client-visible state of all nodes, sorted by path.
 fn contents(tree: &Tree) -> Vec<Shown> {
     let root = Caller { session: SessionId::NONE, identities: vec![Identity::new("super", "")] };
     let mut nodes: Vec<_> = tree

@@ -46,7 +46,7 @@ impl Model {
                 WallTime::default(),
             );
         }
-        // The value that ZooKeeper shows.
+        // ZooKeeper reports an ACL version of -1 for this node.
         model.nodes.entry("/zookeeper/config".into()).and_modify(|node| node.stat.aversion = -1);
         model
     }
@@ -333,7 +333,7 @@ fn version(expected: ExpectedVersion, actual: i32) -> Result<(), ErrorCode> {
     if expected.matches(actual) { Ok(()) } else { Err(ErrorCode::BadVersion) }
 }
 
-/// Supports only ACLs of one entry and callers of one identity.
+/// Replaces an `auth` entry with the caller's identity. Supports only ACLs with one entry and callers with one identity.
 fn finished(caller: &Caller, acl: &Acl) -> Result<Acl, ErrorCode> {
     match acl.entries() {
         [] => Err(ErrorCode::InvalidAcl),

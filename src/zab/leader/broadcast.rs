@@ -27,7 +27,8 @@ impl Leader {
     pub(super) fn handle_ack(&mut self, core: &mut Core, from: ServerId, zxid: Zxid) {
         let Some(learner) = self.learners.get_mut(&from) else { return };
         if matches!(learner.phase, SyncPhase::Joined | SyncPhase::Informed) && learner.serves {
-            // The learner sent this before it received the next epoch. It will report its history anyway.
+            // The learner sent this acknowledgement before it learned of the next epoch. Ignore it: the learner will
+            // report its history in `AckEpoch`.
             return;
         }
         if !matches!(&learner.phase, SyncPhase::Streaming(sent) if zxid <= *sent) {
@@ -72,7 +73,7 @@ impl Leader {
             && self.requests_due(core).is_some()
     }
 
-    /// Returns when to process the next requests, if some wait.
+    /// Returns when to process the next requests, if any are queued.
     pub(super) fn requests_due(&self, core: &Core) -> Option<Time> {
         let processes = !self.holds_requests && self.is_established();
         let wait = processes && self.learners.values().any(|learner| !learner.requests.is_empty());
@@ -226,10 +227,11 @@ impl Leader {
         }
     }
 
-    /// Returns whether this server's disk has hung for the init timeout on entries that a follower has acknowledged.
+    /// Returns whether this server's disk has been hung for the init timeout, while a follower has acknowledged entries
+    /// that are not durable here.
     ///
-    /// If the leader and its followers are only just a quorum, nothing is committed without this disk. But the
-    /// followers may reach voters that this server does not reach, and form a quorum with them. Stepping down may not
+    /// If the leader and its followers form a quorum with no server to spare, nothing is committed without this disk. But
+    /// the followers may reach voters that this server does not reach, and form a quorum with them. Stepping down may not
     /// help, so the leader waits for the init timeout instead of the shorter sync timeout.
     fn blocks_commits(&self, core: &Core) -> bool {
         let is_ahead = |learner: &LearnerLink| !learner.observer && learner.acked > core.history.durable();
@@ -277,7 +279,7 @@ impl Leader {
     }
 
     /// Sends a heartbeat at once if a leadership confirmation waits for one. If two such heartbeats are already
-    /// unanswered, the next is sent when a quorum has answered the first.
+    /// unanswered, the next is sent when a quorum has answered the older of the two.
     pub(super) fn send_confirmation_heartbeat(&mut self, core: &mut Core) {
         if self.requested.is_some() && self.is_established() && self.pending_confirmations.len() < 2 {
             self.send_heartbeats(core);
@@ -286,11 +288,11 @@ impl Leader {
 
     /// Returns the last heartbeat round that was answered by a quorum of servers that have lost no data.
     ///
-    /// A server that lost its disk may have forgotten that it promised a newer epoch, or belonged to that epoch's
-    /// quorum. It must not help an older leader to form a competing quorum. So it counts towards a quorum only after a
-    /// quorum of intact servers has answered this leader. Their answers show that no newer epoch had a quorum: any two
-    /// quorums share a server, and all of these servers still followed this leader. (Viewstamped Replication requires
-    /// the same for a recovering replica.)
+    /// A server that lost its disk may have forgotten that it promised a newer epoch, or belonged to that epoch's quorum.
+    /// It must not help an older leader to form a competing quorum. So it counts towards a quorum only after a quorum of
+    /// intact servers has answered this leader. Their answers show that no newer epoch had a quorum: any two quorums
+    /// share a server, and all servers that answered still followed this leader. (Viewstamped Replication requires the
+    /// same for a recovering replica.)
     pub(super) fn confirmed_round(&self, core: &Core) -> Option<u64> {
         self.quorum.largest_reached(|server| {
             if server == core.config.server {

@@ -1,4 +1,4 @@
-//! Conflicts with learners that have committed entries which this leader lacks. The side without a quorum has to stop.
+//! Conflicts between histories: a learner has committed entries that this leader lacks. The side without a quorum has to stop.
 
 use crate::types::{Epoch, Lineage, ServerId, Zxid};
 
@@ -61,8 +61,8 @@ impl Leader {
     }
 
     /// Refuses a server whose history is of a newer epoch, and returns whether it did. This leader may itself be the
-    /// outdated one, so it first waits until a quorum has answered a heartbeat that was sent after the server's first
-    /// attempt to join.
+    /// outdated one, so it refuses only after a quorum has answered a heartbeat. That heartbeat must have been sent after
+    /// the server first tried to join.
     pub(super) fn refuse_newer(
         &mut self,
         core: &mut Core,

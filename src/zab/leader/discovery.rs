@@ -1,5 +1,5 @@
 //! Discovery (ZAB paper, phase 1): a quorum joins, the leader chooses an epoch larger than any that the quorum has
-//! promised, and a quorum promises to follow no older one.
+//! promised, and a quorum promises to follow no leader of an older epoch.
 
 use crate::quorum::Quorum;
 use crate::types::{EnsembleId, Epoch, LogOp, ServerId};
@@ -115,7 +115,7 @@ impl Leader {
         let Some(learner) = self.learners.get_mut(&from) else { return Ok(()) };
         let expected = matches!(learner.phase, SyncPhase::Informed) && self.stage.epoch() == Some(ack.epoch);
         if !expected || ack.current > ack.epoch || ack.lineage.tip().epoch() > ack.epoch {
-            self.expel(core, from, "its AckEpoch is not of this epoch".to_owned());
+            self.expel(core, from, "its AckEpoch does not match this epoch".to_owned());
             return Ok(());
         }
         let tip = ack.lineage.tip();
@@ -153,7 +153,7 @@ impl Leader {
         }
     }
 
-    /// Returns whether a quorum has held its promises at the same time. If that is not known yet, sends a heartbeat.
+    /// Returns whether the promises of a quorum were all in force at the same moment. If that is not known yet, sends a heartbeat.
     ///
     /// A learner can promise, lose its disk, and recover from an older leader, all before the next learner promises.
     /// The older leader would then still have a quorum. So each learner must answer a heartbeat that was sent after all
@@ -178,8 +178,8 @@ impl Leader {
         is_confirmed
     }
 
-    /// Gives up the epoch if a quorum has answered, but some of these servers had promised the epoch to another
-    /// leadership bid. The next bid uses a later epoch.
+    /// Gives up the epoch if a quorum has answered, but too few servers have promised it to this bid, because some had
+    /// already promised it to another bid. The next bid uses a later epoch.
     pub(super) fn check_promises(&self, core: &Core) -> Result<(), StepDownReason> {
         let has_answered = |learner: &LearnerLink| learner.counts_for_quorum && learner.has_reported();
         let is_stuck = matches!(self.stage, LeaderStage::Gathering { .. })

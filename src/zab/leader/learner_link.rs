@@ -12,52 +12,52 @@ use super::super::link::LinkEnd;
 use super::super::message::{Body, Join, REQUEST_WINDOW, Timeouts, request_size};
 use super::super::output::ZabOutput;
 
-/// How long a learner that lags may make no progress before the leader stops slowing down for it.
+/// The leader slows down for a lagging learner, unless that learner has made no progress for this long.
 const MAX_LAG_PAUSE: Duration = Duration::from_millis(500);
 
-/// A leader's view of one learner: the link to it, its progress, and what is in flight to it.
+/// A leader's view of one learner: the link to it, its progress, and the data in flight to it.
 #[derive(Clone, Hash, Debug)]
 pub(super) struct LearnerLink {
     pub(super) link: LinkEnd,
-    /// Receives committed entries only.
+    /// Whether the learner is an observer, which receives only committed entries.
     pub(super) observer: bool,
-    /// Whether its promise and its acknowledgements count towards a quorum, provided that it has a vote. An observer's
-    /// never do.
+    /// Whether the learner's promise and acknowledgements count towards a quorum, provided that it has a vote. Always
+    /// `false` for an observer.
     pub(super) counts_for_quorum: bool,
-    /// The ensemble and the voters that it knows.
+    /// The ensemble and the voters that the learner knows.
     pub(super) membership: Membership,
-    /// The feature levels that it supports.
+    /// The feature levels that the learner supports.
     pub(super) levels: VersionRange,
     /// The learner's disk id.
     pub(super) disk: DiskId,
     /// Whether the ensemble accepts `disk` as the learner's disk id. Until it does, the learner does not count for a
     /// quorum.
     pub(super) is_disk_known: bool,
-    /// Whether it may have lost acknowledged data. If so, it counts towards a quorum only once it is synced with the
-    /// established leader and `is_disk_known` is set.
+    /// Whether the learner may have lost acknowledged data. If so, it counts towards a quorum only once it is synced with
+    /// the established leader and `is_disk_known` is set.
     pub(super) may_have_lost_data: bool,
     /// The last heartbeat round before the learner joined. Set only if the learner may have lost its promise.
     /// NEWLEADER then waits until a quorum of other servers has answered a later heartbeat.
     pub(super) quorum_needed_after: Option<u64>,
-    /// An entry that it acknowledged, but no longer has. It is not synchronised while this is set.
+    /// An entry that the learner acknowledged, but no longer has. The leader does not synchronise the learner while this is set.
     pub(super) lost_entry: Option<Zxid>,
     pub(super) needs_snapshot: bool,
     /// The learner's reported history: the last entry of each epoch.
     pub(super) lineage: Lineage,
     /// The timeouts that the learner reported.
     pub(super) timeouts: Timeouts,
-    /// The largest epoch that it had promised when it joined.
+    /// The largest epoch that the learner had promised when it joined.
     pub(super) accepted: Epoch,
     pub(super) phase: SyncPhase,
     /// Whether the learner promised the epoch to this leadership bid.
     pub(super) promised: bool,
-    /// The last heartbeat round before its promise arrived.
+    /// The last heartbeat round before the learner's promise arrived.
     pub(super) promise_round: u64,
     /// When its last message arrived.
     pub(super) heard: Time,
     /// When the learner last made progress with the data in flight, or when data was sent to it while it was idle.
     pub(super) progress: Time,
-    /// The last entry that it acknowledged as durable.
+    /// The last entry that the learner acknowledged as durable.
     pub(super) acked: Zxid,
     /// NEWLEADER is sent after this entry, which was the newest when the synchronisation started. The target is fixed: if it
     /// moved with new proposals, a learner would never be synchronised under load.
@@ -67,11 +67,11 @@ pub(super) struct LearnerLink {
     pub(super) acked_new_leader: bool,
     /// Whether UPTODATE was sent to it in this epoch.
     pub(super) up_to_date: bool,
-    /// When its synchronisation started. `None` once every entry was sent to it.
+    /// When the learner's synchronisation started. `None` once all entries have been sent.
     pub(super) behind_since: Option<Time>,
     /// Whether UPTODATE was ever sent on this link. If so, the learner may have clients.
     pub(super) serves: bool,
-    /// Whether it was sent the newest record of what the voters have acknowledged.
+    /// Whether the learner was sent the latest `Core::acknowledged`: the last committed entry that each voter has acknowledged.
     pub(super) knows_acknowledged: bool,
     /// The last commit point that was sent to it.
     pub(super) sent_commit: Zxid,
@@ -80,10 +80,10 @@ pub(super) struct LearnerLink {
     /// Batches in flight: the last entry and the size in bytes.
     in_flight: VecDeque<(Zxid, usize)>,
     in_flight_bytes: usize,
-    /// Its requests that are not processed yet, and their size.
+    /// The learner's unprocessed requests, and their size.
     pub(super) requests: VecDeque<Bytes>,
     pub(super) waiting_bytes: usize,
-    /// How many bytes of its requests were processed, and how many of them were reported to it.
+    /// How many bytes of the learner's requests were processed, and the count that the last heartbeat reported.
     pub(super) processed: u64,
     reported: u64,
     /// Replies that were not sent yet, each with the commit point at the time when it was made.
@@ -221,7 +221,7 @@ impl LearnerLink {
         self.in_flight_bytes = 0;
     }
 
-    /// Returns whether the learner was sent the voters. That happens before its history is changed.
+    /// Returns whether the learner was sent the list of voters. The leader sends the list before it changes the learner's history.
     pub(super) const fn was_sent_voters(&self) -> bool {
         matches!(self.phase, SyncPhase::Snapshot(_) | SyncPhase::Streaming(_))
     }
@@ -240,7 +240,7 @@ impl LearnerLink {
         }
     }
 
-    /// Sends the waiting replies, each after the commit point at which it was made.
+    /// Sends the waiting replies. Each reply is preceded by the commit point that was current when the reply was queued.
     pub(super) fn send_replies(&mut self, core: &mut Core, to: ServerId) {
         if self.replies.is_empty() {
             return;

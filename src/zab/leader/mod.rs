@@ -32,7 +32,7 @@ pub(super) struct Leader {
     serves: bool,
     /// The id of this bid. A bid is one attempt to establish an epoch.
     leadership: LeadershipId,
-    /// The quorums whose promises and acknowledgements decide.
+    /// The quorum rule by which promises and acknowledgements are counted.
     quorum: Quorum,
     /// The new voters that this bid introduces, if any.
     change: Option<VoterList>,
@@ -44,7 +44,7 @@ pub(super) struct Leader {
     voters_heard: BTreeMap<ServerId, Time>,
     /// When the bid last made progress: it entered a stage, or the synchronisation of a learner advanced.
     progress: Time,
-    /// Since when a bid with an extended timeout has had too few learners.
+    /// When the bid began to lack a quorum of learners. Set only while a slow disk or link extends the bid's timeout.
     lacks_quorum_since: Option<Time>,
     next_tick: Time,
     /// The round of the last heartbeat. Each heartbeat increments it.
@@ -193,7 +193,7 @@ impl Leader {
         self.drop_learner(core, server, "the learner's process no longer runs");
     }
 
-    /// Continues what was waiting for a durable write.
+    /// Resumes the work that was waiting for a durable write.
     pub(super) fn handle_persisted(&mut self, core: &mut Core) {
         self.recount = true;
         if let LeaderStage::Promising { epoch, ticket } = self.stage
@@ -289,7 +289,7 @@ impl Leader {
     /// Ends the leadership in favour of the most up-to-date voter, and notifies all learners. Returns the successor.
     /// Returns `None`, and does nothing, if no voter has been sent the whole history.
     pub(super) fn hand_over(&mut self, core: &mut Core) -> Option<ServerId> {
-        // Sends what was proposed since the last flush.
+        // Flush first, so that the latest proposals are sent.
         if !self.is_established() || self.flush(core).is_err() {
             return None;
         }
@@ -391,7 +391,7 @@ impl Leader {
         })
     }
 
-    /// Answers a message on an unknown link with a reset, so that the learner opens a new one.
+    /// Answers a message on an unknown link with a reset, so that the learner opens a new link.
     fn answer_unknown_link(&self, core: &mut Core, from: ServerId, id: LinkId, sequence: u64, body: &Body) {
         let of_learner = sequence > 0
             || matches!(body, Body::Pong { .. } | Body::Ping { .. } | Body::ForwardUrgent { .. });

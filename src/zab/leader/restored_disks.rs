@@ -2,9 +2,10 @@
 //!
 //! The image has the same disk id, and the voter cannot know that it has forgotten anything. But committed entries are
 //! never removed. So a voter has lost data if it lacks a committed entry that it once acknowledged. With each heartbeat,
-//! the leader records how far each voter has acknowledged, and sends that to its followers, which may lead next.
+//! the leader records the last committed entry that each voter has acknowledged. It sends this record to its followers,
+//! because one of them may lead next.
 //!
-//! The record is kept in memory only. A leader does not recognise an image that has every recorded entry.
+//! The record is kept in memory only. An image that contains every recorded entry goes undetected.
 
 use crate::types::{ServerId, Zxid};
 
@@ -18,7 +19,7 @@ use super::learner_link::LearnerLink;
 const ACKNOWLEDGED_LEVEL: u16 = 2;
 
 impl Leader {
-    /// Records how far each voter has acknowledged, and sends that to the followers that do not know it yet.
+    /// Records the last committed entry that each voter has acknowledged, and sends the record to the followers that lack it.
     pub(super) fn share_acknowledged(&mut self, core: &mut Core) {
         if !self.is_established() || core.config.levels.highest < ACKNOWLEDGED_LEVEL {
             return;
@@ -40,8 +41,9 @@ impl Leader {
 
     /// Lets restored voters be synchronised once that is safe.
     ///
-    /// New entries hide that a disk was restored, even if the synchronisation is interrupted. So a quorum of other
-    /// servers must first confirm this leader, and must have the entries that the voter has lost.
+    /// Once the voter receives entries, its history may no longer show that its disk was restored, even if the
+    /// synchronisation is interrupted. So a quorum of other servers must first confirm this leader, and must have the
+    /// entries that the voter has lost.
     pub(super) fn admit_restored_voters(&mut self, core: &Core) {
         let is_safe = |restored: &LearnerLink, lost| {
             let has_entry = |learner: &LearnerLink| learner.holds_epoch() && learner.acked >= lost;

@@ -12,15 +12,16 @@ use super::learner_link::{LearnerLink, SnapshotTransfer, SyncPhase};
 use super::{Leader, LeaderStage};
 
 impl Leader {
-    /// Starts to synchronise the learners that wait for it, and reads more of the snapshots that are being sent.
+    /// Starts to synchronise the waiting learners, and reads more of the snapshots that are being sent.
     pub(super) fn synchronise(&mut self, core: &mut Core) {
         let (followers, observers) = match self.stage {
             LeaderStage::Synchronising { .. } => (true, false),
             LeaderStage::Established { .. } => (true, true),
             _ => return,
         };
-        // Synchronisation sends the list of voters. So learners wait until the write that completes a change of the voters is
-        // durable here: a restart must not undo what they received.
+        // Synchronisation sends the list of voters. So learners wait until the write that completes a change of the
+        // voters is durable here. Otherwise a restart of this server could undo a change that learners have already
+        // received.
         let is_completing = self.completion.is_some_and(|ticket| !core.is_durable(ticket));
         for (server, learner) in &mut self.learners {
             if let SyncPhase::Waiting { requested } = learner.phase
@@ -172,7 +173,7 @@ impl Leader {
         core.outputs.push_back(ZabOutput::Established { epoch });
     }
 
-    /// Returns whether the last delivered entry was the one that [`establish`](Self::establish) waited for.
+    /// Returns whether [`establish`](Self::establish) may have been waiting for the entry that was just delivered.
     pub(in super::super) fn was_waiting_for_delivery(&self, core: &Core) -> bool {
         matches!(self.stage, LeaderStage::Synchronising { .. })
             && core.history.delivered() == core.history.tip()

@@ -3,17 +3,17 @@
 //! The list of voters is durable and changes only at the start of an epoch. [`Zab::change_voters`] makes an established
 //! leader bid for a new epoch that starts with both the old and the new list:
 //!
-//! 1. Quorums of both lists promise the epoch, and make the leader's history, the epoch and both lists durable. Then
-//!    the new voters record that they decide alone. Once a quorum of them has that durably, all other servers are
-//!    notified.
-//! 2. A server that knows only the old voters needs a quorum of them to lead. Every such quorum has a server with the
-//!    new epoch, so the bidder is less recent and steps down.
-//! 3. A server that knows both lists needs quorums of both, and one that knows only the new list needs a quorum of
-//!    that. Either way it finds everything that the new voters committed.
+//! 1. Quorums of both lists promise the epoch, and make the leader's history, the epoch and both lists durable. Then the
+//!    new voters record that they decide alone. Once a quorum of them has stored that record durably, all other servers
+//!    are notified.
+//! 2. A server that knows only the old voters needs a quorum of them to lead. Every such quorum has a server with the new
+//!    epoch, so the bidder finds a more recent history than its own and steps down.
+//! 3. A server that knows both lists needs quorums of both. A server that knows only the new list needs a quorum of the
+//!    new voters. Either way it finds everything that the new voters committed.
 //!
 //! So any change is safe, whatever the two lists are. An interrupted change leaves servers that know both lists. They
-//! need more votes to decide, but never decide wrongly. If one of them is elected, it completes the change. If a server
-//! is elected that knows only the old list, the others forget the new one when they join it.
+//! need more votes to decide, but never decide wrongly. If one of them is elected, it completes the change. If the
+//! elected server knows only the old list, the other servers forget the new list when they join it.
 //!
 //! [`Zab::change_voters`]: crate::zab::Zab::change_voters
 
@@ -161,7 +161,7 @@ impl Leader {
 
     /// Steps down if this leader has lost its vote and has not handed over to a successor in time.
     pub(super) fn check_vote(&self, core: &Core) -> Result<(), StepDownReason> {
-        // Wait for one sync timeout first, so that the other servers know that this one has no vote.
+        // Wait for one sync timeout first, so that the other servers know that this leader has no vote.
         let is_over = self.is_established()
             && self.quorum.weight(core.config.server) == 0
             && self.progress + core.config.sync_timeout <= core.now;

@@ -161,8 +161,8 @@ impl Learner {
         Ok(())
     }
 
-    /// Records that the leader has committed all entries up to `zxid`, and marks those that this server has as
-    /// committed.
+    /// Records that the leader has committed all entries up to `zxid`, and advances the local commit point as far as this
+    /// server's history reaches.
     fn commit(&mut self, core: &mut Core, zxid: Zxid) -> Result<(), ProtocolError> {
         self.leader_committed = self.leader_committed.max(zxid);
         if core.history.set_committed(self.leader_committed.min(core.history.tip())) {

@@ -1,4 +1,4 @@
-//! How a learner joins its leader and promises to follow no older one (ZAB paper, phase 1).
+//! How a learner joins its leader and promises to follow no leader of an older epoch (ZAB paper, phase 1).
 
 use crate::types::{DiskId, Epoch, LeadershipId, Membership};
 
@@ -87,7 +87,7 @@ impl Learner {
         Ok(())
     }
 
-    /// Adopts the leader's list of voters. If this server has no ensemble id yet, it also takes the leader's.
+    /// Adopts the leader's list of voters. If this server has no ensemble id yet, it also adopts the leader's ensemble id.
     pub(super) fn handle_membership(
         &mut self,
         core: &mut Core,

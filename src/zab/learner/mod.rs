@@ -19,8 +19,8 @@ use super::message::{
 };
 use super::output::{ForwardError, StepDownReason, Ticket, ZabEvent, ZabOutput};
 
-/// How many epochs of its history a learner reports. If the leader's history diverged before them, the learner gets a
-/// snapshot.
+/// How many of its most recent epochs a learner reports. If the leader's history diverged before these epochs, the
+/// learner gets a snapshot.
 const REPORTED_EPOCHS: usize = 64;
 
 /// A server that follows or observes a leader, or tries to.
@@ -52,7 +52,7 @@ pub(super) struct Learner {
     acked: Zxid,
     /// The epoch in which UPTODATE arrived, and the entry that must be delivered before this server serves.
     up_to_date: Option<(Epoch, Zxid)>,
-    /// The write that records that the new voters decide alone. Once it is durable, the leader is notified.
+    /// The write that completes a change of the voters. Once it is durable, the leader is notified.
     completion: Option<Ticket>,
     synced: bool,
     /// Replies, each with the entry that must be delivered before it.
@@ -236,7 +236,7 @@ impl Learner {
         Ok(())
     }
 
-    /// Continues what was waiting for a durable write.
+    /// Resumes the work that was waiting for a durable write.
     pub(super) fn handle_persisted(&mut self, core: &mut Core) {
         let Some(link) = &mut self.link else { return };
         if self.completion.take_if(|ticket| core.is_durable(*ticket)).is_some() {
@@ -257,8 +257,8 @@ impl Learner {
                 let message = link.numbered(core.now, Body::AckNewLeader { epoch: self.epoch });
                 core.send(self.leader, message);
                 self.phase = LearnerPhase::Entered;
-                // This also acknowledges the entries up to `tip`. Later entries need an acknowledgement of their own,
-                // even if they became durable together with the epoch.
+                // `AckNewLeader` also acknowledges the entries up to `tip`. Later entries need an acknowledgement of
+                // their own, even if they became durable together with the epoch.
                 self.acked = self.acked.max(tip);
             }
             _ => {}
@@ -332,8 +332,8 @@ impl Learner {
         }
     }
 
-    /// Returns whether a reply, UPTODATE or an acknowledgement waited for the last delivered entry. If so, that message
-    /// must be processed before the next entry is delivered.
+    /// Returns whether a reply, UPTODATE or an acknowledgement was waiting for the entry that was just delivered. If so,
+    /// that message must be processed before the next entry is delivered.
     pub(super) fn was_waiting_for_delivery(&self, core: &Core) -> bool {
         let reply = self.replies.front().map(|(barrier, _)| *barrier);
         let up_to_date = self.up_to_date.map(|(_, committed)| committed);
@@ -342,8 +342,8 @@ impl Learner {
     }
 
     /// Returns whether there are entries to acknowledge now. If entries arrive faster than the learner applies them, it
-    /// delays its acknowledgements, so that the entries do not fill its memory. If it is a follower, the leader then
-    /// also proposes less.
+    /// delays its acknowledgements, so that the entries do not fill its memory. If the learner is a follower, the leader
+    /// then also proposes less.
     fn may_acknowledge(&self, core: &Core) -> bool {
         let (entries, bytes) = (core.history.deliverable_count(), core.history.undelivered_size());
         let is_full = entries > 0 && bytes > core.config.max_backlog();
@@ -422,7 +422,7 @@ impl Learner {
         core.timeouts().max(self.leader_timeouts)
     }
 
-    /// Returns when the leader has been silent for too long.
+    /// Returns the time at which this learner gives up on a silent leader.
     #[inline]
     fn silence_deadline(&self, core: &Core) -> Time {
         let Timeouts { sync, init } = self.timeouts(core);
@@ -438,7 +438,8 @@ impl Learner {
         }
     }
 
-    /// Returns when to give up the link because nothing that was sent arrives. A silent leader is detected earlier.
+    /// Returns when to reset the link if the messages in flight still have not reached the leader. If the leader is
+    /// silent too, `silence_deadline` expires first.
     #[inline]
     fn link_deadline(&self, core: &Core) -> Option<Time> {
         let link = self.link.as_ref().filter(|link| link.has_in_flight())?;

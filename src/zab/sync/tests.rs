@@ -33,7 +33,7 @@ fn past() -> impl Strategy<Value = Past> {
         for (step, kept, proposed) in raw {
             number += step;
             let initial = match past.epochs.last() {
-                // At least what the previous epoch started with, and some of its proposals.
+                // The previous epoch's initial history, plus some of its proposals.
                 Some((_, initial, proposed)) => initial + kept.min(*proposed),
                 None => 0,
             };

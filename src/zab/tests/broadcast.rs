@@ -1,4 +1,4 @@
-//! What an established leader guarantees: the order of entries and replies, and confirmed leadership.
+//! The guarantees of an established leader: the order of entries and replies, and confirmed leadership.
 
 use std::time::Duration;
 
@@ -184,7 +184,7 @@ fn lost_heartbeat_only_delays_a_confirmation() {
     let requested = net.zab(1).confirm(now);
     net.drain(1);
     net.heal();
-    // Messages sent before the healing are still in flight. Wait until they are lost.
+    // The heartbeats are still in flight. Keep the leader isolated until the network has dropped them.
     net.isolate(1);
     net.run(Duration::from_millis(10));
     assert_eq!(net.server(1).confirmed, []);

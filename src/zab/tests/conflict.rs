@@ -1,13 +1,14 @@
-//! More data is lost than ZAB tolerates: on a majority, or because older copies replaced it. Then there are two
-//! histories, and neither may be removed.
+//! More data is lost than ZAB tolerates: a majority loses its data, or data is replaced by an older copy. Then there are
+//! two histories, and neither may be removed.
 
 use crate::types::{LogEntry, Zxid};
 use crate::zab::{Body, StepDownReason, ZabEvent, ZabMessage};
 
 use super::net::{Net, entry, sid, zx};
 
-/// Creates two histories. While 3 was down, 1 and 2 committed more entries, in `epochs` further epochs. Then 1 got
-/// an older copy of its data, and 1 and 3 continued without 2 from the history of 3. Returns the log that only 2 has.
+/// Creates two histories. While S3 is down, S1 and S2 go through `epochs` more epochs and commit more entries. Then S1's
+/// data is replaced by an older copy, and S1 and S3 continue from S3's history without S2. Also returns the log that only
+/// S2 has.
 fn two_histories(epochs: u32) -> (Net, Vec<LogEntry>) {
     let mut net = Net::new(3, 0, 40);
     net.form(1, &[2, 3]);

@@ -1,4 +1,4 @@
-//! The disk of a simulated server. It survives a crash, and checks what it is asked to write.
+//! The disk of a simulated server. It survives a crash, and validates each write.
 
 use std::collections::BTreeMap;
 

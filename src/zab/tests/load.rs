@@ -226,7 +226,7 @@ fn requests_wait_on_their_server_while_the_leader_holds_them() {
     net.drain(2);
     net.run(Duration::from_secs(20));
     assert!(!net.zab(2).can_forward());
-    assert_eq!(net.server(1).forwarded, [(sid(2), Bytes::from_static(b"alive"))], "this waits for nothing");
+    assert_eq!(net.server(1).forwarded, [(sid(2), Bytes::from_static(b"alive"))], "urgent requests pass");
     let sent = net.bodies(2, 1).into_iter().map(|body| match body {
         Body::Forward { payloads } => payloads.len(),
         _ => 0,

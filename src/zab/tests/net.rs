@@ -1,5 +1,5 @@
-//! A simulated cluster for tests. The disks are slow and lose what is not durable when the power fails. The network
-//! loses, duplicates and delays messages. Everything follows from one seed, in virtual time.
+//! A simulated cluster for tests. The disks are slow and lose unsynced writes when the power fails. The network loses,
+//! duplicates and delays messages. A run uses virtual time and is determined by its seed.
 //!
 //! Every step checks the invariants; see [`Ghost`].
 
@@ -57,7 +57,7 @@ pub(super) struct Server {
     pub(super) replies: Vec<(Zxid, Bytes)>,
     pub(super) confirmed: Vec<crate::zab::Confirmation>,
     pub(super) links_lost: usize,
-    /// How much was delivered in the last step that delivered anything.
+    /// The time of the last delivery, and how many bytes were delivered at that time.
     delivered: (Time, usize),
     pub(super) snapshots_needed: Vec<Zxid>,
     wake: Time,
@@ -82,7 +82,7 @@ pub(super) struct Ghost {
     proposed: BTreeMap<Zxid, Bytes>,
 }
 
-/// What the network does to messages. Probabilities are in thousandths.
+/// The faults that the network injects. Probabilities are in thousandths.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Faults {
     pub(super) lose: u64,
@@ -346,7 +346,7 @@ impl Net {
         positions
     }
 
-    /// Takes a snapshot of what a server has applied.
+    /// Takes a snapshot of a server's applied entries.
     pub(super) fn snapshot(&mut self, number: u64) {
         let server = self.server(number);
         let Some(zxid) = server.applied.last().map(|(zxid, _)| *zxid) else { return };
@@ -420,7 +420,7 @@ impl Net {
             if !self.blocked.contains(&(from, to))
                 && let Some(zab) = self.servers.get_mut(&to).and_then(|server| server.zab.as_mut())
             {
-                // Encode and decode it, as on a real wire.
+                // Encode and decode the message, as on a real wire.
                 let message = codec::decode(&codec::encode(&message).unwrap()).unwrap();
                 zab.handle_message(now, from, message);
                 self.drain(to.number());
@@ -453,7 +453,8 @@ impl Net {
         self.drain(number);
     }
 
-    /// Runs until the server requests a write that satisfies `is`. Delays it, and so all later writes, by 300 ms.
+    /// Runs until the server requests a write that satisfies `is`. Delays the writes in progress by 300 ms, which also
+    /// holds up later writes.
     pub(super) fn delay_write(&mut self, number: u64, is: impl Fn(&LogOp) -> bool) {
         self.until("it writes", |net| net.server(number).writes.iter().any(|(.., op)| is(op)));
         let late = self.now + Duration::from_millis(300);
@@ -469,7 +470,7 @@ impl Net {
         held.into_values().map(|(.., message)| message).collect()
     }
 
-    /// Returns whether the server is saving the last chunk of a received snapshot, and delays that by 100 ms if so.
+    /// Returns whether the server is saving the last chunk of a received snapshot. If it is, delays the save by 100 ms.
     pub(super) fn delay_last_chunk(&mut self, number: u64) -> bool {
         let late = self.now + Duration::from_millis(100);
         let mut answers = self.server(number).answers.iter_mut();
@@ -542,7 +543,7 @@ impl Net {
 }
 
 impl Ghost {
-    /// Checks that a disk which records an epoch as complete has the history that the epoch started with.
+    /// If `op` records the current epoch, checks that the disk has that epoch's initial history.
     fn check_step(&self, disk: &Disk, op: &LogOp) {
         if let LogOp::CurrentEpoch(epoch) = op {
             let initial = &self.initial[epoch];

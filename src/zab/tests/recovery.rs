@@ -1,4 +1,5 @@
-//! Recovery scenarios that real systems failed in (SCN-01 … SCN-25): which data is on which disk when the power fails.
+//! Recovery scenarios in which real systems have failed (see `docs/scenarios.md`). They vary which data is on which disk
+//! when the power fails.
 
 use std::time::Duration;
 

@@ -11,7 +11,7 @@ fn list(voters: &[u64]) -> VoterList {
     VoterList::equal(voters.iter().copied().map(sid))
 }
 
-/// Starts five servers. 1 to 3 vote and have some history, and 3 leads them.
+/// Starts five servers. Servers 1 to 3 vote and have some history, and server 3 leads them.
 fn three_of_five() -> Net {
     let mut net = Net::with(5, 0, 31, |config| config.voters = list(&[1, 2, 3]));
     net.form(3, &[1, 2]);
@@ -19,7 +19,7 @@ fn three_of_five() -> Net {
     net
 }
 
-/// Lets 4 and 5 observe server 3, and waits until they are synced.
+/// Lets servers 4 and 5 observe server 3, and waits until they are synced.
 fn with_observers(mut net: Net) -> Net {
     net.follow(4, 3);
     net.follow(5, 3);
@@ -150,8 +150,8 @@ fn server_that_stands_alone_never_rejoins_its_old_ensemble() {
     assert!(net.zab(1).tip() == net.zab(3).tip(), "it keeps its history");
 }
 
-/// One run: random changes of the voters, crashes, partitions and losses, whichever server leads. Then the network
-/// heals, and one more change succeeds.
+/// One run: random changes of the voters, crashes, partitions and message losses, under arbitrary leaders. Then the
+/// network heals, and one more change succeeds.
 fn run(seed: u64) {
     let mut net = Net::with(5, 0, seed, |config| config.window = 4);
     net.disk_delay = Duration::from_micros([50, 1_000, 20_000][seed as usize % 3]);

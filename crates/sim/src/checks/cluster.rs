@@ -57,13 +57,13 @@ pub(crate) struct ServerView {
     pub(crate) status: Option<Status>,
     /// The zxid up to which the server's committed history was compared with the `Ghost` sequence.
     pub(crate) compared: Zxid,
-    /// Whether its disk may have lost durable data since the server was last synced.
+    /// Whether the server's disk may have lost durable data since the server was last synced.
     pub(crate) damaged: bool,
     /// The values of `durable`, `pending` and `damaged` at the unmount. They are restored when the disk is mounted.
     unmounted: Option<Box<(History, Option<WriteBatch>, bool)>>,
 }
 
-/// The ensemble, as seen from outside: what every server holds, and what was ever committed.
+/// The ensemble, as seen from outside: the state of every server, and all transactions that were ever committed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cluster {
     pub(crate) servers: BTreeMap<ServerId, ServerView>,
@@ -156,8 +156,8 @@ impl Cluster {
         self.leader.is_some_and(|(_, leader)| leader == server)
     }
 
-    /// Returns whether `status` shows a newly established leader: one with a newer epoch than the last. A replaced
-    /// leader that has not noticed it yet also reports that it leads, but its epoch is older.
+    /// Returns whether `status` shows a newly established leader: one with a newer epoch than the last. A leader that
+    /// has not yet noticed its replacement also reports that it leads, but its epoch is older.
     pub(crate) fn establishes_leader(&self, server: ServerId, status: &Status) -> bool {
         status.role == Role::Leading && status.serving && Some((status.epoch, server)) > self.leader
     }
@@ -178,7 +178,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// Returns a text that lists the servers that hold it.
+    /// Returns a message that lists the voters that have the transaction.
     pub(crate) fn check_durable(&self, zxid: Zxid) -> Result<(), String> {
         let holds = |view: &ServerView| view.damaged || view.durable.covers(zxid);
         self.check_quorum(|server| self.servers.get(&server).is_some_and(holds))
@@ -189,7 +189,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// Returns a text that lists the servers that hold it.
+    /// Returns a message that lists the voters that have the transaction.
     pub(crate) fn check_durable_for(&self, leader: ServerId, zxid: Zxid) -> Result<(), String> {
         let holds = |view: &ServerView| view.damaged || view.durable.covers(zxid);
         self.check_holders(self.quorum_of(leader).or_else(|| self.quorum.clone()), |server| {
@@ -201,7 +201,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// Returns a text that lists these servers.
+    /// Returns a message that lists the voters for which `holds` is true.
     pub(crate) fn check_quorum(&self, holds: impl Fn(ServerId) -> bool) -> Result<(), String> {
         self.check_holders(self.quorum.clone(), holds)
     }
@@ -211,7 +211,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// Returns a text that lists these servers.
+    /// Returns a message that lists the voters for which `holds` is true.
     pub(crate) fn check_intersects_every_quorum(
         &self,
         holds: impl Fn(ServerId) -> bool,
@@ -287,7 +287,7 @@ impl Ghost {
             match self.committed.get(index) {
                 Some((expected, known)) if (*expected, known) == (zxid, payload) => {}
                 Some((expected, _)) if *expected == zxid => {
-                    return Err(format!("it has another transaction at {zxid} than was committed there"));
+                    return Err(format!("its transaction at {zxid} differs from the committed one"));
                 }
                 Some((expected, _)) => {
                     return Err(format!("after {done} it has {zxid}, but {expected} was committed next"));

@@ -59,7 +59,7 @@ impl History {
         zxid <= self.start || self.entries.contains_key(&zxid)
     }
 
-    /// Returns the zxid up to which the log may lack the entries, so that a snapshot must hold them. Returns
+    /// Returns the last zxid that may be missing from the log and must therefore be covered by a snapshot. Returns
     /// `Zxid::ZERO` if the log is complete, and `None` if a snapshot is needed but none covers that zxid.
     pub(crate) fn held_by_snapshot(&self) -> Option<Zxid> {
         let gone = self.start.max(self.purged);
@@ -140,7 +140,7 @@ impl History {
 
     /// Returns whether `recovered` is this history after any number of steps of `batch`. Each entry is a step.
     pub(crate) fn matches_within(&self, batch: &WriteBatch, recovered: &Recovered) -> bool {
-        // This is nearly always true, and avoids a copy of a long history.
+        // Try `matches` first: it nearly always succeeds, and unlike `reached_within` it does not copy the history.
         self.matches(recovered) || self.reached_within(batch, recovered).is_some()
     }
 }

@@ -98,7 +98,7 @@ impl World {
     ///
     /// # Errors
     ///
-    /// Returns [`Failure::Violated`] if a write is neither.
+    /// Returns [`Failure::Violated`] if a write is neither served nor kept.
     pub(crate) async fn check_writes_served_or_kept(&self) -> Result<(), Failure> {
         self.check_disks_keep_writes()?;
         let Some(leader) = self.current_leader() else { return Ok(()) };
@@ -128,13 +128,13 @@ impl World {
     }
 }
 
-/// Returns whether a file is a snapshot that is still being written, or that was received but has not replaced the history.
-/// A restart removes such a file, like a torn record.
+/// Returns whether a file is an unfinished snapshot: either it is still being written, or it was received but has not
+/// yet replaced the server's history. A restart removes such a file, just as it removes a torn record.
 fn is_unfinished(file: &str) -> bool {
     file.starts_with("snapshot") && file.contains('.')
 }
 
-/// Returns the contents of a snapshot file without the checksum after each 64 KiB, which can be in the middle of a name.
+/// Returns the contents of a snapshot file without its checksums. A checksum follows every 64 KiB, so it can split a node name.
 fn without_checksums(file: &[u8]) -> Vec<u8> {
     const HEADER: usize = 40;
     const BLOCK: usize = 64 << 10;
@@ -145,7 +145,7 @@ fn without_checksums(file: &[u8]) -> Vec<u8> {
 /// Searches a file for node names (`w-` and eight digits), and returns their sequence numbers.
 fn numbers(mut bytes: &[u8]) -> BTreeSet<u32> {
     let mut numbers = BTreeSet::new();
-    // The file may have megabytes, and the standard library searches for a byte much faster than we could search for a
+    // The file may be megabytes long, and the standard library searches for a byte much faster than we could search for a
     // name.
     while bytes.skip_until(b'w').is_ok_and(|skipped| skipped > 0) {
         let digits = bytes.strip_prefix(b"-").and_then(|name| name.get(..8));

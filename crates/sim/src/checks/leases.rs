@@ -32,7 +32,7 @@ struct LeasesState {
     timeouts: BTreeMap<SessionId, Duration>,
 }
 
-/// What one server's process has received since it last began to serve.
+/// The session activity that one server has seen since it last began to serve.
 #[derive(Default)]
 struct Leadership {
     clock: AwakeClock,

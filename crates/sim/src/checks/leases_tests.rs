@@ -61,7 +61,7 @@ impl Leader {
         self.output(millis, &Output::Send { to: OTHER, lane: Lane::Urgent, message });
     }
 
-    /// Returns whether the session may expire now.
+    /// Expires the session at `millis`, and returns whether the check accepts the expiry.
     fn expires(&self, millis: u64) -> bool {
         let session = SessionId::from_u64(7);
         self.output(millis, &Output::Event(PeerEvent::SessionExpired { session }));

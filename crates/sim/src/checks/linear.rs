@@ -113,8 +113,7 @@ impl<'a, M: Model> Search<'a, M> {
             let (state, answer) = M::step(&self.state, &call.operation);
             let fits = match &call.returned {
                 Some((_, expected)) => *expected == answer,
-                // Leave out an operation without an answer if it changes nothing: it explains no other
-                // answer.
+                // Skip an unanswered operation that leaves the state unchanged: it cannot affect the answer to any other operation.
                 None => state != self.state,
             };
             if !fits {

@@ -46,7 +46,7 @@ impl World {
     /// cut or held stay so.
     ///
     /// The random faults of all links end, too. Otherwise the server with the newest history might keep losing one
-    /// frame in ten. It could then win every election without ever synchronising a learner. ZooKeeper's election has
+    /// frame in ten. That server could win every election without ever synchronising a learner. ZooKeeper's election has
     /// the same weakness. Clients can reach all running servers again.
     pub fn heal(&self, core: &[ServerId]) {
         self.note(Actor::World, "heal", &[core.len() as u64], || format!("{core:?}"));
@@ -75,12 +75,12 @@ impl World {
     /// Checks that the servers of `core`, a healed quorum, make progress. Within `limit` of virtual time, one of them must lead and commit a
     /// write of a new client. Then all of them must reach the same state.
     ///
-    /// How long a server needs to catch up depends on its disk and on how much it has missed. So there are up to five periods of `limit`, as
-    /// long as the server that is furthest behind advances in each.
+    /// How long a server needs to catch up depends on its disk and on how much it has missed. The check therefore waits
+    /// for up to five periods of length `limit`, provided that the server furthest behind advances in each period.
     ///
     /// # Errors
     ///
-    /// Returns [`Failure::TooSlow`] if they do not.
+    /// Returns [`Failure::TooSlow`] if the write fails or times out, or if the servers do not reach the same state in time.
     pub async fn demand_progress(&self, core: &[ServerId], limit: Duration) -> Result<(), Failure> {
         let mut deadline = self.now() + limit;
         let process = self.process();
@@ -169,8 +169,8 @@ impl World {
     }
 
     /// Checks that an ensemble makes progress when no new faults happen, even if the present ones are permanent. Within
-    /// `limit`, it elects a leader and commits a write. Within `limit` more, all clients complete what they have
-    /// started. Then the ensemble comes to rest: it keeps its leader and its epoch, and sends no more messages than
+    /// `limit`, it elects a leader and commits a write. Within another `limit`, all clients complete their pending
+    /// requests. Then the ensemble comes to rest: it keeps its leader and its epoch, and sends no more messages than
     /// heartbeats need.
     ///
     /// # Errors

@@ -129,7 +129,7 @@ impl Checker {
         self.state.lock().waiting.push(waker.clone());
     }
 
-    /// Checks all invariants completely, at the end of a run. During the run, some of them check only what changed.
+    /// Checks all invariants completely, at the end of a run. During the run, some of them check only the state that changed.
     pub(crate) fn finish(&self, at: Time) {
         let mut state = self.state.lock();
         let CheckerState { cluster, invariants, failure, is_disabled, .. } = &mut *state;
@@ -168,7 +168,7 @@ impl Checker {
 
     /// Returns the first failure.
     pub(crate) fn failure(&self) -> Option<Failure> {
-        // This is called after every step.
+        // This is called after every step, so take the lock only if there is a failure.
         if self.failed.load(Ordering::Relaxed) { self.state.lock().failure.clone() } else { None }
     }
 

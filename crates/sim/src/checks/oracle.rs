@@ -134,7 +134,7 @@ impl Oracle {
     }
 
     /// Handles the end of a turn of the server's event loop. The server has now applied everything up to
-    /// `status.applied`. The expected watch events are filtered by ACL, with each client's current identities.
+    /// `status.applied`. A watch event is expected only if the client's current identities may read the node.
     pub(crate) fn applied(&self, at: Time, status: &Status, checker: &Checker) {
         if status.has_pending_events {
             // Postpone the check until the turn in which the server sends the pending watch events. Every reply is

@@ -68,7 +68,7 @@ impl Script {
         self.commits_through(counter, None, txn);
     }
 
-    /// Commits a transaction that came through this client of this server.
+    /// Commits a transaction whose request arrived on the connection `through`.
     fn commits_through(&self, counter: u32, through: Option<(ServerId, ClientId)>, txn: Txn) {
         let transaction = Transaction {
             session: session_of(1),

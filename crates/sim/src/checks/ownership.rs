@@ -12,26 +12,27 @@ use crate::checks::reference::Entry;
 /// 1. Each committed transaction of a session, except its creation and its expiry, came through a connection to which a
 ///    server had given the session.
 /// 2. If a connection requests a session that another connection already has, it becomes the owner when the leader
-///    learns of the request. That moment is not visible, but it is before the first transaction of the new owner. From
-///    there on, no transaction of the old owner is committed, except the end of the session, which any connection may
-///    request.
-/// 3. Once its server has applied the new owner's first transaction, the old connection is closed.
+///    learns of the request. This check cannot observe that moment, but it precedes the new owner's first transaction.
+///    After that transaction, no transaction of the old owner is committed, except the end of the session, which any
+///    connection may request.
+/// 3. The old connection is closed once its server has applied the new owner's first transaction.
 /// 4. No server has two connections of a session.
 ///
-/// So a move is lazy. An old connection that does not know of the move continues to read, possibly stale data. Its
-/// writes may still be committed until the first write of the new owner, as if they had been faster than the move.
-/// Until the new owner writes, this check cannot tell whether the leader accepted them before or after the move.
+/// A session therefore moves lazily. Until its server learns of the move, the old connection can still read, and may
+/// see stale data. Its writes may still be committed until the first write of the new owner, as if they had reached the
+/// leader before the move. Until the new owner writes, this check cannot tell whether the leader accepted them before
+/// or after the move.
 ///
-/// These rules are sufficient for two reasons. First, each write has a `RequestId`: the client resends unanswered ones
-/// before all others, and each is executed once. Second, a read on the new connection never returns an older state than
-/// the client has seen on the old one.
+/// These rules are sufficient for two reasons. First, each write has a `RequestId`: the client resends unanswered
+/// writes before any new write, and each is executed once. Second, a read on the new connection never returns an older
+/// state than the client has seen on the old one.
 ///
 /// A server never reuses a `ClientId`, not even after a restart.
 #[derive(Default)]
 pub(crate) struct Ownership {
     /// How many of the committed transactions were checked.
     checked: usize,
-    /// A logical clock that orders what happens to connections.
+    /// A logical clock that orders the requests for sessions and their grants.
     clock: u64,
     /// The connections that wait for a session, each with the `clock` value of its request.
     requested: BTreeMap<Connection, u64>,

@@ -18,7 +18,7 @@ use crate::checks::{Checker, ServerEvent};
 use crate::report::wording::{describe_event, describe_message};
 use crate::{Actor, Executor, Trace};
 
-/// Observes one incarnation of a server, and reports all that it does to the trace and the checkers.
+/// Observes a server's process from start to exit, and passes its inputs, outputs and status to the trace and the checkers.
 pub(crate) struct Probe {
     pub(crate) server: ServerId,
     pub(crate) executor: Executor,

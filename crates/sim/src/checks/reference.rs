@@ -251,8 +251,8 @@ impl ReferenceHistory {
         Ok(())
     }
 
-    /// Checks a transaction without a session. The leader itself changes the membership, raises the feature level, and
-    /// deletes emptied containers and expired TTL nodes. (ZooKeeper: `ContainerManager`.)
+    /// Checks a transaction without a session. The leader creates such transactions only to change the membership,
+    /// raise the feature level, or delete emptied containers and expired TTL nodes. (ZooKeeper: `ContainerManager`.)
     fn check_cleanup(&self, zxid: Zxid, transaction: &Transaction) -> Result<(), Violation> {
         if changes_members(&transaction.txn) {
             return Ok(());
@@ -293,7 +293,7 @@ fn changes_members(txn: &Txn) -> bool {
     })
 }
 
-/// Returns the position of the state right before the transaction at `zxid`. No transaction is in between.
+/// Returns `zxid` minus one. A lookup at that zxid gives the state right before the transaction at `zxid`.
 pub(crate) const fn just_before(zxid: Zxid) -> Zxid {
     Zxid::from_u64(zxid.as_u64().saturating_sub(1))
 }

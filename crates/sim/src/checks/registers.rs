@@ -91,7 +91,7 @@ impl Registers {
     ///
     /// # Errors
     ///
-    /// Returns a text that names the first register whose history is not linearizable.
+    /// Returns a message that names the first register whose history is not linearizable.
     pub(crate) fn check(&self) -> Result<RegisterCounters, String> {
         let state = self.state.lock();
         let mut counters = RegisterCounters::default();

@@ -21,7 +21,7 @@ fn register_that_is_not_linearizable_is_named() {
     assert!(found.contains("/register-1:"), "{found}");
 }
 
-/// Runs a world in which one client uses the registers, and checks what was recorded. A second client runs `other`,
+/// Runs a world in which one client uses the registers, and checks the recorded history. A second client runs `other`,
 /// which is not recorded.
 fn check_world(other: impl AsyncFn(&Client)) -> Result<RegisterCounters, Failure> {
     let world = World::new(11);

@@ -11,7 +11,7 @@ use quorate::types::{ErrorCode, LoggedTransaction, RequestId, SessionId, Time, T
 use crate::Failure;
 use crate::checks::{Checker, Ghost};
 
-/// Checks the guarantees for clients, by comparing what the clients receive. A session never goes back in zxid, even
+/// Checks that the replies and events that clients receive meet the following guarantees. A session never goes back in zxid, even
 /// when it moves to another server. A non-local read never shows a write that the same client sent after it. Watch events
 /// arrive in the order of the transactions. A session that is reported as expired has expired, and never comes back.
 /// (ZooKeeper's consistency guarantees: single system image, sequential consistency.)

@@ -384,7 +384,7 @@ fn an_acknowledgement_of_what_is_not_durable_is_found() {
         let script = committed();
         script.sends(B, A, Body::Ack { zxid: zxid(1, 1) });
         script.expect_sound();
-        // Requested, but not confirmed.
+        // B asks its storage to write the new epoch, but the storage does not confirm the write.
         let ops = [LogOp::AcceptedEpoch(Epoch::new(2)), LogOp::CurrentEpoch(Epoch::new(2))];
         script.writes(B, &ops);
         script.sends(B, A, body);

@@ -178,7 +178,7 @@ impl WatchOracle {
         Ok(())
     }
 
-    /// Expects the events of these committed changes.
+    /// Records the events that each client must receive for these committed changes.
     pub(crate) fn expect<'a>(&mut self, changes: &[Change], identities: impl Fn(ClientId) -> &'a [Identity]) {
         for (client, watching) in &mut self.clients {
             if watching.watches.is_empty() {

@@ -14,7 +14,7 @@ impl World {
     pub fn apply(&self, fault: Fault) {
         self.note(Actor::World, "fault", &[], || fault.to_string());
         if fault.changes_directory() {
-            // Checked before the fault, to distinguish writes that servers lose from writes that an operator removes.
+            // Check the disks before the fault changes them, so that a write lost by a server is not blamed on the operator.
             let _reported_at_the_end = self.check_disks_keep_writes();
         }
         let done = match fault {
@@ -213,7 +213,7 @@ impl World {
 
     /// Makes a server's disk hang, or respond again. Returns whether the server exists.
     fn set_disk_hung(&self, server: ServerId, hung: bool) -> bool {
-        // This happens outside the lock, because a disk that responds again wakes its waiters.
+        // Call `set_hung` outside the world's lock, because a disk that responds again wakes its waiters.
         self.with_machine(server, |machine| machine.disk.clone()).map(|disk| disk.set_hung(hung)).is_some()
     }
 
@@ -272,7 +272,7 @@ impl World {
     }
 
     /// Damages a server's disk. Does nothing if the disk was swapped and belongs to another server, because
-    /// the disk's owner may not be one of the minority that is allowed to lose data.
+    /// the disk's owner might not belong to the minority that is allowed to lose data.
     fn damage<T>(&self, server: ServerId, damage: impl FnOnce(&mut Machine) -> T) -> Option<T> {
         if self.with_machine(server, |machine| machine.disk_owner == server) != Some(true) {
             return None;
@@ -302,7 +302,7 @@ impl World {
 
     /// Changes a server's clock. Returns whether the server exists.
     pub(crate) fn with_clock(&self, server: ServerId, change: impl FnOnce(&crate::SimClock)) -> bool {
-        // This happens outside the lock, because a change of the clock wakes its sleepers.
+        // Call `change` outside the world's lock, because a change of the clock wakes its sleepers.
         self.with_machine(server, |machine| machine.clock.clone()).map(|clock| change(&clock)).is_some()
     }
 }

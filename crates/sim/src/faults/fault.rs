@@ -9,8 +9,8 @@ use quorate::types::ServerId;
 use crate::text::{duration, servers};
 use crate::{LinkFaults, Rate};
 
-/// A fault, or the end of one, for [`World::apply`](crate::World::apply) and [`Plan`](crate::Plan). It has no effect where it does not
-/// apply, such as the crash of a server that does not run.
+/// A fault, or the end of one, for [`World::apply`](crate::World::apply) and [`Plan`](crate::Plan). A fault that does
+/// not apply has no effect: for example, crashing a stopped server does nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
@@ -45,7 +45,7 @@ pub enum Fault {
     PowerLoss(ServerId),
     /// Cuts the power of all machines now.
     PowerLossOfAll,
-    /// Starts the server with the data on its disk, unless it runs.
+    /// Starts the server with the data on its disk, unless it is already running.
     Restart(ServerId),
     /// Kills the process of a server and starts it again immediately.
     Bounce(ServerId),
@@ -90,7 +90,8 @@ pub enum Fault {
     /// Stops the server and unmounts its directory: at the next start, the server finds an empty one.
     Unmount(ServerId),
     /// Stops the server and mounts its directory again, which hides the data written since the unmount. Has no effect
-    /// if the server would forget data that the quorum relies on, unless more was already lost than a quorum tolerates.
+    /// if the quorum relies on that data. This protection ends once the world has lost more data than a quorum
+    /// tolerates.
     Mount(ServerId),
     /// Repairs the server's disk: it responds, and has no space limit and no planned faults. The data is kept.
     RepairDisk(ServerId),

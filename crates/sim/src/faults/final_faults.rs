@@ -21,7 +21,7 @@ pub enum CoreShape {
     Chain,
 }
 
-/// What is permanently wrong with a server outside the core.
+/// A permanent fault of a server outside the core.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -65,8 +65,8 @@ impl Outage {
 /// The permanent faults after the fault phase. The *core* is a set of healed servers that can form a quorum. Each other
 /// server may have an outage.
 ///
-/// Random faults always heal. Faults that never heal find other bugs. (The simulator of TigerBeetle also has separate
-/// modes for safety and liveness.)
+/// The random faults of the fault phase are temporary. Permanent faults expose different bugs. (The simulator of
+/// TigerBeetle also has separate modes for safety and liveness.)
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct FinalFaults {
@@ -74,7 +74,7 @@ pub struct FinalFaults {
     pub core: Vec<ServerId>,
     /// How the servers of the core reach each other.
     pub shape: CoreShape,
-    /// What is wrong with the other servers.
+    /// The permanent faults of the servers outside the core.
     pub outages: Vec<(ServerId, Outage)>,
 }
 

@@ -75,7 +75,7 @@ pub(crate) fn remaining_restarts(case: &Case) -> impl Iterator<Item = Fault> {
     })
 }
 
-/// Restarts any number of servers without their directories, and mounts them again later.
+/// Restarts any number of servers with their directories unmounted, and mounts the directories again later.
 fn unmount_directories(rng: &mut SeededRng, topology: &Topology, plan: &mut Plan, until: Time) {
     remove_disk_damage(plan);
     let mut servers = servers(topology);
@@ -91,8 +91,8 @@ fn unmount_directories(rng: &mut SeededRng, topology: &Topology, plan: &mut Plan
     finish(plan, until);
 }
 
-/// Restores older copies of directories, or empties them, on any number of servers at the same time or one after the other. No quorum tolerates
-/// that.
+/// Restores older copies of directories, or empties them, on any number of servers at the same time or one after the
+/// other. This can lose more data than a quorum tolerates.
 fn restore_directories(rng: &mut SeededRng, topology: &Topology, plan: &mut Plan, until: Time) {
     remove_disk_damage(plan);
     let mut servers = servers(topology);
@@ -131,7 +131,7 @@ fn push_with_restart(rng: &mut SeededRng, plan: &mut Plan, fault: Fault, server:
     plan.faults.extend([(at, fault), (at + pause, Fault::Restart(server))]);
 }
 
-/// Removes the random damage of some disks, so that a majority of `voters` keeps its data.
+/// Removes the planned bit flips and wipes of some disks, so that a majority of `voters` keeps its data.
 fn limit_disk_damage(plan: &mut Plan, voters: &[ServerId]) {
     let tolerated = voters.len().saturating_sub(1) / 2;
     let damaged = plan.victims.iter().copied().filter(|victim| voters.contains(victim));
@@ -142,7 +142,7 @@ fn limit_disk_damage(plan: &mut Plan, voters: &[ServerId]) {
     });
 }
 
-/// Removes all random damage of disks. While directories are missing or outdated, it is not known in advance which
+/// Removes all planned disk bit flips and wipes. While directories are missing or outdated, it is not known in advance which
 /// servers may safely lose their data.
 fn remove_disk_damage(plan: &mut Plan) {
     plan.faults.retain(|(_, fault)| !matches!(fault, Fault::BitFlip(_) | Fault::WipeDisk(_)));

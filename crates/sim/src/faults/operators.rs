@@ -1,6 +1,7 @@
 //! Tests in which operators mishandle the directories of servers: they leave them unmounted, empty them or restore older copies, on any number
-//! of servers and in any order. No quorum tolerates all of that. The tests check that an acknowledged write that is still on any disk stays
-//! on a disk, whatever the servers do, and that it is served or kept for the operator.
+//! of servers and in any order. This can lose more data than a quorum tolerates. The tests check that the servers never
+//! delete the last copy of an acknowledged write. Each surviving write must be served, or kept where the operator can
+//! find it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

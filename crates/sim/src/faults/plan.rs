@@ -159,8 +159,8 @@ impl Plan {
         Self { kinds, links, faults, victims }
     }
 
-    /// Returns whether more data may be lost than a quorum tolerates. Then the invariants do not hold, and only the data on the disks is
-    /// checked.
+    /// Returns whether more data may be lost than a quorum tolerates. If so, the invariants need not hold, and only the
+    /// data on the disks is checked.
     pub(crate) fn exceeds_fault_tolerance(&self) -> bool {
         self.faults.iter().any(|(_, fault)| matches!(fault, Fault::RestoreDirectory(_)))
     }

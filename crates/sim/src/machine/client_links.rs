@@ -109,7 +109,7 @@ impl ClientLinks {
         connections.iter().for_each(AbortHandle::abort);
     }
 
-    /// Blocks all traffic, or unblocks it. Neither end notices anything but silence.
+    /// Blocks all traffic, or unblocks it. While traffic is blocked, open connections stay open but deliver nothing.
     pub(crate) fn set_blocked(&self, blocked: bool) {
         let mut state = self.state.lock();
         state.blocked = blocked;
@@ -221,7 +221,8 @@ impl ClientLinks {
         self.state.lock().sessions.insert(session);
     }
 
-    /// Returns `item` after the latency, and not while the link is blocked. The order is kept if the caller awaits the results in order.
+    /// Waits for the link's latency and then until the link is unblocked, and returns `item`. The order is kept if the
+    /// caller awaits the results in order.
     pub(super) fn delay<T>(&self, item: T) -> impl Future<Output = T> {
         let duration = {
             let mut state = self.state.lock();

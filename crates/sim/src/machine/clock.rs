@@ -43,7 +43,7 @@ impl SimClock {
         Self { executor, state: Arc::new(Mutex::new(state)) }
     }
 
-    /// Returns the time that both clocks show.
+    /// Returns the current readings of the monotonic clock and the wall clock.
     #[must_use]
     pub fn now(&self) -> Now {
         let global = self.executor.now();
@@ -149,7 +149,7 @@ struct LocalSleep {
     sleep: Option<SimSleep>,
     /// The number of clock changes when `sleep` was created.
     changes: u64,
-    /// The key of the waker in `sleepers`, which is woken when the clock changes.
+    /// The key of this future's waker in `sleepers`. A change of the clock wakes all sleepers.
     number: Option<u64>,
 }
 

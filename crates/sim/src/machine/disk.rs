@@ -72,7 +72,7 @@ pub enum OperationKind {
     Sync,
 }
 
-/// Counts the faults of a disk that have happened.
+/// The number of faults of each kind that have occurred on a disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct FaultCounters {
     /// Operations other than syncs that failed with an I/O error.
@@ -111,7 +111,7 @@ impl SimDisk {
         self.state.lock().forced_fault = Some((operation, fault));
     }
 
-    /// Returns whether a forced fault has not happened yet.
+    /// Returns whether a fault from [`force_fault_at`](Self::force_fault_at) is still pending.
     pub(crate) fn is_forced_fault_pending(&self) -> bool {
         self.state.lock().forced_fault.is_some()
     }
@@ -140,7 +140,7 @@ impl SimDisk {
             || !state.faults_by_kind.is_empty()
     }
 
-    /// Returns whether a fault that [`fail_at`](Self::fail_at) planned has not happened yet.
+    /// Returns whether a fault from [`fail_at`](Self::fail_at) is still pending.
     pub(crate) fn is_fault_planned(&self) -> bool {
         !self.state.lock().faults.is_empty()
     }
@@ -151,7 +151,7 @@ impl SimDisk {
         self.state.lock().counters
     }
 
-    /// Returns whether a fault has stopped the machine. Then every call fails until [`kill`](Self::kill) or
+    /// Returns whether a fault has stopped the machine. If so, every call fails until [`kill`](Self::kill) or
     /// [`power_loss`](Self::power_loss).
     #[must_use]
     pub fn is_stopped(&self) -> bool {
@@ -167,7 +167,7 @@ impl SimDisk {
         state.locked = false;
     }
 
-    /// Cuts the power: the process ends, and the unsynced changes that `loss` and `rng` choose are lost.
+    /// Cuts the power: the process ends, and unsynced changes may be lost. `loss` and `rng` decide which.
     pub fn power_loss(&self, rng: &mut SeededRng, loss: DiskLoss) {
         self.kill();
         let mut state = self.state.lock();
@@ -190,7 +190,7 @@ impl SimDisk {
         state.drop_unnamed();
     }
 
-    /// Flips one bit of a file, on the disk and in the cache. Returns whether the file is long enough.
+    /// Flips one bit of a file, on the disk and in the cache. Returns `false` if the file has no byte at `offset`.
     pub fn flip_bit(&self, name: &str, offset: u64, bit: u8) -> bool {
         let mut state = self.state.lock();
         let Some(data) = state.data_named(name) else { return false };

@@ -52,7 +52,7 @@ impl fmt::Display for Actor {
 /// tasks are ready, the seed decides which one runs next. A clone is another handle to the same executor.
 ///
 /// The caller of [`step`](Self::step) polls the tasks, in its own thread. A wake from any other thread is a
-/// [failure](Failure::ForeignWake), because what other threads do cannot be replayed.
+/// [failure](Failure::ForeignWake), because the timing of other threads cannot be reproduced.
 #[derive(Clone)]
 pub struct Executor {
     shared: Arc<ExecutorShared>,

@@ -97,7 +97,7 @@ pub struct LinkFaults {
     pub duplicate: Rate,
     /// How often a frame may overtake others of its lane, or be overtaken.
     pub reorder: Rate,
-    /// How often a frame still arrives after its receiver has restarted. Other frames are lost then, as with TCP.
+    /// How often a frame still arrives after its receiver has restarted. Normally a restart loses the frames in flight, as with TCP.
     pub stale: Rate,
     /// Bandwidth in bytes per millisecond; 0 for no limit.
     pub bytes_per_milli: u64,

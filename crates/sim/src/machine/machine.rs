@@ -24,7 +24,7 @@ pub(crate) struct Machine {
     copy: Option<Vec<(String, Vec<u8>)>>,
     /// The directory while it is not mounted, and whether its data is damaged.
     unmounted: Option<(SimDisk, bool)>,
-    /// Set if the machine simulates another release of the server: the feature levels which that release supports, and
+    /// Set if the machine simulates another release of the server: the feature levels that the release supports, and
     /// the highest level that it activates as leader.
     pub(crate) release: Option<(VersionRange, u16)>,
     /// The configured ensemble, if it differs from the world's.
@@ -117,7 +117,7 @@ impl Machine {
         Ok((Arc::new(storage), Arc::clone(&self.opened_before)))
     }
 
-    /// Returns whether a fault explains an error of the storage.
+    /// Returns whether an injected fault could explain a storage error.
     pub(crate) fn may_fail(&self) -> bool {
         self.disk.is_failing() || self.damaged || self.disk_owner != self.server
     }

@@ -43,7 +43,7 @@ impl Network {
         Self { executor, trace, state: Arc::new(Mutex::new(state)) }
     }
 
-    /// Returns the transport for a new incarnation of a server, and closes the previous one.
+    /// Returns the transport for a new incarnation (process) of a server, and closes the server's previous transport.
     pub fn transport(&self, server: ServerId) -> SimTransport {
         self.close(server);
         let mut state = self.state.lock();
@@ -80,7 +80,7 @@ impl Network {
         self.state.lock().link(from, to).hold = true;
     }
 
-    /// Stops holding, and sends the held frames on in order.
+    /// Stops holding, and forwards the held frames in order.
     pub fn release(&self, from: ServerId, to: ServerId) {
         let mut state = self.state.lock();
         let link = state.link(from, to);

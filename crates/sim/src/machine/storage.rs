@@ -29,8 +29,8 @@ pub(crate) struct SimStorage {
 }
 
 impl SimStorage {
-    /// Waits for a part of an operation's latency, and while the disk hangs. It is called before and after the work, so that a crash can happen
-    /// before an operation, or after it but before its confirmation.
+    /// Sleeps for `latency`, then waits for as long as the disk hangs. Writes call this both before and after their
+    /// work, so that a crash can happen before an operation, or after it but before its confirmation.
     async fn wait(&self, latency: Duration) {
         if !latency.is_zero() {
             self.executor.sleep(latency).await;

@@ -17,8 +17,8 @@ pub struct ElectionBounds {
     pub histories: Vec<(u32, u32)>,
     /// How many messages may be in flight from one server to another. If there is one more, the oldest is lost.
     pub in_flight: usize,
-    /// `None`: messages arrive in any order. Otherwise the links take turns, each delivers its oldest message, and this many turns may be skipped.
-    /// (Delay-bounded scheduling: Emmi, Qadeer, Rakamarić, 2011.)
+    /// `None`: messages arrive in any order. `Some(n)`: the links take turns delivering their oldest message, and up to
+    /// `n` turns may be skipped. (Delay-bounded scheduling: Emmi, Qadeer, Rakamarić, 2011.)
     pub delays: Option<u32>,
     /// How many deadlines may pass, at all servers together.
     pub deadlines: u32,
@@ -32,7 +32,7 @@ pub struct ElectionBounds {
     pub restarts: u32,
     /// How often a leader or follower may lose its role for a reason outside the election.
     pub role_ends: u32,
-    /// Whether to check also what is *not* guaranteed: that at most one server decides to lead in one round.
+    /// Whether to also check a property that is *not* guaranteed: at most one server decides to lead in one round.
     pub demand_one_leader_per_round: bool,
     /// A planted flaw, which the check must find.
     pub flaw: Option<ElectionFlaw>,
@@ -62,9 +62,9 @@ impl ElectionBounds {
 
     /// Searches every behaviour within the bounds, and checks these properties in every state:
     ///
-    /// - *VotesAreHonest*: a server reports its own history truthfully, and that of the server it votes for;
+    /// - *VotesAreHonest*: a server truthfully reports both its own history and the history of the server it votes for;
     /// - *LeadersAreBacked*: a server decides to lead only if a quorum sent votes for it in that round;
-    /// - *LeadersAreFresh*: the history of such a server is at least as recent as those of a quorum;
+    /// - *LeadersAreFresh*: the history of a server that decides to lead is at least as recent as every history in some quorum;
     /// - *LeadersDecideFirst*: a server follows only a leader that decided to lead in that round;
     /// - *DecisionsStand*: a server that has decided looks for a leader again only when its role ends;
     /// - *DeadlinesAreInFuture*: after each step the next deadline has not passed yet;
@@ -100,7 +100,7 @@ enum Event {
     Deadline(usize),
     /// The same time passes for all servers, until the next deadline.
     TimePasses,
-    /// A leader is established, in an epoch larger than all before. From now on it and its followers report that epoch.
+    /// A leader is established, in an epoch larger than all earlier epochs. From now on it and its followers report that epoch.
     Establish(usize),
     Crash(usize),
     Boot(usize),
@@ -424,8 +424,9 @@ impl Model for ElectionModel<'_> {
         Ok(next)
     }
 
-    /// Delivers the messages in flight in order, ends the roles of servers whose leader does not lead or cannot get a
-    /// quorum, and lets time pass for all servers.
+    /// Returns the next event of a run without faults. Such a run first delivers the messages in flight, in order. Next
+    /// it ends the role of each server whose chosen leader is not leading or cannot get a quorum. If a server is still
+    /// looking, the run establishes any leader that has a quorum, and lets time pass.
     fn recovery_event(&self, state: &[u32]) -> Option<Event> {
         if let Some(link) = (0..self.links.len()).find(|link| !self.queue(state, *link).is_empty()) {
             return Some(Event::Arrive { link, at: 0 });

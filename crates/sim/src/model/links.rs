@@ -7,7 +7,7 @@ use quorate::zab::{Body, LinkId, Zab, ZabMessage, ZabRole};
 /// search skips nothing.
 #[derive(Clone, Hash, Default)]
 pub(super) struct Links {
-    /// The newest link of a follower, and the last sequence number that it sent there.
+    /// The newest link of a follower, and the last sequence number that the follower sent on that link.
     own: Option<(LinkId, u64)>,
     /// The link on which a leader announced its epoch to each learner.
     informed: BTreeMap<u64, LinkId>,

@@ -3,8 +3,8 @@
 //! [`ElectionBounds`], [`ZabBounds`] and [`PeerBounds`] limit how many servers, faults, deadlines and so on there are. [`check`](ZabBounds::check)
 //! visits every state that servers and network can reach within these limits, breadth first. The servers are the
 //! production [`Election`](quorate::election::Election), [`Zab`](quorate::zab::Zab) and [`Peer`](quorate::peer::Peer),
-//! which combines both with tree and sessions. Only their surroundings are modelled: time is a deadline that may pass
-//! at any step, a disk is its content and its pending writes, a network is the messages in flight.
+//! which combines the first two with the tree and sessions. Only their surroundings are modelled: time is a deadline
+//! that may pass at any step, a disk is its content and its pending writes, a network is the messages in flight.
 //!
 //! Two things keep the search small:
 //!

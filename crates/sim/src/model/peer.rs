@@ -14,9 +14,10 @@ const MAX_TIME_STEPS: u32 = 60;
 /// Bounds for checking every behaviour of whole peers: elections, ZAB, tree and session together.
 ///
 /// The servers are the production [`Peer`](quorate::peer::Peer). All start and elect a leader. A client opens a session at a follower and creates a
-/// node. Links, disks and the client take turns: each lane of each link delivers its oldest message, each disk finishes its oldest batch, and the
-/// client does its next action. Time passes when nothing else can happen. A deviation from that order may happen at any
-/// step. The bounds limit the number of deviations. (Delay-bounded scheduling: Emmi, Qadeer, Rakamarić, 2011.)
+/// node. Links, disks and the client take turns: each lane of each link delivers its oldest message, each disk finishes its
+/// oldest batch, and the client takes its next action. Time passes when nothing else can happen. A deviation from that order
+/// may happen at any step. The bounds limit the number of deviations. (Delay-bounded scheduling: Emmi, Qadeer, Rakamarić,
+/// 2011.)
 ///
 /// If `new_voters` is not empty, the client requests that membership change after it has created the node. Servers that
 /// do not vote are observers.
@@ -30,9 +31,9 @@ pub struct PeerBounds {
     pub voters: Vec<u64>,
     /// The servers that vote after the change that the client requests. Empty if there is no change.
     pub new_voters: Vec<u64>,
-    /// How often a turn may be skipped. `None`: there are no turns, and everything happens at any speed.
+    /// How often a turn may be skipped. If `None`, there are no turns, and links, disks and the client act in any order.
     pub delays: Option<u32>,
-    /// How many deadlines may pass early, each at one server. Its clock is ahead from then on.
+    /// How many deadlines may pass early, each at a single server. That server's clock stays ahead afterwards.
     pub deadlines: u32,
     /// How many processes may crash. After a crash the disk may hold any prefix of the pending writes.
     pub crashes: u32,
@@ -235,7 +236,7 @@ impl<'a> PeerModel<'a> {
         }
     }
 
-    /// Returns the server that the client connects to: a follower that serves, otherwise the leader.
+    /// Returns the server that the client connects to: a follower that is serving clients, or else the leader.
     fn home(&self, state: &[u32]) -> Option<usize> {
         let serves = |role: fn(Role) -> bool| {
             (0..self.servers()).find(|server| {
@@ -259,7 +260,7 @@ impl<'a> PeerModel<'a> {
         self.set_counter(state, TURN, u32::try_from(turn).unwrap_or_default());
     }
 
-    /// Returns whether all servers run, in one state under one leader, and the client's requests are done.
+    /// Returns whether the client's requests are done, and all servers are serving with the same state and the same leader.
     fn is_finished(&self, state: &[u32]) -> bool {
         let last = self.ghosts.get(self.counter(state, GHOST)).acknowledged.last().copied();
         let first = self.process(state, 0);

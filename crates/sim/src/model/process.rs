@@ -85,7 +85,7 @@ pub(super) enum Action {
     Crash { kept: usize },
     /// A message arrives.
     Receive { from: u64, message: u32 },
-    /// The server learns that the process of another one has ended.
+    /// The server learns that another server's process has ended.
     Gone(u64),
     /// The disk finishes the next batch.
     Persisted,
@@ -122,7 +122,7 @@ pub(super) struct ProcessStep {
     pub(super) violation: Option<Violation>,
 }
 
-/// All servers, with all states that the search has reached for each.
+/// All servers, and every per-server state that the search has reached.
 ///
 /// Steps are cached: the production `Peer` runs only once for each pair of server state and action.
 pub(super) struct Processes {
@@ -321,7 +321,7 @@ impl Processes {
         Ok(())
     }
 
-    /// Carries out an output of a peer. Returns the input that answers it at once, if there is one.
+    /// Carries out an output of a peer. If the output has an immediate result, returns that result as an input for the peer.
     fn handle_output(
         &mut self,
         process: &mut Process,

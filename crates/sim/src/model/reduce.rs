@@ -1,5 +1,5 @@
-//! State-space and partial-order reduction. The search skips messages without effect, orders of events that make no
-//! difference, and servers that no longer matter.
+//! State-space and partial-order reduction. The search skips messages that have no effect, equivalent orderings of events,
+//! and servers that no longer matter.
 
 use quorate::types::Lane;
 use quorate::zab::{Body, ZabRole};
@@ -55,11 +55,11 @@ impl ZabModel<'_> {
             && (self.counter(state, FOLLOWS) == 0 || !(0..self.servers()).any(leads))
     }
 
-    /// Returns whether only the disk of a server still matters. Assumes that no server can get a role any more. Such a
-    /// server has no pending writes. If it follows, its leader no longer leads, and no message from that leader to it
-    /// is in flight. If it leads, no server follows it, no message to it is in flight, and it neither proposes anything
-    /// nor changes the voters. All that it could still do is end its role, crash and start. None of that would affect a
-    /// disk, a history or a server that still matters.
+    /// Returns whether only the disk of a server still matters. Assumes that no server can get a role any more. An inert
+    /// server has no pending writes. If it follows, its leader no longer leads, and no message from that leader to it is in
+    /// flight. If it leads, no server follows it, no message to it is in flight, and it neither proposes anything nor
+    /// changes the voters. All that it could still do is end its role, crash and start. None of that would affect a disk, a
+    /// history or a server that still matters.
     fn is_inert(&self, state: &[u32], server: usize) -> bool {
         let replica = self.replica(state, server);
         let sid = server as u64 + 1;
@@ -88,8 +88,8 @@ impl ZabModel<'_> {
     }
 
     /// Removes messages that have no effect and get no answer, whatever happens before they arrive. These messages
-    /// belong to a link that the receiver does not use and never will again. A leader would answer some of them, so
-    /// those are kept while the receiver may still be elected.
+    /// belong to a link that the receiver does not use and never will again. A leader does answer some messages on such a
+    /// link, so these kinds are kept while the receiver leads or may still be elected.
     fn remove_ignored_messages(&mut self, state: &mut [u32]) {
         for channel in 0..self.channels.len() {
             if self.is_empty(state, channel) {
@@ -112,7 +112,7 @@ impl ZabModel<'_> {
         let ignored = match message.body {
             _ if receiver.is_disk_only() => true,
             Body::Join(_) | Body::Ping { .. } | Body::Pong { .. } | Body::ForwardUrgent { .. } => false,
-            // Only learners receive these, on links that they opened.
+            // Only learners receive these messages, on links that they opened.
             Body::NotLeading | Body::Refused(_) => !receiver.links.listens_to(message.link),
             _ => {
                 receiver.role() != ZabRole::Leader
@@ -154,7 +154,8 @@ impl ZabModel<'_> {
         })
     }
 
-    /// Returns the channel with the next message of the leader, if a follower meets the conditions of [`persistent_set`](Self::persistent_set).
+    /// Returns the channel that holds the leader's next message to `server`, if `server` is a follower that meets the
+    /// conditions of [`persistent_set`](Self::persistent_set).
     fn channel_from_leader(&self, state: &[u32], server: usize) -> Option<usize> {
         let follower = self.replica(state, server);
         let sid = server as u64 + 1;

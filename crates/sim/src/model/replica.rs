@@ -88,15 +88,15 @@ pub(super) struct ReplicaStep {
     /// The applied entries, each with its index in the log.
     pub(super) applied: Vec<(usize, LogEntry)>,
     pub(super) proposed: Option<(Zxid, Bytes)>,
-    /// The epoch that the server begins as leader in this step. Its current log is the initial history of that epoch.
+    /// The epoch that the server begins as leader in this step. The server's log after the step is the initial history of that epoch.
     pub(super) begins: Option<Epoch>,
     pub(super) established: Option<Epoch>,
-    /// The current epoch that became durable in this step.
+    /// The epoch that the disk recorded as the server's current epoch in this step.
     pub(super) entered: Option<Epoch>,
     pub(super) violation: Option<Violation>,
 }
 
-/// All servers, with all states that the search has reached for each.
+/// All servers, and every per-server state that the search has reached.
 ///
 /// Steps are cached: the production `Zab` runs only once for each pair of server state and input.
 pub(super) struct Replicas {
@@ -439,7 +439,7 @@ impl Replica {
         self.zab.as_ref().is_some_and(Zab::is_established)
     }
 
-    /// Returns whether the server follows and may serve.
+    /// Returns whether the server is synced with its leader and may serve clients.
     pub(super) fn is_synced(&self) -> bool {
         self.zab.as_ref().is_some_and(Zab::is_synced)
     }

@@ -112,7 +112,8 @@ pub(super) fn search<M: Model>(model: &mut M, limit: u64) -> ModelReport {
     };
     let mut seen = Seen::new();
     seen.insert(fingerprint_of_numbers(&initial));
-    // For each state, in order of discovery: the index of its parent, and the index of the event among the parent's.
+    // For each state, in order of discovery: the index of its parent, and the index of the event that led to it in the
+    // parent's list of events.
     let mut origins: Vec<(u32, u8)> = vec![(0, 0)];
     let mut frontier = VecDeque::from([(0_u32, 0_u32, Packed::new(&initial))]);
     let (mut state, mut events) = (Vec::new(), Vec::new());
@@ -157,7 +158,7 @@ fn next_canonical<M: Model>(model: &mut M, state: &[u32], event: M::Event) -> Re
     Ok(next)
 }
 
-/// Continues from a state without further faults until it has recovered, or until it reaches a state that is known to recover.
+/// Runs the system from `state` without further faults, until the system has recovered or reaches a state that is known to recover.
 fn check_recovery<M: Model>(
     model: &mut M,
     state: &[u32],

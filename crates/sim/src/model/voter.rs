@@ -13,10 +13,10 @@ use super::search::Violation;
 /// The time at which every step begins. After each step, the server's clock is shifted back to it.
 const NOW: Time = Time::from_millis(1_000);
 
-/// The epoch of an established leader: larger than that of any history.
+/// The epoch of an established leader. It is larger than the epoch of any server's initial history.
 const ESTABLISHED: Epoch = Epoch::new(1_000);
 
-/// The servers of an election, with all states that the search has reached for each.
+/// The servers of an election, and every per-server state that the search has reached.
 ///
 /// Steps are memoised: the production `Election` runs only once for each pair of server state and input.
 pub(super) struct Voters {
@@ -66,7 +66,7 @@ pub(super) struct VoterStep {
     /// The server's new state, as an interned id.
     pub(super) next: u32,
     pub(super) sends: Vec<(u64, u32)>,
-    /// The leader and the round of the decision.
+    /// The elected leader and the election round, if the server reached a decision in this step.
     pub(super) decided: Option<(u64, u64)>,
     pub(super) violation: Option<Violation>,
 }
@@ -190,7 +190,7 @@ impl Voters {
         step
     }
 
-    /// Checks that a server reports its own history truthfully, and that of the server it votes for.
+    /// Checks that a notification gives the true history of both its sender and the server that the sender votes for.
     fn check_honesty(&self, voter: &Voter, notification: &Notification) -> Option<Violation> {
         let own = notification.candidate.is_none_or(|candidate| Some(candidate) == self.vote(voter.server));
         let is_established = notification.state != ServerState::Looking;

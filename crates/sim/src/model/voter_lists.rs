@@ -1,7 +1,7 @@
 use quorate::quorum::Quorum;
 use quorate::types::{ServerId, VoterList};
 
-/// The voters at the start, and those that replace them if the voters change.
+/// The voters before and after a membership change.
 pub(super) struct VoterLists {
     pub(super) initial: VoterList,
     /// Empty if the voters never change.

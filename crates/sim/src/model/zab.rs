@@ -15,13 +15,13 @@ impl ZabBounds {
     /// - *CommittedIsDurable*: a transaction that any server has applied stays on the disks of a quorum, of the old or of the new voters;
     /// - *LogsAgree*: disks that both hold one zxid hold the same entries up to it;
     /// - *OneLeaderPerEpoch*: no two servers are ever established in one epoch;
-    /// - *LeadersAreComplete*: an established leader has applied everything that any server has applied of earlier epochs;
+    /// - *LeadersAreComplete*: an established leader has applied every transaction from earlier epochs that any server has applied;
     /// - *EpochsFollowHistory*: a disk that records an epoch as its current one holds the history that the epoch began with;
     /// - *AcknowledgedIsDurable*: a server reports epochs and entries only after they are on its disk;
     /// - *AppliedIsDurable*: a server applies only transactions that are on its own disk;
     /// - *VotesAreHonest*: the history that a server would report in an election is the same after a restart;
     /// - *WritesAreValid*: no server requests a write that does not fit the content of its disk;
-    /// - *NobodyIsAccused*: no server reports that another misbehaves, as all are correct;
+    /// - *NobodyIsAccused*: no server reports that another server misbehaves (all servers in the model are correct);
     /// - *SilenceEndsRoles*, *DeadlinesAreInFuture*: a server that receives nothing gives up its role, unless it leads and needs no other voter; after
     ///   each step the next deadline has not passed yet;
     /// - *RecoveryEnds*: from every state, once all faults end and the voter with the most recent history is elected, all servers reach one history and
@@ -434,7 +434,7 @@ impl Model for ZabModel<'_> {
             return due;
         }
         let history = |replica: &Replica| (replica.current, replica.tip());
-        // Whether `leader` has a history at least as recent as that of every idle server that it knows as a voter.
+        // Whether no idle server in `leader`'s list of voters has a more recent history than `leader`.
         let is_best = |leader: &Replica| {
             let is_fresher = |other: &&Replica| {
                 let counts = other.role() == ZabRole::Idle && leader.knows_voter(other.server);
@@ -468,7 +468,7 @@ impl Model for ZabModel<'_> {
                 let behind =
                     first(&|replica| !replica.is_established() && !replica.is_synced(), Input::TimeOut);
                 // End the role of a learner that is not synced. If all are synced, the leader is stuck because it
-                // ignored their acknowledgements or never received them. Then end the leader's role.
+                // ignored their acknowledgements or never received them. In that case, end the leader's role.
                 return behind.or_else(|| first(&|replica| replica.is_established(), Input::TimeOut));
             }
         }

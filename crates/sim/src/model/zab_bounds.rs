@@ -7,17 +7,18 @@ use super::replica::ZabFlaw;
 /// it. That covers whatever an election could do. Messages of one lane of a link arrive in order. Lanes, links, disks
 /// and servers run at any speed. After a crash the disk may hold any prefix of the pending writes.
 ///
-/// It makes no difference which server is elected first and which one follows first. So these are always servers 1 and
-/// 2, and states that differ only in server ids are visited once. If the voters change, the servers are
-/// not interchangeable. The search then starts from a state in which the voter with the highest id is the established
-/// leader and all others follow it. `leads` and `follows` count only the steps after that state.
+/// It makes no difference which server is elected first and which one follows first. So server 1 is always the first leader
+/// and server 2 the first follower, and states that differ only in server ids are visited once. If the voters change, the
+/// servers are not interchangeable. The search then starts from a state in which the voter with the highest id is the
+/// established leader and all others follow it. `leads` and `follows` count only the steps after that state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ZabBounds {
     /// The number of servers.
     pub servers: u64,
     /// The servers that vote at the start. A majority of them decides.
     pub voters: Vec<u64>,
-    /// The servers that vote after a change, which any leader may start at any step, once. Empty if there is no change.
+    /// The servers that vote after the membership change. The change starts at most once, at any step and under any leader.
+    /// Empty if there is no change.
     pub new_voters: Vec<u64>,
     /// How often a server may be elected.
     pub leads: u32,
@@ -29,11 +30,12 @@ pub struct ZabBounds {
     pub crashes: u32,
     /// How often a server may be cut off from all others, which loses the messages in flight. The connection may return at any time.
     pub partitions: u32,
-    /// How often a server may give up its role without a reason. If its leader or its quorum has gone, it may always do so.
+    /// How often a server may give up its role without a reason. Giving up after losing the leader or the quorum does not
+    /// count towards this limit.
     pub spurious_timeouts: u32,
     /// How many other timers may fire: leader heartbeats and join retries.
     pub ticks: u32,
-    /// How many messages may be lost, besides those that a partition or a crash loses.
+    /// How many messages may be lost, in addition to those lost in a partition or a crash.
     pub losses: u32,
     /// How many messages may arrive twice.
     pub repeats: u32,

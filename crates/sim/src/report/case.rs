@@ -18,16 +18,16 @@ pub enum Mode {
     /// Safety under faults, and that a healed quorum makes progress.
     #[default]
     Safety,
-    /// Liveness while the other servers are permanently broken: a quorum elects a leader, commits writes, answers all
-    /// clients, and becomes quiescent.
+    /// Liveness of a quorum while all servers outside it are permanently broken: the quorum elects a leader, commits writes,
+    /// answers all clients, and becomes quiescent.
     Liveness,
     /// That a healthy ensemble absorbs one [`Stress`]. No other faults happen.
     Stress,
 }
 
-/// A world and everything that happens to it: all that [`Swarm`](crate::Swarm) draws from a seed. Unlike the seed, a
-/// case can be shrunk and written to a file. Its text is TOML. It lists what differs from the [defaults](Self::quiet),
-/// and parses back to the same case.
+/// A world and everything that happens to it. [`Swarm`](crate::Swarm) generates a case from a seed. Unlike the seed, a
+/// case can be shrunk and written to a file. Its text form is TOML, which lists only the values that differ from the
+/// [defaults](Self::quiet), and parses back to the same case.
 ///
 /// ```
 /// use quorate_sim::{Case, Fault, Swarm};
@@ -84,7 +84,7 @@ pub struct Case {
     pub stress: Option<Stress>,
 }
 
-/// The text is not a valid case. The message names the line and the field, if one is to blame.
+/// The text is not a valid case. The message names the offending line and field where possible.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error("{0}")]
 pub struct ParseCaseError(String);

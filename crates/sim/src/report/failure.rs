@@ -15,7 +15,7 @@ pub enum Failure {
         at: Time,
         /// The name of the invariant, as in `docs/invariants.md`.
         invariant: &'static str,
-        /// What violates it.
+        /// A description of the violation.
         what: String,
     },
     /// Tasks run forever without time moving.
@@ -31,7 +31,7 @@ pub enum Failure {
     Leaked {
         /// Virtual time.
         at: Time,
-        /// How many there are, and which tasks are the most frequent.
+        /// The number of tasks or timers, and which tasks are the most frequent.
         what: String,
     },
     /// The awaited future is pending, but no task is ready and no timer is set.

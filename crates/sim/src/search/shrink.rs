@@ -14,8 +14,9 @@ const REMAINING: Duration = Duration::from_secs(1);
 /// Searches for a smaller case that fails in the same way: with fewer servers, clients, faults and operations, a shorter duration, and default
 /// limits.
 ///
-/// Shrinking is deterministic if `run` and `stop` are. It tries large steps first, and starts again after every round that found something,
-/// because one removal often makes others possible. (Faults are removed as in delta debugging: halves, then quarters, down to single ones.)
+/// Shrinking is deterministic if `run` and `stop` are. It tries large steps first, and starts again after every round that
+/// made the case smaller, because one removal often makes others possible. (Faults are removed as in delta debugging:
+/// halves, then quarters, down to single ones.)
 ///
 /// ```no_run
 /// use quorate_sim::{Case, KeptEvents, Shrink, Swarm};
@@ -51,7 +52,7 @@ pub struct Shrunk {
     pub failure: Failure,
     /// How many worlds were run.
     pub attempts: u64,
-    /// Whether the search was completed. If not, `stop` or the maximum number of attempts ended it.
+    /// Whether the search ran to completion. `false` if `stop` or the limit on attempts ended it early.
     pub complete: bool,
 }
 
@@ -185,7 +186,7 @@ impl<R: FnMut(&Case) -> Option<Failure>, S: FnMut() -> bool> Search<R, S> {
         }
     }
 
-    /// Removes all faults with the same name at once, and the random faults of links.
+    /// Tries to remove all faults of one kind at a time, and then the random link faults.
     fn remove_kinds(&mut self) {
         let names: BTreeSet<_> =
             self.smallest.case.plan.faults.iter().map(|(_, fault)| fault.name()).collect();
@@ -350,7 +351,7 @@ fn with_servers(case: &Case, voters: u64, observers: u64) -> Case {
         smaller.plan.faults.retain(|(_, fault)| !damages(fault, server));
     }
     let victims = &smaller.plan.victims;
-    // Only a fully connected core can do without some of the voters.
+    // A fully connected core needs only a majority of the voters. Any other shape needs all of them.
     let clique = case.final_faults.shape == CoreShape::Clique;
     let needed = if clique { voters / 2 + 1 } else { voters };
     let needed = usize::try_from(needed).unwrap_or(usize::MAX);

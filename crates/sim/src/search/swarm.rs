@@ -41,7 +41,7 @@ pub struct Swarm {
     pub fault_duration: Duration,
     /// Which events of the trace are kept.
     pub keep: KeptEvents,
-    /// Whether the clients connect as if they were in other processes than the servers; see [`WorldConfig::remote_clients`].
+    /// Whether the clients connect as if they ran outside the server processes; see [`WorldConfig::remote_clients`].
     #[cfg(feature = "tokio")]
     pub remote_clients: bool,
 }
@@ -250,7 +250,7 @@ impl Case {
     async fn check_safety(&self, world: &World) -> Result<(), Failure> {
         world.sleep_until(self.until).await;
         if world.counters().committed == 0 {
-            // Servers whose lists differ may be unable to found an ensemble.
+            // Servers configured with different voter lists may be unable to form a new ensemble, so finish their planned restarts.
             maintenance::remaining_restarts(self).for_each(|fault| world.apply(fault));
         }
         world.heal(&self.final_faults.core);
@@ -334,7 +334,7 @@ fn draw_files(rng: &mut SeededRng) -> StorageConfig {
     }
 }
 
-/// Draws limits. Tiny ones reach rare cases much sooner than long runs do.
+/// Draws random limits. Tiny limits expose rare cases much sooner than long runs do.
 fn draw_limits(rng: &mut SeededRng) -> Limits {
     let mut limits = Limits::default();
     if rng.chance(1, 4) {

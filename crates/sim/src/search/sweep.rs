@@ -36,8 +36,7 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 /// disk; if the test itself stops a server, it must also restart it. At the end, all servers must commit one more write and reach the same state.
 /// All invariants are checked in every run. The test itself must accept errors of its client.
 ///
-/// The sweep does not cover the operations of a server that opens an empty directory for the first time, reads of disks, and connections
-/// of clients.
+/// The sweep does not cover disk reads, client connections, or the operations with which a server first opens an empty directory.
 ///
 /// ```no_run
 /// use quorate_sim::{Sweep, World};
@@ -222,8 +221,9 @@ pub async fn quorum_scenario(world: World) {
     let _ = client.close().await;
 }
 
-/// A test for a [`Sweep`] about servers that must catch up. The last server, an observer if there is one, is down while more is written than
-/// the logs keep. A follower restarts with an empty disk, and another one without its unsynced data. Finally the client reads.
+/// A test for a [`Sweep`] about servers that must catch up. The last server, an observer if there is one, is down while a
+/// client writes more entries than the logs retain. A follower restarts with an empty disk, and another one without its
+/// unsynced data. Finally the client reads.
 ///
 /// The client ignores errors and continues.
 pub async fn learner_scenario(world: World) {
@@ -257,7 +257,7 @@ pub async fn learner_scenario(world: World) {
     let _ = client.close().await;
 }
 
-/// Restarts servers that stopped by themselves or crashed at a frame, with repaired disks.
+/// Spawns a task that restarts servers after they stop by themselves or crash because of a frame fault. It repairs their disks first.
 fn restart_stopped_servers(world: &World, crashed_sender: Arc<Mutex<Option<ServerId>>>) {
     let janitor = world.clone();
     world.spawn(async move {

@@ -25,7 +25,7 @@ impl Trial<'_> {
             let server = servers.swap_remove(self.between(0, servers.len() - 1));
             self.world.with_machine(server.id(), |machine| machine.timing = Some(timing.clone()));
             server.bounce();
-            // An observer notices only after its sync timeout that its leader was restarted.
+            // An observer does not notice a restart of its leader until the sync timeout has passed.
             self.world.sleep(self.world.inner().config.timing.sync_timeout()).await;
             let trial = Trial::start(self.world, self.rng.fork()).await?;
             let joined = self.world.hits(CoveragePoint::SyncDiff);

@@ -27,7 +27,7 @@ impl Trial<'_> {
 
     pub(super) async fn hidden_costs(&mut self) -> Outcome {
         let (server, pairs) = (self.any_server().id(), self.between(700, 900));
-        // To find recursive watches, each server would hash all ancestors of this path: more than 100 MB.
+        // If this path were accepted, each server would hash all its ancestors to find recursive watches: more than 100 MB.
         let deep = format!("/{}", "n".repeat(self.between(50, 100))).repeat(self.between(2_000, 4_000));
         // Each of these deletes would scan the pending changes of all earlier operations in the multi.
         let paths = (0..pairs).map(|number| RequestPath::from(format!("/{number}")));

@@ -142,7 +142,7 @@ impl Trial<'_> {
             Ok(())
         };
         write().await?;
-        // The invariant `NodeRuns` fails if another server stops, and `ReplicaEquality` if the fault survives the
+        // The invariant `NodeRuns` fails if any undamaged server stops. `ReplicaEquality` fails if the fault survives the
         // restart.
         self.world.flip_memory(damaged.id(), fault);
         let returns = self.world.sleep(absence).map(|()| absent.iter().for_each(SimServer::restart));

@@ -63,8 +63,8 @@ impl Trial<'_> {
         Err(format!("a client watches more than {limit} bytes of paths").into())
     }
 
-    /// Requests child lists without reading the replies, until the server accepts no more requests. Checks that all are
-    /// answered once the client reads again.
+    /// Requests child lists without reading the replies, until the server accepts no more requests. Checks that all accepted
+    /// requests are answered once the client reads again.
     async fn list_without_reading(&self, connection: &mut Connection) -> Outcome {
         let list = read_request(Read::Children { path: "/long".into() });
         let (first, mut sent) = (1_000, 0);

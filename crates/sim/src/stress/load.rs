@@ -43,7 +43,7 @@ impl Trial<'_> {
         let mut servers = vec![self.learner.id(); self.between(1, 3)];
         servers.extend(vec![self.leader.id(); self.between(0, 7)]);
         let clients: Vec<_> = servers.into_iter().map(|server| self.client_of(server)).collect();
-        // A small write waits at most for the transfer of all others, to the leader and from it.
+        // At worst, a small write waits while all other writes are transmitted twice: to the leader, and from there to the learners.
         let limit =
             Duration::from_millis(2 * (clients.len() * concurrency * (len + 100)) as u64 / bytes_per_milli);
         self.run_with_bystanders(limit + SMALL_WRITE_TIME, async {
@@ -161,7 +161,7 @@ impl Trial<'_> {
             let parent = client.create(format!("/{round}"), "").await?.path;
             let creates = (0..self.between(10, 100))
                 .map(|number| client.create(format!("{parent}/{number}"), "").into_future());
-            // The connection should break while answers are in flight. That time is short, and latencies differ widely
+            // The connection should break while answers are in flight. That window is short, and latencies differ widely
             // between worlds, so the pause is drawn from a wide range.
             let pause = Duration::from_micros(self.rng.below(20_000) >> self.rng.below(5));
             let breaks = self.world.sleep(pause).map(|()| process.disconnect());
@@ -174,7 +174,7 @@ impl Trial<'_> {
     pub(super) async fn returning_server(&mut self) -> Outcome {
         let (leader, learner) = (self.leader.clone(), self.learner.clone());
         let is_follower = has_role(&learner, Role::Following);
-        // The load is up to 640 writes or 4 MB a second, and the server misses more than 300 of them.
+        // The load is up to 640 writes (4 MB) per second, and the server misses more than 300 writes while it is down.
         let slow = LinkFaults { bytes_per_milli: self.between(2_400, 2_800) as u64, ..LinkFaults::default() };
         let (client, down) = (self.client_of(leader.id()), Duration::from_millis(650 + self.rng.below(100)));
         // The leader throttles writes for a lagging follower (not for an observer), but only until the last 1 MiB of

@@ -1,4 +1,4 @@
-//! Heavy load and faults that an ensemble must absorb, each with a limit on what other clients may notice.
+//! Heavy load and faults that an ensemble must absorb, each with a limit on how much other clients may be affected.
 //!
 //! The other modes inject so many faults at once that any election or delay may be justified. Here there is one cause,
 //! so the limits can be tight. The seed determines the size of the load or fault, its time, and the affected server.
@@ -30,7 +30,7 @@ use quorate::types::{Epoch, Password, Read, SeededRng, ServerId, SessionId, Zxid
 use crate::machine::disk::SimDisk;
 use crate::{CoveragePoint, Failure, Latency, LinkFaults, SimServer, World, WorldConfig};
 
-/// A load or a fault for [`Mode::Stress`](crate::Mode::Stress), with the limits that the ensemble must keep.
+/// A load or a fault for [`Mode::Stress`](crate::Mode::Stress), with the behaviour that is required of the ensemble.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, EnumString, VariantArray)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -45,7 +45,8 @@ pub enum Stress {
     LargeValues,
     /// The connection of a client with many writes in flight breaks. The client still gets every answer.
     BrokenConnection,
-    /// A server restarts under a load that is too much for its link. It serves again, and a follower catches up.
+    /// A server restarts under a load that is too much for its link. It serves clients again and, if it is a follower,
+    /// catches up with the leader.
     ReturningServer,
     /// Every write to every disk takes up to four seconds. The leader does not change, and writes are committed.
     SlowDisks,
@@ -67,9 +68,9 @@ pub enum Stress {
     /// The leader is cut off, and later all servers are down, each time for longer than a session timeout. A client's
     /// session survives both outages.
     CutOffLeader,
-    /// The server of a lock's holder is cut off. The holder notices it before the lock is released.
+    /// A client holds a lock, and its server is cut off. The client notices the outage before the lock is released.
     CutOffHolder,
-    /// A second connection closes a session. The first one is notified that the session has expired.
+    /// A second connection closes a session. The session's first connection is notified that the session has expired.
     SecondConnection,
     /// A disconnected watcher misses several identical events from one transaction. It receives all of them later.
     MissedEvents,
@@ -113,11 +114,12 @@ pub enum Stress {
     /// Clients open sessions without pause, enough to exceed the limit of outstanding proposals. A write still
     /// succeeds.
     ManyConnects,
-    /// The winner of an election fails before it has started its epoch. The others do not wait for it.
+    /// The winner of an election fails before it has started its epoch. The other servers elect a new leader without waiting
+    /// for a timeout.
     InterruptedElection,
     /// The leader's disk hangs during a log read for a follower. The leader steps down and is not re-elected.
     HungRead,
-    /// The leader is shut down gracefully. The others do not wait for a timeout.
+    /// The leader is shut down gracefully. The other servers elect a new leader without waiting for a timeout.
     StoppedLeader,
     /// All servers lose their data. Each reports why there is no leader.
     EmptyDisks,
@@ -137,7 +139,7 @@ const RETURN_TIME: Duration = Duration::from_secs(5);
 /// How long an election and the first write after it may take.
 const ELECTION_TIME: Duration = Duration::from_secs(1);
 
-/// How long a small write may wait, beyond the transfer of other writes.
+/// How long a small write may take, not counting the time it waits for other writes to be transmitted.
 const SMALL_WRITE_TIME: Duration = Duration::from_millis(250);
 
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
@@ -196,7 +198,8 @@ impl Stress {
         }
     }
 
-    /// Applies this stress to a healthy world. Does nothing with fewer than three voters, which tolerate no fault.
+    /// Applies this stress to a healthy world. Does nothing if there are fewer than three voters, because such an ensemble
+    /// tolerates no fault.
     pub(crate) async fn check(self, world: &World) -> Result<(), Failure> {
         if world.inner().config.voters < 3 {
             return Ok(());
@@ -273,7 +276,7 @@ struct Trial<'a> {
     leader: SimServer,
     /// A random follower or observer.
     learner: SimServer,
-    /// The epoch that the leader must stay in, or `None` if it may start others.
+    /// The epoch that the leader must stay in, or `None` if the leader may start new epochs.
     epoch: Option<Epoch>,
     link_resets: u64,
 }
@@ -320,7 +323,7 @@ impl<'a> Trial<'a> {
             .ok_or_else(|| format!("{what} took more than {limit:?}"))?)
     }
 
-    /// Runs `work` while a client of each server sends small writes. Checks that none of these takes longer than
+    /// Runs `work` while a client of each server sends small writes. Checks that none of these writes takes longer than
     /// `limit`, that the leader does not change, and that no link is reset.
     async fn run_with_bystanders(&self, limit: Duration, work: impl Future<Output = Outcome>) -> Outcome {
         let servers = self.world.servers();
@@ -358,7 +361,7 @@ impl<'a> Trial<'a> {
         demand(stays, || format!("S{} has lost its leadership", self.leader.id()))
     }
 
-    /// Waits until `server` serves and has applied all that is committed now.
+    /// Waits until `server` serves and has applied everything that was committed before this call.
     async fn await_caught_up(&self, server: &SimServer) -> Outcome {
         let committed = self.world.counters().last_committed;
         let is_synced =

@@ -121,7 +121,7 @@ impl World {
         self.start(server);
     }
 
-    /// Restarts a server with a release that supports these feature levels, and as leader raises the ensemble's level
+    /// Restarts a server with a release that supports these feature levels. As leader, the server raises the ensemble's level
     /// to at most `introduced`.
     pub(crate) fn install(&self, server: ServerId, supported: VersionRange, introduced: u16) {
         self.stop(server);

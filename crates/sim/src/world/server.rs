@@ -48,7 +48,7 @@ impl SimServer {
         self.world.configure(self.id, ensemble);
     }
 
-    /// Restarts the server with another release of quorate: one that supports these feature levels, and as leader
+    /// Restarts the server with another release of quorate: one that supports these feature levels. As leader, the server
     /// raises the ensemble's level to at most `introduced`.
     #[doc(hidden)]
     pub fn install(&self, supported: VersionRange, introduced: u16) {
@@ -58,8 +58,8 @@ impl SimServer {
         self.world.install(self.id, supported, introduced);
     }
 
-    /// Cuts the power of the machine now. Unsynced data may be lost. ([`Fault::PowerLoss`] may instead wait for the middle of one of the next disk
-    /// operations.)
+    /// Cuts the power of the machine now. Unsynced data may be lost. ([`Fault::PowerLoss`] may instead delay the power cut,
+    /// so that it interrupts one of the next disk operations.)
     pub fn power_loss(&self) {
         self.world.note(Actor::World, "fault", &[self.id.number()], || format!("power loss of S{}", self.id));
         self.world.cut_power(self.id);

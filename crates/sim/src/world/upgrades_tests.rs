@@ -34,7 +34,7 @@ fn rolling_upgrades_and_downgrades_pause_writes_for_one_election_at_most() {
             let is_over = Arc::new(AtomicBool::new(false));
             world.leader().await;
             let writer = world.spawn(longest_pause(world.clone(), Arc::clone(&is_over)));
-            // Up to the newest release, and back to the one before.
+            // Upgrade step by step to the newest release, and roll back each upgrade once.
             for (release, level) in [(0, 1), (1, 1), (0, 1), (1, 1), (2, 2), (1, 2)] {
                 let (supported, introduced) = RELEASES[release];
                 for server in world.servers() {

@@ -238,8 +238,8 @@ impl Worker {
         ignore_refusal(client.read(page).await)
     }
 
-    /// Writes with the expected version to a node that no other client writes. If that fails, the quorum has executed an earlier write twice
-    /// or lost it.
+    /// Performs a conditional write on a node that no other client writes. If the version does not match, the quorum has
+    /// executed an earlier write twice or lost it.
     async fn conditional(
         &mut self,
         client: &Client,
@@ -407,7 +407,7 @@ impl Worker {
         }
     }
 
-    /// Returns one of a few paths, rarely an invalid one.
+    /// Returns a random path from a small set or, occasionally, an invalid path.
     fn path(&mut self) -> RequestPath {
         const NAMES: [&str; 4] = ["a", "b", "c", "dd"];
         if self.rng.chance(1, 200) {

@@ -45,8 +45,8 @@ pub struct WorldConfig {
     pub links: LinkFaults,
     /// The latency between clients and servers, in each direction.
     pub client_latency: Latency,
-    /// Whether clients connect like [`Client::connect`](quorate::Client::connect), as if they were in other processes than the servers. Then their
-    /// connections carry bytes, and can break in the middle of a message.
+    /// Whether clients connect like [`Client::connect`](quorate::Client::connect), as if they ran outside the server
+    /// processes. If so, their connections carry bytes, and can break in the middle of a message.
     #[cfg(feature = "tokio")]
     pub remote_clients: bool,
     /// The latency of disk operations.
@@ -266,7 +266,7 @@ impl World {
         &self.inner.network
     }
 
-    /// Returns the established leader. If an old leader has not stepped down yet, this is the one with the newest epoch.
+    /// Returns the established leader. If an old leader has not stepped down yet, returns the leader with the newest epoch.
     #[must_use]
     pub fn current_leader(&self) -> Option<SimServer> {
         let leader = self.inner.checker.with_cluster(|cluster| {

@@ -3,7 +3,7 @@ use quorate::storage::{FileStorageOptions, RecoveryPolicy, StorageError};
 use quorate::types::{DiskState, EnsembleId, Epoch, LogOp, Membership, Recovered, ServerId, VoterList};
 use quorate_sim::disk::SimDisk;
 
-/// Returns a small store with epochs, voters, log records and a snapshot, and what a recovery finds in it.
+/// Returns a small store with epochs, voters, log records and a snapshot, together with the result of recovering it.
 fn small() -> (SimDisk, Recovered) {
     let disk = SimDisk::new();
     let (storage, _) = Driver::open_with(&disk, tiny()).unwrap();
@@ -35,7 +35,7 @@ fn any_flipped_bit_is_harmless_or_detected() {
     let (mut intact, mut maybe_lost, mut damaged) = (0, 0, 0);
     for name in disk.files() {
         let bytes = disk.contents(&name).unwrap();
-        // Each block of the control file has a single checksum, so every fifth byte is enough.
+        // Each block of the control file has a single checksum, so flipping a bit in every fifth byte is enough.
         let stride = if name == "control" { 5 } else { 1 };
         for offset in (0..bytes.len()).step_by(stride) {
             // Work on a copy, so that a repair by the recovery does not hide the next flip.

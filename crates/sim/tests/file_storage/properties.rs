@@ -43,7 +43,7 @@ proptest! {
         let model = MemoryStorage::new();
         let (mut storage, _) = Driver::open(&disk);
         let mut found = block_on(model.recover()).unwrap();
-        // All zxids of the history: where to truncate to, and where to take snapshots.
+        // All zxids of the history. Steps such as truncations and snapshots pick their position from this list.
         let mut positions = vec![Zxid::ZERO];
         for step in steps {
             let tip = positions.last().copied().unwrap_or(Zxid::ZERO);

@@ -1,4 +1,4 @@
-//! Tests of a full disk, and of the space that is reserved for it.
+//! Tests of a full disk, and of the space that the storage reserves for that case.
 
 use futures::executor::block_on;
 

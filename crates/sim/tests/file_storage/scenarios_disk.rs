@@ -244,7 +244,7 @@ fn scn_51_record_torn_at_any_byte_is_removed_and_rarely_taken_for_damage() {
 
 #[test]
 fn scn_51_zeros_in_a_payload_are_not_taken_for_a_torn_write() {
-    // The zeros at the end of the second payload fill a whole sector only together with the record's padding.
+    // The second payload ends in slightly less than a sector of zeros. The record's padding fills the rest of that sector.
     for payload in [vec![0; 2000], [vec![1; 472], vec![0; 507]].concat()] {
         let disk = SimDisk::new();
         let (storage, _) = Driver::open(&disk);

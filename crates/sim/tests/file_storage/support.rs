@@ -111,7 +111,7 @@ impl TempDir {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let dir = std::env::temp_dir().join(format!("quorate-storage-{}-{number}", std::process::id()));
-        // Left over from a run that was killed.
+        // Remove any directory left over from a run that was killed.
         drop(std::fs::remove_dir_all(&dir));
         Self(dir)
     }

@@ -157,7 +157,7 @@ fn a_crash_at_any_operation_loses_nothing_acknowledged_and_leaves_a_legal_state(
                     legal.iter().any(|state| state.matches(&found)),
                     "{case}: found {found:?}\nlegal: {legal:?}"
                 );
-                // The storage can be used again, and keeps what it reported.
+                // The storage can be used again, and the recovered data survives another power loss.
                 let next = found.tip().next().unwrap();
                 let next = LogEntry {
                     zxid: next,

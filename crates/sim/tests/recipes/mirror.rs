@@ -36,7 +36,7 @@ fn deleted(change: MirrorChange) -> String {
     }
 }
 
-/// Cuts the process off until `client` notices it, runs `work`, and reconnects the process.
+/// Cuts the process off, waits until `client` notices, runs `work`, and reconnects the process.
 async fn while_away(process: &Process, client: &Client, work: impl Future<Output = ()>) {
     let mut states = client.states();
     process.cut_off();
@@ -157,7 +157,7 @@ fn rcp_39_node_that_was_deleted_and_created_again_is_reported_though_it_looks_th
     });
 }
 
-/// The test lowers the version by recreating the node. A version also wraps around after 2^31 changes.
+/// The test lowers the version by recreating the node. A version can also decrease by wrapping around after 2^31 changes.
 #[test]
 fn rcp_45_data_with_a_smaller_version_is_still_taken() {
     check(0..1, async |world: World| {

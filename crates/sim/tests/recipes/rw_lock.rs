@@ -120,7 +120,7 @@ fn downgrade_that_fails_or_is_dropped_at_any_await_releases_the_lock() {
     });
 }
 
-/// Nodes with the names that Curator and kazoo give them.
+/// Simulates Curator and kazoo clients by creating lock nodes with the names that these libraries use.
 #[test]
 fn locks_of_curator_and_kazoo_are_respected() {
     check(0..1, async |world: World| {

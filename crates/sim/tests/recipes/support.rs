@@ -40,8 +40,8 @@ pub(crate) fn options() -> ClientOptions {
     ClientOptions { session_timeout: TIMEOUT, ..ClientOptions::new([0; 32]) }
 }
 
-/// Polls the future, and drops it when it has been pending `polls` times, or for a second. Returns its output if it was complete before
-/// that.
+/// Polls the future, and drops it once it has returned `Pending` more than `polls` times, or after one second. Returns the
+/// future's output if it completed first.
 pub(crate) async fn dropped_after<T>(
     world: &World,
     polls: usize,
@@ -96,7 +96,7 @@ pub(crate) fn short_lived_containers() -> WorldConfig {
     WorldConfig { timing, ..WorldConfig::default() }
 }
 
-/// Records which clients believe that they hold something, and checks that they may do so at the same time.
+/// Records which clients believe that they hold a lock or a permit, and checks that they are allowed to hold it at the same time.
 #[derive(Clone, Default)]
 pub(crate) struct Referee(Arc<Mutex<BTreeMap<u64, Share>>>);
 

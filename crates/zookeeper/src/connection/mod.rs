@@ -34,7 +34,7 @@ pub use options::ConnectionOptions;
 /// The maximum length of the first frame, in bytes. That frame is a [`ConnectRequest`], which needs only 45 bytes.
 const MAX_CONNECT_FRAME: usize = 1 << 10;
 
-/// The estimated memory overhead per string of a decoded request, in bytes. In a multi, it also covers the operation
+/// The estimated memory overhead per string of a decoded request, in bytes. In a multi, the estimate also covers the operation
 /// that holds the string.
 const STRING_OVERHEAD: usize = 128;
 
@@ -65,7 +65,7 @@ pub enum ConnectionEvent {
 ///
 /// It reads no clock, never blocks and does no I/O. The same bytes and deliveries always give the same events and output, however
 /// the bytes are split. Its memory is bounded: it holds the received part of one frame, at most
-/// [`ConnectionOptions::outstanding`] requests, and output that grows only with the deliveries of the host.
+/// [`ConnectionOptions::outstanding`] requests, and the output, which grows only when the host passes in deliveries.
 ///
 /// The host is the code that owns the network connection. It
 ///
@@ -82,7 +82,7 @@ pub struct ClientConnection {
     identities: Vec<Identity>,
     frames: Frames,
     phase: ConnectionPhase,
-    /// In the order of the client's requests. Replies are sent in the same order, except those to pings.
+    /// The unanswered requests, in the order of their arrival. Replies are sent in the same order, except for replies to pings.
     outstanding: VecDeque<OutstandingRequest>,
     /// The memory that the outstanding requests occupy, in bytes.
     outstanding_len: usize,
@@ -123,8 +123,8 @@ struct OutstandingRequest {
 }
 
 impl ClientConnection {
-    /// Creates the state of a new connection. `identities` are the client's identities that need no auth packet: its IP
-    /// address and the subject of its certificate.
+    /// Creates the state of a new connection. `identities` are the identities that the client has without sending an auth
+    /// packet: its IP address and the subject of its certificate.
     #[must_use]
     pub fn new(options: Arc<ConnectionOptions>, identities: Vec<Identity>) -> Self {
         Self {

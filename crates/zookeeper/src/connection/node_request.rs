@@ -280,7 +280,7 @@ fn member_change(request: &ReconfigRequest) -> Option<MemberChange> {
     Some(change)
 }
 
-/// Parses a complete list of members. If it has groups, each voter must be in exactly one, as in ZooKeeper. Otherwise a
+/// Parses a complete list of members. If it has groups, each voter must be in exactly one group, as in ZooKeeper. Otherwise a
 /// forgotten voter would form a group by itself, which every quorum might need.
 fn parse_members(text: &str) -> Option<Ensemble> {
     let members: Ensemble = text.parse().ok()?;

@@ -235,8 +235,8 @@ fn encode_body(
     Ok(())
 }
 
-/// Returns the results of a multi of `count` operations that failed at index `failed`: operations before it have the
-/// code 0, and those after it are reported as not tried.
+/// Returns the results of a multi of `count` operations that failed at index `failed`: earlier operations have the code 0,
+/// and later operations are reported as not tried.
 fn failed_multi(failed: usize, code: i32, count: usize) -> MultiResponse {
     let not_tried = ErrorCode::RuntimeInconsistency.number();
     let code_at = |index: usize| match index.cmp(&failed) {

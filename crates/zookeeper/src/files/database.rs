@@ -15,7 +15,7 @@ use crate::record::record_fields;
 /// state is still correct, because each transaction contains the new values themselves, not differences.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Database {
-    /// By path. The path of the root is empty.
+    /// The znodes, keyed by path. The path of the root is empty.
     nodes: HashMap<Box<str>, Node>,
     /// The timeout of each session, in milliseconds.
     sessions: HashMap<SessionId, i32>,
@@ -29,7 +29,7 @@ pub(super) struct Database {
 #[derive(Clone, Debug)]
 pub(super) struct Node {
     pub(super) data: Option<Bytes>,
-    /// `None` if the snapshot lacks this ACL. Replaying the log then sets it.
+    /// `None` if the node refers to an ACL that is missing from the snapshot. In that case, replaying the log sets the ACL.
     pub(super) acl: Option<Acl>,
     pub(super) stat: Stat,
 }
@@ -194,8 +194,8 @@ impl Database {
 
     fn delete(&mut self, zxid: Zxid, path: &str) {
         let Some(parent) = self.parent_mut(path) else { return };
-        // Update the parent even if the node is missing: a fuzzy snapshot may have saved the parent before the deletion, and
-        // reached the node only after it.
+        // Update the parent even if the node is missing: a fuzzy snapshot may have saved the parent before the deletion, but
+        // reached the node only after the deletion.
         parent.pzxid = parent.pzxid.max(zxid);
         if let Some(node) = self.nodes.remove(path) {
             self.disown(node.stat.owner, path);

@@ -29,7 +29,8 @@ impl TreeDigest {
         (version == VERSION).then_some(Self { zxid, value })
     }
 
-    /// Decodes the digest at the end of a snapshot. Returns `None` as [`decode`](Self::decode) does.
+    /// Decodes the digest at the end of a snapshot. Returns `None` if the digest is missing, has another version, or has a
+    /// zxid of zero.
     pub(super) fn decode_with_zxid(input: &mut Decoder) -> Option<Self> {
         let zxid = Zxid::decode(input).ok().filter(|zxid| *zxid > Zxid::ZERO)?;
         Self::decode(zxid, input)

@@ -53,7 +53,7 @@ pub(super) fn load(data_dir: &Path, log_dir: &Path) -> Result<Loaded, ReadError>
     Err(damaged_snapshots.into_iter().next().unwrap_or_else(|| ReadError::NoSnapshot(data_dir.to_owned())))
 }
 
-/// Returns the subdirectory `version-2`, where ZooKeeper keeps its files, or `configured` if there is none.
+/// Returns the subdirectory `version-2`, where ZooKeeper keeps its files, or `configured` itself if it has no such subdirectory.
 fn version_dir(configured: &Path) -> PathBuf {
     let dir = configured.join("version-2");
     if dir.is_dir() { dir } else { configured.to_owned() }

@@ -28,7 +28,7 @@ pub(super) struct LogReader<R> {
 }
 
 impl<R: Read> LogReader<R> {
-    /// Reads the header. Returns `None` if ZooKeeper crashed before it was written.
+    /// Reads the header. Returns `None` if ZooKeeper crashed before writing the header.
     pub(super) fn open(input: R) -> io::Result<Option<Self>> {
         let mut source = Source::new(input);
         let header = source.up_to(HEADER_LEN)?;
@@ -48,8 +48,8 @@ impl<R: Read> LogReader<R> {
 
     /// Returns the next transaction, or `None` at the end.
     ///
-    /// The last transaction may be torn, because the server crashed while it wrote it: then it was never acknowledged, and the log
-    /// ends before it. But if intact transactions follow, the file is damaged.
+    /// The last transaction may be torn, because the server crashed while writing it. Such a transaction was never
+    /// acknowledged, so it is treated as the end of the log. But if intact transactions follow, the file is damaged.
     pub(super) fn next(&mut self) -> io::Result<Option<Transaction>> {
         self.at = self.source.offset();
         let prefix = self.source.up_to(PREFIX_LEN)?;

@@ -23,10 +23,10 @@ const SIGNATURE: &str = "BenWasHere";
 
 /// A live replica of a running ZooKeeper ensemble's data, streamed from the ensemble's leader.
 ///
-/// The leader treats the mirror as an observer: it sends a snapshot, and then each committed transaction. The copy has
-/// no vote and no clients, so the ensemble does not depend on it. The whole state must fit in memory.
+/// The leader treats the mirror as an observer: it sends a snapshot, and then each committed transaction. The mirror has no
+/// vote and no clients, so the ensemble does not depend on it. The whole state must fit in memory.
 ///
-/// If the connection ends, start again with a new copy from the next leader.
+/// If the connection ends, discard the mirror and join the next leader with a new one.
 pub struct ZooKeeperMirror {
     input: Source<BufReader<Box<dyn Read>>>,
     output: Box<dyn Write>,
@@ -43,7 +43,7 @@ impl ZooKeeperMirror {
     /// Joins a ZooKeeper leader as an observer and downloads its state. `input` and `output` are a connection to its
     /// quorum port. Set a read timeout, because all calls wait for the leader.
     ///
-    /// The copy then includes everything that was committed before the call.
+    /// On success, the copy includes everything that was committed before the call.
     ///
     /// # Errors
     ///
@@ -61,8 +61,8 @@ impl ZooKeeperMirror {
         if answer.kind != Packet::LEADER_INFO || *answer.data != PROTOCOL.to_be_bytes() {
             return Err(invalid("its version of ZooKeeper is unknown"));
         }
-        // Send -1 (unknown) for both the epoch and the zxid. With that epoch, the leader does not count this acknowledgement
-        // towards its quorum. With that zxid, it sends a snapshot.
+        // Send -1 (unknown) for both the epoch and the zxid. The unknown epoch keeps the leader from counting this
+        // acknowledgement towards its quorum. The unknown zxid makes the leader send a snapshot.
         let unknown = Bytes::copy_from_slice(&(-1_i32).to_be_bytes());
         send(&mut output, Packet::ACK_EPOCH, Zxid::from_u64(u64::MAX), unknown)?;
         let start = Packet::read(&mut input)?;
@@ -86,8 +86,8 @@ impl ZooKeeperMirror {
         self.last_zxid
     }
 
-    /// Keeps the copy up to date until `stop` returns true. Then the copy includes everything that was committed before
-    /// that moment. `stop` is called at least twice in each `tickTime` of the leader.
+    /// Keeps the copy up to date until `stop` returns true. On success, the copy includes everything that was committed before
+    /// `stop` returned true. `stop` is called at least twice in each `tickTime` of the leader.
     ///
     /// # Errors
     ///
@@ -125,7 +125,8 @@ impl ZooKeeperMirror {
         let Packet { kind, zxid, data } = Packet::read(&mut self.input)?;
         match kind {
             Packet::INFORM => self.apply(decode(data)?)?,
-            // A transaction committed while the leader sent the snapshot can arrive as PROPOSAL and COMMIT instead of INFORM.
+            // If a transaction is committed while the leader sends the snapshot, it can arrive as PROPOSAL and COMMIT instead
+            // of INFORM.
             Packet::PROPOSAL => self.proposed = Some(decode(data)?),
             Packet::COMMIT => {
                 if let Some(transaction) = self.proposed.take_if(|proposed| proposed.zxid == zxid) {

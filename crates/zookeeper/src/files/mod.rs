@@ -1,9 +1,9 @@
 //! Reads the data directory of a ZooKeeper server, so that a quorate ensemble can import its data. A
 //! [`ZooKeeperMirror`] gets the same data from a running ZooKeeper ensemble.
 //!
-//! The versions 3.4 to 3.9 are supported. Nodes keep everything that clients see: data, ACLs and stats. Clients keep
-//! their sessions and ephemeral nodes if they connect to the new ensemble before their sessions expire. The clients
-//! register their watches again. The configuration of the old ensemble, `/zookeeper/config`, is left out.
+//! ZooKeeper versions 3.4 to 3.9 are supported. Nodes keep everything that clients see: data, ACLs and stats. Clients keep
+//! their sessions and ephemeral nodes if they connect to the new ensemble before their sessions expire. The clients register
+//! their watches again. The configuration of the old ensemble, `/zookeeper/config`, is left out.
 //!
 //! ```no_run
 //! use std::sync::Arc;
@@ -18,7 +18,7 @@
 //! let imported = quorate_zookeeper::files::read("/var/lib/zookeeper".as_ref(), None, now)?;
 //! println!("{} nodes and {} sessions", imported.nodes, imported.sessions);
 //!
-//! // For server 1 of the new ensemble. The others start without data, and get it from this one.
+//! // Write the data for server 1 of the new ensemble. The other servers start empty and get the data from server 1.
 //! let options = FileStorageOptions::new(ClusterId::new(42), ServerId::new(1), IfEmpty::Refuse);
 //! let mut ensemble = NewEnsemble::begin(Arc::new(OsFileSystem::new("data/1")?), &options)?;
 //! for chunk in imported.snapshot {
@@ -66,11 +66,11 @@ pub struct Imported {
     pub nodes: usize,
     /// The number of sessions.
     pub sessions: usize,
-    /// Whether the state matches the digest that ZooKeeper computed, or `None` if there is no digest: before version
-    /// 3.6, or if `digest.enabled` is off. If it does not match, either ZooKeeper's servers had already diverged, or a
-    /// file is missing. Then do not use the state before you have compared it with that of another server.
+    /// Whether the state matches the digest that ZooKeeper computed, or `None` if there is no digest: before version 3.6, or if
+    /// `digest.enabled` is off. If it does not match, either ZooKeeper's servers had already diverged, or a file is missing. In
+    /// that case, compare the state with another server's before you use it.
     pub digest_matches: Option<bool>,
-    /// Snapshots that are damaged. An older one and the log were used instead, and nothing is missing.
+    /// An error for each damaged snapshot that was skipped. An older snapshot and the log were used instead, so no data is missing.
     pub damaged_snapshots: Vec<ReadError>,
     /// The state in quorate's snapshot format.
     pub snapshot: SnapshotChunks,
@@ -101,8 +101,8 @@ impl Imported {
     ) -> Result<Self, ReadError> {
         database.delete_orphans(last_zxid);
         let (nodes, sessions) = (database.nodes().len(), database.sessions().len());
-        // quorate treats the whole import as one transaction. It gets the first zxid of the epoch after ZooKeeper's
-        // last one.
+        // quorate treats the whole import as one transaction. That transaction gets the first zxid of the epoch that follows
+        // ZooKeeper's last epoch.
         let epoch = last_zxid.epoch().next().unwrap_or(last_zxid.epoch());
         let [last, end] = [last_zxid, Zxid::new(epoch, 1)]
             .map(|zxid| EntryId { zxid, leadership: LeadershipId::new(random()) });

@@ -11,7 +11,7 @@ const MAX_RESERVED: usize = 64 << 10;
 /// default.
 const MAX_BUFFER_LEN: usize = 64 << 20;
 
-/// Reads the fields of a file or a stream sequentially, and computes the checksum of what was read.
+/// Reads the fields of a file or a stream sequentially, and computes the checksum of the bytes read.
 ///
 /// An error of the kind `UnexpectedEof` or `InvalidData` means that the input is truncated or damaged. Memory use is
 /// proportional to the bytes that were read, whatever value a length field contains.

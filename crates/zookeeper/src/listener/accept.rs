@@ -17,7 +17,7 @@ use super::registry::Registration;
 /// How long to wait after the system has failed to accept a connection, for example because no file descriptor is left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// How many connections without a session are closed to free file descriptors when `accept` fails.
+/// How many sessionless connections to close when `accept` fails, in order to free file descriptors.
 const CLOSED_AT_ONCE: usize = 64;
 
 /// Accepts connections, and runs each in a task of its own.

@@ -58,7 +58,7 @@ pub(super) struct ConnectionTask<S> {
     node: Option<(Requests, Deliveries)>,
     /// A request that the node has no capacity for yet, with its tag.
     delayed: Option<(u64, Request)>,
-    /// The response to a four-letter word.
+    /// The pending response to a four-letter word.
     text: Option<BoxFuture<'static, String>>,
     /// Ends the connection if the client does not get a session in time, or if closing takes too long.
     deadline: Option<Pin<Box<Sleep>>>,
@@ -208,7 +208,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<S> {
                         self.delayed = Some((tag, request));
                         return any;
                     }
-                    // If the node has stopped, the last delivery reports it.
+                    // The node has stopped. Ignore the error: the connection's last delivery reports the stop.
                     Poll::Ready(Err(_)) => {}
                     Poll::Ready(Ok(())) => {
                         // The socket was not read while this request waited. The next round reads it.

@@ -3,8 +3,8 @@ use std::time::Duration;
 
 use quorate::types::Time;
 
-/// Limits the share of time that is spent on decoding long requests. A request of a megabyte can contain 200,000 paths,
-/// which take more than 10 ms to decode. Without a limit, clients that send many such requests would delay all others.
+/// Limits the share of time that is spent on decoding long requests. A request of a megabyte can contain 200,000 paths, which
+/// take more than 10 ms to decode. Without a limit, clients that send many such requests would delay all other clients.
 #[derive(Debug, Default)]
 pub(super) struct LongRequests {
     /// When the next long request may be decoded, in microseconds.
@@ -14,8 +14,8 @@ pub(super) struct LongRequests {
 /// A request with at least this many strings is costly to decode. Znode data does not count as a string.
 pub(super) const MANY_STRINGS: usize = 2_000;
 
-/// The ratio of the pause after a costly request to the time spent decoding that request. Long requests wait during the
-/// pause. So decoding takes at most a quarter of the time.
+/// The ratio of the pause after a costly request to the time spent decoding that request. Long requests wait during the pause,
+/// so decoding them takes at most a quarter of the total time.
 const PAUSE_FACTOR: u32 = 3;
 
 /// The upper limit for the pause after a costly request. Without a limit, the pause would be very long if the process

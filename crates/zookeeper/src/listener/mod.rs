@@ -51,7 +51,7 @@ pub fn serve(
 ) -> io::Result<(Service, ServiceDriver)> {
     let address = listener.local_addr()?;
     let mut options = options;
-    // A busy client must be slowed down before it reaches the node's limit, at which the node closes its connection.
+    // The node disconnects a client that reaches `requests_per_client`, so throttle each client just below that limit.
     let max_outstanding = node.limits().requests_per_client.saturating_sub(1).max(1);
     if options.connection.outstanding > max_outstanding {
         let connection = ConnectionOptions { outstanding: max_outstanding, ..(*options.connection).clone() };

@@ -16,17 +16,17 @@ pub struct ServeOptions {
     pub connection: Arc<ConnectionOptions>,
     /// Maximum number of connections from one address; 0 for no limit. ZooKeeper's `maxClientCnxns`.
     pub connections_per_address: usize,
-    /// Maximum number of connections; 0 for no limit. ZooKeeper's `maxCnxns`. At the limit, a new connection replaces the one that has been
-    /// without a session for longest. If all have sessions, the new one is refused. Set the limit well below the
-    /// process's file descriptor limit: the storage and the connections to other servers need some too.
+    /// Maximum number of connections; 0 for no limit. ZooKeeper's `maxCnxns`. At the limit, a new connection replaces the one
+    /// that has been without a session for longest. If all have sessions, the new one is refused. Set the limit well below the
+    /// process's file descriptor limit: the storage and the connections to other servers need file descriptors too.
     pub connections: usize,
     /// How many bytes of requests may be outstanding on all connections together. At the limit, the server reads only
     /// from clients that have no outstanding request. The size of a request is measured as for
     /// [`ConnectionOptions::outstanding_len`].
     pub outstanding_len: usize,
-    /// How long a ZooKeeper client may take to get a session. The TLS handshake comes first, and has a separate timeout
-    /// of the same duration. For quorate's own clients, this limits only the first bytes; the rest of their greeting
-    /// has a fixed limit.
+    /// How long a ZooKeeper client may take to get a session. The TLS handshake comes first, and has a separate timeout of the
+    /// same duration. For quorate's own clients, this timeout covers only the first bytes, which identify the protocol; the
+    /// rest of their handshake has a fixed timeout.
     pub handshake: Duration,
     /// How long a closing connection may take to send its remaining output.
     pub close_timeout: Duration,
@@ -37,7 +37,7 @@ pub struct ServeOptions {
     pub super_subject: Option<Box<str>>,
     /// Counts the connections. The limits apply to all listeners that share it.
     pub registry: Arc<ConnectionRegistry>,
-    /// Provides data for four-letter words that must come from the embedding program, such as its configuration.
+    /// Supplies the four-letter words with data that only the embedding program knows, such as its configuration.
     pub host: Arc<dyn HostFacts>,
 }
 

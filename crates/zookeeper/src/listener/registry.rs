@@ -106,14 +106,14 @@ impl ConnectionRegistry {
         entries.iter().map(|entry| entry.report(started)).collect()
     }
 
-    /// Resets the total counters. The counters of each connection stay.
+    /// Resets the total counters. The counters of each connection are not reset.
     pub fn reset(&self) {
         let mut state = self.state.lock();
         state.activity = Activity::default();
         state.rejected = 0;
     }
 
-    /// Resets the counters of each connection. The total counters stay.
+    /// Resets the counters of each connection. The total counters are not reset.
     pub fn reset_connections(&self) {
         let entries: Vec<_> = self.state.lock().connections.values().cloned().collect();
         for entry in entries {
@@ -148,9 +148,9 @@ impl ConnectionRegistry {
         }
     }
 
-    /// Registers a connection from `address`. Returns `None` if there are too many from this address. If there are too many in total,
-    /// closes the connection that has been without a session for longest, so that silent connections do not keep clients out. Returns
-    /// `None` if all connections have sessions.
+    /// Registers a connection from `address`. Returns `None` if there are too many from this address. If there are too many in
+    /// total, closes the connection that has been without a session for longest, so that silent connections do not keep clients
+    /// out. If there is no such connection to close, returns `None`.
     pub(super) fn register(
         self: &Arc<Self>,
         address: SocketAddr,

@@ -16,7 +16,7 @@ pub enum DecodeError {
     /// A length is negative, but not -1.
     #[error("the length {0} is invalid; the only negative length is -1, which stands for null")]
     Length(i32),
-    /// A vector claims more items than the bytes that are left can hold.
+    /// A vector claims more items than fit in the remaining bytes.
     #[error("a vector of {count} items does not fit in the {left} bytes that are left")]
     Count {
         /// Number of items that it claims.

@@ -56,7 +56,7 @@ impl Frames {
         }
         self.buffer.advance(4);
         let frame = self.buffer.split_to(len);
-        // A node's data is a slice of its frame and may live long. Copy small frames, so that they do not keep a large
+        // A node's data is a slice of its frame and may be long-lived. Copy small frames, so that they do not keep a large
         // receive buffer alive.
         let frame = if len < SHARED_LEN { Bytes::copy_from_slice(&frame) } else { frame.freeze() };
         if self.buffer.is_empty() {
@@ -65,7 +65,7 @@ impl Frames {
         Ok(Some(frame))
     }
 
-    /// Accepts frames of up to `limit` bytes from now on. Buffered bytes stay.
+    /// Accepts frames of up to `limit` bytes from now on. Buffered bytes are kept.
     pub fn set_limit(&mut self, limit: usize) {
         self.limit = limit;
     }

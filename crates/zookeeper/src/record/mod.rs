@@ -67,7 +67,7 @@ pub trait Record: Sized {
     ///
     /// # Errors
     ///
-    /// Returns an error if the bytes do not encode such a value. A part of `input` may have been consumed then.
+    /// Returns an error if the bytes do not encode such a value. In that case, part of `input` may have been consumed.
     fn decode(input: &mut Decoder) -> Result<Self, DecodeError>;
 
     /// Appends the encoding to `output`.

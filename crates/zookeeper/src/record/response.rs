@@ -29,7 +29,7 @@ records! {
         stat: Stat,
     }
 
-    /// `GetDataResponse`. `ExistsResponse`, `SetDataResponse` and `SetACLResponse` are a [`Stat`] alone.
+    /// `GetDataResponse`. (`ExistsResponse`, `SetDataResponse` and `SetACLResponse` have no type here: each is just a [`Stat`].)
     pub struct DataResponse {
         /// The data.
         data: Option<Bytes>,

@@ -1,5 +1,5 @@
-//! The four-letter words: commands for administrators and their scripts. A client sends one instead of requesting a session, and receives
-//! a text.
+//! The four-letter words: commands for administrators and their scripts. A client sends one instead of requesting a session,
+//! and receives a plain-text response.
 
 mod report;
 #[cfg(test)]
@@ -87,7 +87,7 @@ pub(crate) enum Needs {
     /// The counters, summed over all connections. If [`Word::lists_connections`] is true, a report for each
     /// connection is needed too.
     Connections,
-    /// An inspection of the peer, with the detail of [`Word::detail`].
+    /// The result of `Node::inspect`, at the level of detail that [`Word::detail`] returns.
     Inspection,
 }
 

@@ -15,7 +15,7 @@ pub const VERSION: &str = concat!("3.9.5-quorate-", env!("CARGO_PKG_VERSION"));
 pub struct ServerReport {
     /// The status of the node; `None` if it has stopped.
     pub status: Option<Status>,
-    /// What the node holds, such as sessions and watches. Empty unless the response shows it.
+    /// Details of the node's state, such as sessions and watches. Empty unless the requested word needs them.
     pub inspection: Inspection,
     /// Number of servers that vote.
     pub voters: usize,

@@ -23,7 +23,7 @@ const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from
 /// How long to wait until the server confirms the end of a session.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A request of a client to its driver.
+/// A request from a client to its driver.
 pub(super) enum DriverRequest {
     Call(RequestBody, AnswerSender),
     RemoveWatches {
@@ -216,7 +216,7 @@ impl Driver {
             }
         }
         loop {
-            // Frames can have arrived together with the connect response.
+            // Frames may have arrived together with the connect response.
             match self.handle_frames(&mut connection) {
                 Ok(None) => {}
                 Ok(Some(end)) => return end,
@@ -235,7 +235,8 @@ impl Driver {
                     if (ready.is_readable() && !connection.read().is_ok_and(|open| open))
                         || (ready.is_writable() && connection.write(&mut self.wire).is_err())
                     {
-                        // Handle what arrived before the connection ended: a server that refuses credentials answers and closes.
+                        // Handle the frames that have already arrived: a server that refuses credentials sends the
+                        // refusal just before it closes the connection.
                         return match self.handle_frames(&mut connection) {
                             Ok(Some(end)) => end,
                             _ => ConnectionEnd::Lost,

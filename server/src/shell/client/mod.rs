@@ -109,7 +109,7 @@ impl Client {
         let _ = self.requests.send(request);
         let driver = self.driver.lock().take();
         if let Some(driver) = driver {
-            // This fails only if the driver panicked, and then it has ended too.
+            // `join` fails only if the driver panicked. Its thread has ended either way.
             let _ = driver.join();
         }
     }

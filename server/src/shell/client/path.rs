@@ -12,7 +12,7 @@ pub(crate) enum BadPath {
     /// The path ends with a slash and is not the root.
     #[error("Path must not end with / character")]
     TrailingSlash,
-    /// A character is not allowed, or not at this position.
+    /// The path contains a forbidden character, or a node name that is empty, `.` or `..`.
     #[error("Invalid path string \"{path}\" caused by {cause} @{position}")]
     Character {
         /// The path.
@@ -28,7 +28,7 @@ pub(crate) enum BadPath {
 ///
 /// # Errors
 ///
-/// Returns the first problem of the path.
+/// Returns the first problem found in the path.
 pub(crate) fn check_path(path: &str) -> Result<(), BadPath> {
     if path.is_empty() {
         return Err(BadPath::Empty);

@@ -64,8 +64,8 @@ impl Status {
         *state
     }
 
-    /// Sends an event to the listener and then changes the state. In this order, the event has been handled when another thread sees the new
-    /// state.
+    /// Sends an event to the listener and then changes the state. This order ensures that the listener has handled the
+    /// event before another thread sees the new state.
     pub(super) fn set_state(&self, event: &Event, state: ClientState) {
         (self.listener)(event);
         *self.lock() = state;

@@ -188,7 +188,8 @@ fn new_request(since: Zxid) -> SetWatches2 {
     }
 }
 
-/// Converts the request to the older `SetWatches` if it has no persistent watches, because older servers only support that one.
+/// Converts the request to the older `SetWatches` if it has no persistent watches, because older servers do not support
+/// `SetWatches2`.
 fn simplest_request(call: SetWatches2) -> RequestBody {
     if call.persistent.is_empty() && call.recursive.is_empty() {
         let SetWatches2 { since, data, exist, child, .. } = call;

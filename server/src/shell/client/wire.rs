@@ -13,11 +13,11 @@ use super::code::KeeperCode;
 use super::event::{ConnectionState, Event, WatchKind};
 use super::watches::{WatchTarget, Watches};
 
-/// Receives the body of a reply, or the error.
+/// The channel that passes the body of a reply, or the error code, to the caller.
 pub(super) type AnswerSender = mpsc::Sender<Result<Bytes, KeeperCode>>;
 
-/// The client's side of one session, as a pure state machine: frames in, and bytes, answers and events out. It keeps the pending calls, the
-/// watches, the credentials and the last zxid across connections.
+/// The client's side of one session, as a pure state machine: it consumes frames, and produces bytes to send, answers
+/// and events. It tracks the pending calls. The watches, the credentials and the last zxid are kept across connections.
 pub(super) struct Wire {
     session: SessionId,
     password: Bytes,
@@ -208,8 +208,8 @@ impl Wire {
         }
     }
 
-    /// Sends the answers that have arrived, and makes all other pending calls fail with `code`. It is then not known whether their writes were
-    /// executed.
+    /// Sends the answers that have arrived, and makes all other pending calls fail with `code`. A write that fails in
+    /// this way may or may not have been executed.
     pub(super) fn fail(&mut self, code: KeeperCode) {
         self.deliver_answers();
         let waiting = self.pending.drain(..).filter_map(|pending| pending.answer);
@@ -218,7 +218,7 @@ impl Wire {
         }
     }
 
-    /// Returns the bytes to send. The caller removes what it has sent from the front.
+    /// Returns the bytes to send. The caller must remove the sent bytes from the front of the buffer.
     pub(super) fn output(&mut self) -> &mut BytesMut {
         &mut self.output
     }

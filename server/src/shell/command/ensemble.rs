@@ -41,7 +41,7 @@ fn request(call: &CommandCall<'_>) -> Result<ReconfigRequest, CommandError> {
     }
     let current = match call.args.value("v") {
         None => -1,
-        // Hexadecimal, because that is how `config` shows it.
+        // The version is hexadecimal, as in the output of `config`.
         Some(text) => i64::from_str_radix(text, 16)
             .map_err(|_| malformed("-v must be followed by a long (configuration version)"))?,
     };
@@ -122,7 +122,7 @@ mod tests {
         let text = "server.1=zk1:2888:3888:participant;0.0.0.0:2181\nserver.2=zk2:2888:3888:participant;2182\n\
                     server.3=[::1]:1:2:observer;2183\nversion=100000000";
         assert_eq!(connect_string(text), "100000000 0.0.0.0:2181,zk2:2182,[::1]:2183");
-        // What zkCli.sh 3.8.0 prints for a standalone server, whose configuration is empty.
+        // This matches the output of zkCli.sh 3.8.0 for a standalone server, whose configuration is empty.
         assert_eq!(connect_string(""), " ");
     }
 }

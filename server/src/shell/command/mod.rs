@@ -1,4 +1,4 @@
-//! The commands: those of zkCli 3.8, and two that it no longer has (`ls2`, `rmr`).
+//! The shell's commands: all commands of zkCli 3.8, plus `ls2` and `rmr` from older versions of zkCli.
 
 mod acls;
 mod ensemble;
@@ -29,7 +29,7 @@ pub(super) struct Command {
 
 /// How a command is executed.
 pub(super) enum Action {
-    /// The shell executes the command itself, also without a session.
+    /// The shell executes the command itself. No session is needed.
     Local(Local),
     /// The command calls the server in the current session.
     Remote(fn(&mut CommandCall<'_>) -> Result<(), CommandError>),

@@ -33,7 +33,7 @@ pub(super) fn create(call: &mut CommandCall<'_>) -> CommandResult {
     };
     match call.client.create(&path, data, acl, kind) {
         Ok(created) => match call.out.style() {
-            // As in zkCli, the confirmation is not on standard output.
+            // As in zkCli, the confirmation goes to standard error.
             Style::ZkCli => writeln!(call.err, "Created {created}")?,
             Style::Quiet | Style::Json => call.out.value("created", created)?,
         },
@@ -68,7 +68,7 @@ pub(super) fn delete_all(call: &mut CommandCall<'_>) -> CommandResult {
     while let Some(path) = queue.pop_front() {
         match call.client.children(&path, false) {
             Ok(found) => queue.extend(found.children.iter().map(|name| child_path(&path, name))),
-            // Another client has deleted it in the meantime.
+            // Another client has deleted the node in the meantime.
             Err(error) if error.code() == Some(KeeperCode::NO_NODE) && !paths.is_empty() => {}
             Err(error) => return Err(error.into()),
         }
@@ -164,7 +164,7 @@ pub(super) fn visit(
             Some(found) => found,
             None => match call.client.children(&path, watch) {
                 Ok(found) => found,
-                // Another client has deleted it in the meantime.
+                // Another client has deleted the node in the meantime.
                 Err(error) if error.code() == Some(KeeperCode::NO_NODE) => continue,
                 Err(error) => return Err(error.into()),
             },

@@ -65,7 +65,7 @@ pub(super) fn set(call: &mut CommandCall<'_>) -> CommandResult {
     if !create_if_missing(call.client, &node, Some(text.clone()))? {
         call.client.set_data(&node, Some(text), -1)?;
     }
-    // Once this node exists, the server keeps it up to date.
+    // Once the stats node exists, the server keeps it up to date.
     create_if_missing(call.client, &stats_path(&path), Some(Bytes::from_static(b"count=0,bytes=0")))?;
     Ok(())
 }
@@ -106,7 +106,7 @@ pub(super) fn delete(call: &mut CommandCall<'_>) -> CommandResult {
     for node in [node, stats_path(&path)] {
         delete_if_exists(call.client, &node)?;
     }
-    // Delete the ancestors too, up to the first one that other quotas need.
+    // Delete the ancestors too, but stop at the quota root or at an ancestor that still has children.
     let mut nodes = ancestors_and_self(&format!("{ROOT}{}", path.trim_end_matches('/')));
     while let Some(node) = nodes.pop() {
         if node == ROOT || !call.client.children(&node, false)?.children.is_empty() {
@@ -248,7 +248,7 @@ mod tests {
 
     #[test]
     fn limits_have_the_text_format_of_zookeeper() {
-        // As zkCli.sh 3.8.0 wrote and printed them.
+        // zkCli.sh 3.8.0 wrote and printed these texts.
         for text in [
             "count=100,bytes=-1=;byteHardLimit=-1;countHardLimit=-1",
             "count=-1,bytes=-1=;byteHardLimit=-1;countHardLimit=10",

@@ -72,7 +72,7 @@ fn own_host() -> Ipv4Addr {
     Ipv4Addr::new(127, high | 0x80, low, NEXT.fetch_add(1, Ordering::Relaxed))
 }
 
-/// Other systems have only one loopback address.
+/// Returns 127.0.0.1, the only loopback address on systems other than Linux.
 #[cfg(not(target_os = "linux"))]
 fn own_host() -> Ipv4Addr {
     Ipv4Addr::LOCALHOST

@@ -166,7 +166,7 @@ impl Net {
         self.inject(from, to, message);
     }
 
-    /// Checks that the entry that was just delivered for the first time was proposed, and is durable on a quorum.
+    /// Checks an entry when the first server delivers it: it must have been proposed, and must be durable on a quorum.
     fn check_commit(&self, number: u64) {
         let (zxid, payload) = self.ghost.committed.last().unwrap();
         assert_eq!(self.ghost.proposed.get(zxid), Some(payload), "{zxid} was never proposed");

@@ -207,7 +207,7 @@ pub async fn watches(ensemble: &Ensemble) -> Outcome {
         (WatchedEventType::NodeDataChanged, Some(parent)),
         "{received:?}"
     );
-    // A second event of the first watch would arrive before the event of this one.
+    // Register and trigger another watch. If the first watch had fired twice, its second event would arrive first.
     other.exists(path, true).await?;
     one.create(path, vec![], open(), CreateMode::Persistent).await?;
     let received = within("the default watcher fires", others.recv()).await?.ok_or("the client has gone")?;

@@ -13,8 +13,7 @@ use crate::outcome::{Outcome, hold, same, same_as_new, until, within};
 async fn connect(host: &str) -> Outcome<ZooKeeper> {
     let mut builder = ZooKeeperBuilder::default();
     builder.set_timeout(SESSION);
-    // The second value receives the events of all watches. The steps use the watchers of single calls
-    // instead.
+    // `_session_wide` receives the events of all watches. The steps use a separate watcher for each call instead.
     let (client, _session_wide) = builder.connect(&host.parse()?).await?;
     Ok(client)
 }

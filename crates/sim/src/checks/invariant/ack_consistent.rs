@@ -16,7 +16,7 @@ pub(super) struct AckConsistent {
     links: BTreeMap<(ServerId, ServerId), Sent>,
 }
 
-/// What a leader has sent on the newest link on which it synchronises a learner.
+/// The data that a leader has sent to a learner since their latest synchronisation began.
 struct Sent {
     link: LinkId,
     /// Everything up to this zxid was acknowledged and compared.
@@ -79,7 +79,7 @@ impl Invariant for AckConsistent {
 }
 
 impl Sent {
-    /// Checks an acknowledgement of everything up to `upto` against what is durable on the learner.
+    /// Checks an acknowledgement of everything up to `upto` against the learner's durable history.
     fn check(&mut self, upto: Zxid, durable: &History) -> Result<(), String> {
         if !durable.covers(self.acked) {
             return Err(format!("acknowledges {upto}, but lacks {} before it", self.acked));

@@ -2,7 +2,7 @@ use quorate::types::{LogOp, ServerId, Zxid};
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// Of the committed histories of any two servers, one is a prefix of the other. No server ever drops a committed entry.
+/// For any two servers, one server's committed history is a prefix of the other's. No server ever drops a committed entry.
 /// (ZAB paper: agreement and total order; PrefixConsistency.)
 pub(super) struct Agreement;
 

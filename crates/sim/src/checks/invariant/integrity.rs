@@ -9,7 +9,7 @@ use quorate::zab::Body;
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
 /// All servers log and send the same transaction at one zxid, committed or not, and only the leader of an epoch creates
-/// new transactions in it. (ZAB paper: integrity; a leader never proposes two transactions at one position.)
+/// new transactions in that epoch. (ZAB paper: integrity; a leader never proposes two transactions at one position.)
 #[derive(Default)]
 pub(super) struct Integrity {
     /// Everything that was ever logged or sent.
@@ -21,7 +21,7 @@ impl Integrity {
     fn check(&mut self, server: ServerId, entry: &LogEntry) -> Result<(), String> {
         match self.proposed.get(&entry.zxid) {
             Some(known) if *known == entry.payload => Ok(()),
-            Some(_) => Err(format!("has another transaction at {} than other servers", entry.zxid)),
+            Some(_) => Err(format!("its transaction at {} differs from other servers'", entry.zxid)),
             None => {
                 let proposer = *self.proposers.entry(entry.zxid.epoch()).or_insert(server);
                 if proposer != server {

@@ -5,8 +5,7 @@ use quorate::types::{Epoch, LogOp, ServerId, Zxid};
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
 /// When a leader makes its first proposal, it has every transaction of earlier epochs that is ever committed. This
-/// includes transactions that a server learns to be committed only after that proposal. (ZAB paper, section 3: primary
-/// integrity.)
+/// holds even if the commit becomes known only after that proposal. (ZAB paper, section 3: primary integrity.)
 #[derive(Default)]
 pub(super) struct PrimaryIntegrity {
     /// For each epoch with a proposal, the last entry before its first proposal.

@@ -38,7 +38,7 @@ impl Invariant for ProposalConsistent {
         let entries: &[LogEntry] = match &message.body {
             Body::Sync(mode) => {
                 let (SyncMode::Diff(from) | SyncMode::Truncate(from) | SyncMode::Snapshot(from)) = *mode;
-                // The leader's own last proposals may still wait to be written.
+                // `from` may be beyond `requested`, because the leader's latest proposals may still be waiting to be written.
                 if view().is_some_and(|view| from <= view.requested.tip() && !view.requested.covers(from)) {
                     return Err(format!(
                         "synchronises S{to} with {mode:?}, but does not have this position itself"

@@ -41,8 +41,8 @@ impl Invariant for QuorumsOverlap {
     }
 }
 
-/// Returns whether every quorum of `one` shares a server with every quorum of `other`. Tries all sets of voters, which
-/// are few in these worlds.
+/// Returns whether every quorum of `one` shares a server with every quorum of `other`. Tries every subset of the
+/// voters, which is cheap because simulated ensembles are small.
 fn overlap(one: &Quorum, other: &Quorum) -> bool {
     let voters: Vec<ServerId> = one.voters().collect();
     (0..1u32 << voters.len()).all(|set| {

@@ -3,8 +3,9 @@ use quorate::types::ServerId;
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// A learner serves clients only in an epoch whose leader is established. Then a quorum is synced with the leader, and
-/// nothing that the learner shows can be undone. (ZAB paper, phase 2; ZooKeeper: a learner serves from UPTODATE on.)
+/// A learner serves clients only in an epoch whose leader is established. An established leader is synced with a
+/// quorum, so no state that the learner shows to a client can be rolled back. (ZAB paper, phase 2; ZooKeeper: a learner
+/// serves from UPTODATE on.)
 pub(super) struct ServesAfterLeader;
 
 impl Invariant for ServesAfterLeader {

@@ -1,4 +1,4 @@
-//! Checks that the leader did what a write asks for, or had a reason to refuse it.
+//! Checks that the leader executed a write as requested, or had a reason to refuse it.
 
 use quorate::types::{Acl, AclEntry, ErrorCode, Identity, Permissions, Refusal, SessionId, Txn, Write, Zxid};
 
@@ -7,9 +7,9 @@ use super::tree::Violation;
 use super::{ReferenceHistory, just_before};
 
 impl ReferenceHistory {
-    /// Checks the transaction at `zxid` for a write of `session`, whose client has authenticated with `identities` by
-    /// now. The transaction must do what the write asks for. If it is a refusal, the preceding state must justify it.
-    /// The last `later` identities may have been added too late for the write.
+    /// Checks the transaction at `zxid` for a write of `session`, whose client currently has `identities`. The
+    /// transaction must execute the write as requested. If it is a refusal, the preceding state must justify it. The
+    /// last `later` identities may have been added too late for the write.
     ///
     /// (ZooKeeper, programmer's guide; `PrepRequestProcessor` turns requests into transactions.)
     pub(in super::super) fn check_outcome(
@@ -35,7 +35,7 @@ impl ReferenceHistory {
     }
 
     /// Checks the reason of a refusal that comes from the tree. Only the first operation of a multi is checked, because
-    /// the others depend on those before them.
+    /// each later operation depends on the effects of the earlier operations.
     fn check_refusal(
         &self,
         identities: &[Identity],

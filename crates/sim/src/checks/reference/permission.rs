@@ -1,4 +1,4 @@
-//! Checks that an executed write was permitted: versions, ACLs and hard quotas, in the state right before it.
+//! Checks that an executed write was permitted by the versions, ACLs and hard quotas in force just before the write.
 
 use quorate::types::{ExpectedVersion, Identity, Permissions, Write, Zxid};
 
@@ -6,9 +6,8 @@ use super::tree::{ReferenceNode, Violation};
 use super::{ReferenceHistory, just_before};
 
 impl ReferenceHistory {
-    /// Checks that a write was permitted. It was acknowledged at `zxid`, and its client has authenticated with
-    /// `identities` by now. Only the first operation of a multi is checked, because the others depend on those before
-    /// them.
+    /// Checks that a write was permitted. It was acknowledged at `zxid`, and its client currently has `identities`.
+    /// Only the first operation of a multi is checked, because each later operation depends on the effects of the earlier operations.
     ///
     /// (ZooKeeper, programmer's guide: ACLs, versions; quota guide.)
     pub(in super::super) fn check_permission(

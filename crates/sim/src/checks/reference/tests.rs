@@ -274,7 +274,7 @@ fn reference_tree_refuses_oversized_combined_reads_like_the_servers_tree() {
         outstanding.retire(zxid(counter));
         reference.add(zxid(counter), &transaction(session(1), txn)).unwrap();
     }
-    // These four reads leave 300 bytes of the limit, which is four MiB.
+    // These four reads use all but 300 bytes of the 4 MiB limit.
     let mut all = vec![Read::Get { path: "/large".into() }; 3];
     all.push(Read::Get { path: "/rest".into() });
     let mut refused = BTreeSet::new();

@@ -43,7 +43,7 @@ pub(super) struct ReferenceNode {
     pub(super) acl: Acl,
     pub(super) lifetime: Lifetime,
     pub(super) stat: Stat,
-    /// How many children were ever created below it.
+    /// How many children were ever created below this node.
     pub(super) created: u64,
     ordinal: u64,
 }

@@ -53,7 +53,7 @@ pub struct Page {
 }
 
 impl Page {
-    /// Creates the page of a world from the events that it kept, and from its failure, if there is one.
+    /// Creates the page of a world from the events kept in its trace and from its failure, if any.
     #[must_use]
     pub fn of(world: &World, failure: Option<&Failure>) -> Self {
         let servers = (world.inner().config.voters, world.inner().config.observers);
@@ -121,7 +121,7 @@ impl Page {
         self
     }
 
-    /// Returns the start and the end of what is shown, and a note if that is not the whole run.
+    /// Returns the start and end of the period that the page shows, and a note for the reader if the page omits any events.
     fn window(&self) -> (Time, Time, String) {
         let within: Vec<_> =
             self.events.iter().filter(|event| (self.from..=self.until).contains(&event.at)).collect();

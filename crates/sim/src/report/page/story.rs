@@ -9,7 +9,7 @@ use super::faults::Faults;
 use crate::report::wording::DETAILS_SEPARATOR;
 use crate::{Actor, Fault, TraceEvent};
 
-/// What a page shows, extracted from the events of a trace: messages, roles, disk writes and faults.
+/// The content of a page, extracted from the events of a trace: messages, roles, disk writes and faults.
 #[derive(Default)]
 pub(super) struct Story {
     pub(super) messages: Vec<Message>,

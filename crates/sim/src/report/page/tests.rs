@@ -106,7 +106,7 @@ fn page_matches_the_run() {
     let count =
         |wanted: &dyn Fn(&[i64]) -> bool| messages.iter().filter(|message| wanted(message)).count() as u64;
 
-    // Every delivered frame is an arrow that arrives.
+    // The page shows every delivered frame as a message that arrived.
     let between_servers = |message: &[i64]| message[0] < 4 && message[1] < 4;
     let network = &report.counters.network;
     assert_eq!(
@@ -238,7 +238,7 @@ fn is_name(word: &str) -> bool {
         && word.chars().all(|letter| letter.is_ascii_alphabetic())
 }
 
-/// Returns the literals of a source file, without its tests, that are names.
+/// Returns the string literals of a source file that satisfy `is_name`. Skips the file's tests.
 fn names_in(source: &str) -> BTreeSet<String> {
     literals_in(source).filter(|word| is_name(word)).map(str::to_owned).collect()
 }

@@ -46,7 +46,7 @@ impl Host {
         }
     }
 
-    /// Creates a host whose client has a session. The events and the output until then are not recorded.
+    /// Creates a host whose client has a session. The events and the output of the handshake are discarded.
     pub(super) fn open() -> Self {
         Self::open_with(ConnectionOptions::default())
     }

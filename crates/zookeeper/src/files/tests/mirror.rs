@@ -18,7 +18,7 @@ use super::{expected_lines, fixture, lines};
 /// The zxid of the snapshot that the leader sends. The later transactions come from the logs.
 const SNAPSHOT: u64 = 0x53;
 
-/// What the leader received.
+/// The bytes that the mirror has sent to the leader.
 #[derive(Clone, Default)]
 struct Received(Arc<Mutex<Vec<u8>>>);
 
@@ -32,7 +32,7 @@ impl Write for Received {
     }
 }
 
-/// Returns the error of a mirror whose leader sends the bytes `sends`.
+/// Joins a leader that sends the bytes `sends`, and returns the resulting error.
 fn refusal(sends: &[u8]) -> io::Error {
     ZooKeeperMirror::join(Cursor::new(sends.to_vec()), io::sink()).unwrap_err()
 }
@@ -62,7 +62,7 @@ fn transactions() -> Vec<(u64, Vec<u8>)> {
     all
 }
 
-/// Returns what a leader sends until the copy is up to date, including the snapshot and all of `transactions`.
+/// Returns the bytes that a leader sends until the copy is up to date, including the snapshot and all of `transactions`.
 fn start(transactions: &[(u64, Vec<u8>)]) -> Vec<u8> {
     let mut sends = Vec::new();
     put(&mut sends, Packet::LEADER_INFO, 1 << 32, &0x1_0000_i32.to_be_bytes());
@@ -97,7 +97,8 @@ fn copy_of_a_running_ensemble_has_what_clients_saw() {
 
     let mut mirror = ZooKeeperMirror::join(Cursor::new(sends), received.clone()).unwrap();
     assert_eq!(mirror.last_zxid().as_u64(), early[8].0);
-    // The mirror is asked to stop one transaction early. It still receives that one, before the reply to its final sync request.
+    // The mirror is asked to stop one transaction early. It still receives the last transaction, before the reply to its final
+    // sync request.
     let mut packets = late.iter();
     mirror.follow(|| packets.next().is_none()).unwrap();
     assert_eq!(mirror.last_zxid().as_u64(), transactions.last().unwrap().0);

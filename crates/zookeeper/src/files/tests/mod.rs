@@ -15,8 +15,8 @@ use super::directory::{self, Loaded};
 use super::password::password_of;
 use super::{ReadError, read};
 
-/// Directories that a real ZooKeeper 3.8 wrote, the second one in the format of version 3.5. `import_zookeeper.py --fixture` made
-/// them. They were made while several sessions wrote nodes of all kinds.
+/// The names of the fixtures. A real ZooKeeper 3.8 wrote both data directories, the second in the format of version 3.5, while
+/// several sessions were writing nodes of all kinds. They were generated with `import_zookeeper.py --fixture`.
 const VERSIONS: [&str; 2] = ["3.8", "3.5"];
 
 fn fixture(version: &str) -> PathBuf {
@@ -54,7 +54,7 @@ impl Drop for Copy {
     }
 }
 
-/// Returns one line for each node, in the format of the fixture: what clients see.
+/// Returns one line for each node, as clients see it, in the format of the fixture's `nodes` file.
 fn lines(database: &Database) -> BTreeMap<String, String> {
     let mut children: BTreeMap<&str, i32> = BTreeMap::new();
     for (parent, _) in database.nodes().keys().filter_map(|path| path.rsplit_once('/')) {

@@ -187,7 +187,7 @@ async fn acls_apply_to_reads_writes_and_watches() {
     assert_eq!(eve.error_of(&create("/s/x", 0)).await, -102);
     assert_eq!(eve.error_of(&RequestBody::GetAcl(PathRequest { path: "/s".into() })).await, -102);
 
-    // No watch reports changes of a znode that the client may not read, not even one that is registered again after a reconnect.
+    // Watches report changes only for znodes that the client may read. This includes watches registered again after a reconnect.
     let watches = SetWatches { since: Zxid::ZERO, data: vec![], exist: vec!["/s".into()], child: vec![] };
     assert_ne!(eve.call(&RequestBody::SetWatches(watches)).await.0.xid, xid::NOTIFICATION);
     let watch = RequestBody::AddWatch(record::AddWatchRequest { path: "/".into(), mode: 1 });

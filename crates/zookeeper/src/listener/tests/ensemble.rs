@@ -83,7 +83,7 @@ pub(super) struct Client<S> {
     next: i32,
 }
 
-/// A reply or a watch event: its header, and a decoder for what follows it.
+/// A reply or a watch event: its header, and a decoder for its body.
 pub(super) type Answer = (ReplyHeader, Decoder);
 
 impl Client<TcpStream> {

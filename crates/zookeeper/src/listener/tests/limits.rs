@@ -74,7 +74,7 @@ async fn client_that_reads_slowly_delays_no_others_and_loses_nothing() {
     assert_eq!(other.error_of(&RequestBody::Create(large)).await, 0);
     let mut slow = servers.client(0).await;
     let read = RequestBody::GetData(ReadRequest { path: "/large".into(), watch: false });
-    // Far more than sockets and buffers hold, but less than the server's limit for one client.
+    // The replies are far more data than sockets and buffers hold, but less than the server's limit for one client.
     for _ in 0..400 {
         slow.send(&read).await;
     }

@@ -116,8 +116,8 @@ async fn client_certificate_is_an_identity_and_server_certificate_can_be_replace
     assert!(dial(&servers, &authority, Some(&certificate), "one.test").await.is_err());
     let mut again = dial(&servers, &authority, Some(&certificate), "two.test").await.unwrap();
     assert!(again.connect(&connect_request()).await.is_some());
-    // Without a certificate, a client gets no session any more. The TLS version decides whether the handshake fails or the connection
-    // closes later.
+    // A client without a certificate can no longer get a session. The TLS version decides whether the handshake fails or the
+    // connection closes later.
     if let Ok(mut nobody) = dial(&servers, &authority, None, "two.test").await {
         assert!(nobody.connect(&connect_request()).await.is_none());
     }
@@ -191,7 +191,7 @@ async fn tls_sessions_are_resumed_only_without_client_certificates() {
             Servers::start(1, || ServeOptions { tls: Some(Arc::clone(&tls)), ..ServeOptions::default() })
                 .await;
         for version in [&TLS12, &TLS13] {
-            // The configuration stores what the client needs to resume its TLS session.
+            // Use the same configuration for both connections, because it caches the TLS session for resumption.
             let config = client_config(&authority, Some(&certificate), &[version]);
             for expected in [HandshakeKind::Full, kind] {
                 let mut client = dial_with(&servers, Arc::clone(&config), "one.test").await.unwrap();
