@@ -1,5 +1,5 @@
-//! The cost of an election, from the start of all servers until all have decided. The clock is virtual, so this
-//! measures only the work of the state machines. The time that a real election takes is printed first.
+//! The cost of an election, from the start of all servers until all have decided. The clock is virtual, so this measures
+//! only the work of the state machines. Before that, the bench prints how much virtual time an election takes.
 
 use std::collections::VecDeque;
 use std::hint::black_box;
@@ -30,8 +30,8 @@ fn ensemble(count: u64) -> Vec<Election> {
     members.iter().map(machine).collect()
 }
 
-/// Starts the first `up` servers at once, and runs them until they have decided. Returns the virtual time and the
-/// number of messages that this took. Each message takes a millisecond.
+/// Starts the first `up` servers at once, and runs them until they have decided. Returns the virtual time and the number of
+/// messages that the election took. Each message takes a millisecond.
 fn elect(mut elections: Vec<Election>, up: usize) -> (Duration, usize) {
     elections.truncate(up);
     let mut now = Time::ZERO;

@@ -1,4 +1,4 @@
-//! The measurements of `zab` and `peer`, for a machine that is busy with other work: `cargo bench --bench figures`.
+//! A variant of the `zab` and `peer` benches for a machine that is busy with other work: `cargo bench --bench figures`.
 //!
 //! The cases take turns in many short rounds. Each round is measured in processor time of its thread, so that neither
 //! a preemption nor a change of the load affects only one case. The output shows the fastest round and the first
@@ -6,7 +6,7 @@
 //! runs only the cases whose names contain CASE. A run with few rounds is short enough for a tool that counts
 //! instructions.
 
-#![allow(missing_docs, clippy::expect_used, clippy::indexing_slicing, reason = "a benchmark")]
+#![allow(missing_docs, clippy::expect_used, clippy::indexing_slicing, reason = "acceptable in a benchmark")]
 
 #[path = "trio/peer.rs"]
 mod peers;
@@ -26,7 +26,7 @@ struct Case {
 }
 
 fn main() {
-    // `cargo test` runs this only to check that it works.
+    // `cargo test` also runs this bench, without `--bench`, as a short smoke test.
     let usual = if std::env::args().any(|argument| argument == "--bench") { 200 } else { 1 };
     let mut arguments = std::env::args().skip(1).filter(|argument| !argument.starts_with('-'));
     let rounds: usize = arguments.next().map_or(usual, |rounds| rounds.parse().expect("a number of rounds"));

@@ -1,11 +1,11 @@
-//! How long one turn of a whole peer takes while it saves a snapshot of a million nodes, and how long it takes to restore
-//! that snapshot: `cargo bench --bench pause`. A numeric argument overrides the number of nodes.
+//! Measures how long one event-loop turn of a `Peer` takes while the peer saves a snapshot of a million nodes, and how long
+//! it takes to restore that snapshot: `cargo bench --bench pause`. A numeric argument overrides the number of nodes.
 //!
 //! The bench runs a single server whose disk takes no time. Each turn handles 64 writes to nodes all over the tree, sends their
 //! answers, and saves the next chunk of the snapshot, if there is one. The output shows the processor time of turns
 //! with and without a snapshot.
 
-#![expect(clippy::expect_used, reason = "a measurement that fails may stop")]
+#![expect(clippy::expect_used, reason = "a benchmark may panic on failure")]
 
 #[path = "trio/pauses.rs"]
 mod pauses;
@@ -30,7 +30,7 @@ const DIRECTORIES: u64 = 1_000;
 const WRITES: u64 = 64;
 
 fn main() {
-    // `cargo test` runs this only to check that it works.
+    // `cargo test` also runs this bench, without `--bench`, as a short smoke test.
     let usual = if std::env::args().any(|argument| argument == "--bench") { NODES } else { 10_000 };
     let nodes = std::env::args().find_map(|argument| argument.parse().ok()).unwrap_or(usual);
     for (what, len) in [("100 bytes", 100), ("no data", 0)] {
@@ -43,7 +43,7 @@ fn main() {
             server.create(path_of(node), &data);
         }
         server.answer_all();
-        // A snapshot that has started during the creates lacks nodes. Measure the next one.
+        // A snapshot that started during the creates does not contain all nodes. Let it finish, and measure the next snapshot.
         while !server.snapshot.is_empty() && server.saved.is_none() {
             server.turn();
         }
@@ -151,7 +151,8 @@ impl Server {
         }
     }
 
-    /// Runs turns until all requests are answered. Creates in large directories can exceed the work limit of one step.
+    /// Runs turns until all requests are answered. One turn may not be enough, because creating nodes in large directories
+    /// can exceed the work limit of one step.
     fn answer_all(&mut self) {
         while self.unanswered > 0 {
             let before = self.unanswered;

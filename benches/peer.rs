@@ -1,7 +1,7 @@
 //! How fast three whole peers on one thread commit when disks and network take no time: from a client's request to
 //! its answer, through election, ZAB, tree, sessions and watches. Each write sets 100 bytes.
 
-#![allow(missing_docs, clippy::expect_used, clippy::indexing_slicing, reason = "a benchmark")]
+#![allow(missing_docs, clippy::expect_used, clippy::indexing_slicing, reason = "acceptable in a benchmark")]
 
 #[path = "trio/peer.rs"]
 mod trio;

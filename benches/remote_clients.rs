@@ -1,6 +1,6 @@
 //! Measures clients that connect over the network: `cargo bench --features tokio --bench remote_clients`.
 //!
-//! * The same work through an embedded and a remote client of one server, in turn. The ratio is the main result.
+//! * The time per call of an embedded client and of a remote client of the same server. The main result is their ratio.
 //! * The memory of 10,000 connected clients, in the server process and in the client process (Linux). Each process
 //!   needs one open file per client, so run `ulimit -n 20000` first.
 //! * How long it takes to hand a lock over while 100 clients want it.
@@ -8,7 +8,7 @@
 //! The servers' data is in the directory for temporary files. With `TMPDIR=/dev/shm`, the disk does not affect the figures.
 
 #![expect(clippy::disallowed_methods, reason = "this program measures real time")]
-#![expect(clippy::expect_used, clippy::indexing_slicing, reason = "a measurement that fails may stop")]
+#![expect(clippy::expect_used, clippy::indexing_slicing, reason = "a benchmark may panic on failure")]
 
 use std::future::ready;
 use std::io::{self, Read as _};
@@ -36,14 +36,14 @@ const CONTENDERS: usize = 100;
 const DATA: [u8; 100] = [7; 100];
 
 fn main() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime starts");
     let arguments: Vec<String> = std::env::args().collect();
     if let [_, serve, dir, peer, clients] = arguments.as_slice()
         && serve == "serve"
     {
         let _server = runtime.block_on(start(Path::new(dir), 1, from_ref(peer), clients));
         // Serve until the parent process exits, which closes stdin.
-        io::stdin().read_to_end(&mut Vec::new()).expect("an open pipe");
+        io::stdin().read_to_end(&mut Vec::new()).expect("stdin is readable");
         return;
     }
     let dir = std::env::temp_dir().join(format!("quorate-remote-clients-{}", std::process::id()));
@@ -56,7 +56,7 @@ fn main() {
         hand_over(&clients.join(",")).await;
     });
     runtime.block_on(hold_many(&dir.join("alone")));
-    std::fs::remove_dir_all(dir).expect("a directory");
+    std::fs::remove_dir_all(dir).expect("the data directory can be removed");
 }
 
 async fn start(dir: &Path, number: u64, peers: &[String], clients: &str) -> Server {
@@ -78,11 +78,12 @@ enum Work {
     Write,
 }
 
-/// Prints how long calls take through both kinds of clients. Both clients use the same server, and take turns.
+/// Prints how long calls take through an embedded client and through a remote client. Both clients use the same server, and
+/// take turns.
 async fn compare(server: &Server, address: &str) {
     let embedded = server.client().expect("valid options");
-    embedded.create("/work", DATA).await.expect("a quorum");
-    let remote = Client::connect(address).await.expect("a server");
+    embedded.create("/work", DATA).await.expect("a quorum is up");
+    let remote = Client::connect(address).await.expect("the server is reachable");
     println!("microseconds per call            embedded     remote   ratio");
     for (name, work, in_flight) in [
         ("read, one at a time", Work::Read, 1),
@@ -100,7 +101,7 @@ async fn compare(server: &Server, address: &str) {
     }
 }
 
-/// Does the same work for the duration of a round. Returns the seconds per call.
+/// Repeats `work` for the duration of a round. Returns the seconds per call.
 async fn per_call(client: &Client, work: Work, in_flight: usize) -> f64 {
     let started = Instant::now();
     let times = stream::repeat_with(|| started.elapsed()).take_while(|elapsed| ready(*elapsed < ROUND));
@@ -114,19 +115,19 @@ async fn per_call(client: &Client, work: Work, in_flight: usize) -> f64 {
 
 /// Prints how long it takes until the next client holds a lock, compared with a single write.
 async fn hand_over(servers: &str) {
-    let connect = async || Client::connect(servers).await.expect("servers");
+    let connect = async || Client::connect(servers).await.expect("a server is reachable");
     let first = connect().await;
     let lock = Lock::new(&first, "/lock").expect("a valid path");
     let clients = join_all((0..CONTENDERS).map(|_| connect())).await;
     let (mut hand_overs, mut writes) = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
-        let held = lock.acquire().await.expect("a quorum");
+        let held = lock.acquire().await.expect("a quorum is up");
         let waiting: Vec<_> = clients.iter().map(|client| tokio::spawn(hold_once(client.clone()))).collect();
         while first.children("/lock").await.expect("the lock exists").names.len() <= CONTENDERS {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         let started = Instant::now();
-        held.release().await.expect("a quorum");
+        held.release().await.expect("a quorum is up");
         join_all(waiting).await;
         hand_overs.push(started.elapsed().as_secs_f64() / CONTENDERS as f64);
         writes.push(per_call(&first, Work::Write, 1).await);
@@ -141,7 +142,7 @@ async fn hand_over(servers: &str) {
 
 async fn hold_once(client: Client) {
     let lock = Lock::new(&client, "/lock").expect("a valid path");
-    lock.acquire().await.expect("a quorum").release().await.expect("a quorum");
+    lock.acquire().await.expect("a quorum is up").release().await.expect("a quorum is up");
 }
 
 /// Prints the memory that connected clients need. The server runs in a separate process.
@@ -149,9 +150,9 @@ async fn hold_many(dir: &Path) {
     let [peer, address] = <[String; 2]>::try_from(free_addresses(2)).expect("two addresses");
     let mut server = serve(dir.to_owned(), &peer, &address);
     let connect = async |_| {
-        let mut options = ConnectOptions::new().expect("entropy");
+        let mut options = ConnectOptions::new().expect("the system provides random numbers");
         options.client.session_timeout = Duration::from_secs(40);
-        Client::connect_with(&address, options).await.expect("a server")
+        Client::connect_with(&address, options).await.expect("the server is reachable")
     };
     let mut clients: Vec<_> = stream::iter(0..FIRST).map(connect).buffer_unordered(50).collect().await;
     let processes = [server.id(), std::process::id()];
@@ -175,16 +176,17 @@ async fn hold_many(dir: &Path) {
 
 /// Starts this program as a server.
 fn serve(dir: PathBuf, peer: &str, clients: &str) -> Child {
-    let program = std::env::current_exe().expect("a program");
+    let program = std::env::current_exe().expect("the path of this program is known");
     let mut command = Command::new(program);
     command.arg("serve").arg(dir).args([peer, clients]).stdin(Stdio::piped());
-    command.spawn().expect("a process")
+    command.spawn().expect("the server process starts")
 }
 
 /// Returns the resident memory of a process in bytes.
 fn resident(process: u32) -> u64 {
-    let pages = std::fs::read_to_string(format!("/proc/{process}/statm")).expect("Linux");
-    pages.split(' ').nth(1).and_then(|pages| pages.parse::<u64>().ok()).expect("a number") * 4096
+    let pages = std::fs::read_to_string(format!("/proc/{process}/statm")).expect("/proc exists (Linux only)");
+    pages.split(' ').nth(1).and_then(|pages| pages.parse::<u64>().ok()).expect("statm has a page count")
+        * 4096
 }
 
 fn median(mut times: Vec<f64>) -> f64 {

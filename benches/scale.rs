@@ -1,15 +1,16 @@
 //! Measures the cost of reads and writes as the numbers of nodes, sessions and watches grow, and the memory per node,
 //! session and watch: `cargo bench --bench scale`.
 //!
-//! One whole peer without disk and network. Needs 5 GB of memory. `scale 100` divides the largest numbers by 100.
+//! The bench runs a single `Peer` without disk or network, and needs 5 GB of memory. A numeric argument, such as 100,
+//! divides the largest node, session and watch counts by that number.
 
-#![expect(clippy::expect_used, clippy::panic, reason = "a measurement that fails may stop")]
+#![expect(clippy::expect_used, clippy::panic, reason = "a benchmark may panic on failure")]
 
 #[path = "trio/alone.rs"]
-#[allow(dead_code, reason = "other benches use the rest")]
+#[allow(dead_code, reason = "this bench uses only part of the shared module")]
 mod alone;
 #[path = "trio/pauses.rs"]
-#[allow(dead_code, reason = "other benches use the rest")]
+#[allow(dead_code, reason = "this bench uses only part of the shared module")]
 mod pauses;
 
 use bytes::Bytes;
@@ -28,7 +29,7 @@ const FAN_OUT: u64 = 1_000;
 const ROUND: u64 = 5_000;
 
 fn main() {
-    // `cargo test` runs this only to check that it works.
+    // `cargo test` also runs this bench, without `--bench`, as a short smoke test.
     let usual = if std::env::args().any(|argument| argument == "--bench") { 1 } else { 50 };
     let divisor = std::env::args().find_map(|argument| argument.parse().ok()).unwrap_or(usual);
     let mut bench = Bench::new();
@@ -64,7 +65,7 @@ impl Bench {
         Self { client: server.connect(), server, clients: Vec::new(), nodes: 0, watches: 0, used: 0 }
     }
 
-    /// Calls `add` to raise the number of `what` from `from` to `to`, and prints a row.
+    /// Calls `add` until the item count has grown from `from` to `to`, and prints a table row. `what` names the items.
     fn grow(&mut self, what: &str, from: u64, to: u64, add: fn(&mut Self)) {
         let before = resident();
         self.server.is_timed = true;

@@ -1,7 +1,7 @@
-//! The largest step of each kind that a client can cause on a server with a million nodes:
-//! `cargo bench --bench steps`.
+//! Measures the most expensive step that each kind of client request can cause on a server with a million nodes: `cargo
+//! bench --bench steps`.
 
-#![expect(clippy::expect_used, clippy::panic, reason = "a measurement that fails may stop")]
+#![expect(clippy::expect_used, clippy::panic, reason = "a benchmark may panic on failure")]
 
 #[path = "trio/alone.rs"]
 mod alone;
@@ -13,7 +13,7 @@ mod pauses;
 use alone::{SingleServer, Step};
 
 fn main() {
-    // `cargo test` runs this only to check that it works.
+    // `cargo test` also runs this bench, without `--bench`, as a short smoke test.
     let nodes = if std::env::args().any(|argument| argument == "--bench") { 1_000_000 } else { 10_000 };
     println!("| what | work | ms |\n|---|---:|---:|");
     let report = |what: &str, step: Step| {

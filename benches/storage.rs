@@ -1,6 +1,6 @@
 //! The cost of a durable append, and the time to recover a million records.
 
-#![expect(clippy::expect_used, clippy::panic, reason = "a benchmark that fails may stop")]
+#![expect(clippy::expect_used, clippy::panic, reason = "a benchmark may panic on failure")]
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

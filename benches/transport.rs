@@ -16,7 +16,7 @@ use tokio::runtime::Runtime;
 const CLUSTER: ClusterId = ClusterId::new(1);
 const SERVERS: [ServerId; 2] = [ServerId::new(1), ServerId::new(2)];
 
-/// The number of frames in one stream. It is small enough that none is dropped.
+/// The number of frames in one stream. It is small enough that no frame is dropped.
 const STREAM: usize = 10_000;
 
 fn frame(len: usize) -> Bytes {
@@ -31,21 +31,21 @@ fn pair(security: [Security; 2]) -> [TcpTransport; 2] {
         SERVERS.into_iter().zip(addresses.iter().map(SocketAddr::to_string)).collect();
     let mut parts = SERVERS.into_iter().zip(addresses).zip(listeners).zip(security);
     SERVERS.map(|_| {
-        let (((server, address), listener), security) = parts.next().expect("one of two");
+        let (((server, address), listener), security) = parts.next().expect("each server has a listener");
         let config = TcpConfig::new(CLUSTER, server, address, peers.clone(), security);
         TcpTransport::from_listener(listener, config).expect("the configuration is valid")
     })
 }
 
 fn certificates() -> [Security; 2] {
-    let mut params = CertificateParams::new(Vec::new()).expect("no names");
+    let mut params = CertificateParams::new(Vec::new()).expect("an empty list of names is valid");
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let key = KeyPair::generate().expect("a key");
-    let authority = CertifiedIssuer::self_signed(params, key).expect("an authority");
+    let key = KeyPair::generate().expect("a key can be generated");
+    let authority = CertifiedIssuer::self_signed(params, key).expect("the CA certificate can be signed");
     SERVERS.map(|server| {
-        let key = KeyPair::generate().expect("a key");
-        let params = CertificateParams::new([TlsConfig::server_name(CLUSTER, server)]).expect("a name");
-        let certificate = params.signed_by(&key, &authority).expect("a certificate");
+        let key = KeyPair::generate().expect("a key can be generated");
+        let params = CertificateParams::new([TlsConfig::server_name(CLUSTER, server)]).expect("a valid name");
+        let certificate = params.signed_by(&key, &authority).expect("the certificate can be signed");
         Security::MutualTls(TlsConfig {
             authorities: authority.pem().into(),
             chain: certificate.pem().into(),
@@ -55,7 +55,7 @@ fn certificates() -> [Security; 2] {
 }
 
 fn transport(criterion: &mut Criterion) {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime starts");
     let _entered = runtime.enter();
     for (name, security) in
         [("plain", [Security::LoopbackOnly, Security::LoopbackOnly]), ("tls", certificates())]

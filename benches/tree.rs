@@ -1,6 +1,6 @@
 //! How fast the tree is: `cargo bench --bench tree`.
 
-#![expect(clippy::expect_used, reason = "a measurement that fails may stop")]
+#![expect(clippy::expect_used, reason = "a benchmark may panic on failure")]
 
 use std::hint::black_box;
 use std::time::Duration;
@@ -69,7 +69,7 @@ fn path_of(node: u64) -> String {
 }
 
 fn created(path: &str) -> Txn {
-    let path = ZnodePath::parse(path).expect("a path");
+    let path = ZnodePath::parse(path).expect("the path is valid");
     Txn::Create {
         path,
         data: Some(Bytes::from_static(&DATA)),

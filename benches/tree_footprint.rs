@@ -3,7 +3,7 @@
 //! Memory is the growth of the process's resident set (Linux), so it includes the overhead of the allocator. Times
 //! are processor time of the thread, so other work on a busy machine does not affect them.
 
-#![expect(clippy::expect_used, reason = "a measurement that fails may stop")]
+#![expect(clippy::expect_used, reason = "a benchmark may panic on failure")]
 
 #[path = "trio/pauses.rs"]
 mod pauses;
@@ -33,7 +33,7 @@ fn main() {
             Some(node) => path_of(node),
         };
         let txn = Txn::Create {
-            path: ZnodePath::parse(path).expect("a path"),
+            path: ZnodePath::parse(path).expect("the path is valid"),
             data: Some(Bytes::from_static(&DATA)),
             acl: Acl::open(),
             lifetime: Lifetime::Persistent,

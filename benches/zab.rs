@@ -1,7 +1,7 @@
 //! How fast three ZAB state machines on one thread commit when disks and network take no time: the cost of the
 //! protocol itself. Payloads are 100 bytes.
 
-#![allow(missing_docs, clippy::expect_used, clippy::indexing_slicing, reason = "a benchmark")]
+#![allow(missing_docs, clippy::expect_used, clippy::indexing_slicing, reason = "acceptable in a benchmark")]
 
 #[path = "trio/zab.rs"]
 mod trio;

@@ -1,4 +1,4 @@
-//! Runs two scenarios of a quorum again and again, each time with a fault at a different point:
+//! Runs two simulated scenarios repeatedly, each time with a fault at a different point:
 //! `cargo run --release --features sim --example crash_sweep`.
 //!
 //! For each operation that modifies the disk, the sweep injects these faults in turn: a full disk, and a crash or an I/O error
@@ -31,7 +31,7 @@ fn main() -> ExitCode {
     if first && second { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Sweeps a scenario and prints the result. Returns whether all points passed.
+/// Runs the sweep for one scenario and prints the result. Returns whether every fault point was reached and no run failed.
 fn passes(scenario: &str, sweep: &Sweep, run: impl FnOnce() -> Result<SweepReport, Failure>) -> bool {
     #[expect(clippy::disallowed_methods, reason = "the running time is measured in real time")]
     let started = Instant::now();

@@ -1,7 +1,8 @@
 //! A custom storage: a journal in one file, and a `MemoryStorage` with the state that the journal describes.
 //!
-//! The conformance suite checks it in one line. Then a server stores its data in the journal, stops, and recovers the
-//! data. Unlike `FileStorage`, this journal is never compacted, and recovery truncates it at the first damaged record.
+//! A single call checks the storage against the conformance suite. Then a server stores its data in the journal, stops, and
+//! recovers the data. Unlike `FileStorage`, this journal is never compacted, and recovery truncates it at the first damaged
+//! record.
 
 use std::fs::{File, create_dir_all, remove_dir_all};
 use std::io::{Read as _, Write as _};
@@ -36,7 +37,7 @@ struct Journal {
     path: PathBuf,
     /// The state after all records of the journal.
     memory: MemoryStorage,
-    /// `None` before the recovery, and after a failure: the content of the file is then unknown.
+    /// The open journal file. `None` before recovery, and also after a failed write, which leaves the file's content unknown.
     file: Mutex<Option<File>>,
 }
 

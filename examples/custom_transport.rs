@@ -90,7 +90,7 @@ impl Transport for End {
     }
 
     async fn recv(&self) -> Option<(ServerId, Bytes)> {
-        // The poll that removes a frame also returns it, so dropping the future loses no frame.
+        // A frame is dequeued and returned within a single poll, so dropping the future loses no frame.
         poll_fn(|context| {
             self.arrived.register(context.waker());
             let queues = self.queues.lock().unwrap();

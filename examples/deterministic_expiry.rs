@@ -25,7 +25,7 @@ async fn loses_its_lock(world: &World) -> Time {
     let ended = holder.expire_session().await;
     let expired = world.now();
     let end = ended[&client.session_id().expect("the holder had a session")];
-    println!("{expired} its session has ended, at zxid {end}");
+    println!("{expired} the holder's session has ended, at zxid {end}");
     let silent = expired.since(cut);
     assert!(silent > Duration::from_secs(9) && silent < Duration::from_secs(12), "{silent:?}");
 
@@ -45,7 +45,7 @@ async fn loses_its_lock(world: &World) -> Time {
     holder.reconnect();
     assert_eq!(client.sync().await, Err(ClientError::SessionExpired));
     assert_eq!(client.state(), SessionState::Expired);
-    println!("{} the holder knows", world.now());
+    println!("{} the holder learns that its session has expired", world.now());
     expired
 }
 
@@ -58,6 +58,6 @@ fn main() -> Result<(), Failure> {
         world.end();
         Ok((expired, world.trace_hash()))
     };
-    assert_eq!(run()?, run()?, "the same seed gives the same microsecond");
+    assert_eq!(run()?, run()?, "the same seed must give the same expiry time and trace");
     Ok(())
 }

@@ -26,12 +26,12 @@ struct Demo {
 }
 
 impl Demo {
-    /// Prints a line with the time and the server (empty for the example itself).
+    /// Prints a line with the time and the server's id. The example's own messages have no id.
     fn log(&self, server: impl Display, line: impl Display) {
         println!("{:7.3}s {server:>2}  {line}", self.clock.now().time.as_micros() as f64 / 1e6);
     }
 
-    /// Prints an event of a server, if this example shows events of its kind.
+    /// Prints a server's election, synchronisation and role events. Ignores all other events.
     fn log_event(&self, server: ServerId, event: &PeerEvent) {
         use PeerEvent::{Elected, LearnerSync, RoleChanged, RolledBack, Serving, VoteChanged};
         let line = match event {
@@ -124,7 +124,7 @@ async fn run(demo: &Arc<Demo>) -> Result<()> {
     nodes[0] = demo.start(old)?;
     let reader = demo.client(&nodes[..1])?;
     let names = reader.children("/app").linearizable().await?.names;
-    log(&format!("it has {names:?}: the write that was not committed is gone"));
+    log(&format!("the old leader has {names:?}: its uncommitted write is gone"));
     log("== all servers stop, and recover everything from disk ==");
     let before = reader.get("/app").linearizable().await?;
     join_all(nodes.iter().map(Node::stop)).await;

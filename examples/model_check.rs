@@ -1,11 +1,11 @@
 //! Model-checks the production code for leader election, ZAB and whole peers, by exploring every behaviour within given bounds.
-//! With five servers, only schedules with a bounded number of delays are explored.
+//! With five servers, only schedules with a bounded number of message delays are explored.
 //!
 //! `cargo run --release --features sim --example model_check` runs all cases. Arguments select the cases by a substring
 //! of their names. The largest search runs only if its full name is given. Exits with 0 only
-//! if nothing is violated, all searches are complete, and every planted flaw is found.
+//! if no property is violated, all searches are complete, and every deliberately injected flaw is found.
 //!
-//! A run of all cases takes half an hour and 9 GB. For the properties and the results see docs/model-checking.md.
+//! A run of all cases takes half an hour and 9 GB of memory. For the properties and the results see docs/model-checking.md.
 
 use std::process::ExitCode;
 use std::time::Instant;

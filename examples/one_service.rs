@@ -37,7 +37,7 @@ async fn run_service(client: Client, name: &str, dir: &Path) -> Result {
     leadership.lead(|_| work(name, group.members(), &pause)).await?
 }
 
-/// Fails if two processes do this at the same time.
+/// Fails if two processes call this function at the same time.
 fn prepare(dir: &Path) -> io::Result<()> {
     let file = dir.join("preparing");
     File::create_new(&file)?;
@@ -91,7 +91,7 @@ async fn run() -> Result {
     };
     let mut processes = (1..=13).map(start).collect::<Result<BTreeMap<_, _>>>()?;
     let mut lines = BufReader::new(lines).lines();
-    // Waits for a job that `is_wanted` accepts. Returns the process that has done it.
+    // Waits until a worker prints a line that `is_wanted` accepts. Returns the name of that worker's process.
     let mut wait = |is_wanted: &dyn Fn(&str, &str, &str) -> bool| loop {
         let line = lines.next().ok_or("all processes have ended")??;
         match line.split(' ').collect::<Vec<_>>()[..] {

@@ -30,7 +30,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let ensemble = LocalEnsemble::start(ports.len().try_into()?)?;
     let mut services = Vec::new();
     for (node, port) in ensemble.nodes().iter().zip(ports) {
-        // Enables everything that is off by default in ZooKeeper, to try it out.
+        // Enable all four-letter words and TTL nodes, so that you can try them out. ZooKeeper restricts both by default.
         let connection =
             ConnectionOptions { words: WordSet::ALL, extended_types: true, ..ConnectionOptions::default() };
         let connection = Arc::new(connection);

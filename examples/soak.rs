@@ -3,7 +3,7 @@
 //! | flag | meaning (default) |
 //! |---|---|
 //! | `--mode safety\|liveness\|stress` | what each world is checked for (safety) |
-//! | `--stress KIND` | stress mode with only the seeds that draw this kind, such as `HungDisk` |
+//! | `--stress KIND` | use stress mode, and run only the seeds that select this kind of stress, such as `HungDisk` |
 //! | `--seed S` | the first seed (1) |
 //! | `--seeds N` | how many seeds (100; unlimited if only `--minutes` is given) |
 //! | `--minutes M` | stop after this many minutes of real time |
@@ -15,8 +15,8 @@
 //! | `--all-points` | fail unless all coverage points were reached, except very rare ones |
 //! | `--trace` | write an HTML page for every run; without `--seeds`, run one seed |
 //! | `--print` | print every event; without `--seeds`, run one seed |
-//! | `--plan FILE` | run the case in this file instead of seeds |
-//! | `--from`, `--until` | which part of a run its page shows, in seconds of virtual time |
+//! | `--plan FILE` | run the case (a saved configuration and fault plan) in this file instead of seeds |
+//! | `--from`, `--until` | the interval that the HTML page shows, in seconds of virtual time |
 //! | `--out FOLDER` | where pages and cases are written (`target/soak`) |
 //! | `--shrink SECONDS` | how long to shrink a failure, in real time (120; 0 to disable) |
 //!

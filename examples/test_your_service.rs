@@ -1,5 +1,4 @@
-//! Shows how to test a service that uses a quorum. The test finds a bug that the first version of almost every such
-//! service has.
+//! Shows how to test a service that uses a quorum. The test finds a bug that almost every such service has at first.
 //!
 //! The code under test is ordinary async code that takes a `Client` and a `Clock`: a job that holds a lock while it books
 //! entries in a store outside of the quorum. The naive version continues until it notices that it has lost the lock. It notices
@@ -46,7 +45,7 @@ impl Store {
     /// Returns `None` if a newer token was used before. Reads present a token too: after a new holder has read the balance, an older
     /// holder must not change it.
     fn admit(&self, token: Option<Zxid>) -> Option<MutexGuard<'_, Balance>> {
-        let mut store = self.0.lock().expect("no holder of the store panics");
+        let mut store = self.0.lock().expect("the store's mutex is not poisoned");
         let newest = store.newest;
         store.newest = newest.max(token.unwrap_or(newest));
         (token.unwrap_or(newest) >= newest).then_some(store)
@@ -124,7 +123,7 @@ async fn nothing_is_lost(world: World, fenced: bool) -> Result<(), String> {
     for job in [first, second] {
         booked += job.await.expect("the process was not killed").map_err(|error| error.to_string())?;
     }
-    let store = store.0.lock().expect("nobody panicked");
+    let store = store.0.lock().expect("the store's mutex is not poisoned");
     if store.balance == booked {
         return Ok(());
     }

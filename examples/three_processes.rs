@@ -1,9 +1,9 @@
 //! Three OS processes over TCP, killed with SIGKILL under load: no acknowledged write may be lost or executed twice.
 //!
-//! The program starts itself three times, as servers. Four writers run in them, as in a service that embeds a server. A
-//! write counts as acknowledged once the server's process has printed a line for it. Each write creates a sequential
-//! node, so a write that is executed twice leaves two nodes. At the end this process starts all three servers on their
-//! data, and compares their states.
+//! The program starts three copies of itself as servers. Four writers run inside these processes, as in a service that embeds a
+//! server. A write counts as acknowledged once the server's process has printed a line for it. Each write creates a sequential
+//! node, so a write that is executed twice leaves two nodes. At the end this process starts all three servers on their data,
+//! and compares their states.
 #![expect(clippy::disallowed_methods, reason = "this program measures real time")]
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead as _, BufReader, Write as _};
@@ -19,10 +19,10 @@ use quorate::transport::tcp::Security;
 use quorate::{ClusterId, ServerId};
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
-/// How long to wait for anything that must happen.
+/// How long to wait for an expected event before the run fails.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Starts a server, and a client of it. `args` are the data directory and all addresses. If `new`, the storage is
+/// Starts a server and a client that uses this server. `args` are the data directory and all addresses. If `new`, the storage is
 /// formatted first.
 fn start(number: usize, new: bool, args: &[String]) -> Result<(Node, Client)> {
     let (dir, server) = (format!("{}/{number}", args[0]), ServerId::new(number as u64));
@@ -61,8 +61,8 @@ async fn write(writer: usize, node: Node, client: Client) -> Result<()> {
 /// Starts the servers, then kills and restarts one at a time. If this fails, the servers exit with this process.
 fn run(kills: usize) -> Result<()> {
     let dir = env::temp_dir().join(format!("quorate-processes-{}", process::id()));
-    // These ports are below the ephemeral port range, so they are still free after a restart. The first of the
-    // four stays bound, so that no other run picks the same ones.
+    // Pick four consecutive ports below the ephemeral range, so that a restarted server finds its port still free. The first
+    // port stays bound, so that no other run picks the same four.
     let bind = |port| TcpListener::bind(format!("127.0.0.1:{port}")).ok();
     let mut fours = (0..5_000).map(|n| 10_000 + (process::id() + n) % 5_000 * 4).map(|port| port..port + 4);
     let mut free: Vec<_> = fours.find_map(|four| four.map(bind).collect()).ok_or("no free ports")?;

@@ -1,8 +1,8 @@
-//! Runs a command while it holds a lock that all machines share, as `flock` does on one machine:
+//! Runs a command while holding a lock that all machines share, as `flock` does on one machine:
 //! `with_lock zk1:2181,zk2:2181,zk3:2181 /locks/backup ./backup.sh /data`.
 //!
-//! The command finds the lock's token in the variable `LOCK_TOKEN`. If the lock is lost, the command is killed, because another
-//! machine may now acquire the lock and run the same command.
+//! The command finds the lock's fencing token in the environment variable `LOCK_TOKEN`. If the lock is lost, the command is
+//! killed, because another machine may now acquire the lock and run the same command.
 
 use std::error::Error;
 use std::process::ExitCode;

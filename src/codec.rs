@@ -62,9 +62,9 @@ pub enum CodecError {
     Encode(String),
 }
 
-/// Encodes records without an envelope, one after the other into shared blocks of memory.
+/// An encoder that packs records, without an envelope, into shared blocks of memory.
 ///
-/// A short record needs no allocation of its own. A block stays in memory as long as any record in it.
+/// A short record needs no allocation of its own. A block stays in memory until all of its records have been dropped.
 #[derive(Debug, Default)]
 pub(crate) struct Encoder {
     block: BytesMut,
@@ -73,7 +73,7 @@ pub(crate) struct Encoder {
 /// The size of a block in bytes. A record that does not fit into the rest of a block starts a new block.
 const BLOCK_LEN: usize = 32 << 10;
 
-/// A block with less space left than this is not used any more: most records would have to be moved to the next block.
+/// The encoder starts a new block when fewer than this many bytes are left, because most records would not fit.
 const MIN_BLOCK_REST: usize = 256;
 
 impl Encoder {
@@ -114,7 +114,7 @@ impl Encoder {
     reason = "writing to memory does not fail, and neither does a derived `Serialize`"
 )]
 pub(crate) fn encode_to<T: Serialize>(out: &mut BytesMut, record: &T) {
-    bincode::serde::encode_into_writer(record, BufferWriter(out), config()).expect("the record is encoded");
+    bincode::serde::encode_into_writer(record, BufferWriter(out), config()).expect("encoding cannot fail");
 }
 
 /// Appends a record to a stream of records. The closure `write` appends the record's bytes, and this function puts
@@ -166,7 +166,7 @@ fn config() -> impl bincode::config::Config {
     bincode::config::standard().with_limit::<MAX_BODY_LEN>()
 }
 
-/// Encodes a record without an envelope, for places that store a checksum elsewhere.
+/// Encodes a record without an envelope, for callers that store their own checksum.
 ///
 /// # Errors
 ///

@@ -56,7 +56,7 @@ pub fn decode_active_sessions(payload: &[u8]) -> Vec<SessionId> {
 ///
 /// # Errors
 ///
-/// Returns an error if there are too many for a frame.
+/// Returns an error if there are too many sessions to fit in a frame.
 pub fn encode_active_sessions(sessions: Vec<SessionId>) -> Result<Bytes, CodecError> {
     peer::encode_active_sessions(sessions)
 }

@@ -12,7 +12,7 @@
 //!   are always included.
 //! * Durable storage: [`Storage`](storage::Storage). [`FileStorage`](storage::FileStorage) keeps the state in a
 //!   directory, [`MemoryStorage`](storage::MemoryStorage) in memory. A conformance suite checks your own storage.
-//! * Any executor. A node is one future to spawn, a client is another. The default features include no async runtime.
+//! * Any executor. Each node and each client is a future that you spawn. The default features include no async runtime.
 //!
 //! # What we promise
 //!

@@ -40,7 +40,7 @@ use crate::types::{ClusterId, ServerId};
 pub struct LocalEnsemble {
     nodes: Vec<Node>,
     clock: Arc<SystemClock>,
-    /// Passes futures to the thread. The thread ends when this is dropped and all futures have ended.
+    /// Passes futures to the thread. The thread ends when this sender is dropped and all futures have ended.
     tasks: UnboundedSender<BoxFuture<'static, ()>>,
 }
 

@@ -36,7 +36,7 @@ use crate::types::{ClusterId, ServerId};
 #[derive(Debug)]
 pub struct Server {
     node: Node,
-    /// The connections to the other servers. They end with the node.
+    /// The connections to the other servers. They are closed when the node stops.
     transport: Weak<TcpTransport>,
     /// Accepts remote clients.
     accepting: Option<JoinHandle<()>>,
@@ -161,7 +161,7 @@ impl Server {
     ///
     /// # Errors
     ///
-    /// Returns an error if the client's options are invalid. The default options, which this uses, are valid.
+    /// Returns an error if the client's options are invalid. This method uses the default options, which are valid.
     pub fn client(&self) -> Result<Client, ClientError> {
         // A fixed seed is enough. It is only used for retry jitter, which does not matter for an in-process client.
         self.client_with(ClientOptions::new([0; 32]))

@@ -1,4 +1,5 @@
-//! Data directories that this and earlier releases have written. Each later release must open them and find the same content.
+//! Checks the data directories that were written by the current release and by earlier releases. Each later release must
+//! open them and find the same content.
 //!
 //! `QUORATE_WRITE_DIRECTORY=1` adds the directory of this release. An existing directory is never replaced.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
@@ -138,7 +139,7 @@ fn data_of_every_release_is_opened_with_its_content() {
         }
         let expected = fs::read_to_string(copy.join(LIST)).unwrap();
         let found = with_server(&copy, async |client, _| list_nodes(client).await);
-        assert_eq!(found, expected, "the data of release {name}");
+        assert_eq!(found, expected, "the nodes in the directory of release {name} differ from its list");
         fs::remove_dir_all(copy).unwrap();
         opened += 1;
     }

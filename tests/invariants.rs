@@ -7,12 +7,12 @@ use std::fs;
 
 use tables::{root, tests};
 
-/// The number of numbered invariants.
+/// The highest invariant number in the table.
 const INVARIANTS: usize = 42;
 
 /// A row of the table.
 struct Row {
-    /// `None` for our own invariants, which have no number.
+    /// The invariant's number, or `None` for the unnumbered invariants that are specific to quorate.
     number: Option<usize>,
     name: String,
     files: Vec<String>,
@@ -77,7 +77,7 @@ fn every_invariant_file_is_in_the_table_with_its_reported_name() {
         let mut naming = rows.iter().filter(|row| row.files.contains(&file));
         assert!(
             naming.any(|row| row.text.contains(reports)),
-            "no row that names `{file}` contains `{reports}`"
+            "the table's rows for `{file}` lack its reported name `{reports}`"
         );
     }
 }

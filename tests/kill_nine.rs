@@ -1,4 +1,5 @@
-//! Sends SIGKILL at random times to a process that writes to the storage. Everything that it reported as durable must still be there.
+//! Sends SIGKILL at random times to a process that writes to the storage. Every write that the process reported as
+//! durable must survive.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -17,7 +18,7 @@ use quorate::storage::{FileStorage, FileStorageOptions, IfEmpty, Storage as _};
 use quorate::types::{DiskState, LeadershipId, LogEntry, LogOp, Recovered, SnapshotChunk, WriteBatch};
 use quorate::{ClusterId, Epoch, SeededRng, ServerId, Zxid};
 
-/// Set only for the child process, which will be killed: the directory that it writes to.
+/// The environment variable that names the directory to write to. It is set only for the child process, which will be killed.
 const APPEND_TO: &str = "QUORATE_APPEND_TO";
 const NAME: &str = "acknowledged_writes_survive_sigkill";
 const KILLS: u64 = 15;

@@ -1,7 +1,12 @@
-//! No request of an unauthenticated client makes a server take a long step. The length of a step is measured in units of work,
-//! which are the same on every machine.
+//! Checks that no request of an unauthenticated client makes a server take a long step. A step is one call of the
+//! server's state machine. The length of a step is measured in units of work, which are the same on every machine.
 
-#![allow(clippy::expect_used, clippy::panic, missing_docs, reason = "a test")]
+#![allow(
+    clippy::expect_used,
+    clippy::panic,
+    missing_docs,
+    reason = "a test fails by panicking, and has no API"
+)]
 
 #[path = "../benches/trio/alone.rs"]
 mod alone;
@@ -10,7 +15,7 @@ mod demands;
 #[path = "../benches/trio/pauses.rs"]
 mod pauses;
 
-/// The maximum work of a step, in the units of `Peer::work_done`. This takes about ten milliseconds in a release build.
+/// The maximum work of a step, in the units of `Peer::work_done`. This much work takes about ten milliseconds in a release build.
 const BUDGET: u64 = 100_000;
 
 #[test]

@@ -28,7 +28,7 @@ pub struct SingleServer {
     now: Now,
     /// The contents of the disk, if the server can be [restarted](Self::restart).
     disk: Option<Recovered>,
-    /// The inputs with which the disk reports finished work. The server has not received them yet.
+    /// The disk's write confirmations that the server has not received yet.
     finished: VecDeque<Input>,
     answers: BTreeMap<(ClientId, u64), Result<Answer, Refusal>>,
     /// The clients whose connections the server has closed.

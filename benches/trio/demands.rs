@@ -12,8 +12,8 @@ use quorate::types::{
 
 use super::alone::{SingleServer, Step};
 
-/// Sends all expensive requests to a server that has `nodes` children below one node, and more nodes elsewhere.
-/// Reports the largest step that each one causes.
+/// Sends all expensive requests to a server that has `nodes` children below one node, and more nodes elsewhere. Reports the
+/// largest step that each request causes.
 pub fn all(nodes: usize, mut report: impl FnMut(&'static str, Step)) {
     let mut server = SingleServer::new();
     let client = server.connect();
@@ -189,7 +189,7 @@ fn data_watches(count: usize) -> WatchRequest {
     }
 }
 
-/// Each recursive delete looks at all outstanding changes. In this case, 15,000 creates are outstanding.
+/// Sends recursive deletes while 15,000 creates are outstanding. Each recursive delete has to scan all outstanding changes.
 fn recursive_deletes(
     server: &mut SingleServer,
     client: ClientId,
@@ -228,7 +228,7 @@ fn acls(server: &mut SingleServer, report: &mut impl FnMut(&mut SingleServer, &'
     report(server, "the largest multi of checks against a long ACL");
 }
 
-/// Sends the largest multi of these writes that is not refused. Returns how many writes it has.
+/// Sends the largest multi that the server accepts, with operations built by `write`. Returns the number of operations.
 fn largest_multi(server: &mut SingleServer, client: ClientId, write: impl Fn(usize) -> Write) -> usize {
     let mut size = 1 << 15;
     while size > 0 {

@@ -19,7 +19,7 @@ pub struct Evidence {
     pub folder: PathBuf,
     /// The interval of virtual time that pages show.
     pub window: (Time, Time),
-    /// How long to shrink a failure, in real time; zero disables it.
+    /// How long to shrink a failure, in real time; zero disables shrinking.
     pub shrink: Duration,
 }
 
@@ -76,7 +76,7 @@ impl Evidence {
     /// Shrinks a failed case, and writes the result and its page. The page of the original case is kept. Returns a
     /// summary.
     pub fn shrunk(&self, name: &str, case: &Case, failure: &Failure) -> io::Result<String> {
-        #[expect(clippy::disallowed_methods, reason = "shrinking is limited in real time")]
+        #[expect(clippy::disallowed_methods, reason = "the time limit for shrinking is in real time")]
         let started = Instant::now();
         let run = |case: &Case| case.run(KeptEvents::Nothing).failure;
         let found = Shrink::default().shrink(case, failure, run, || started.elapsed() > self.shrink);

@@ -1,4 +1,4 @@
-//! The command line of the soak.
+//! The command line of the soak test.
 
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -37,9 +37,9 @@ pub struct Options {
     pub twice: bool,
     /// Whether the run fails if a coverage point was not reached. Very rare points are exempt.
     pub all_points: bool,
-    /// The file of a case to run instead of seeds.
+    /// A file with a saved test case. If set, that case is run instead of cases generated from seeds.
     pub plan: Option<PathBuf>,
-    /// Where pages and cases are written, and what they contain.
+    /// Where HTML pages and shrunk test cases are written, and what they contain.
     pub evidence: Evidence,
 }
 

@@ -70,7 +70,7 @@ enum Command {
     Restart(ConfigFile),
     /// Show the server's mode: leader, follower, observer or standalone
     ///
-    /// Sends `srvr` to the client port. 4lw.commands.whitelist must allow it, as it does by default.
+    /// Sends `srvr` to the client port. 4lw.commands.whitelist must allow `srvr`, as it does by default.
     Status(ConfigFile),
     /// Run zkCli's commands on a server, interactively or one at a time
     ///
@@ -86,7 +86,7 @@ enum Command {
     Members(ConfigFile),
     /// Add servers to the running ensemble, or change their roles or addresses
     ///
-    /// First start the new server, with a zoo.cfg that lists it and all current members. Then run this command on a
+    /// First start the new server, with a zoo.cfg that lists the new server and all current members. Then run this command on a
     /// member's machine, as the OS user that runs the member. The new server receives the data, and then votes. If it
     /// does not answer within seconds, nothing is changed. Clients stay connected. The zoo.cfg files of the other
     /// members need no change, but update them so that they do not mislead anyone.
@@ -115,8 +115,8 @@ enum Command {
     Recover(RecoverOptions),
     /// Export a tree as JSON Lines, for people and scripts
     ///
-    /// One line for each node: path, data, ACL. Leaves out the ensemble's own /zookeeper, unless it is the given path. The nodes are read one after the
-    /// other; use `backup` for a point-in-time copy.
+    /// Prints one line for each node: path, data, ACL. Leaves out the ensemble's own /zookeeper, unless it is the given path.
+    /// The nodes are read one after the other; use `backup` for a point-in-time copy.
     Dump(DumpOptions),
     /// Create nodes from JSON Lines
     ///

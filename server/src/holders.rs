@@ -35,7 +35,7 @@ pub struct HoldersOptions {
 pub enum Contested {
     /// A lock.
     Lock,
-    /// A leadership.
+    /// The leader role in a leader election.
     Leadership,
 }
 

@@ -36,7 +36,7 @@ pub(crate) fn acl(acl: &Acl) -> Value {
     entries.collect()
 }
 
-/// Returns the client that holds a lock or leads, and those that wait, in order.
+/// Formats the contenders of a lock or leader election: the current holder, then the waiting clients in order.
 pub(crate) fn contenders(contenders: &[Contender]) -> Value {
     let one = |contender: &Contender| {
         json!({

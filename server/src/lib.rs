@@ -2,12 +2,12 @@
 //!
 //! | module | what it does |
 //! |---|---|
-//! | [`config`] | parses and validates the file: text in, a plan or a list of problems out; pure |
+//! | [`config`] | parses and validates the file: returns the server's settings or a list of problems, without any I/O |
 //! | [`cli`] | the command line |
 //! | [`run`] | runs one server in the foreground: storage, transport, node, listeners, signals |
 //! | [`members`] | shows and changes the members of the running ensemble |
 //! | [`backup`] | saves backups, restores them, and recovers the data of a lost ensemble |
-//! | [`admin`] | the admin server (HTTP): a page for people, ZooKeeper's commands, metrics, health |
+//! | [`admin`] | the admin server (HTTP): a status page, ZooKeeper's commands, metrics, health |
 //! | [`observe`] | collects a server's metrics, and keeps ten minutes of samples |
 //! | [`up`] | runs a whole ensemble on this machine, for development |
 //! | [`dump`] | exports a tree as JSON Lines, and creates nodes from such a dump |

@@ -1,6 +1,6 @@
 //! `quorate members`, `join`, `remove` and `replace`: show and change the members of the running ensemble.
 //!
-//! They ask the admin server of a running member.
+//! These commands send their requests to the admin server of a running member.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};

@@ -6,8 +6,8 @@ use crate::node::NodeStopped;
 use crate::peer::UnsupportedLevel;
 use crate::storage::StorageError;
 
-/// Why a backup could not be made or restored. No backup file and no data of a server was changed, with one exception.
-/// The last step of saving a backup syncs its directory. If only that step failed, the new file is already in place.
+/// Why a backup could not be made or restored. Existing backup files and server data are unchanged, with one exception: if
+/// saving a backup failed only at the final directory sync, the new backup file is already in place.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
 pub enum BackupError {
@@ -66,7 +66,7 @@ pub enum BackupError {
 }
 
 impl BackupError {
-    /// Returns a function that adds the operation to an error of the operating system.
+    /// Returns a function that converts an I/O error to `Self::Io`. `operation` describes the failed operation.
     pub(super) fn io(operation: impl Fn() -> String) -> impl Fn(io::Error) -> Self {
         move |error| Self::Io { operation: operation(), cause: error.to_string() }
     }

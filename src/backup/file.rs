@@ -75,9 +75,9 @@ impl BackupFile {
     ///
     /// # Errors
     ///
-    /// Returns an error if the backup is incomplete or damaged, or the file cannot be written. An older file of this
-    /// name is unchanged, with one exception. The last step syncs the directory. If only that step failed, the name
-    /// refers to the new backup, but may refer to the older one again after a power cut.
+    /// Returns an error if the backup is incomplete or damaged, or the file cannot be written. An older file of this name
+    /// is unchanged, unless only the final directory sync failed. In that case the new backup has replaced the older file,
+    /// but a power cut may undo the replacement.
     pub fn finish(self) -> Result<BackupFacts, BackupError> {
         self.file.sync_data().map_err(self.to_error())?;
         let facts = read_to_end(RecordReader::new(BufReader::new(ReadBack { file: &*self.file, at: 0 }))?)?;

@@ -25,8 +25,8 @@ const SKIPPED_EPOCHS: u32 = 1 << 20;
 /// ([`IfEmpty::SyncBeforeVoting`]). They get the data from this server, and then vote if they are configured to. The
 /// new ensemble refuses servers that still have the old ensemble's data.
 ///
-/// If the restore is interrupted, the directory contains the data of a server that does not vote. Remove the directory and
-/// retry. Do not call this on the thread of an async executor, because it waits for the disk.
+/// If the restore is interrupted, the data is incomplete, and a server started on it does not vote. Remove the directory
+/// and retry. Do not call this function on the thread of an async executor, because it waits for the disk.
 ///
 /// # Errors
 ///
@@ -48,10 +48,10 @@ pub fn restore(
     Ok(facts)
 }
 
-/// Writes the data of the first server of a new ensemble into an empty directory: a snapshot of the state, entries of
-/// the log after it, or both.
+/// Fills an empty data directory for the first server of a new ensemble. The data is a snapshot, log entries, or a snapshot
+/// followed by log entries.
 ///
-/// Until [`finish`](Self::finish), the directory contains the data of a server that does not vote. Remove the directory
+/// Until [`finish`](Self::finish) has completed, a server started on this directory does not vote. Remove the directory
 /// if `finish` does not complete. All calls wait for the disk.
 #[derive(Debug)]
 pub struct NewEnsemble {
@@ -73,8 +73,8 @@ impl NewEnsemble {
         let voters = VoterList::equal([options.server]);
         let storage = FileStorage::open_inline(into, options)?;
         let found = complete(storage.recover())?;
-        // Refuse a formatted directory too, even if it has no data. Its server is allowed to vote. If the restore were
-        // interrupted, that server could start a new, empty ensemble.
+        // Refuse a formatted directory too, even if it has no data. A server with a formatted directory is allowed to vote.
+        // If the restore were interrupted, that server could start a new, empty ensemble.
         let is_new = found.disk_state != DiskState::Intact
             && (found.tip(), found.accepted_epoch) == (Zxid::ZERO, Epoch::ZERO);
         if !is_new {

@@ -167,7 +167,7 @@ fn read(input: &mut impl Read, offset: &mut u64) -> Result<Record, BackupError> 
     codec::decode_frame_shared(frame.into()).map_err(to_error)
 }
 
-/// Reads until `buffer` is full or the input ends. Returns the number of bytes.
+/// Reads until `buffer` is full or the input ends. Returns the number of bytes read.
 fn fill(input: &mut impl Read, buffer: &mut [u8]) -> Result<usize, BackupError> {
     let mut found = 0;
     while let Some(rest) = buffer.get_mut(found..).filter(|rest| !rest.is_empty()) {

@@ -9,7 +9,8 @@ use crate::storage::fs::{DirLock, File, FileSystem};
 /// A copy-on-write view of a directory: all changes stay in memory and are lost when the view is dropped. Only the lock
 /// file is real.
 ///
-/// It protects data that has no other copy. Opening a storage repairs its files, and a repair could remove data.
+/// Opening a storage repairs its files, and a repair could remove data. With this view, even the last copy of the data can
+/// be opened safely.
 pub(super) struct ScratchFileSystem {
     real: Arc<dyn FileSystem>,
     files: Mutex<BTreeMap<String, Entry>>,
@@ -17,7 +18,7 @@ pub(super) struct ScratchFileSystem {
 
 #[derive(Clone)]
 enum Entry {
-    /// A file of the real directory that was not opened yet. Holds the file's name in the real directory.
+    /// A file that has not been opened yet, with its name in the real directory.
     Real(String),
     Open(Arc<ScratchFile>),
 }

@@ -69,8 +69,8 @@ impl Backup {
     ///
     /// # Errors
     ///
-    /// Returns an error if the server or the file fails. An older file of this name is unchanged, unless only the
-    /// final sync of the directory failed.
+    /// Returns an error if the server cannot supply the data, or if the file cannot be written or verified. An older file
+    /// of this name is unchanged, unless only the final sync of the directory failed.
     pub async fn save(self, file: impl Into<PathBuf>) -> Result<BackupFacts, BackupError> {
         let file = file.into();
         let (done, saved) = oneshot::channel();

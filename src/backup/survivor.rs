@@ -68,9 +68,9 @@ impl Survivor {
         }
     }
 
-    /// Creates the first server of a new ensemble, with the same ids and all of this server's data. Transactions that only
-    /// the lost servers had are lost. The directory `into` and the other servers must meet the same requirements as for
-    /// [`restore`](super::restore).
+    /// Creates the first server of a new ensemble, with the same ids and all of this server's data. A transaction is lost
+    /// if it was stored only on other servers. The directory `into` and the other servers must meet the same requirements
+    /// as for [`restore`](super::restore).
     ///
     /// # Errors
     ///

@@ -23,7 +23,7 @@ use crate::node::{Clock, Sleep};
 pub struct Call<T> {
     state: CallState,
     finish: Option<Finish<T>>,
-    /// Replaces `state` and `finish` in a call that is made of several requests.
+    /// The future of a call that consists of several requests. Such a call does not use `state` and `finish`.
     composed: Option<Composed<T>>,
     deadline: Deadline,
 }
@@ -117,7 +117,7 @@ impl<T> Call<T> {
         }
     }
 
-    /// Stops waiting for the answer. A call that has not entered the window is never sent.
+    /// Stops waiting for the answer. If the call is still waiting for space in the client's window, it is never sent.
     fn give_up(&mut self) {
         if let CallState::Issued { shared, number, .. } = std::mem::replace(&mut self.state, CallState::Done)
         {
@@ -175,7 +175,7 @@ impl Client {
         self.timeout.map_or(Deadline::None, |timeout| Deadline::In(timeout, Arc::clone(&self.handle.clock)))
     }
 
-    /// Returns a client of the same session whose calls wait without limit.
+    /// Returns a client that shares this session, but has no timeout for its calls.
     pub(crate) fn without_timeout(&self) -> Self {
         Self { timeout: None, ..self.clone() }
     }

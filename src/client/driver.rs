@@ -42,7 +42,7 @@ pub struct ClientDriver {
     server: usize,
     /// How many connections were refused or lost since a server last accepted the client.
     failures: u32,
-    /// How many servers in a row have refused the client because they lack transactions that it has seen, or belong to
+    /// How many servers in a row have refused the client because they lack transactions that the client has seen, or belong to
     /// another ensemble.
     history_refusals: usize,
     /// When a server last sent a delivery that was not a refusal.
@@ -114,7 +114,8 @@ impl ClientDriver {
     /// Does everything that can be done now. Returns whether anything was done.
     fn turn(&mut self, context: &mut Context<'_>, now: Time) -> Result<bool, SessionEnd> {
         let mut any = self.take_work(context)?;
-        // If a close was just queued, the handles must see that the session is no longer valid before the close is sent.
+        // `take_work` may have queued a close request. Before sending it, notify the `Client` handles that the session is
+        // no longer valid.
         self.report_validity();
         any |= self.handle_deliveries(context, now)?;
         any |= self.handle_deadline(now)?;
@@ -123,7 +124,7 @@ impl ClientDriver {
         let answered = self.session.take_answered();
         if answered.calls > 0 {
             self.shared.free(answered);
-            // This may have let waiting calls into the window.
+            // The freed space may have let waiting calls into the client's window, so another turn is needed.
             any = true;
         }
         Ok(any)
@@ -248,8 +249,8 @@ impl ClientDriver {
     }
 
     /// Returns when the client ends the session by itself: four thirds of the session timeout after the last delivery
-    /// from a server. Returns `None` if no such deadline applies. Only the leader expires sessions, and it may have
-    /// received a message from the client after that delivery. The extra third allows for this.
+    /// from a server. Returns `None` if no such deadline applies. The extra third is a safety margin: the leader counts the
+    /// timeout from the client's last message, which may have arrived after that delivery.
     ///
     /// Without [`expire_locally`](ClientOptions::expire_locally), this deadline applies only while the client closes
     /// the session, and only if no other call waits for an answer.
@@ -298,9 +299,9 @@ impl ClientDriver {
         Ok(())
     }
 
-    /// Returns how long a server may take to accept the client. Each server gets its share of the session timeout, so
-    /// that all can be tried in time. The limit doubles whenever all servers were tried without success, up to the
-    /// whole timeout, because the path to the leader may be slow.
+    /// Returns how long a server may take to accept the client. Each server gets its share of the session timeout, so that
+    /// all servers can be tried before the session expires. A server's link to the leader may be slow, so the share doubles
+    /// each time all servers have failed, up to the whole session timeout.
     fn connect_timeout(&self) -> Duration {
         let servers = u32::try_from(self.servers.len()).unwrap_or(u32::MAX).max(1);
         let timeout = self.session.timeout();

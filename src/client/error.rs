@@ -16,8 +16,8 @@ pub enum ClientError {
     /// executed before the end, and will never be executed after it. Open another client.
     #[error("the session has ended, and its ephemeral nodes and watches are gone; open another client")]
     SessionExpired,
-    /// All servers of the client lack transactions that it has seen, or belong to another ensemble. Acknowledged writes
-    /// may be lost. Open another client, which starts from the servers' current state.
+    /// Each of the client's servers either lacks transactions that the client has seen, or belongs to another ensemble.
+    /// Acknowledged writes may be lost. Open another client, which starts from the servers' current state.
     #[error(
         "the servers were restored to an older state, or belong to another ensemble; check their addresses, and open \
          another client"
@@ -31,8 +31,8 @@ pub enum ClientError {
     /// executed. The session expires by itself.
     #[error("the client's driver was dropped; spawn it, and keep its executor running")]
     Stopped,
-    /// No answer arrived within the call's timeout. A call that was still waiting for space in the client's
-    /// [window](super::ClientOptions::window) is never sent. Any other write may still be executed. Other calls are not
+    /// No answer arrived within the call's timeout. If the call was still waiting for space in the client's
+    /// [window](super::ClientOptions::window), it is never sent. Otherwise it may still be executed. Other calls are not
     /// affected.
     #[error("no answer within the timeout; a write may still be executed")]
     TimedOut,

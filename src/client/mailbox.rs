@@ -56,7 +56,7 @@ impl<T> Mailbox<T> {
         }
     }
 
-    /// Returns whether the other side was dropped.
+    /// Returns whether all other clones of this mailbox were dropped.
     pub(super) fn is_orphaned(&self) -> bool {
         Arc::strong_count(&self.0) == 1
     }

@@ -11,8 +11,7 @@
 //! - The end of a session is never silent: every call fails, every watch ends, and no new session takes its place.
 //!
 //! A call has no timeout of its own. It waits as long as the session lives. Before there is a session, it waits
-//! without limit. [`Client::with_timeout`] sets a timeout. A write that nobody waits for any more may still be
-//! executed.
+//! without limit. [`Client::with_timeout`] sets a timeout. A write may still be executed after its caller has stopped waiting.
 
 mod call;
 mod created;
@@ -111,9 +110,9 @@ impl Drop for Handle {
 }
 
 impl Client {
-    /// Creates a client of these servers, and the future that drives it: spawn it on any executor.
+    /// Creates a client for these servers, and the future that drives the client. Spawn the future on any executor.
     ///
-    /// The client tries the servers in turn, beginning with the first, so list a server in the same process first.
+    /// The client tries the servers in turn, beginning with the first. If a server runs in this process, list it first.
     /// Calls may be made at once; they wait for the session. The future ends with the session.
     ///
     /// A client created from `&node`, or from [`node.connector()`](crate::node::Node::connector), does not keep that server
@@ -148,7 +147,7 @@ impl Client {
         Ok((Self { handle: Arc::new(Handle { shared, options, clock, dropped }), timeout: None }, driver))
     }
 
-    /// Returns a client of the same session whose calls fail with [`TimedOut`](ClientError::TimedOut) if there is no
+    /// Returns a client that shares this session. Its calls fail with [`TimedOut`](ClientError::TimedOut) if there is no
     /// answer within `timeout`, counted from when the call is first awaited.
     ///
     /// A write that timed out may still be executed, as long as the session lives. Calls that the same session issues
@@ -196,8 +195,8 @@ impl Client {
     /// time of the last confirmed heartbeat or connect request, plus the session timeout. Returns `None` before there
     /// is a session.
     ///
-    /// The session exists until this time, even if no server can be reached. After it, the quorum may have ended the
-    /// session and given its locks to others.
+    /// The session exists until this time, even if no server can be reached. After this time, the quorum may have ended the
+    /// session, and other clients may hold its locks.
     #[must_use]
     pub fn valid_until(&self) -> Option<Time> {
         self.handle.shared.valid_until()
@@ -208,7 +207,7 @@ impl Client {
     /// is no session yet, first waits for one.
     ///
     /// A process or machine that was suspended notices the loss only after it resumes. Only [fencing
-    /// tokens](crate::recipes::Guard::token) protect against its actions before it notices.
+    /// tokens](crate::recipes::Guard::token) prevent the process from doing harm in the meantime.
     pub async fn session_lost(&self) {
         let (shared, clock) = (&self.handle.shared, &self.handle.clock);
         let mut states = shared.states_and_validity();
@@ -361,7 +360,8 @@ impl Client {
                 Answer::Found(ReadResult::Data { data, .. }) => data.unwrap_or_default(),
                 _ => Bytes::new(),
             };
-            // The member list may be missing before the first change, if the members have no addresses.
+            // Fall back to an empty list. The answer may have no member list if the members have never changed and have no
+            // addresses.
             Ok(String::from_utf8_lossy(&data).parse().unwrap_or_default())
         })
     }
@@ -385,7 +385,7 @@ impl Client {
         })
     }
 
-    /// Closes the session after all calls that were issued before. Its ephemeral nodes are deleted with it. Calls
+    /// Closes the session, which deletes its ephemeral nodes. Calls issued earlier are executed first. Calls
     /// issued later fail.
     ///
     /// If no server can be reached, this waits until one can, or until the session has expired.

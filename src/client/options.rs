@@ -24,13 +24,13 @@ pub struct ClientOptions {
     pub retry_min: Duration,
     /// The longest delay between two attempts.
     pub retry_max: Duration,
-    /// Whether the client ends its session by itself after it has reached no server for four thirds of the session
+    /// Whether the client ends its session by itself after all servers have been unreachable for four thirds of the session
     /// timeout.
     ///
     /// By default it does not. It stays [`Disconnected`](super::SessionState::Disconnected) and keeps trying until a
     /// server answers, because a session can outlive an outage of the whole ensemble: a new leader gives each session
-    /// its full timeout again. With `true`, calls fail with [`SessionExpired`](super::ClientError::SessionExpired) once
-    /// the four thirds have passed. This suits a service that exits when it loses its session. The session and its
+    /// its full timeout again. With `true`, calls fail with [`SessionExpired`](super::ClientError::SessionExpired) after
+    /// four thirds of the session timeout. This suits a service that exits when it loses its session. The session and its
     /// ephemeral nodes may then still exist for a while.
     pub expire_locally: bool,
     /// Identities that need no credentials, such as the client's address.

@@ -31,7 +31,7 @@ impl Client {
 
 impl OwnedNode {
     /// Replaces the node with a new ephemeral node at `path`, in one transaction. If this fails, or the caller stops
-    /// waiting, neither node is left.
+    /// waiting, neither the old node nor the new node remains.
     ///
     /// # Errors
     ///
@@ -46,7 +46,7 @@ impl OwnedNode {
         let delete = Write::Delete { path: (&self.created().path).into(), expected: ExpectedVersion::Any };
         let create = create(path, data, CreateMode::EPHEMERAL);
         let new = client.own(Write::Multi(vec![delete, create])).await?;
-        // The transaction has deleted the node.
+        // The transaction has already deleted the old node.
         self.forget();
         Ok(new)
     }

@@ -94,7 +94,7 @@ impl<T: Send + 'static> ReadCall<T> {
         Self { level: ReadLevel::Linearizable, ..self }
     }
 
-    /// Reads the server's current state, without waiting even for the client's own writes. It waits only if the
+    /// Reads the server's current state, which may not include the client's own pending writes. The read waits only if the
     /// server has [pending events](crate::peer::Status::has_pending_events).
     pub fn local(self) -> Self {
         Self { level: ReadLevel::Local, ..self }
@@ -137,7 +137,7 @@ impl<T: Send + 'static> WatchableRead<T> {
         Self(self.0.linearizable())
     }
 
-    /// Reads the server's current state, without waiting even for the client's own writes. It waits only if the
+    /// Reads the server's current state, which may not include the client's own pending writes. The read waits only if the
     /// server has [pending events](crate::peer::Status::has_pending_events).
     pub fn local(self) -> Self {
         Self(self.0.local())

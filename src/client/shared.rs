@@ -69,7 +69,7 @@ impl Shared {
         }))
     }
 
-    /// Issues a call; this fixes its place in the order. Returns the call's id, for [`withdraw`](Self::withdraw).
+    /// Issues a call; calls are executed in the order of issue. Returns the call's id, for [`withdraw`](Self::withdraw).
     pub(super) fn issue(&self, call: QueuedCall) -> Result<u64, ClientError> {
         let mut inner = self.0.lock();
         if let Some(error) = &inner.ended {

@@ -5,7 +5,8 @@ use futures::Stream;
 
 use super::mailbox::Mailbox;
 
-/// How many state changes are buffered for a reader. While the buffer is full, only the latest further change is kept.
+/// How many state changes are buffered for a reader. If more changes arrive while the buffer is full, only the last of them
+/// is kept.
 pub(super) const STATES_CAPACITY: usize = 64;
 
 /// The state of a client's session.

@@ -7,8 +7,8 @@ use crate::types::{RequestPath, WatchEvent, WatchEventKind, WatchMode, WatchTarg
 pub enum WatchItem {
     /// A change.
     Event(WatchEvent),
-    /// Events up to this zxid may be missing: the client was disconnected for longer than the servers remember
-    /// changes, or the reader was too slow. Read the state again. The events after this zxid follow.
+    /// Events up to the zxid `through` may be missing: the client was disconnected for longer than the servers remember
+    /// changes, or the reader was too slow. Read the state again. The stream continues with the events after `through`.
     Lost {
         /// The last zxid whose events may be missing.
         through: Zxid,
@@ -23,8 +23,8 @@ pub(super) struct Subscription {
     mailbox: Mailbox<WatchItem>,
     /// The stream has received all events up to this zxid.
     since: Zxid,
-    /// The events that the stream has received from its newest transaction, if that transaction is later than `since`. More events
-    /// of that transaction may still be missing.
+    /// The most recently delivered events, which all belong to one transaction after `since`. That transaction may have
+    /// more events that have not arrived yet.
     newest: Vec<WatchEvent>,
     /// Whether the watch is registered at the server that the client is connected to.
     is_live: bool,

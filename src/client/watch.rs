@@ -121,7 +121,7 @@ type OneShotTable = BTreeMap<RequestPath, Vec<OneShotEntry>>;
 
 #[derive(Debug)]
 struct OneShotEntry {
-    /// The zxid of the read. The result of the read includes all changes up to it.
+    /// The zxid of the read that registered the watch. The read's result includes all changes up to this zxid.
     since: Zxid,
     /// Whether the watch was registered on an earlier connection, and again on this one.
     is_restored: bool,
@@ -167,7 +167,8 @@ impl OneShots {
     }
 
     /// Fires the watches that match an event. An event at [`Zxid::ZERO`] reports a change that the client missed while it
-    /// was disconnected, and fires only restored watches. Any other event fires the watches whose read came before it.
+    /// was disconnected, and fires only restored watches. Any other event fires the watches that were registered at an
+    /// earlier zxid.
     pub(super) fn fire(&mut self, event: &WatchEvent) {
         use WatchEventKind::{ChildrenChanged, Created, DataChanged, Deleted};
 

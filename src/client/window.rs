@@ -5,7 +5,7 @@ use super::queued_call::QueuedCall;
 /// Limits how many calls of a client are under way. Further calls wait for space.
 ///
 /// Calls enter the window in the order in which they were issued. The queue holds the calls themselves, not their
-/// wakers. So a call enters even if its task is not polling it, and never blocks the calls behind it.
+/// wakers. A call therefore enters the window even if it is not being polled, so an idle task never blocks later calls.
 #[derive(Debug)]
 pub(super) struct Window {
     limit: Load,
@@ -54,7 +54,7 @@ impl Window {
     /// will be executed.
     pub(super) fn withdraw(&mut self, number: u64) -> Option<QueuedCall> {
         let call = self.waiting.remove(&number);
-        // The next call may be smaller, and fit.
+        // The next call may be small enough to fit into the window.
         self.fill();
         call
     }

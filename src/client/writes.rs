@@ -273,7 +273,7 @@ pub struct DeleteTree {
 }
 
 impl DeleteTree {
-    /// Sets how many nodes may be deleted at most; 100,000 by default. If there are more, the request fails with
+    /// Sets the maximum number of nodes to delete; 100,000 by default. If there are more, the request fails with
     /// [`BadArguments`](crate::ErrorCode::BadArguments).
     ///
     /// The servers have their own limit, about 3,000 nodes by default, and refuse larger requests with

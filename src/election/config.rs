@@ -10,7 +10,7 @@ pub struct ElectionConfig {
     pub server: ServerId,
     /// The voters and their quorums. A server that is not a voter is an observer.
     pub quorum: Quorum,
-    /// All other members, including observers. Notifications from any other server are dropped.
+    /// All other members, including observers. Notifications from servers outside this list are dropped.
     pub peers: Vec<ServerId>,
     /// The finalise wait: how long a candidate with the votes of a quorum waits for a better candidate. It does not
     /// wait if all voters vote for it.

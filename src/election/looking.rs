@@ -22,7 +22,7 @@ pub(super) struct Looking {
     /// Whether this server has links in both directions to a quorum of looking voters that could vote for it.
     pub(super) reaches_quorum: bool,
     reports: BTreeMap<ServerId, PeerReport>,
-    /// The interval between the next resend and the one after it.
+    /// How long to wait after the next resend of the notification, before jitter is added.
     pub(super) interval: Duration,
     /// When to send the notification again.
     pub(super) resend_at: Time,
@@ -80,11 +80,11 @@ impl Looking {
         is_first
     }
 
-    /// Lets this server vote if a candidate asks for its vote, and this server may have become a voter without knowing.
+    /// Handles a candidate's request for a vote. This server starts to vote if it may have become a voter without knowing.
     ///
-    /// This server may have missed a change of voters if the candidate has a later epoch. A candidate may also have
-    /// stored the new voters but not yet the new epoch. A candidate of the same epoch therefore gets the vote too, if
-    /// it still has no quorum after the grace period.
+    /// This server may have missed a change of voters if the candidate has a later epoch. Equal epochs do not rule out such
+    /// a change, because the candidate may have stored the new voters but not yet the new epoch. In that case this server
+    /// starts to vote only if the candidate still reaches no quorum after the grace period.
     pub(super) fn accept_vote_request(&mut self, config: &ElectionConfig, now: Time, request: &Notification) {
         let Some((candidate, own)) = request.candidate.zip(self.history).filter(|_| request.wants_answer)
         else {
@@ -99,7 +99,7 @@ impl Looking {
         }
     }
 
-    /// Counts a request to `server`, and forgets its last notification if it has left too many unanswered.
+    /// Counts a request to `server`. If `server` has left too many requests unanswered, forgets its last notification.
     pub(super) fn count_request(&mut self, server: ServerId) {
         if let Some(report) = self.reports.get_mut(&server) {
             report.unanswered += 1;
@@ -135,8 +135,8 @@ impl Looking {
         self.reports.values().filter_map(|report| Some(report.notification.vote?.sid))
     }
 
-    /// Returns whether this server has links in both directions to a quorum of looking servers, itself included, that
-    /// could vote for it.
+    /// Returns whether this server has links in both directions to a quorum of looking servers that could vote for it. This
+    /// server counts towards that quorum.
     ///
     /// Servers with a newer history do not count, because they never vote for this server. If they counted, a candidate
     /// that cannot win could block one that can. (SCN-28)
@@ -159,8 +159,8 @@ impl Looking {
     /// candidate. A peer is considered if it has links to this server in both directions, and its history is at least
     /// as new as this server's.
     ///
-    /// A candidate is passed over if it still reaches no quorum after its grace period, while another candidate reports
-    /// that it does.
+    /// A candidate is passed over if it still reaches no quorum after its grace period, provided that another candidate
+    /// does reach a quorum.
     pub(super) fn best_candidate(&self, config: &ElectionConfig, round: u64, now: Time) -> Option<Vote> {
         let own = self.candidate?;
         let others = self.candidates(round).filter(|(_, _, vote)| vote.freshness() >= own.freshness());
@@ -227,7 +227,7 @@ impl Looking {
     ///
     /// If a leader's epoch is older than this server's, that leader has been replaced or is about to start a new epoch.
     /// So this server does not join it at first. If a quorum still follows it after the grace period, that quorum's
-    /// history conflicts with this server's. Then this server joins, so that the leader detects the conflict.
+    /// history conflicts with this server's. In that case this server joins after all, so that the leader detects the conflict.
     pub(super) fn joinable_leader(
         &self,
         config: &ElectionConfig,

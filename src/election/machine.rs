@@ -10,12 +10,12 @@ use super::{ElectionConfig, Notification, ServerState, Vote};
 
 /// The election state machine of one server.
 ///
-/// After each input, call [`poll_output`](Self::poll_output) until it returns `None`, then wait until
-/// [`poll_timeout`](Self::poll_timeout). The machine is idle until [`start`](Self::start), and then looks for a leader
-/// until [`ElectionOutput::Decided`]. From then on it is settled: it only answers looking servers, until it is started
-/// again.
+/// After each input, call [`poll_output`](Self::poll_output) until it returns `None`, then set a timer for the time that
+/// [`poll_timeout`](Self::poll_timeout) returns. The machine is idle until [`start`](Self::start) is called, and then looks
+/// for a leader until it outputs [`ElectionOutput::Decided`]. From then on it is settled: it only answers looking servers,
+/// until it is started again.
 ///
-/// It keeps the last notification from each peer, and at most one unsent message to each.
+/// The machine keeps the last notification from each peer, and at most one unsent message to each peer.
 #[derive(Clone, Hash, Debug)]
 pub struct Election {
     config: ElectionConfig,
@@ -25,8 +25,8 @@ pub struct Election {
     vote: Option<Vote>,
     /// Set while the server looks for a leader. The machine is idle if it is neither looking nor settled.
     looking: Option<Looking>,
-    /// Peers whose processes are known to have ended, until they send something again. The election does not wait for
-    /// their votes.
+    /// Peers whose processes are known to have ended. The election does not wait for their votes. A peer leaves this set
+    /// when it sends a notification again.
     gone: BTreeSet<ServerId>,
     events: VecDeque<ElectionOutput>,
     /// The peers to notify, and whether to ask each for an answer. The notification is built only in `poll_output`, so
@@ -93,7 +93,7 @@ impl Election {
         self.config.quorum = quorum;
     }
 
-    /// Sets the other members, including observers. This server may be among `members`.
+    /// Sets the other members, including observers. If `members` includes this server, that entry is ignored.
     pub fn set_peers(&mut self, members: impl IntoIterator<Item = ServerId>) {
         self.config.peers = members.into_iter().filter(|peer| *peer != self.config.server).collect();
         self.config.peers.sort_unstable();
@@ -105,9 +105,10 @@ impl Election {
     /// All earlier notifications are forgotten, so that a leader that has died is not elected again by old votes.
     ///
     /// `candidate` describes this server's durable history; its `sid` is always set to this server. Pass `None` if the
-    /// server may have lost data. It then looks for a leader, but votes for nobody and never counts towards a quorum.
-    /// An observer or a voter of weight 0 does not vote either. However, such a server may have become a voter without
-    /// knowing. If `candidate` is `Some`, it may therefore start to vote when another server asks for its vote.
+    /// server may have lost data. With `None`, the server looks for a leader, but votes for nobody and never counts towards
+    /// a quorum. An observer or a voter of weight 0 does not vote either. However, such a server may have become a voter
+    /// without knowing. It may therefore start to vote when another server asks for its vote, provided that `candidate` is
+    /// `Some`.
     pub fn start(&mut self, now: Time, candidate: Option<Vote>) {
         let has_vote = self.config.quorum.weight(self.config.server) > 0;
         let history = candidate.map(|candidate| Vote { sid: self.config.server, ..candidate });
@@ -162,8 +163,8 @@ impl Election {
         let is_ahead = is_looking
             && notification.round > self.round
             && (self.config.quorum.is_voter(from) || notification.candidate.is_some());
-        // The voters may have changed while this server was down. The leader that others vote for or follow may then be
-        // unknown here.
+        // The voters may have changed while this server was down. The sender may therefore support a leader that is missing
+        // from this server's list of voters.
         let unknown_leader = notification.vote.map(|vote| vote.sid).filter(|leader| {
             !looking.hears(*leader)
                 && !self.config.quorum.is_voter(*leader)
@@ -175,7 +176,7 @@ impl Election {
             looking.lead_at = None;
         }
         if is_first {
-            // A server has appeared: use the shortest interval again.
+            // This server had no recent notification from the sender. Return to the shortest resend interval.
             self.reset_interval(now);
         }
         if is_ahead {
@@ -199,8 +200,8 @@ impl Election {
 
     /// Handles the end of a peer's process. Its last notification is forgotten.
     ///
-    /// Until the peer sends something again, a candidate with the votes of all remaining voters leads without the finalise wait,
-    /// in this election and later ones.
+    /// This server no longer waits for the peer's vote: if all remaining voters vote for this server, it leads without the
+    /// finalise wait. The same holds in later elections, until the peer sends a notification again.
     pub fn handle_peer_gone(&mut self, now: Time, peer: ServerId) {
         if self.config.peers.binary_search(&peer).is_err() {
             return;
@@ -249,8 +250,8 @@ impl Election {
     /// Returns when to call [`handle_timeout`](Self::handle_timeout) next, or `None` if the machine is idle or settled.
     ///
     /// At that time the server asks the voters again, leads or joins a leader after the finalise wait, or stops
-    /// preferring a candidate that reaches no quorum. After `handle_timeout(now)` the time is later than `now`. It can
-    /// change with every call that changes the machine.
+    /// preferring a candidate that reaches no quorum. After `handle_timeout(now)`, the returned time is later than `now`.
+    /// Any call that modifies the machine can change the returned time.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Time> {
         let looking = self.looking.as_ref()?;
@@ -330,8 +331,8 @@ impl Election {
         self.try_lead(now);
     }
 
-    /// Joins a server that reports that it leads. Joins at once if a quorum follows that leader or this server voted
-    /// for it, and otherwise after the finalise wait.
+    /// Joins a leader that has announced itself, and returns whether this server has joined. Joins at once if a quorum
+    /// follows that leader or this server voted for it, and otherwise after the finalise wait.
     fn try_join(&mut self, now: Time) -> bool {
         let Some(looking) = &mut self.looking else { return false };
         let Some(found) = looking.joinable_leader(&self.config, self.round, self.vote, now) else {
@@ -454,12 +455,13 @@ impl Election {
 
 /// Support for model checking: normalises timestamps, so that states that differ only by a clock offset become equal.
 impl Election {
-    /// Shifts all timestamps so that `now` becomes `to`, a fixed instant that is at least a grace period after zero.
+    /// Shifts all timestamps so that `now` becomes `to`. `to` must be a fixed instant, at least one grace period after
+    /// `Time::ZERO`.
     ///
-    /// Each deadline stays as far ahead as it was. The age of each start time is capped at the grace period. This
-    /// changes nothing, because ages are only compared with that period. The random number generator is reset, but it
-    /// is only used for the jitter of intervals. So if the intervals are too short for jitter, the machine behaves
-    /// exactly as before.
+    /// Each deadline stays as far ahead as it was. The age of each start time is capped at the grace period. The cap does
+    /// not affect behaviour, because ages are only compared with that period. The random number generator is reset, but it
+    /// is only used for the jitter of intervals. So if the intervals are too short for jitter, the machine behaves exactly
+    /// as before.
     pub(crate) fn shift_clock(&mut self, now: Time, to: Time) {
         let grace = self.config.grace();
         self.rng = SeededRng::seed_from_u64(0);

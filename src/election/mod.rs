@@ -26,13 +26,14 @@
 //! 3. *A candidate that reaches no quorum gives way to one that does.* Every notification reports whether its sender
 //!    has links in both directions to a quorum of looking servers. After a grace period, a candidate without such links
 //!    loses against a candidate that has them, even if it ranks higher. So a server can win if it is the only one that
-//!    reaches a majority. In that case ZooKeeper would elect the unreachable server with the larger id again and again.
+//!    reaches a majority. In that case ZooKeeper would keep electing a server that has a larger id but no quorum.
 //!    But no server ever votes for a candidate with an older history than its own.
-//! 4. *No server waits for a process that is known to have ended.* If the host can detect this, a candidate that has
+//! 4. *No server waits for a process that is known to have ended.* If the host detects such an exit, a candidate that has
 //!    the votes of all other voters leads without the finalise wait.
 //!
-//! One limit remains. Suppose that only one server reaches a quorum. Servers with a fresher history cannot vote for it.
-//! If there are too many of them, no server is elected until a link heals or that server has been synchronised.
+//! One limitation remains. Suppose that only one candidate has links to a quorum. Servers with a fresher history cannot
+//! vote for that candidate. If it needs their votes, no leader is elected until a link heals or the candidate has been
+//! synchronised.
 //!
 //! # Guarantees
 //!

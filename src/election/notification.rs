@@ -36,15 +36,15 @@ pub struct Notification {
     /// sender's current election. Always true for a settled server, which sends notifications only to servers that it
     /// hears.
     pub hears_you: bool,
-    /// Whether the sender has links in both directions to a quorum of looking voters that could vote for it, including
-    /// itself. Always false for a settled server.
+    /// Whether the sender has links in both directions to a quorum of looking voters that could vote for it. The sender
+    /// counts towards that quorum. Always false for a settled server.
     pub reaches_quorum: bool,
     /// Whether the sender asks for an answer. Always false in a notification that is only an answer.
     pub wants_answer: bool,
 }
 
 impl Notification {
-    /// Returns whether a correct server `from` could have sent this notification. If not, the receiver drops the whole
+    /// Returns whether this notification is consistent with `from` being its sender. If not, the receiver drops the whole
     /// notification.
     pub(super) fn is_valid(&self, from: ServerId) -> bool {
         let own_candidate = self.candidate.is_none_or(|candidate| candidate.sid == from);

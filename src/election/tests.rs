@@ -17,12 +17,12 @@ fn first_start_of_five() {
 
     net.boot(1);
     net.run(SETTLE_TIME);
-    assert_eq!(net.votes(), [(1, 1)], "one vote of five");
+    assert_eq!(net.votes(), [(1, 1)], "1 has only its own vote, out of five");
     assert_eq!(net.state(1), Looking);
 
     net.boot(2);
     net.run(SETTLE_TIME);
-    assert_eq!(net.votes(), [(1, 2), (2, 2)], "1 changes to the larger sid; three votes are needed");
+    assert_eq!(net.votes(), [(1, 2), (2, 2)], "1 now votes for 2, which has the larger id");
     assert_eq!([1, 2].map(|server| net.state(server)), [Looking, Looking]);
 
     net.boot(3);
@@ -33,7 +33,7 @@ fn first_start_of_five() {
 
     net.boot(4);
     net.run(SETTLE_TIME);
-    assert_eq!(net.votes(), [(1, 3), (2, 3), (3, 3), (4, 3)], "the larger sid came too late");
+    assert_eq!(net.votes(), [(1, 3), (2, 3), (3, 3), (4, 3)], "4 started too late to win");
     assert_eq!(net.state(4), Following);
 
     net.boot(5);
@@ -44,7 +44,7 @@ fn first_start_of_five() {
         [Following, Following, Leading, Following, Following]
     );
     assert_eq!(net.election(5).round(), round);
-    assert_eq!(net.started(), 5, "each started one election: late servers disturb nobody");
+    assert_eq!(net.started(), 5, "servers that start late cause no further elections");
 }
 
 #[test]
@@ -103,14 +103,14 @@ fn joining_server_finds_the_leader() {
     let took = net.run_until(SETTLE_TIME, |net| net.state(3) == Following).expect("3 joins");
     assert!(
         took < FINALIZE,
-        "a follower confirms the leader, so there is no reason to wait, but it took {took:?}"
+        "3 should join at once, because a follower confirms the leader, but joining took {took:?}"
     );
     assert_eq!(net.votes(), [(1, 2), (2, 2), (3, 2)]);
 
     // A server that loses its link to the leader does not disturb the others either.
     net.cut(1, 2);
     net.run(2 * GIVE_UP);
-    assert_eq!(net.state(1), Looking, "3 reports the leader, but the leader itself cannot be heard");
+    assert_eq!(net.state(1), Looking, "1 hears of the leader from 3, but cannot reach the leader itself");
     net.repair_one_way(1, 2);
     net.repair_one_way(2, 1);
     net.run(5 * SETTLE_TIME);
@@ -136,7 +136,7 @@ fn scn_28_dead_candidate_is_not_elected() {
     let mut net = Network::of(5);
     net.boot_all();
     net.run_until(SETTLE_TIME, |net| net.votes().iter().all(|(_, vote)| *vote == 5)).expect("all vote for 5");
-    assert!([1, 2, 3, 4].iter().all(|server| net.state(*server) == Looking), "before it leads");
+    assert!([1, 2, 3, 4].iter().all(|server| net.state(*server) == Looking), "nobody follows 5 yet");
     net.crash(5);
     let took = net.run_until(5 * SETTLE_TIME, |net| net.agreed() == Some(4)).expect("4 leads");
     assert!(took < 2 * SETTLE_TIME, "{took:?}");
@@ -172,5 +172,5 @@ fn scn_29_late_server_receives_equal_votes() {
     assert_eq!(net.agreed(), Some(3));
     net.boot(5);
     let took = net.run_until(SETTLE_TIME, |net| net.state(5) == Following).expect("5 joins");
-    assert!(took < FINALIZE, "it receives a quorum of equal votes at once, but it took {took:?}");
+    assert!(took < FINALIZE, "a quorum of equal votes should let 5 join at once, but it took {took:?}");
 }

@@ -6,8 +6,8 @@ use crate::types::{Epoch, ServerId, Zxid};
 
 /// A vote for a candidate, with the freshness of the candidate's history.
 ///
-/// The order of the fields is the rule of the election: the larger epoch wins, then the larger zxid, then the larger
-/// server id.
+/// Votes are compared field by field, and this ordering decides the election: the larger epoch wins, then the larger
+/// zxid, then the larger server id.
 ///
 /// ```
 /// use quorate::election::Vote;

@@ -24,8 +24,8 @@ impl Alarm {
         };
         loop {
             match &mut self.0 {
-                // Heartbeats postpone the deadline constantly. An alarm that is too early is kept, and set again when it
-                // goes off.
+                // Heartbeats postpone the deadline constantly. To avoid a new timer each time, keep the earlier timer,
+                // and replace it only when it fires.
                 Some((at, sleep)) if *at <= deadline => {
                     if sleep.poll_unpin(context).is_pending() {
                         return false;

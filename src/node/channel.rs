@@ -9,7 +9,7 @@ use std::task::{Context, Poll, Waker};
 
 use parking_lot::{Mutex, MutexGuard};
 
-/// Creates a channel. Like those of `futures`, it holds up to `capacity + 1` items.
+/// Creates a channel. Like a `futures` channel, it holds up to `capacity + 1` items.
 pub(super) fn channel<T>(capacity: usize) -> (Sender<T>, Receiver<T>) {
     let state = ChannelState { items: VecDeque::new(), capacity, is_closed: false, waiting: None };
     let state = Arc::new(Mutex::new(state));

@@ -20,7 +20,7 @@ pub type Sleep = Pin<Box<dyn Future<Output = ()> + Send + 'static>>;
 ///
 /// MUST:
 ///
-/// 1. `now().time` never goes back. `now().wall` may: it is used for the timestamps of znodes, and decides when
+/// 1. `now().time` never goes back. `now().wall` may go back. It is used for the timestamps of znodes, and decides when
 ///    containers and TTL nodes are deleted.
 /// 2. The future of `sleep_until` is ready as soon as `now().time` has reached the deadline, and not before. If the deadline has
 ///    passed, it is ready at once.
@@ -48,7 +48,7 @@ impl SystemClock {
     ///
     /// Returns an error if the operating system cannot start a thread.
     pub fn new() -> io::Result<Self> {
-        #[expect(clippy::disallowed_methods, reason = "this is the clock that everything else is given")]
+        #[expect(clippy::disallowed_methods, reason = "`SystemClock` must read the real clock")]
         let zero = Instant::now();
         let timers = Arc::new(Timers { zero, table: Mutex::new(Table::default()), changed: Condvar::new() });
         let for_thread = Arc::clone(&timers);
@@ -56,8 +56,8 @@ impl SystemClock {
         Ok(Self { handle: Arc::new(Handle { timers }) })
     }
 
-    /// Returns the clock that all callers share, so that they need only one thread. Starts a new one if no caller has a
-    /// clock any more.
+    /// Returns a process-wide clock, so that all callers share one timer thread. Starts a new clock if the previous one
+    /// has been dropped.
     #[cfg(feature = "tokio")]
     pub(crate) fn shared() -> io::Result<Self> {
         static SHARED: Mutex<Weak<Handle>> = Mutex::new(Weak::new());
@@ -73,7 +73,7 @@ impl SystemClock {
 
 impl Clock for SystemClock {
     fn now(&self) -> Now {
-        #[expect(clippy::disallowed_methods, reason = "this is the clock that everything else is given")]
+        #[expect(clippy::disallowed_methods, reason = "`SystemClock` must read the real clock")]
         let wall = SystemTime::now();
         // A wall clock before 1970 is reported as 1970.
         let wall = wall.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
@@ -94,7 +94,7 @@ impl std::fmt::Debug for SystemClock {
     }
 }
 
-/// Held by clones and sleeps, but not by the thread. Dropping the last one ends the thread.
+/// Shared by the clones of a clock and by its sleeps, but not by the timer thread. Dropping the last reference ends the thread.
 struct Handle {
     timers: Arc<Timers>,
 }
@@ -177,8 +177,8 @@ impl Future for Sleeper {
         });
         self.number = Some(number);
         let waker = table.sleepers.insert((self.deadline, number), context.waker().clone());
-        // A node polls its `Sleep` in every turn. Notify the timer thread only at the first poll, and only if this
-        // deadline is the earliest.
+        // A node polls its `Sleep` in every iteration of its main loop. Notify the timer thread only at the first poll,
+        // and only if this deadline is the earliest.
         if waker.is_none() && table.sleepers.keys().next() == Some(&(self.deadline, number)) {
             handle.timers.changed.notify_one();
         }
@@ -257,7 +257,7 @@ mod tests {
         assert_eq!(clock.handle.timers.table.lock().sleepers.len(), 0);
     }
 
-    /// A waker that owns another sleep, like the last waker of a task that contains one.
+    /// A waker that owns a sleep. This happens in practice when a waker holds the last reference to a sleeping task.
     struct Owner {
         _sleep: Mutex<Sleep>,
     }

@@ -25,16 +25,17 @@ pub struct NodeConfig {
     /// The memory limit for one client's queued deliveries, in bytes. If a further delivery exceeds this limit, the
     /// client is disconnected as well. An empty queue accepts a delivery of any length.
     ///
-    /// Names, paths, lists and the queue's own entries are counted. The data of nodes is not, because it is shared with the tree.
+    /// Names, paths, lists and the queue's own entries are counted. Znode data is not counted, because it is shared
+    /// with the tree.
     pub outbound_len: usize,
-    /// The limit on unsent bytes, summed over all clients: those that [`outbound_len`](Self::outbound_len) counts, and
-    /// those that listeners have encoded but not sent yet. When there are more, the clients with the most waiting bytes
-    /// are disconnected as [`Overloaded`](crate::peer::CloseReason::Overloaded), and their waiting deliveries are
-    /// dropped.
+    /// The limit on unsent bytes, summed over all clients. The sum includes the queued deliveries (see
+    /// [`outbound_len`](Self::outbound_len)) and the bytes that listeners have encoded but not sent yet. Above this
+    /// limit, the clients with the most waiting bytes are disconnected as
+    /// [`Overloaded`](crate::peer::CloseReason::Overloaded), and their waiting deliveries are dropped.
     pub unsent_len: usize,
     /// How many events may wait for one reader of [`events`](super::Node::events).
     pub events: usize,
-    /// How long one call of the storage may take, except for the recovery at the start. If a call takes longer, the
+    /// How long one storage call may take. The recovery at start-up has no time limit. If a call takes longer, the
     /// disk is considered hung, and the server stops with [`StorageError::Hung`](crate::storage::StorageError::Hung).
     /// The default is long enough for networked storage to fail over.
     pub storage_timeout: Duration,

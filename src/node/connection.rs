@@ -133,7 +133,7 @@ impl Connection {
     ///
     /// # Errors
     ///
-    /// Returns an error if the connection is closed. The last delivery has the reason.
+    /// Returns an error if the connection is closed. The final [`Delivery::Closed`] gives the reason.
     pub async fn send(&mut self, tag: u64, request: Request) -> Result<(), Disconnected> {
         self.requests.send(tag, request).await
     }
@@ -176,7 +176,7 @@ impl Requests {
     ///
     /// # Errors
     ///
-    /// Returns an error if the connection is closed. The last delivery has the reason.
+    /// Returns an error if the connection is closed. The final [`Delivery::Closed`] gives the reason.
     pub async fn send(&mut self, tag: u64, request: Request) -> Result<(), Disconnected> {
         poll_fn(|context| self.poll_ready(context)).await?;
         self.start_send(tag, request)
@@ -366,7 +366,7 @@ impl Outbound {
     ///
     /// # Errors
     ///
-    /// Returns an error if the queue is full or the client is gone. Close the connection then.
+    /// Returns an error if the queue is full or the client is gone. In either case, the caller should close the connection.
     pub fn deliver(&mut self, delivery: Delivery) -> Result<(), Undeliverable> {
         self.enqueue(delivery_size(&delivery), Queued::Delivery(delivery), Sender::try_send)
     }
@@ -375,7 +375,7 @@ impl Outbound {
     ///
     /// # Errors
     ///
-    /// Returns an error if the queue is full or the client is gone. Close the connection then.
+    /// Returns an error if the queue is full or the client is gone. In either case, the caller should close the connection.
     pub fn deliver_events(&mut self, events: Arc<[WatchEvent]>) -> Result<(), Undeliverable> {
         self.queue_events(events).inspect(|()| self.wake())
     }
@@ -408,9 +408,9 @@ impl Outbound {
         })
     }
 
-    /// Closes the connection. The waiting deliveries still arrive, and then the reason, even if the queue is full. The
-    /// deliveries are dropped only if this client's backlog is large enough to pause its requests, and more than half
-    /// of the memory budget shared by all clients is used.
+    /// Closes the connection. The client still receives the waiting deliveries, followed by `reason`, even if the queue
+    /// is full. There is one exception: the deliveries are dropped if this client's backlog is large enough to pause
+    /// its requests, and all clients together use more than half of their memory budget.
     pub fn close(self, reason: CloseReason) {
         // The reason is set only once, because `close` consumes `self`.
         let _first = self.reason.set(reason);
@@ -511,7 +511,7 @@ mod tests {
         let mut taken = 0;
         while server.outbound.deliver(reply(taken)) != Err(Undeliverable::Full) {
             taken += 1;
-            assert!(taken <= 2, "the queue has no bound");
+            assert!(taken <= 2, "the queue accepted more deliveries than its capacity");
         }
         server.outbound.close(CloseReason::Overloaded);
         block_on(async {
@@ -536,7 +536,7 @@ mod tests {
         for (limit, fit) in [(1, 1), (10_000, 1), (35_000, 3)] {
             let (mut connection, mut server) =
                 Connection::pair_with_limits(ClientId::new(1), 1, 100, limit, Budget::new(usize::MAX));
-            // Taken deliveries free their bytes, and refused ones use none.
+            // Repeat, to check that neither received nor refused deliveries still count towards the limit.
             for _ in 0..3 {
                 for tag in 0..fit {
                     assert_eq!(server.outbound.deliver(list(tag)), Ok(()), "{limit}");

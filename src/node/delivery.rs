@@ -79,7 +79,7 @@ fn found_size(found: &ReadResult) -> usize {
     }
 }
 
-/// Returns the size of the whole ACL. It may not be shared with the tree, because hiding its password hashes requires a copy.
+/// Returns the size of the whole ACL. The ACL is not always shared with the tree: hiding its password hashes requires a copy.
 fn acl_size(acl: &Acl) -> usize {
     acl.entries().iter().map(|entry| size_of_val(entry) + identity_size(&entry.identity)).sum()
 }

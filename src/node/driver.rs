@@ -37,22 +37,22 @@ use crate::transport::Transport;
 use crate::tree::MemoryFault;
 use crate::types::{ClientId, Lane, Now, PersistId, ServerId, Time};
 
-/// How many inputs a turn takes from one source before it carries out the peer's outputs.
+/// How many inputs a turn (one iteration of the driver's loop) takes from one source before it carries out the peer's outputs.
 const MAX_INPUTS: usize = 1_024;
 
 /// How long a turn may process requests. A read takes time in proportion to the size of its result, and meanwhile no
 /// message from another server is processed. With this limit, a heartbeat waits at most for this time plus one request,
-/// and not for all waiting requests. (Reads that are queued behind a write are not covered: the peer itself answers
+/// and not for all waiting requests. (Reads that are queued behind a write are not subject to this limit: the peer itself answers
 /// them in batches.) After this time, the driver also yields to other tasks of the executor.
 const TIME_SLICE: Duration = Duration::from_millis(2);
 
 /// How often the storage is asked to free space while the disk is full.
 const FREE_SPACE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How many turns one poll makes before other tasks of the executor run.
+/// How many turns the driver runs in one poll before it yields to the executor.
 const TURNS_PER_POLL: usize = 16;
 
-/// A command from a handle to the driver.
+/// A command from a `Node` handle to the driver.
 #[derive(Debug)]
 pub(super) enum Command {
     Open {
@@ -78,8 +78,8 @@ pub(super) enum Command {
 /// The main loop of a server, as a future.
 ///
 /// One iteration of the loop is called a *turn*. Each turn passes all ready inputs to the peer, in a fixed order of
-/// sources, and then carries out the peer's outputs. So everything that arrives during one write to the storage becomes
-/// one batch.
+/// sources, and then carries out the peer's outputs. So everything that arrives while the storage is writing goes into
+/// the next batch.
 pub(super) struct Driver {
     server: ServerId,
     peer: Peer,
@@ -94,11 +94,11 @@ pub(super) struct Driver {
     clients: BTreeMap<ClientId, Outbound>,
     wakes: DelayedWakes,
     held: HeldRequests,
-    /// When the driver last passed `Input::KeepAlive` to the peer for the clients whose requests it holds back.
+    /// When the driver last passed `Input::KeepAlive` to the peer on behalf of the clients in `held`.
     held_reported_at: Time,
     /// The storage calls in progress.
     io: FuturesUnordered<BoxFuture<'static, EndedCall>>,
-    /// Calls that ended while outputs were carried out.
+    /// Storage calls that ended during `carry_out`. The next turn processes their results.
     completed: VecDeque<EndedCall>,
     calls: StorageCalls,
     backups: Backups,
@@ -331,7 +331,8 @@ impl Driver {
         true
     }
 
-    /// Adds the next part to the lists of one inspection. Called once per turn. Returns whether there was an inspection.
+    /// Adds the next page of sessions and watches to one unfinished inspection. Called once per turn. Returns whether
+    /// there was an inspection.
     fn continue_lists(&mut self) -> bool {
         let Some((mut inspection, cursor, answer)) = self.lists.pop_front() else { return false };
         if answer.is_canceled() {

@@ -16,8 +16,8 @@ impl Node {
     /// Prepares a server with the usual choices: files in `dir`, TCP between all `peers`, majority quorums and the
     /// system clock. For any other setup, call [`start`](Self::start) directly.
     ///
-    /// `options` name the ensemble and this server. The server listens at its own address in `peers` or, if that is a
-    /// host name, on all interfaces. Either the directory is already [formatted](FileStorage::format), or
+    /// `options` contains the ids of the ensemble and of this server. The server listens at its own address in `peers`
+    /// or, if that is a host name, on all interfaces. Unless the directory is already [formatted](FileStorage::format),
     /// `options` must specify how to treat an empty directory.
     ///
     /// Call this within a tokio runtime that has I/O and time enabled. The connections run on that runtime, so it must

@@ -5,7 +5,7 @@ use std::io;
 ///
 /// # Errors
 ///
-/// Returns an error if the operating system provides none.
+/// Returns an error if the operating system cannot provide random bytes.
 pub fn entropy() -> io::Result<[u8; 32]> {
     let mut seed = [0; 32];
     getrandom::fill(&mut seed).map_err(io::Error::other)?;

@@ -213,8 +213,8 @@ impl Node {
 
     /// Waits until the status of the server fulfils a condition, and returns that status.
     ///
-    /// The condition is checked now and after each change of the status, so nothing is polled. A status that lasts only briefly can be
-    /// missed.
+    /// The condition is checked now and after each change of the status, without any periodic polling. A status that
+    /// lasts only briefly can be missed.
     ///
     /// ```
     /// # use quorate::node::{Node, NodeStopped};
@@ -375,7 +375,7 @@ impl Shared {
         if commands.is_closed() {
             return Err(OpenError::Stopped);
         }
-        // Recovery can take seconds. A client with a session should spend them at another server.
+        // Recovery can take seconds. A client with a session should try another server instead of waiting.
         if request.resume.is_some() && self.is_recovering.load(Ordering::Relaxed) {
             return Err(OpenError::Recovering);
         }
@@ -450,8 +450,8 @@ impl Connector for NodeConnector {
     }
 }
 
-/// The connector that a client holds. If it is the last clone, `set_node` can no longer be called, so it reports a
-/// stopped server as `PermanentlyStopped`.
+/// The connector that a client holds. Once all other clones of the `NodeConnector` are dropped, `set_node` can no
+/// longer be called. From then on, a stopped server is reported as `PermanentlyStopped`.
 struct ClientConnector(NodeConnector);
 
 impl Connector for ClientConnector {

@@ -53,7 +53,7 @@ pub(super) async fn recover(
     Ok(peer)
 }
 
-/// Applies the committed entries of the log. The storage reads the next ones meanwhile.
+/// Applies the committed entries of the log. The storage reads the next batch while the current batch is applied.
 async fn replay(peer: &mut Peer, storage: &dyn Storage) -> Result<(), NodeError> {
     let Some(first) = peer.replay_after() else { return Ok(()) };
     let mut read = storage.read_log(first, REPLAY_LEN).await;

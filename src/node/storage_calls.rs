@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use crate::types::Time;
 
-/// How many times the running calls are checked within one time limit. A call is considered hung when more than this
+/// How many times the running storage calls are checked within one storage timeout. A call is considered hung when more than this
 /// many checks have found it running. Counting checks is safer than measuring time: a jump of the clock, or a pause of
 /// the whole machine, adds only one check, so the call still gets time to end.
 const CHECKS: u32 = 4;
@@ -106,7 +106,7 @@ mod tests {
             calls.end(number);
         }
         assert_eq!(check_until(&mut calls, Time::from_millis(100_000)), None);
-        assert_eq!(calls.next_check(), None, "there is nothing to check");
+        assert_eq!(calls.next_check(), None, "no check is scheduled while no call is running");
     }
 
     #[test]

@@ -35,18 +35,18 @@ pub(crate) struct StateReader {
     /// The last transaction that was read.
     after: Zxid,
     end: Zxid,
-    /// Pins the snapshot and the log: a running server does not purge them until this is dropped or an hour has passed.
+    /// Pins the snapshot and the log: a running server does not purge them until this reader is dropped or an hour has passed.
     _kept: Option<Arc<()>>,
 }
 
 impl StateReader {
-    /// Starts to read the state at `end`. `snapshot` is the zxid of a snapshot before it.
+    /// Starts to read the state at `end`. `snapshot` is the zxid of the snapshot to start from, if there is one.
     pub(crate) fn new(snapshot: Option<Zxid>, end: Zxid, kept: Option<Arc<()>>) -> Self {
         Self { snapshot: snapshot.map(|at| (at, 0)), after: snapshot.unwrap_or_default(), end, _kept: kept }
     }
 
     /// Returns the next part of the state, or `None` if there is no more. Fails with
-    /// [`NotFound`](StorageError::NotFound) if the storage no longer has it.
+    /// [`NotFound`](StorageError::NotFound) if the storage no longer has that part.
     pub(crate) async fn next(&mut self, storage: &dyn Storage) -> Result<Option<StatePart>, StorageError> {
         let missing = |what: &str, zxid: Zxid| StorageError::NotFound(format!("{what} {zxid}"));
         if let Some((at, offset)) = self.snapshot {

@@ -96,7 +96,7 @@ impl World {
     }
 
     fn send(&mut self, connection: &mut Connection, tag: u64, request: Request) {
-        connection.send(tag, request).now_or_never().expect("there is space").unwrap();
+        connection.send(tag, request).now_or_never().expect("the request queue has space").unwrap();
         self.pool.run_until_stalled();
     }
 
@@ -214,7 +214,7 @@ fn until_returns_when_the_status_changes_or_the_server_stops() {
     assert_eq!(stopped.now_or_never(), Some(()));
     assert_eq!(never.now_or_never(), Some(Err(NodeStopped)));
     assert_eq!(world.end(), Some(Ok(())));
-    assert_eq!(world.node.stop().now_or_never(), Some(()), "it has stopped");
+    assert_eq!(world.node.stop().now_or_never(), Some(()), "stopping a stopped server returns at once");
 }
 
 #[test]
@@ -411,7 +411,7 @@ fn scn_30_invalid_frames_are_dropped_and_the_server_still_receives_messages() {
         pool.run_until_stalled();
         assert!((&mut end).now_or_never().is_none());
     }
-    assert_eq!(hub.dropped(), 0, "all of them arrived");
+    assert_eq!(hub.dropped(), 0, "every invalid frame reached the server");
 
     let (_other, driver) = start(two);
     let _runs = pool.spawner().spawn_local_with_handle(driver).unwrap();

@@ -27,7 +27,7 @@ pub(super) struct Unsent {
     /// Wakes the server's end of the connection when requests are accepted again.
     resumed: AtomicWaker,
     is_cut_off: AtomicBool,
-    /// Wakes the client's end when the client is cut off.
+    /// Wakes the client's end when the client is cut off, that is, when its unsent deliveries are discarded.
     cut_off_waker: AtomicWaker,
 }
 
@@ -72,7 +72,7 @@ impl Unsent {
         self.len.fetch_add(len, Ordering::AcqRel);
     }
 
-    /// Subtracts `len` bytes, but stops at zero: a cut-off may already have subtracted them.
+    /// Subtracts `len` bytes, but stops at zero: `cut_off` may already have reset the counter.
     pub(super) fn remove(&self, len: usize) {
         let mut before = self.len();
         while let Err(now) = self.len.compare_exchange_weak(

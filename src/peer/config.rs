@@ -17,8 +17,8 @@ const MAX_DATA_LEN: usize = 4 << 20;
 /// The feature levels that this version of the library supports.
 pub(crate) const LEVELS: VersionRange = VersionRange::new(1, 2);
 
-/// The highest feature level to which a leader of this version raises the ensemble. The previous release supports it as
-/// well, so an ensemble can always be downgraded to that release.
+/// The highest feature level to which a leader of this version raises the ensemble. The previous release supports this
+/// level as well, so an ensemble can always be downgraded to that release.
 const HIGHEST_INTRODUCED: u16 = 1;
 
 /// The timeouts and intervals of elections, heartbeats and sessions.
@@ -40,7 +40,7 @@ pub struct Timing {
     pub session_min: Duration,
     /// The longest session timeout that a client can get.
     pub session_max: Duration,
-    /// The grace period between the deletion of a container's last child and that of the container. Deleting the
+    /// How long a container is kept after its last child is deleted. Deleting the
     /// container also discards its counter for sequential children.
     pub container_grace: Duration,
     /// How long a server looks for a leader before it serves reads to clients that [accept
@@ -82,7 +82,7 @@ pub struct Limits {
     /// How much work one request may cost, in units of about half a microsecond; see
     /// [`TreeLimits::request_work`](crate::tree::TreeLimits::request_work). The default allows a multi of 3,000
     /// operations, or deleting a subtree of 3,000 nodes. A more expensive request is refused with
-    /// [`TooExpensive`](crate::ErrorCode::TooExpensive). The configuration of the leader applies.
+    /// [`TooExpensive`](crate::ErrorCode::TooExpensive). Only the leader's setting takes effect.
     pub request_work: u64,
     /// How many unanswered requests one client may have, not counting heartbeats. At most 1,024.
     pub requests_per_client: usize,
@@ -91,38 +91,38 @@ pub struct Limits {
     /// The answer to the last accepted write may push the total above the limit.
     pub answers_len: usize,
     /// How many requests may wait at a leader before it refuses more with `Throttled`. Requests for new sessions are
-    /// counted separately. Their limit is an eighth of this, but at least 64.
+    /// counted separately. Their limit is an eighth of this value, but at least 64.
     pub outstanding: usize,
     /// How many bytes of requests may wait at a leader before it refuses more with `Throttled`. The same limit applies to
-    /// the writes that a server holds back behind syncs and linearizable reads, for all its clients together. If they
-    /// exceed it, the client with the largest share is disconnected as `Overloaded`.
+    /// the writes that a server holds back behind syncs and linearizable reads, for all its clients together. If those
+    /// writes exceed the limit, the client with the most held-back bytes is disconnected as `Overloaded`.
     pub outstanding_len: usize,
-    /// How many sessions the whole ensemble may have. At this limit a leader opens no more, and closes the connection
-    /// as [`NotServing`](super::CloseReason::NotServing). The configuration of the leader applies.
+    /// How many sessions the whole ensemble may have. At this limit the leader refuses new sessions, and the client's
+    /// connection is closed as [`NotServing`](super::CloseReason::NotServing). Only the leader's setting takes effect.
     pub sessions: usize,
-    /// How much work the answers to reads may cost before the server handles other inputs, in visited nodes. Further
-    /// answers are deferred, so that heartbeats are handled in between. 10,000 nodes take about a millisecond, and so
-    /// do 2,000 small answers.
+    /// How much work the server may spend on answering reads before it handles other inputs, measured in visited nodes. Further
+    /// answers are deferred, so that heartbeats are handled in between. In a millisecond, a server can visit about
+    /// 10,000 nodes or produce about 2,000 small answers.
     pub answer_work: u64,
-    /// How many nodes a leader deletes by itself in one step: ephemerals of closed sessions, and expired containers and
+    /// How many nodes a leader deletes automatically in one step: ephemerals of closed sessions, and expired containers and
     /// TTL nodes. The rest follows in later steps. Deleting 1,000 nodes takes a few milliseconds.
     pub deletions_per_step: usize,
     /// How many identities one client may have.
     pub identities_per_client: usize,
     /// How many watches one client may have.
     pub watches_per_client: usize,
-    /// How many bytes of paths all clients of one server may watch together. Above this, only clients that watch less
+    /// The limit on the total length of all watched paths on one server, in bytes. Above this limit, only clients that watch less
     /// than 64 KiB of paths can register watches. Others are refused with `TooManyWatches`.
     pub watched_len: usize,
     /// How many watch events one transaction may cause on this server. An event counts once for each watch that it
-    /// matches. Above this, the clients with the most events are disconnected as `Overloaded`. They keep their
+    /// matches. Above this limit, the clients with the most events are disconnected as `Overloaded`. They keep their
     /// sessions, and restore their watches as after any other disconnection. ZooKeeper's protocol does not replay
     /// events for persistent watches, so those watches miss these events. The writer, and clients with at most four
     /// events, stay connected.
     ///
     /// The limit also applies to a backlog of transactions that has kept the server busy for 50 ms. If the backlog
     /// causes more events than the limit, the server estimates how many events the backlog has for each client. Clients
-    /// with more than 2,048 are disconnected, except the least busy of them.
+    /// with more than 2,048 events are disconnected, except for the one among them with the fewest.
     pub events_per_transaction: usize,
     /// How many recent changes are kept for clients that resume a watch. Fewer are kept if their paths or ACLs are long.
     pub remembered_changes: usize,
@@ -134,12 +134,14 @@ pub struct Limits {
     /// take turns to write their snapshots. A server stops waiting for its turn once it has reached four times the limit.
     pub snapshot_every: u64,
     /// The largest number of bytes of transactions between two snapshots. As with `snapshot_every`, a server draws a
-    /// random limit and waits for its turn. It stops waiting at twice this value. If the state is larger than this
-    /// value, the size of the state is used instead. This bounds the log that a server reads when it starts.
+    /// random limit and waits for its turn. It stops waiting once its log has grown by twice this value. If the state
+    /// is larger than this value, the size of the state is used instead. This setting bounds the size of the log that a
+    /// server reads when it starts.
     pub snapshot_len: u64,
     /// The size of a snapshot chunk in bytes. At most 4 MiB.
     pub snapshot_chunk: usize,
-    /// The last zxid counter of an epoch. After it the leader begins a new epoch. Lower values are for tests.
+    /// The last zxid counter of an epoch. When the counter reaches this value, the leader begins a new epoch. Lower
+    /// values are for tests.
     pub last_counter: u32,
 }
 

@@ -24,7 +24,8 @@ pub(super) struct Core {
     /// share a buffer with messages, and keep that whole buffer allocated.
     pub(super) message_encoder: Encoder,
     pub(super) outputs: VecDeque<Output>,
-    /// The work done so far, except for visits of nodes in the current tree. The tree has its own counter for those.
+    /// A running count of the work done, in units of one output or one visited znode. It excludes visits in the current
+    /// tree, which the tree counts itself.
     pub(super) work_done: u64,
 }
 

@@ -36,13 +36,13 @@ impl Peer {
         }
     }
 
-    /// Sends pending watch events, and applies held transactions until one has to wait because its client's earlier
-    /// requests are not answered yet.
+    /// Sends pending watch events, and applies held transactions. Stops at the first transaction whose client still has
+    /// earlier requests unanswered.
     pub(super) fn apply_held(&mut self) {
         while self.apply_first_held() {}
     }
 
-    /// Like `apply_held`, but stops when the step reaches its limit. Returns whether it made progress.
+    /// Like `apply_held`, but stops when the step reaches its work limit. Returns whether it made progress.
     pub(super) fn apply_some_held(&mut self) -> bool {
         let mut any = false;
         while self.has_unfinished()

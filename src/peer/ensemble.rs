@@ -25,7 +25,7 @@ impl Member {
 
 /// All servers that work together: the voters and the observers. Their addresses may be included.
 ///
-/// As text it has the form of ZooKeeper's dynamic configuration. Without an address, a line has only the role.
+/// As text it has the form of ZooKeeper's dynamic configuration. The line of a server without an address contains only its role.
 ///
 /// ```
 /// use quorate::ServerId;

@@ -21,7 +21,7 @@ pub enum Input {
     /// only a hint, and harmless if it is wrong. With the hint, the servers replace a leader at once, without waiting for
     /// a timeout.
     PeerGone(ServerId),
-    /// The batch with this id is durable, and so are all before it.
+    /// The batch with this id is durable, and so are all earlier batches.
     Persisted(PersistId),
     /// The answer to [`Output::ReadLog`](super::Output::ReadLog): entries after the requested zxid.
     LogRead {
@@ -77,14 +77,15 @@ pub enum Input {
 pub struct SessionRequest {
     /// The session to resume, or `None` to open a new one.
     pub resume: Option<(SessionId, Password)>,
-    /// The requested session timeout in milliseconds. The granted one is within the configured bounds.
+    /// The requested session timeout in milliseconds. The granted timeout is within the configured bounds.
     pub timeout_millis: u32,
-    /// The largest zxid that the client has seen. A server that has not applied it refuses a new session. For a resumed
-    /// session it first catches up, or refuses the client if the ensemble's history lacks this zxid.
+    /// The largest zxid that the client has seen. A server that has not applied this zxid refuses to open a new
+    /// session. To resume a session, the server first catches up with the leader, and refuses the client if the
+    /// ensemble's history lacks this zxid.
     pub last_seen: Zxid,
     /// The identities that the connection itself proves, such as its address.
     pub identities: Vec<Identity>,
-    /// Whether the client accepts a server without a leader, which only answers reads, possibly with stale data. See
+    /// Whether the client accepts a server that has no leader. Such a server only answers reads, possibly with stale data. See
     /// [`Timing::read_only_after`](super::Timing::read_only_after).
     pub accepts_read_only: bool,
 }
@@ -128,7 +129,8 @@ pub enum Request {
     ChangeMembers(MemberChange),
     /// Changes the client's watches.
     Watch(WatchRequest),
-    /// Waits until this server has applied everything that was committed when a quorum confirmed the request.
+    /// Waits until this server has applied everything that was committed when the leader handled this request. A quorum
+    /// must confirm that the leader still leads.
     Sync,
     /// Does nothing. Answered in order with the other requests.
     Ping,

@@ -15,7 +15,8 @@ const BYTES_PER_ITEM: usize = 64;
 pub enum Detail {
     /// Only counts and sizes. Cheap.
     Counts,
-    /// Also lists, which are built in several steps. Their memory use is proportional to their length.
+    /// Counts and sizes, plus lists of sessions and watches. The lists are built in several steps. Their memory use is
+    /// proportional to their length.
     Lists,
     /// Like `Lists`, but omits paths below a node that is not world-readable.
     PublicLists,

@@ -1,4 +1,4 @@
-//! Requests to the leader, and its replies. If this server is the leader, it handles them at once.
+//! Requests to the leader, and its replies. If this server is the leader, it handles its own requests directly.
 
 use crate::types::{ClientId, ServerId, pop_front_if};
 use crate::zab::Confirmation;
@@ -22,7 +22,8 @@ impl Peer {
         }
     }
 
-    /// Asks the leader for a read index if any client waits for one. Closes those clients if the request cannot be sent.
+    /// Asks the leader for a read index (the zxid to apply before a sync or a linearizable read) if any client waits
+    /// for one. Closes those clients if the request cannot be sent.
     pub(super) fn request_read_index(&mut self) {
         let Some(token) = self.clients.take_read_index_token() else { return };
         if !self.send_to_leader(LeaderRequest::ReadIndex { token }) {
@@ -61,7 +62,7 @@ impl Peer {
         } else if self.leader.is_some() {
             self.handle_leader_request(self.core.config.server, request);
         } else if let Ok(payload) = self.core.message_encoder.encode(&request) {
-            // A lost link is reported separately.
+            // A failure to send can be ignored, because ZAB reports a lost link separately.
             let _lost_with_the_link = self.core.zab.forward_urgent(payload);
         }
     }
@@ -108,7 +109,7 @@ impl Peer {
     /// Sends the digest of the current state if the leader asked for it.
     pub(super) fn reach_checkpoint(&mut self) {
         while let Some(digest) = self.replica.reach_checkpoint(&mut self.core) {
-            // If the link is lost, the comparison ends as well.
+            // A failure to send can be ignored: losing the link to the leader also ends this server's comparison of states.
             let _lost_with_the_link = self.send_to_leader(digest);
             let result = self.replica.check_state();
             self.halt_on_error(result);
@@ -212,7 +213,8 @@ impl Peer {
         }
     }
 
-    /// Forwards the client's requests that waited behind a linearizable read or a sync and may now go to the leader.
+    /// Forwards the client's held-back requests to the leader, once the linearizable read or sync ahead of them no
+    /// longer blocks them.
     pub(super) fn release_requests(&mut self, client: ClientId) {
         while let Some(request) = self.clients.next_released(client) {
             self.forward(client, request);

@@ -77,8 +77,8 @@ pub(super) enum UrgentReply {
     Heartbeats(HeartbeatAck),
 }
 
-/// Acknowledges the heartbeats of this round and all before. The leader has recorded them, and after that a quorum has
-/// confirmed that it still led. Sent ahead of all other messages.
+/// Acknowledges the heartbeats of `round` and all earlier rounds. The leader first recorded the heartbeats, and a
+/// quorum then confirmed its leadership. Sent ahead of all other messages.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct HeartbeatAck {
     pub(super) round: u64,

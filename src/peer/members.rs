@@ -1,7 +1,7 @@
 //! The members of the ensemble, as far as this server knows them.
 //!
-//! They are stored in two znodes. `/zookeeper/config` has the members in effect, as in ZooKeeper. Its child `next` exists while
-//! they are being changed, and has the new ones; see `leader/members`.
+//! They are stored in two znodes. `/zookeeper/config` has the members in effect, as in ZooKeeper. Its child `next`
+//! exists only during a membership change, and has the new members; see `leader/members`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
@@ -36,7 +36,7 @@ pub(super) struct Members {
     received: Option<(Zxid, Arc<Ensemble>)>,
     /// The servers that this one exchanges messages with, and their addresses.
     pub(super) known: Arc<Ensemble>,
-    /// The addresses that were last passed to the host. At the start, those in the configuration.
+    /// The addresses that were last passed to the host. Initially, these are the configured addresses.
     addresses: BTreeMap<ServerId, String>,
     /// Whether some entries of `addresses` belong to servers that are no longer members.
     has_removed: bool,
@@ -53,7 +53,7 @@ pub(super) struct Configuration {
 }
 
 impl Configuration {
-    /// Parses the content of the node. Returns `None` if it has another form.
+    /// Parses the content of the node. Returns `None` if the text is malformed.
     fn parse(text: &str) -> Option<Self> {
         let version = text.lines().find_map(|line| line.strip_prefix("version="))?;
         let hashes = text.lines().find_map(|line| line.strip_prefix(LISTS)).unwrap_or_default();

@@ -109,8 +109,7 @@ pub struct Peer {
     leader: Option<Leader>,
     /// Replies of the leader that take effect once their zxid is applied.
     leader_replies: VecDeque<DeferredReply>,
-    /// Servers that are unknown or have the history of another ensemble, and the earliest time for the next warning
-    /// about each.
+    /// The earliest time at which to warn again about a server that is unknown or belongs to another ensemble.
     next_reports: BTreeMap<ServerId, Time>,
 }
 
@@ -178,9 +177,9 @@ impl Peer {
         self.replica.replay_after(&self.core).filter(|_| !self.halted)
     }
 
-    /// Applies the committed log entries between the snapshot and the entries that [`new`](Self::new) received in
-    /// `recovered`. The entries can be passed in several batches, so that they need not fit in memory. The peer has no
-    /// outputs until all of them are applied.
+    /// Applies committed log entries to close the gap between the snapshot and the tail of the log, which
+    /// [`new`](Self::new) received in `recovered`. The entries can be passed in several batches, so that they need not
+    /// fit in memory. The peer has no outputs until all of them are applied.
     pub fn replay(&mut self, entries: Vec<LogEntry>) {
         for LogEntry { zxid, payload, .. } in entries {
             if self.replica.replay_after(&self.core).is_some_and(|after| zxid.follows(after)) {
@@ -274,7 +273,7 @@ impl Peer {
     }
 
     /// Returns when [`handle_timeout`](Self::handle_timeout) is due. Only a `handle_` call or draining the outputs can
-    /// change it. After a call at `now` and a drain, the returned time is later than `now`.
+    /// change it. Once `handle_timeout` has run at `now` and the outputs are drained, the returned time is later than `now`.
     ///
     /// If answers were deferred to keep the step short, the returned time is only a microsecond later. In that case,
     /// first pass in the inputs that have arrived, so that they do not wait for those answers.
@@ -324,7 +323,7 @@ impl Peer {
     }
 
     /// Returns how much work the server has done since it started, in visited nodes and outputs. A step takes time in
-    /// proportion to its work, but the work is the same on every machine.
+    /// proportion to its work. Unlike time, this count is the same on every machine.
     #[must_use]
     pub fn work_done(&self) -> u64 {
         self.core.work_done()

@@ -63,11 +63,11 @@ pub enum Output {
     /// These are the members of the ensemble from now on, and their addresses. This server may be among them. Exchange
     /// messages only with members. Members without a configured address are not listed.
     SetPeers(BTreeMap<ServerId, String>),
-    /// A client is attached.
+    /// A client has opened or resumed its session, and is now *attached* to this server.
     Connected(Connected),
     /// The answer to a request.
     Reply(Reply),
-    /// Watches of a client fired. Comes before any reply that shows the new state.
+    /// One or more of a client's watches have fired. This output comes before any reply that shows the new state.
     WatchEvents {
         /// The client that registered the watches.
         client: ClientId,
@@ -88,7 +88,7 @@ pub enum Output {
     Halt(Halt),
 }
 
-/// The advice for a corrupted state in memory.
+/// The advice that error messages give to the operator when the in-memory state is corrupted.
 const REBUILD: &str = "Restart this server: it rebuilds its state from its disk. If this happens again, check the machine's \
                        memory, and restore this server from the others. Never restore more than a minority of the servers";
 
@@ -266,7 +266,7 @@ pub enum PeerEvent {
         epoch: Epoch,
         /// The candidate's last zxid.
         zxid: Zxid,
-        /// The server that proposed this candidate; at the start the server itself.
+        /// The server that proposed this candidate. At the start of an election, each server proposes itself.
         proposed_by: ServerId,
     },
     /// A quorum voted for this leader.
@@ -291,14 +291,14 @@ pub enum PeerEvent {
     LearnerSync {
         /// The learner.
         learner: ServerId,
-        /// How its history becomes a prefix of the leader's.
+        /// How the learner's history is brought in line with the leader's.
         mode: SyncMode,
     },
     /// The learner removed log entries that its leader does not have.
     RolledBack {
         /// The last entry that was kept.
         to: Zxid,
-        /// The last entry before the removal.
+        /// The last entry that the log had before the rollback.
         from: Zxid,
     },
     /// This server and another have conflicting histories. Nothing was removed. The side without a quorum halts.
@@ -376,7 +376,8 @@ pub enum PeerEvent {
         previous: Membership,
     },
     /// A voter lacks writes that it has acknowledged, probably because its disk was restored from an older image. It
-    /// does not count towards a quorum until a quorum of other servers has a leader, and that leader has synchronised it.
+    /// does not count towards a quorum until the other servers have elected a leader, and that leader has synchronised
+    /// this voter.
     PeerLostWrites {
         /// The voter.
         peer: ServerId,
@@ -385,7 +386,8 @@ pub enum PeerEvent {
         /// The last entry that it is known to have acknowledged.
         acknowledged: Zxid,
     },
-    /// A peer has the history of another ensemble. Neither follows or elects the other, and both keep their data.
+    /// A peer has the history of another ensemble. The peer and this server do not follow or elect each other, and both
+    /// keep their data.
     OtherEnsemble {
         /// The peer.
         peer: ServerId,
@@ -430,8 +432,9 @@ pub struct Status {
     pub committed: Zxid,
     /// The last transaction that it has applied to its tree.
     pub applied: Zxid,
-    /// Whether the watch events of `applied` are not sent yet. This happens only if they may exceed
-    /// [`Limits::events_per_transaction`](super::Limits::events_per_transaction). No client gets an answer meanwhile.
+    /// Whether the watch events of the last applied transaction are still waiting to be sent. This happens only if
+    /// their number may exceed [`Limits::events_per_transaction`](super::Limits::events_per_transaction). No client
+    /// gets an answer meanwhile.
     pub has_pending_events: bool,
     /// The digest of its state at `applied`.
     pub digest: u64,

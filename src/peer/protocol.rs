@@ -27,8 +27,8 @@ impl Peer {
         }
         if from == self.core.config.server || self.core.members.known.member(from).is_none() {
             if from != self.core.config.server && matches!(message, Message::Zab(_)) {
-                // The sender was removed just after it found this leader. Without the new members, it would wait
-                // for an answer until its link is closed.
+                // The sender was removed from the ensemble just after it found this leader. Without the new member
+                // list, it would wait for an answer until its link is closed.
                 self.send_members(from);
             }
             // All unknown servers share one entry of `next_reports`, under this server's own id, which no peer has.
@@ -61,7 +61,7 @@ impl Peer {
         }
     }
 
-    /// Runs all components until none has more to do, or until the step reaches its limit. Then starts the next write
+    /// Runs all components until none has more to do, or until the step reaches its work limit. Then starts the next write
     /// to the log.
     pub(super) fn run_components(&mut self) {
         loop {
@@ -153,7 +153,8 @@ impl Peer {
     /// Starts a pending election once the whole log is durable, because the server's vote contains its last zxid. Returns
     /// whether an election was started.
     ///
-    /// Reads of the log must be complete, too. Otherwise a leader that failed because a read hangs would win again.
+    /// The election also waits for reads of the log to finish. Otherwise a leader that stepped down because of a hung
+    /// read would be elected again.
     pub(super) fn begin_election(&mut self) -> bool {
         if !self.wants_election || !self.core.zab.is_settled() || self.core.zab.is_reading_log() {
             return false;
@@ -291,7 +292,7 @@ impl Peer {
     }
 
     /// Stops serving after the role has ended. Clients still get the answers to the committed writes that this step can
-    /// apply within its work limit. The election must not wait for a longer backlog.
+    /// apply within its work limit. Applying more than that would delay the election.
     fn finish_serving(&mut self) {
         while !self.replica.apply_queue.is_step_full(&self.core)
             && let Some(delivery) = self.core.zab.poll_delivery()

@@ -27,8 +27,9 @@ pub(super) fn is_read_only(password: &Password) -> bool {
 }
 
 impl Peer {
-    /// Returns whether this server serves clients that accept a read-only server. It does so if that is configured, and
-    /// it has looked for a leader for some time. A server that may have lost data never does: it waits to be synchronised.
+    /// Returns whether this server is in read-only mode. It enters the mode after looking for a leader for
+    /// `read_only_after`, if that is set. A server that may have lost data never enters the mode: it waits to be
+    /// synchronised.
     pub(super) fn is_read_only(&self, now: Time) -> bool {
         let delay = self.core.config.timing.read_only_after;
         self.role == Role::Looking
@@ -36,7 +37,7 @@ impl Peer {
             && !self.core.zab.may_have_lost_data()
     }
 
-    /// Answers a request for the leader while no leader exists. It comes from a client with a read-only session, or
+    /// Answers a request that would normally go to the leader. The request comes from a client with a read-only session, or
     /// from one that wants such a session.
     pub(super) fn answer_without_leader(&mut self, request: LeaderRequest) {
         let (clients, core) = (&mut self.clients, &mut self.core);

@@ -1,4 +1,4 @@
-//! A server serves clients while it is connected to a leader, or is the leader.
+//! Starts and stops serving clients. A server serves while it is the leader or is connected to the leader.
 
 use crate::types::{ClientId, Epoch, VoterList};
 
@@ -68,8 +68,8 @@ impl Peer {
     }
 
     /// If this server is the only voter, sends its vote to the configured voters that have not joined.
-    /// If a backup was restored on several servers, each leads an ensemble of its own. The vote makes them report
-    /// `OtherEnsemble`.
+    /// If a backup was restored on several servers, each leads an ensemble of its own. When such a server receives the
+    /// vote, it reports `OtherEnsemble`.
     fn notify_absent_voters(&mut self) {
         let own = self.core.config.server;
         if self.core.zab.membership().voters != VoterList::equal([own]) {
@@ -84,7 +84,7 @@ impl Peer {
 
     /// Reports to the leader whether this server's disk is full.
     pub(super) fn report_disk_full(&mut self) {
-        // If the link is lost, this is reported to the next leader.
+        // If the link is lost, the state of the disk is reported to the next leader.
         let _lost_with_the_link = self.send_to_leader(LeaderRequest::DiskFull(self.replica.disk_full));
     }
 
@@ -94,7 +94,7 @@ impl Peer {
         }
     }
 
-    /// Returns whether the server has capacity for a write. While it has none, the host should not read from its
+    /// Returns whether the server has capacity for a write. While there is no capacity, the host should not read from its
     /// clients. Without this backpressure, their writes would be refused with `Throttled`.
     #[must_use]
     pub fn accepts_writes(&self) -> bool {
@@ -117,9 +117,9 @@ impl Peer {
     }
 
     /// Returns whether the server has capacity for an [expensive](Self::is_expensive) write of this client. The host
-    /// should hold the write back until then, so that it does not delay others. There is no capacity while the client
-    /// waits for a `sync` or a linearizable read. Otherwise the server would queue the client's writes during that
-    /// wait, and send them all at once afterwards.
+    /// should hold the write back until there is capacity, so that the write does not delay other clients. There is no
+    /// capacity while the client waits for a `sync` or a linearizable read. Otherwise the server would queue the
+    /// client's writes during that wait, and send them all at once afterwards.
     #[must_use]
     pub fn accepts_expensive_write(&self, client: ClientId) -> bool {
         self.accepts_writes() && self.clients.accepts_expensive_write(&self.core.config.limits, client)

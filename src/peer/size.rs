@@ -6,8 +6,8 @@ use crate::types::{Acl, ErrorCode, Identity, Read, Refusal, Write};
 
 use super::WatchRequest;
 
-/// The largest size of a write in bytes. The resulting transaction, and every message that carries one, fits in a
-/// frame.
+/// The largest size of a write in bytes. The limit ensures that the write's transaction fits in a frame, as does every
+/// message that carries the transaction.
 pub(super) const MAX_SIZE: usize = codec::MAX_BODY_LEN / 2;
 
 /// An upper limit for the overhead of one operation or one ACL entry, in bytes. For an operation, the overhead is
@@ -69,7 +69,7 @@ fn paths_len(read: &Read) -> usize {
 ///
 /// # Errors
 ///
-/// Returns `BadArguments` if the write is too large, and `MarshallingError` if a multi contains another.
+/// Returns `BadArguments` if the write is too large, and `MarshallingError` if a multi contains another multi.
 pub(crate) fn check_write_size(write: &Write, identities: &[Identity]) -> Result<usize, Refusal> {
     let caller: usize = identities.iter().map(identity_size).sum();
     let mut size = OVERHEAD.saturating_add(caller);
@@ -104,7 +104,7 @@ fn operation_size(write: &Write, caller: usize) -> usize {
     parts.into_iter().fold(OVERHEAD, usize::saturating_add)
 }
 
-/// Returns an upper limit for the size of an ACL in bytes. An entry with the scheme `auth` is later replaced by one for
+/// Returns an upper limit for the size of an ACL in bytes. An entry with the scheme `auth` is later replaced by one entry for
 /// each identity of the caller.
 fn acl_size(acl: &Acl, caller: usize) -> usize {
     let size =

@@ -27,7 +27,7 @@ use self::system::QuorumSystem;
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Quorum {
     system: QuorumSystem,
-    /// Sorted, without duplicates. For joint quorums, the voters of both.
+    /// Sorted, without duplicates. For joint quorums, includes the old and the new voters.
     voters: Vec<ServerId>,
 }
 
@@ -41,14 +41,15 @@ impl Quorum {
     /// Creates ZooKeeper's hierarchical quorums: more than half of the weight in more than half of the groups. Groups
     /// without weight are ignored.
     ///
-    /// Each member is a server, its weight and its group. If all are in one group, these are plain weighted votes. If a
-    /// server occurs twice, its last entry is used.
+    /// Each member is a server, its weight and its group. If all members are in one group, the result is plain weighted
+    /// voting. If a server occurs twice, its last entry is used.
     #[must_use]
     pub fn hierarchical(members: impl IntoIterator<Item = (ServerId, u32, u32)>) -> Self {
         Self::new(QuorumSystem::hierarchical(members))
     }
 
-    /// Creates the quorums that decide while an ensemble changes from `old` to `new`: each contains a quorum of both.
+    /// Creates the quorums that decide while an ensemble changes from `old` to `new`: each must contain a quorum of
+    /// `old` and a quorum of `new`.
     #[must_use]
     pub fn joint(old: Self, new: Self) -> Self {
         Self::new(QuorumSystem::Both(Box::new((old.system, new.system))))

@@ -44,7 +44,7 @@ fn a_voter_of_weight_zero_votes_and_never_counts() {
 fn quorum_needs_more_than_half_of_the_groups_with_weight() {
     let members = (1..=9).map(|number| (sid(number), 1, ((number - 1) / 3) as u32));
     let three_by_three = Quorum::hierarchical(members.chain([(sid(10), 0, 7)]));
-    assert!(reached_by(&three_by_three, &[1, 2, 4, 5]), "four of nine: two of three in two of three groups");
+    assert!(reached_by(&three_by_three, &[1, 2, 4, 5]), "majorities in two of three groups are a quorum");
     assert!(!reached_by(&three_by_three, &[1, 4, 7, 2, 10]));
     assert!(!reached_by(&three_by_three, &[1, 2, 3, 4, 7]));
 }
@@ -80,7 +80,7 @@ fn last_entry_of_a_server_counts() {
     assert_eq!(quorum, Quorum::majority([1, 2, 3].map(sid)));
 }
 
-/// The definition of each kind of quorum, applied literally to sets.
+/// A reference model that implements each kind of quorum directly from its definition.
 #[derive(Clone, Debug)]
 enum Model {
     Majority(BTreeSet<u64>),

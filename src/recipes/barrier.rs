@@ -25,7 +25,7 @@ pub struct Barrier {
 }
 
 impl Barrier {
-    /// Creates a handle to the barrier at `path`. Sends nothing.
+    /// Creates a handle to the barrier at `path`. Does not contact the servers.
     ///
     /// # Errors
     ///
@@ -39,7 +39,7 @@ impl Barrier {
     ///
     /// # Errors
     ///
-    /// Returns an error if the session ends, or if the quorum refuses.
+    /// Returns an error if the session ends, or if the servers refuse a request.
     pub async fn create(&self) -> Result<(), RecipeError> {
         let create = || self.client.create(&self.path, "").if_absent();
         create_with_containers(&self.client, &self.path, create).await?;
@@ -50,17 +50,18 @@ impl Barrier {
     ///
     /// # Errors
     ///
-    /// Returns an error if the session ends, or if the quorum refuses.
+    /// Returns an error if the session ends, or if the servers refuse a request.
     pub async fn remove(&self) -> Result<(), RecipeError> {
         if_exists(self.client.delete(&self.path).await)?;
         Ok(())
     }
 
-    /// Waits until the barrier does not exist. Never misses a barrier that any client has created before this call.
+    /// Waits until the barrier does not exist. If any client created the barrier before this call, the call is
+    /// guaranteed to see it.
     ///
     /// # Errors
     ///
-    /// Returns an error if the session ends, or if the quorum refuses.
+    /// Returns an error if the session ends, or if the servers refuse a request.
     pub async fn wait(&self) -> Result<(), RecipeError> {
         self.client.sync().await?;
         Ok(wait_until_deleted(&self.client, &self.path).await?)

@@ -13,10 +13,11 @@ use crate::types::ZnodePath;
 
 use super::{Mirror, MirrorChange, MirrorChanges, RecipeError};
 
-/// Configuration that is stored in a node as JSON, and decoded again whenever it changes. Reading it sends nothing.
+/// Configuration that is stored in a node as JSON, and decoded again whenever it changes. The value is cached, so
+/// [`get`](Self::get) sends no request to the servers.
 ///
-/// [`ConfigChanges`] keeps it up to date, but only while it is polled. While the node does not exist, or its data cannot
-/// be decoded, the last good value stays.
+/// [`ConfigChanges`] keeps the value up to date, but only while you poll that stream. While the node does not exist, or
+/// its data cannot be decoded, the last valid value is kept.
 ///
 /// ```
 /// # use quorate::client::Client;

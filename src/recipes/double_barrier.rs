@@ -31,7 +31,7 @@ pub struct DoubleBarrier {
 
 impl DoubleBarrier {
     /// Creates a handle to the barrier at `path`, for groups of `count` clients. All clients must use the same `count`;
-    /// 0 counts as 1. Sends nothing. The node and its parents are created as containers when they are needed.
+    /// 0 counts as 1. Does not contact the servers. The node and its parents are created as containers when they are needed.
     ///
     /// # Errors
     ///
@@ -40,7 +40,7 @@ impl DoubleBarrier {
         Ok(Self { client: client.clone(), path: ZnodePath::parse(path)?, count })
     }
 
-    /// Waits until the group is complete. Dropping the future before that leaves nothing behind.
+    /// Waits until the group is complete. Dropping the future cancels the attempt, and leaves no ephemeral node or watch behind.
     ///
     /// # Errors
     ///
@@ -50,7 +50,8 @@ impl DoubleBarrier {
         let Self { client, path, count } = self;
         let place = Place::join(client, path, MEMBER, "").await?;
         loop {
-            // The node is read before its children. So its watch also reports a group that enters between the two reads.
+            // Read and watch the barrier's node before listing its children. If a group enters between the two reads,
+            // the watch reports it.
             let removed = || RecipeError::Removed(place.path().clone());
             let node = if_exists(client.get(path).watch().await)?.ok_or_else(removed)?;
             let last_entered = self.last_entered(&node.value)?;
@@ -84,9 +85,9 @@ impl DoubleBarrier {
         }
     }
 
-    /// Returns the sequence number of the last member that has entered, which is stored in the barrier's node.
+    /// Returns the sequence number of the last member that has entered. The number is stored in the barrier's node.
     ///
-    /// This number only grows, and members that arrive later have larger sequence numbers. So it need not be reset
+    /// This number only grows, and members that arrive later have larger sequence numbers. So the stored number need not be reset
     /// between two groups. It is lost only when the barrier's node is deleted, which also restarts the sequence
     /// numbers.
     fn last_entered(&self, node: &NodeData) -> Result<Option<u64>, RecipeError> {
@@ -113,7 +114,7 @@ impl BarrierMember {
     ///
     /// # Errors
     ///
-    /// Returns an error if the session ends, or if the quorum refuses.
+    /// Returns an error if the session ends, or if the servers refuse a request.
     pub async fn leave(self) -> Result<(), RecipeError> {
         let Self { place, barrier: DoubleBarrier { client, path, .. }, mut group } = self;
         let own = Box::from(place.path().name());

@@ -3,7 +3,7 @@ use thiserror::Error;
 use crate::client::ClientError;
 use crate::types::{PathError, ZnodePath};
 
-/// Why a recipe failed. The recipe has left nothing behind. It can be used again if the session still exists.
+/// Why a recipe failed. The recipe has cleaned up after itself, and can be used again if the session still exists.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
 pub enum RecipeError {
@@ -16,13 +16,14 @@ pub enum RecipeError {
     /// The node has data that this recipe did not write.
     #[error("{0} has data that this recipe did not write; use another path")]
     ForeignData(ZnodePath),
-    /// Another client has deleted the node that stands for this holder or contender. Nothing was written.
+    /// Another client has deleted the node that represents this client as a holder or waiter, for example of a lock.
+    /// Nothing was written.
     #[error("{0} was deleted, so this client has lost what it held or waited for; try again")]
     Removed(ZnodePath),
     /// Another client has a node at this path, or a newer registration has replaced this one. That node was not changed.
     #[error("{0} belongs to another client; choose another name, or delete the node")]
     Taken(ZnodePath),
-    /// The function that opens clients for a registration has failed, so there is no node any more.
+    /// A registration could not open a client, because its `open` function failed. The registration's node no longer exists.
     #[error("no client could be opened for the registration ({0}); register again")]
     NoClient(String),
     /// The registration has ended, and its node is gone.

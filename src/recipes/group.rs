@@ -38,7 +38,8 @@ pub struct Group {
 }
 
 impl Group {
-    /// Creates a group at `path`. Sends nothing. The node and its parents are created as containers when they are needed.
+    /// Creates a group at `path`. Does not contact the servers. The node and its parents are created as containers when
+    /// they are needed.
     ///
     /// # Errors
     ///
@@ -51,13 +52,13 @@ impl Group {
     ///
     /// # Errors
     ///
-    /// Returns an error if the session has ended, if the quorum refuses, or if the data cannot be written as JSON.
+    /// Returns an error if the session has ended, if the servers refuse a request, or if the data cannot be written as JSON.
     pub async fn join(&self, data: &impl Serialize) -> Result<Guard, RecipeError> {
         let data = serde_json::to_string(data).map_err(|error| RecipeError::NotJson(error.to_string()))?;
         Ok(Guard::new(Place::join(&self.client, &self.path, MEMBER, &data).await?))
     }
 
-    /// Returns a view of the members. Sends nothing until it is used.
+    /// Returns a view of the members. No request is sent until its first use.
     #[must_use]
     pub fn members(&self) -> Members {
         Members {
@@ -122,13 +123,13 @@ impl Members {
     ///
     /// # Errors
     ///
-    /// Returns an error if the session has ended or the quorum refuses.
+    /// Returns an error if the session has ended or the servers refuse a request.
     pub async fn current(&mut self) -> Result<&[GroupMember], RecipeError> {
         self.update(Wait::No).await?;
         Ok(&self.members)
     }
 
-    /// Waits until the members differ from those that were returned last, then returns them. The first call waits until
+    /// Waits until the member list differs from the last list returned, then returns the new list. The first call waits until
     /// there is a member.
     ///
     /// # Errors

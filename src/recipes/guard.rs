@@ -35,15 +35,16 @@ impl Guard {
         Self { token: place.created_at(), place }
     }
 
-    /// Replaces the guard's node by one with `to` instead of `from` in its name, in one transaction. Keeps its place in
-    /// line. Also keeps the token, so that it stays smaller than the tokens of the waiting contenders.
+    /// Replaces the guard's node by one with `to` instead of `from` in its name, in one transaction. The new node has
+    /// the same place in line. The guard keeps its fencing token, which therefore stays smaller than the tokens of the
+    /// waiting contenders.
     pub(super) async fn change_kind(self, from: &str, to: &str, name: &str) -> Result<Self, RecipeError> {
         Ok(Self { place: self.place.change_kind(from, to, name).await?, token: self.token })
     }
 
     /// Returns the fencing token, a number that is larger for each later holder.
     ///
-    /// Pass it to the resource that the lock protects. The resource must refuse tokens smaller than the largest it has
+    /// Pass the token to the resource that the lock protects. The resource must refuse tokens smaller than the largest it has
     /// seen. Then a holder that has lost the lock without noticing cannot do harm.
     ///
     /// ```
@@ -136,7 +137,8 @@ pub(super) async fn write_while_held(
     match add(client.multi()).only_if_exist(nodes).await {
         Ok(results) => Ok(results.into_iter().skip(nodes.len()).collect()),
         Err(ClientError::Refused(Refusal { code, operation: Some(operation) })) => {
-            // The existence checks come first in the multi. The caller did not add them, so subtract them from the index.
+            // The existence checks come first in the multi. The caller did not add them, so subtract their count from
+            // the index of the failed operation.
             let operation = operation as usize;
             match nodes.get(operation) {
                 Some(node) if code == ErrorCode::NoNode => Err(RecipeError::Removed((*node).clone())),

@@ -39,8 +39,8 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// Creates a handle to the leadership at `path`. Sends nothing. The node and its parents are created as containers when
-    /// they are needed.
+    /// Creates a handle to the leadership at `path`. Does not contact the servers. The node and its parents are created
+    /// as containers when they are needed.
     ///
     /// # Errors
     ///
@@ -59,14 +59,15 @@ impl Leadership {
     ///
     /// The work runs only while this client leads. If leadership is lost, the work's future is dropped at once, and the
     /// client becomes a candidate again: `work` is called once for each term. If no server answers, the client's own
-    /// clock ends the term before another client can lead. This cannot stop code that blocks its thread, or a process
-    /// that was paused in the middle of a step. [`Term::write`] and [`Term::token`] protect against both cases.
+    /// clock ends the term before another client can lead. However, dropping the future cannot interrupt work that
+    /// blocks its thread, or work whose process was paused between two `await` points. [`Term::write`] and
+    /// [`Term::token`] protect against both cases.
     ///
     /// When this returns, the client no longer leads. Dropping the future at any time ends the candidacy or the term.
     ///
     /// # Errors
     ///
-    /// Returns an error if the session ends, or if the quorum refuses for a reason other than overload.
+    /// Returns an error if the session ends, or if the servers refuse a request for a reason other than overload.
     pub async fn lead<T, F: Future<Output = T>>(
         &self,
         mut work: impl FnMut(Term) -> F,
@@ -94,7 +95,8 @@ impl Leadership {
         }
     }
 
-    /// Returns a view of the current leader and each later one. Sends nothing before [`next`](Leaders::next) is called.
+    /// Returns a view of the current leader and each later one. Does not contact the servers before
+    /// [`next`](Leaders::next) is called.
     #[must_use]
     pub fn leaders(&self) -> Leaders {
         let Lock { client, path, .. } = self.lock.clone();
@@ -167,13 +169,13 @@ pub struct Leaders {
 
 impl Leaders {
     /// Returns the leader. Each call after the first waits until the leader changes. `None` means that there is no
-    /// candidate. Leaders that follow each other quickly may be skipped, except for the latest.
+    /// candidate. If the leader changes several times in quick succession, only the latest leader is certain to be reported.
     ///
-    /// Nothing is lost if the future is dropped.
+    /// Dropping the future does not lose a change of leader.
     ///
     /// # Errors
     ///
-    /// Returns an error if the session has ended, or if the quorum refuses.
+    /// Returns an error if the session has ended, or if the servers refuse a request.
     pub async fn next(&mut self) -> Result<Option<Contender>, RecipeError> {
         loop {
             if let Some(change) = &mut self.change {

@@ -32,7 +32,8 @@ pub struct Lock {
 }
 
 impl Lock {
-    /// Creates a lock at `path`. Sends nothing. The node and its parents are created as containers when they are needed.
+    /// Creates a lock at `path`. Does not contact the servers. The node and its parents are created as containers when
+    /// they are needed.
     ///
     /// # Errors
     ///
@@ -47,11 +48,12 @@ impl Lock {
         Self { name: name.into(), ..self }
     }
 
-    /// Waits until this client holds the lock. Dropping the future before that leaves nothing behind.
+    /// Waits until this client holds the lock. Dropping the future cancels the attempt, and leaves no ephemeral node or
+    /// watch behind.
     ///
     /// # Errors
     ///
-    /// Returns an error if the session ends, or if the quorum refuses.
+    /// Returns an error if the session ends, or if the servers refuse a request.
     pub async fn acquire(&self) -> Result<Guard, RecipeError> {
         self.acquire_as(LOCK, LOCK).await
     }

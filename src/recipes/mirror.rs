@@ -15,9 +15,10 @@ use super::RecipeError;
 use super::mirror_copy::{MirrorChange, MirrorCopy};
 use super::mirror_updater::{Scope, Updater};
 
-/// A local cache of one node, of a node and its children, or of a whole subtree. Reading it sends nothing.
+/// A local cache of one node, of a node and its children, or of a whole subtree. Reading from the cache sends no
+/// request to the servers.
 ///
-/// [`MirrorChanges`] keeps the copy up to date, but only while it is polled. The root of the copy need not exist, and can
+/// [`MirrorChanges`] keeps the copy up to date, but only while you poll that stream. The root of the copy need not exist, and can
 /// be deleted and created again. The client must be allowed to read the root; other nodes that it may not read are left
 /// out.
 ///
@@ -97,7 +98,7 @@ impl Mirror {
         Arc::clone(&self.copy.lock().nodes)
     }
 
-    /// Returns whether the client is connected and the copy has caught up with the servers since it last connected. Later
+    /// Returns whether the client is connected and the copy has caught up with the servers since the client last connected. Later
     /// changes reach the copy a moment after they happen.
     #[must_use]
     pub fn is_synced(&self) -> bool {

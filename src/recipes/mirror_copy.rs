@@ -11,7 +11,7 @@ pub enum MirrorChange {
     Created(ZnodePath, NodeData),
     /// The node has new data.
     Changed(ZnodePath, NodeData),
-    /// The node was deleted; this is its last copy. A node that was created again is first reported as deleted.
+    /// The node was deleted; the `NodeData` is its last cached state. A node that was created again is first reported as deleted.
     Deleted(ZnodePath, NodeData),
     /// The copy is [synced](super::Mirror::is_synced) again after the client was disconnected, or after events were lost.
     Synced,

@@ -59,7 +59,7 @@ impl Updater {
         }
     }
 
-    /// Does one step. If there is nothing to do, waits for events.
+    /// Performs the next step in updating the copy. If there is nothing to do, waits for events.
     async fn advance(&mut self) -> Result<(), ClientError> {
         if self.events.has_gap {
             self.set_synced(false);
@@ -223,7 +223,8 @@ impl Scope {
     }
 }
 
-/// The latest event of each node since the events were last handled: at most one per node, however long a read takes.
+/// The watch events that have not been handled yet. Only the latest event of each node is kept, so events do not pile
+/// up during a slow read.
 struct LatestEvents {
     watch: WatchStream,
     latest: BTreeMap<ZnodePath, WatchEvent>,

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`Barrier`] | holds back all clients until it is removed |
 //! | [`DoubleBarrier`] | a group enters together, and leaves together |
-//! | [`Leadership`] | runs work on one client at a time, and on the next one if that fails |
+//! | [`Leadership`] | runs work on one client at a time, and on the next client if the current one fails |
 //! | [`Lock`] | one holder at a time, in the order of arrival |
 //! | [`RwLock`] | several readers, or one writer |
 //! | [`Semaphore`] | a fixed number of holders |

@@ -54,7 +54,8 @@ impl Contender {
     }
 }
 
-/// Returns the contenders for the lock or leadership at `path`, in their order: the first one holds it.
+/// Returns the contenders for the lock or leadership at `path`, in the order of their arrival. The first contender is
+/// the holder or leader.
 ///
 /// For a [`RwLock`](super::RwLock), the names of the nodes contain `__READ__` or `__WRIT__`, and all readers before the
 /// first writer hold the lock. For a [`Semaphore`](super::Semaphore), pass the path of its node `leases`: with `n`
@@ -75,8 +76,9 @@ pub async fn contenders(client: &Client, path: &str) -> Result<Vec<Contender>, R
     Ok(found)
 }
 
-/// Kinds of nodes that contend with each other. A kind is the marker in a node's name just before the sequence number,
-/// such as `-lock-`. This library creates nodes of the first kind in the list; other libraries create the rest.
+/// A list of the node kinds that contend with each other. A kind is identified by the marker in a node's name just
+/// before the sequence number, such as `-lock-`. This library creates nodes of the first kind in the list; other
+/// libraries create the rest.
 pub(super) type NameMarkers = &'static [&'static str];
 
 /// The markers in the node names of Curator's and kazoo's locks.
@@ -195,8 +197,9 @@ impl Place {
         RecipeError::Removed(self.path().clone())
     }
 
-    /// Replaces the node, in one transaction, by one with `to` instead of `from` in its name. It keeps its sequence
-    /// number, and so its place in the order. If this fails, or the caller stops waiting, neither node is left.
+    /// Replaces the node, in one transaction, by one with `to` instead of `from` in its name. The new node has the same
+    /// sequence number, and therefore the same place in line. If this fails, or the caller stops waiting, neither node
+    /// is left.
     pub(super) async fn change_kind(self, from: &str, to: &str, name: &str) -> Result<Self, RecipeError> {
         let removed = self.removed();
         let path = self.parent.join(&self.path().name().replace(from, to))?;
@@ -249,7 +252,7 @@ where
     Err(ErrorCode::NoNode.into())
 }
 
-/// Waits until the node does not exist. After any other event, the node is read again.
+/// Waits until the node does not exist. If the watch reports anything but a deletion, checks and watches the node again.
 pub(super) async fn wait_until_deleted(client: &Client, path: &ZnodePath) -> Result<(), ClientError> {
     loop {
         let found = client.exists(path).watch().await?;

@@ -20,8 +20,8 @@ const MAX_SLEEP: Duration = Duration::from_secs(60);
 
 /// A queue of items that are each processed at least once, in the order of their priority and arrival.
 ///
-/// An item stays in the queue until it was processed. If its consumer fails, another one takes it. Processes that use
-/// kazoo's `LockingQueue` at the same path can add and process items too, but ignore delays.
+/// An item stays in the queue until it has been processed. If its consumer fails, another consumer takes the item.
+/// Processes that use kazoo's `LockingQueue` at the same path can add and process items too, but ignore delays.
 ///
 /// ```
 /// # use quorate::client::Client;
@@ -51,7 +51,8 @@ pub struct Queue {
 }
 
 impl Queue {
-    /// Creates a queue at `path`. Sends nothing. The node and its parents are created as containers when they are needed.
+    /// Creates a queue at `path`. Does not contact the servers. The node and its parents are created as containers when
+    /// they are needed.
     ///
     /// # Errors
     ///
@@ -76,8 +77,8 @@ impl Queue {
         Self { priority, ..self.clone() }
     }
 
-    /// Returns a handle to the same queue that adds items with this delay: no consumer takes them earlier. The delay is
-    /// measured with the wall clocks of the producer and the consumer.
+    /// Returns a handle to the same queue that adds items with this delay: no consumer takes an item before its delay
+    /// has passed. The delay is measured with the wall clocks of the producer and the consumer.
     #[must_use]
     pub fn with_delay(&self, delay: Duration) -> Self {
         Self { delay, ..self.clone() }
@@ -95,7 +96,7 @@ impl Queue {
     /// # Errors
     ///
     /// Returns [`Full`](RecipeError::Full) if the queue has as many items as its bound allows. Returns an error if the
-    /// session ends or the quorum refuses.
+    /// session ends or the servers refuse a request.
     pub async fn put(&self, data: impl AsRef<[u8]>) -> Result<(), RecipeError> {
         let due = match millis(self.delay) {
             0 => String::new(),
@@ -123,7 +124,7 @@ impl Queue {
         }
     }
 
-    /// Returns a consumer. Sends nothing until it is used.
+    /// Returns a consumer. No request is sent until its first use.
     #[must_use]
     pub fn consumer(&self) -> Consumer {
         Consumer {
@@ -185,7 +186,7 @@ impl Consumer {
     ///
     /// # Errors
     ///
-    /// Returns an error if the session ends or the quorum refuses.
+    /// Returns an error if the session ends or the servers refuse a request.
     pub async fn take(&mut self) -> Result<Item, RecipeError> {
         loop {
             self.receive().await?;
@@ -283,7 +284,7 @@ impl Consumer {
         self.taken.insert(name.clone());
         let Some(place) = place else { return Ok(None) };
         let Some(found) = if_readable(client.get(&path).await)? else {
-            // Forget the item. Otherwise, if this client may not read it, it would be taken again and again.
+            // Forget the item. Otherwise this client would keep claiming an item that it is not allowed to read.
             self.entries.retain(|entry| entry.name != name);
             return Ok(None);
         };
@@ -307,7 +308,7 @@ impl Item {
         &self.data
     }
 
-    /// Returns the guard that keeps other consumers from taking the item. If it is [lost](Guard::lost), another consumer
+    /// Returns the guard that keeps other consumers from taking the item. If the guard is [lost](Guard::lost), another consumer
     /// may process the item too.
     pub fn guard(&self) -> &Guard {
         &self.guard
@@ -318,8 +319,8 @@ impl Item {
     /// # Errors
     ///
     /// Returns [`Removed`](RecipeError::Removed) if another client has deleted the guard's node. Returns an error if the
-    /// session has ended or the quorum refuses. The item then returns to the queue, unless it was already deleted: by another
-    /// consumer, or by this call just before the session ended.
+    /// session has ended or the servers refuse a request. The item then returns to the queue, unless it was already
+    /// deleted: by another consumer, or by this call just before the session ended.
     pub async fn done(self) -> Result<(), RecipeError> {
         self.done_with(|multi| multi).await
     }

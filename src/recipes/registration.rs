@@ -15,7 +15,7 @@ use crate::types::{CreateMode, ErrorCode, ExpectedVersion, PathError, SessionId,
 
 use super::RecipeError;
 
-/// The delay after a session was lost or a server was overloaded.
+/// The delay before a retry, after a session was lost or a server was overloaded.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// An ephemeral node that outlasts the loss of its session: it is then created again in a new session. Dropping the
@@ -54,8 +54,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 #[must_use = "dropping the registration deletes its node"]
 pub struct Registration {
     updates: mpsc::UnboundedSender<Update>,
-    /// Stops the driver when it is used or dropped. `remove` sends a second sender through it, which the driver drops once
-    /// the node is deleted.
+    /// Sending on this channel, or dropping it, stops the driver. `remove` sends the sender of a second channel. The
+    /// driver drops that sender to signal that the node is deleted.
     stop: oneshot::Sender<oneshot::Sender<Infallible>>,
 }
 
@@ -113,13 +113,13 @@ impl Registration {
     ///
     /// # Errors
     ///
-    /// Returns an error if the quorum refuses the data. The node keeps its old data then. Returns
+    /// Returns an error if the quorum refuses the data. In that case the node keeps its old data. Returns
     /// [`Ended`](RecipeError::Ended) if the driver has ended.
     pub async fn set(&self, data: impl AsRef<[u8]>) -> Result<(), RecipeError> {
         self.update(Some(Bytes::copy_from_slice(data.as_ref()))).await
     }
 
-    /// Deletes the node, and waits until that is done, or until the node's session has expired. It is deleted even if
+    /// Deletes the node, and waits until that is done, or until the node's session has expired. The node is deleted even if
     /// the caller stops waiting.
     pub async fn remove(self) {
         let (removing, removed) = oneshot::channel();
@@ -154,7 +154,7 @@ struct RegistrationState {
     /// The update that is under way.
     update: Option<Update>,
     was_registered: bool,
-    /// The sessions that may still have a node of this registration.
+    /// The sessions of this registration that may still own the node.
     sessions: BTreeSet<SessionId>,
 }
 

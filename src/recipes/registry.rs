@@ -43,7 +43,7 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// Creates a registry at `path`. Sends nothing.
+    /// Creates a registry at `path`. Does not contact the servers.
     ///
     /// # Errors
     ///
@@ -53,7 +53,7 @@ impl Registry {
     }
 
     /// Builds the description of an instance of the service `name`, with the current time as its registration time.
-    /// Sends nothing. The `id` must be unique in the service.
+    /// Does not contact the servers. The `id` must be unique in the service.
     pub fn instance(
         &self,
         name: impl Into<String>,
@@ -93,7 +93,7 @@ impl Registry {
         Registration::new(open, self.path.join(&instance.name)?.join(&instance.id)?, instance.json())
     }
 
-    /// Returns a view of the instances of a service. Sends nothing until it is used.
+    /// Returns a view of the instances of a service. No request is sent until its first use.
     ///
     /// # Errors
     ///
@@ -124,7 +124,7 @@ pub struct ServiceInstance {
     pub port: Option<u16>,
     /// The port for encrypted connections.
     pub ssl_port: Option<u16>,
-    /// Any other data. Curator needs the name of a Java class in the field `@class`, if this is an object.
+    /// Any other data. If the payload is a JSON object, Curator needs the name of a Java class in its field `@class`.
     #[serde(default)]
     pub payload: Value,
     /// When the instance was registered, in milliseconds since 1970.
@@ -140,7 +140,7 @@ pub struct ServiceInstance {
     pub enabled: bool,
 }
 
-/// Curator's kinds of instances. An instance of this registry exists as long as its session.
+/// Curator's kinds of instances. This registry creates only dynamic instances, which exist as long as their session.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize)]
 #[serde(rename_all = "UPPERCASE")]
 enum ServiceType {
@@ -179,7 +179,7 @@ impl Instances {
     ///
     /// # Errors
     ///
-    /// Returns an error if the session has ended or the quorum refuses. All methods return the same errors.
+    /// Returns an error if the session has ended or the servers refuse a request. All methods return the same errors.
     pub async fn current(&mut self) -> Result<&[ServiceInstance], RecipeError> {
         if self.members.update(Wait::No).await? {
             self.decode();

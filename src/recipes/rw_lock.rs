@@ -16,7 +16,7 @@ const WRITERS: NameMarkers = &["-__WRIT__", "__lock__"];
 /// The markers of both writers and readers. A writer waits for both.
 const ALL: NameMarkers = &["-__WRIT__", "__lock__", "-__READ__", "__rlock__"];
 
-/// A lock that several clients can hold to read, or one client to write. They get it in the order of arrival.
+/// A lock that is held either by any number of readers or by one writer. Clients acquire it in the order of arrival.
 ///
 /// Readers wait only for writers that came before them. The lock is not re-entrant: a client that holds it to write,
 /// and acquires it again, waits for itself. A writer needs no read lock to read, and can become a reader by
@@ -42,7 +42,8 @@ const ALL: NameMarkers = &["-__WRIT__", "__lock__", "-__READ__", "__rlock__"];
 pub struct RwLock(Lock);
 
 impl RwLock {
-    /// Creates a lock at `path`. Sends nothing. The node and its parents are created as containers when they are needed.
+    /// Creates a lock at `path`. Does not contact the servers. The node and its parents are created as containers when
+    /// they are needed.
     ///
     /// # Errors
     ///
@@ -57,14 +58,14 @@ impl RwLock {
         Self(self.0.named(name))
     }
 
-    /// Waits until this client can read. Dropping the future before that leaves nothing behind.
+    /// Waits until this client can read. Dropping the future cancels the attempt, and leaves no ephemeral node or watch behind.
     ///
     /// Readers do not exclude each other. So a protected resource that checks [tokens](Guard::token) should compare a
     /// reader's token only with the tokens of writers.
     ///
     /// # Errors
     ///
-    /// Returns an error if the session ends, or if the quorum refuses.
+    /// Returns an error if the session ends, or if the servers refuse a request.
     pub async fn read(&self) -> Result<Guard, RecipeError> {
         self.0.acquire_as(READERS, WRITERS).await
     }
@@ -88,11 +89,11 @@ impl RwLock {
     }
 
     /// Waits until this client can write: until all clients that came before it have released the lock. Dropping the
-    /// future before that leaves nothing behind.
+    /// future cancels the attempt, and leaves no ephemeral node or watch behind.
     ///
     /// # Errors
     ///
-    /// Returns an error if the session ends, or if the quorum refuses.
+    /// Returns an error if the session ends, or if the servers refuse a request.
     pub async fn write(&self) -> Result<WriteGuard, RecipeError> {
         Ok(self.writer(self.0.acquire_as(WRITERS, ALL).await?))
     }
@@ -120,7 +121,7 @@ impl RwLock {
     }
 }
 
-/// A [`Guard`] that holds a [`RwLock`] to write.
+/// A [`Guard`] that holds a [`RwLock`] for writing.
 #[derive(Debug)]
 #[must_use = "dropping the guard releases what it holds"]
 pub struct WriteGuard {

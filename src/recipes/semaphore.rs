@@ -11,7 +11,7 @@ const PERMIT: NameMarkers = &["-lease-"];
 
 /// A fixed number of permits, each of which one client can hold. Clients that wait get them in the order of arrival.
 ///
-/// The permit count is not stored on the servers: all clients must use the same one. Processes with Curator's
+/// The permit count is not stored on the servers: all clients must use the same count. Processes with Curator's
 /// `InterProcessSemaphoreV2` at the same path share the permits.
 ///
 /// Several clients hold permits at the same time, so a larger [token](Guard::token) does not prove that an earlier
@@ -30,7 +30,7 @@ const PERMIT: NameMarkers = &["-lease-"];
 /// ```
 #[derive(Clone, Debug)]
 pub struct Semaphore {
-    /// Only the client that holds this lock waits for a permit. So a permit that is returned wakes one client.
+    /// Only the client that holds this lock waits for a permit. Releasing a permit therefore wakes only one client.
     turn: Lock,
     /// The parent of the permits' nodes.
     leases: ZnodePath,
@@ -38,7 +38,8 @@ pub struct Semaphore {
 }
 
 impl Semaphore {
-    /// Creates a semaphore with this number of permits at `path`. Sends nothing. The nodes are created when they are needed.
+    /// Creates a semaphore with this number of permits at `path`. Does not contact the servers. The nodes are created
+    /// when they are needed.
     ///
     /// # Errors
     ///
@@ -54,11 +55,12 @@ impl Semaphore {
         Self { turn: self.turn.named(name), ..self }
     }
 
-    /// Waits until this client has a permit. Dropping the future before that leaves nothing behind.
+    /// Waits until this client has a permit. Dropping the future cancels the attempt, and leaves no ephemeral node or
+    /// watch behind.
     ///
     /// # Errors
     ///
-    /// Returns an error if the session ends, or if the quorum refuses.
+    /// Returns an error if the session ends, or if the servers refuse a request.
     pub async fn acquire(&self) -> Result<Guard, RecipeError> {
         let _turn = self.turn.acquire().await?;
         let place = self.join().await?;

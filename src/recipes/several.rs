@@ -35,7 +35,7 @@ pub struct MultiLock {
 }
 
 impl MultiLock {
-    /// Creates the locks at these paths. Duplicate paths are ignored. Sends nothing.
+    /// Creates the locks at these paths. Duplicate paths are ignored. Does not contact the servers.
     ///
     /// # Errors
     ///
@@ -56,11 +56,12 @@ impl MultiLock {
         self
     }
 
-    /// Waits until this client holds all locks. Dropping the future before that leaves nothing behind.
+    /// Waits until this client holds all locks. Dropping the future cancels the attempt, and leaves no ephemeral node
+    /// or watch behind.
     ///
     /// # Errors
     ///
-    /// Returns an error if the session ends, if the quorum refuses, or if a lock is lost while the client waits for the
+    /// Returns an error if the session ends, if the servers refuse a request, or if a lock is lost while the client waits for the
     /// next one. After an error, the client holds none of the locks.
     pub async fn acquire(&self) -> Result<MultiGuard, RecipeError> {
         let mut held = self.none();

@@ -28,8 +28,8 @@ pub struct SharedValue {
 }
 
 impl SharedValue {
-    /// Creates a handle to the value at `path`. Sends nothing. The first update creates the node, and creates missing
-    /// parents as containers.
+    /// Creates a handle to the value at `path`. Does not contact the servers. The first update creates the node, and
+    /// creates missing parents as containers.
     ///
     /// # Errors
     ///
@@ -102,7 +102,7 @@ impl SharedValue {
 pub struct Counter(SharedValue);
 
 impl Counter {
-    /// Creates a handle to the counter at `path`. Sends nothing. A counter whose node does not exist is 0.
+    /// Creates a handle to the counter at `path`. Does not contact the servers. A counter whose node does not exist is 0.
     ///
     /// # Errors
     ///

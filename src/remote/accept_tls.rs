@@ -57,7 +57,8 @@ impl fmt::Debug for ClientTlsConfig {
 /// in ZooKeeper, the subject has the format of RFC 2253: `CN=ann,OU=dev,O=example`. A certificate without a subject
 /// gives no identity.
 ///
-/// If clients may present certificates, TLS sessions are not resumed. So every connection needs a certificate that is valid at that time.
+/// If clients may present certificates, TLS sessions are not resumed. So every connection needs a certificate that is
+/// valid when the connection is opened.
 ///
 /// Handshakes run on separate threads, half as many as there are processors, so that a burst of handshakes does not
 /// delay the node.

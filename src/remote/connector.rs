@@ -22,7 +22,7 @@ use crate::peer::{CloseReason, Reply, Request, SessionRequest};
 use crate::transport::tcp::link::{FrameReader, Stream};
 use crate::types::{ClientId, ErrorCode, ZnodePath, Zxid};
 
-/// How many requests may be unanswered. A server reads this many from the network even if it cannot process them yet.
+/// How many requests may be unanswered. A server reads this many requests from the network even if it cannot process them yet.
 const WAITING_REQUESTS: usize = 64;
 
 /// How many bytes of queued requests are collected for one write to the connection.

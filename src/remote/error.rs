@@ -87,7 +87,7 @@ pub enum Refused {
     /// There is no version of the protocol that both sides support.
     #[error("client and server support no common version of the protocol; upgrade the older one")]
     Version,
-    /// The server has a reason that this client does not know.
+    /// The server sent a refusal code that this client does not recognise.
     #[error("the server refuses this client for an unknown reason; upgrade the client")]
     Other,
 }

@@ -18,7 +18,7 @@ pub(super) enum ClientMessage {
     Request { tag: u64, request: Request },
 }
 
-/// An upper limit, in bytes, for the fields of a reply besides its list.
+/// An upper limit, in bytes, for the size of a reply without its list of names or paths.
 const ROOM_FOR_OTHER_FIELDS: usize = 1 << 10;
 
 /// Returns whether a request has too many operations or paths to be sent at once.

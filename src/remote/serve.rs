@@ -24,10 +24,10 @@ use crate::transport::tcp::LinkError;
 use crate::transport::tcp::link::FrameReader;
 use crate::types::Identity;
 
-/// The largest request in bytes. A server has to keep it in memory until all of it has arrived.
+/// The maximum size of a request in bytes. A server has to keep a request in memory until all of it has arrived.
 pub(super) const MAX_REQUEST_LEN: usize = (1 << 20) + (64 << 10);
 
-/// The largest first message in bytes.
+/// The maximum size, in bytes, of a client's first message, which opens the session.
 const MAX_OPEN_LEN: usize = 4 << 10;
 
 /// How long a client may take to greet the server and to request a session.
@@ -169,7 +169,7 @@ impl RemoteClients {
     ///
     /// # Errors
     ///
-    /// Returns the reason if the client has not closed the connection in an orderly way.
+    /// Returns an error if the connection did not end in an orderly way.
     pub async fn serve(
         &self,
         mut stream: impl AsyncRead + AsyncWrite + Unpin,

@@ -84,7 +84,7 @@ impl ServerList {
     }
 }
 
-/// Sends the client addresses of the members, at once and after each change, until the session ends.
+/// Publishes the members' client addresses on `learned`: once at the start, and again after each change, until the session ends.
 async fn follow_members(client: &Client, learned: &watch::Sender<Vec<String>>) -> Result<(), ClientError> {
     let mut changes = client.watch(CONFIG).await?;
     loop {

@@ -16,7 +16,7 @@ use crate::transport::tcp::link::Stream;
 pub struct ClientCertificates {
     /// The certificates of the authorities that may issue the servers' certificates.
     pub authorities: PathBuf,
-    /// The client's certificate with its chain, and the private key. `None` if the servers do not ask for one.
+    /// The client's certificate with its chain, and the private key. `None` if the servers do not ask for a client certificate.
     pub identity: Option<(PathBuf, PathBuf)>,
 }
 

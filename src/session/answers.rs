@@ -8,7 +8,7 @@ use super::digest;
 
 /// The maximum number of unacknowledged answers to one session's numbered writes (those with a request id). At this
 /// limit, a leader refuses further writes with [`Throttled`](crate::ErrorCode::Throttled). So no answer is dropped
-/// before the client has it.
+/// before the client has received it.
 pub const MAX_UNACKNOWLEDGED_ANSWERS: usize = 1024;
 
 /// Upper bound, in bytes, for an encoded answer without its paths. Each operation of a multi adds this amount again.
@@ -19,7 +19,7 @@ const OVERHEAD: usize = 128;
 pub struct RecordedAnswer {
     /// The zxid of the transaction that executed or refused the write.
     pub zxid: Zxid,
-    /// The answer for the client, whether or not it arrived.
+    /// The answer for the client, whether or not the client has received it.
     pub answer: Result<WriteResult, Refusal>,
 }
 
@@ -31,7 +31,7 @@ pub enum WriteStatus<'a> {
     /// The write was applied: send this answer again.
     Answered(&'a RecordedAnswer),
     /// The write was never applied, because a leader had no capacity for it. A write with a larger request id was
-    /// applied since. Do not execute this one now, out of order.
+    /// applied since. Do not execute the skipped write now, because it would be out of order.
     Skipped,
     /// The client has acknowledged the answer, so it was dropped. Do not execute the write again.
     Forgotten,

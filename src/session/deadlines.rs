@@ -18,13 +18,14 @@ pub fn negotiate_timeout(requested_millis: u32, min: Duration, max: Duration) ->
 ///
 /// A session expires when the leader has not heard from it for the session's timeout, exact to the microsecond.
 /// Sessions expire in the order of their deadlines, and in the order of their ids where deadlines are equal. ZooKeeper
-/// rounds deadlines up to multiples of a tick to save work. Here exact deadlines are cheap: a touch writes one field,
-/// and a session moves to its new place in the queue only when its old deadline comes.
+/// rounds deadlines up to multiples of a tick to save work. Here exact deadlines are cheap: renewing a session with
+/// [`touch`](Self::touch) writes one field, and a session moves to its new place in the queue only when its old
+/// deadline comes.
 ///
-/// *The stall guard.* A leader receives nothing while it is suspended, or while the code that drives it does not call
-/// it. Its clients must not lose their sessions because of such a stall. So every method with a `now` argument compares
-/// `now` with the time of the previous call. If the gap is longer than the stall guard, all deadlines move by the whole
-/// gap. The guard must be longer than the longest pause between two calls of an idle leader, so call
+/// *The stall guard.* A leader receives nothing while its process is suspended, or while its host does not call it. Its
+/// clients must not lose their sessions because of such a stall. So every method with a `now` argument compares `now`
+/// with the time of the previous call. If the gap is longer than the stall guard, all deadlines move by the whole gap.
+/// The guard must be longer than the longest pause between two calls of an idle leader, so call
 /// [`advance_clock`](Self::advance_clock) with every heartbeat.
 ///
 /// *Limit.* On an overloaded machine, a leader may stall all the time. It still receives messages from its clients, and
@@ -38,8 +39,8 @@ pub struct SessionDeadlines {
     excused: Duration,
     /// The latest `now` that was passed to any method.
     latest: Option<Time>,
-    /// The total length of all excused stalls. The times in `entries` and `queue` are running time, which stands still
-    /// during these stalls.
+    /// The total length of all excused stalls. The times in `entries` and `queue` are measured in *running time*: a
+    /// clock that stands still during excused stalls.
     stalled: Duration,
     // For look-ups only: nothing depends on the random order of a hash map.
     entries: HashMap<SessionId, SessionDeadline>,
@@ -138,7 +139,7 @@ impl SessionDeadlines {
     }
 
     /// Returns when to call [`poll_expired`](Self::poll_expired) next. This is never later than the first deadline, and
-    /// is after `now` once `poll_expired(now)` has returned `None`. Every other method may change it.
+    /// is after `now` once `poll_expired(now)` has returned `None`. Any call that modifies the table may change the result.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Time> {
         self.queue.first().map(|(queued, _)| *queued + self.stalled)

@@ -152,7 +152,7 @@ fn leader_that_is_always_late_still_expires_dead_sessions() {
             // The leader processes the messages that arrived in the meantime.
             deadlines.advance_clock(now + Duration::from_micros(10));
             now += millis(gap);
-            assert!(now <= at(5_000 + 10_000 + 3 * gap), "every {gap} ms: it never expires");
+            assert!(now <= at(5_000 + 10_000 + 3 * gap), "no expiry when polled every {gap} ms");
         }
         assert!(now >= at(5_000));
     }

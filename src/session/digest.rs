@@ -42,7 +42,7 @@ pub(super) fn answer_digest(
     match answer {
         Ok(result) => put_result(scratch, result),
         Err(refusal) => {
-            #[expect(clippy::expect_used, reason = "two numbers are never longer than a record may be")]
+            #[expect(clippy::expect_used, reason = "encoding cannot fail: a refusal is only a few bytes")]
             let refusal = codec::encode(refusal).expect("a refusal is a few bytes long");
             scratch.push(0);
             put_bytes(scratch, &refusal);

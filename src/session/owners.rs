@@ -29,8 +29,8 @@ impl SessionOwners {
     }
 
     /// Makes this connection the owner of the session; the owner that it replaces becomes the previous owner. Only one
-    /// previous owner is remembered, so the older one is evicted and returned. Returns `None` if there is none, or if
-    /// [`take_previous`](Self::take_previous) has already returned it.
+    /// previous owner is remembered, so any earlier previous owner is evicted and returned. Returns `None` if there was
+    /// no such owner, or if [`take_previous`](Self::take_previous) has already returned it.
     pub fn set(&mut self, session: SessionId, owner: (ServerId, ClientId)) -> Option<(ServerId, ClientId)> {
         let last = self.owners.insert(session, Owner { current: owner, previous: None })?;
         if let Some(owner) = self.owners.get_mut(&session) {

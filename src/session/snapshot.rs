@@ -10,7 +10,7 @@ use crate::types::{NumberedRequest, Password, SessionId};
 use super::answers::RecordedAnswer;
 use super::table::{Session, Sessions};
 
-/// A record of a snapshot. Applying all of them in order to an empty table restores the table.
+/// A record of a snapshot. Applying all records in order to an empty table restores the table.
 #[derive(PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum SessionRecord {
     /// A session was created.

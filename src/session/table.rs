@@ -64,7 +64,7 @@ impl Sessions {
     /// Stores the answer to a numbered write, and drops the answers that the client has acknowledged.
     ///
     /// Request ids must increase: an answer is ignored if its request id, or a larger one, was recorded before. Answers
-    /// are kept until the client acknowledges them, so the leader must refuse writes when there are too many. Does
+    /// are kept until the client acknowledges them, so the leader must refuse writes when too many answers are stored. Does
     /// nothing if the session does not exist.
     pub fn record(
         &mut self,
@@ -114,7 +114,7 @@ impl Sessions {
         self.sessions.iter().map(|(id, session)| (*id, session))
     }
 
-    /// Returns the first session after `id`, or the first of all for `None`.
+    /// Returns the first session after `id`, or the very first session if `id` is `None`.
     #[must_use]
     pub fn next_after(&self, id: Option<SessionId>) -> Option<(SessionId, &Session)> {
         let from = id.map_or(Bound::Unbounded, Bound::Excluded);

@@ -237,7 +237,7 @@ proptest! {
         let mut executed = std::collections::BTreeSet::new();
         for (position, (number, acknowledged_below)) in writes.into_iter().enumerate() {
             let position = position as u64 + 100;
-            // Like a leader: execute only new writes, but record all.
+            // Like a leader: execute only new writes, but call `record` for every write.
             if sessions.write_status(SESSION, RequestId::new(number)) == WriteStatus::New {
                 prop_assert!(executed.insert(number), "{number} was executed twice");
             }

@@ -52,7 +52,7 @@ pub trait File: Send + Sync {
     /// Truncates the file, or extends it with zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;
 
-    /// Makes all bytes and the length durable. After an error none of them may be assumed to be durable, even if a
+    /// Makes all bytes and the length durable. After an error, the caller must not assume that the data is durable, even if a
     /// later call succeeds.
     fn sync_data(&self) -> io::Result<()>;
 
@@ -85,7 +85,7 @@ pub trait File: Send + Sync {
 /// The lock of a directory. Dropping it unlocks the directory.
 pub trait DirLock: Send + Sync {}
 
-/// A directory of the operating system.
+/// A directory on the operating system's file system.
 #[derive(Debug)]
 pub struct OsFileSystem {
     dir: PathBuf,

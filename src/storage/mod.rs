@@ -29,7 +29,7 @@ use crate::types::{LogEntry, Recovered, SnapshotChunk, VersionRange, WriteBatch,
 /// I/O errors, calls that run at the same time, or what a storage reports after it has lost data.
 ///
 /// 1. `recover` is called once, before anything else. It validates the data and reports exactly the durable state.
-/// 2. `write` applies the steps of a batch in order. `Ok` means that all steps are durable: they survive a power cut.
+/// 2. `write` applies the steps (`LogOp`s) of a batch in order. `Ok` means that all steps are durable: they survive a power cut.
 ///    After an `Err`, any prefix of the steps may be durable; the storage is poisoned and every later call fails.
 ///    There is one exception: if a step is invalid in the current state, the whole batch fails with
 ///    [`Refused`](StorageError::Refused), none of its steps is applied, and the storage keeps working. `write` is
@@ -40,7 +40,7 @@ use crate::types::{LogEntry, Recovered, SnapshotChunk, VersionRange, WriteBatch,
 ///    means that the snapshot is durable. Until then, `recover` does not report it. A chunk at offset 0 discards an
 ///    unfinished snapshot.
 /// 5. `recover` reports a snapshot only if it is complete and belongs to the history: its zxid is that of a log
-///    entry, or the start of the log. Any other snapshot comes from another history, or is ahead of the log. It can
+///    entry, or the start of the log. Any other snapshot comes from another history, or is ahead of the log. Such a snapshot can
 ///    be read, and [`LogOp::ResetTo`](crate::types::LogOp::ResetTo) can make it the start of the history, but a
 ///    restart removes it. [`LogOp::TruncateAfter`](crate::types::LogOp::TruncateAfter) removes every snapshot after
 ///    its zxid, and [`LogOp::ResetTo`](crate::types::LogOp::ResetTo) removes all snapshots except its target. These rules also
@@ -54,7 +54,7 @@ use crate::types::{LogEntry, Recovered, SnapshotChunk, VersionRange, WriteBatch,
 ///    has synchronised the server.
 ///
 /// ZAB defines which steps are valid: each entry follows its predecessor, epochs never decrease, the current epoch is
-/// at most the accepted one, a truncation names a zxid in the log and leaves enough to rebuild the state, and a reset
+/// at most the accepted one, a truncation names a zxid in the log and leaves enough data to rebuild the state, and a reset
 /// names a saved snapshot. A purge does nothing if there is no snapshot at or before its zxid.
 #[async_trait]
 pub trait Storage: Send + Sync {
@@ -64,7 +64,7 @@ pub trait Storage: Send + Sync {
     /// Applies the steps of a batch in order and makes them durable.
     async fn write(&self, batch: WriteBatch) -> Result<(), StorageError>;
 
-    /// Returns the entries after `after`, in order and without gaps, up to `limit` bytes of payload. The first entry is
+    /// Returns the entries that follow the zxid `after`, in order and without gaps, up to `limit` bytes of payload. The first entry is
     /// returned even if it exceeds `limit`. Fails with [`NotFound`](StorageError::NotFound) if `after` was never in the
     /// history, or has been removed.
     async fn read_log(&self, after: Zxid, limit: usize) -> Result<Vec<LogEntry>, StorageError>;
@@ -133,7 +133,7 @@ pub enum StorageError {
         /// The operation that failed, with the file.
         operation: String,
     },
-    /// Data is damaged in a way that a torn last write does not explain. Nothing was changed.
+    /// Data is damaged, and a torn last write cannot be the cause. Nothing was changed.
     #[error(
         "{file} is damaged at byte {offset}: {what}. Nothing was changed. Restore an intact copy of the file, or move \
          this server's data away: it then gets a new copy from the other servers"
@@ -154,7 +154,7 @@ pub enum StorageError {
         if *found > readable.highest {
             "Start the newer release again"
         } else {
-            "Start a release in between first: it converts the data"
+            "Start an intermediate release first: it converts the data"
         }
     )]
     Version {

@@ -5,8 +5,8 @@ use crate::types::{EntryId, Epoch, LeadershipId, LogOp, Membership, VoterList, Z
 /// The zxids that a storage contains, without the data. This is enough to validate a step (a `LogOp`) before anything
 /// is written.
 ///
-/// A history has no gaps, so the entries of one epoch are one run of counters. The size of an outline depends on the
-/// number of epochs, not on the number of entries.
+/// A history has no gaps, so the entries of one epoch have consecutive counters and are stored as one range. The size of an
+/// outline depends on the number of epochs, not on the number of entries.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Outline {
     pub(crate) accepted: Epoch,
@@ -73,7 +73,7 @@ impl Outline {
         match self.runs.last_mut() {
             Some(run) if run.last.epoch() == zxid.epoch() => {
                 if run.leadership != leadership {
-                    return Err(format!("the entry at {zxid} was made by another leader than entry {tip}"));
+                    return Err(format!("the entry at {zxid} and entry {tip} come from different leaders"));
                 }
                 run.last = zxid;
             }

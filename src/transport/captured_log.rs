@@ -1,4 +1,4 @@
-//! The log lines of the current thread, for tests.
+//! Captures the log output of the current thread, for tests.
 
 use std::cell::RefCell;
 use std::fmt::Debug;

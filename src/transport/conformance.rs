@@ -41,8 +41,8 @@ const MAX_PAUSES: usize = 10_000;
 /// The lengths of the frames' contents: empty, small, around the sizes of packets and buffers, and large.
 const LENGTHS: [usize; 8] = [0, 1, 1_447, 4_096, 65_535, 65_537, 300_000, 4 << 20];
 
-/// How many bulk frames are sent before the urgent one. The receiver reads far fewer frames during the test, so the
-/// urgent frame arrives in time only if it overtakes them.
+/// The suite checks that an urgent frame overtakes bulk frames. This many bulk frames are sent first. The receiver reads far
+/// fewer frames during the test, so the urgent frame arrives in time only if it skips the queue.
 const FLOOD: usize = 30_000;
 
 /// The urgent frame must arrive within this many rounds. In each round, the receiver reads some frames.

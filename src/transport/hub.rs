@@ -14,7 +14,7 @@ use crate::types::{ClusterId, Lane, ServerId};
 const URGENT: QueueLimit = QueueLimit { frames: 1024, bytes: 4 << 20 };
 const BULK: QueueLimit = QueueLimit { frames: 65_536, bytes: 64 << 20 };
 
-/// An in-memory network for servers in one process: for tests, examples, and a service that wants a quorum of one.
+/// An in-memory network for servers in one process: for tests, examples, and services that run a single-server ensemble.
 ///
 /// Frames arrive at once, in order and exactly once. A receiver queues up to 1,024 urgent frames (4 MiB) and 65,536 bulk frames
 /// (64 MiB) of each sender; further frames are dropped. Clones share the same network.

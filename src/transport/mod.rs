@@ -1,7 +1,8 @@
 //! Layer 5: the network between the servers.
 //!
 //! There are two transports: the [`Hub`], for servers in one process, and, with the feature `tokio`, TCP with mutual TLS
-//! (`transport::tcp`). If your service already has connections between its instances, these can carry the frames instead.
+//! (`transport::tcp`). If your service already has connections between its instances, those connections can carry the servers'
+//! encoded messages (frames) instead.
 //!
 //! # Your own transport
 //!
@@ -108,9 +109,9 @@ use crate::types::{Lane, ServerId};
 pub use self::hub::{Hub, HubTransport};
 pub use self::inbox::QueueLimit;
 
-/// The connection of one server to the others of its ensemble.
+/// The network connection between one server and the rest of its ensemble.
 ///
-/// MUST:
+/// Every implementation MUST follow these rules:
 ///
 /// 1. `send` neither blocks nor waits. A frame that cannot be queued is dropped.
 /// 2. A frame arrives complete or not at all, and `recv` returns its true sender.
@@ -118,13 +119,13 @@ pub use self::inbox::QueueLimit;
 /// 4. Dropping the future of `recv` loses no frame.
 /// 5. Queues are bounded. A server that is slow, unreachable or flooding does not delay the frames of the others.
 ///
-/// Frames may be lost, duplicated, delayed and reordered without harm to safety, but each such fault costs speed: a frame that is
-/// missing, or overtaken by a later one of its lane, resets the link between the two servers. In one measurement, three servers
-/// fell from 1,130 writes a second to 680 when 1 % of the frames were lost, and to 200 when 10 % arrived up to 20 ms late. So
-/// keep the order within a lane.
+/// Frames may be lost, duplicated, delayed and reordered without harm to safety, but each such fault costs speed: the two
+/// servers reset their link whenever a frame is missing or arrives out of order within its lane. In one measurement, the
+/// throughput of three servers fell from 1,130 writes a second to 680 when 1 % of the frames were lost, and to 200 when 10 %
+/// arrived up to 20 ms late. So keep the order within a lane.
 ///
-/// Each frame is exactly one frame of [`codec`](crate::codec). It contains its own length, so a stream needs no other framing.
-/// Only one task at a time calls `recv`.
+/// Each `frame` value holds exactly one frame in the format of [`codec`](crate::codec). A frame contains its own length, so a
+/// stream needs no other framing. Only one task at a time calls `recv`.
 #[async_trait]
 pub trait Transport: Send + Sync {
     /// Sends a frame, best effort.

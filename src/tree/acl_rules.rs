@@ -1,4 +1,4 @@
-//! Validation of ACLs that clients send, and redaction of those they read.
+//! Validates the ACLs that clients send, and hides password hashes in the ACLs that clients read.
 
 use std::net::IpAddr;
 

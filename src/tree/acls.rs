@@ -16,8 +16,8 @@ const FORGOTTEN_AT_ONCE: usize = 2;
 /// Interns ACLs: stores each distinct ACL once, with a reference count. ACLs are indexed by hash, so look-up and removal
 /// stay cheap even if there are many long, nearly equal ACLs.
 ///
-/// While a snapshot is running, no id is reused for another ACL ([`pin_ids`](Self::pin_ids)). The snapshot still writes
-/// nodes that have changed or were deleted since it began, with the ACL ids that they had.
+/// While a snapshot is running, no id is reused for another ACL ([`pin_ids`](Self::pin_ids)). The snapshot writes each node as
+/// it was when the snapshot began, so the node's old ACL id must stay valid.
 #[derive(Default)]
 pub(super) struct AclTable {
     slots: Vec<Option<SharedAcl>>,
@@ -26,7 +26,7 @@ pub(super) struct AclTable {
     /// Seeded differently on each server, so that nobody can construct ACLs that collide.
     hasher: DefaultHashBuilder,
     pinned: bool,
-    /// Ids whose last node was removed while ids were pinned. They are freed a few at a time.
+    /// The ids of ACLs that became unused while ids were pinned. They are freed a few at a time.
     idle: Vec<AclId>,
 }
 
@@ -124,9 +124,9 @@ impl AclTable {
         }
     }
 
-    #[expect(clippy::expect_used, reason = "a node's ACL is held by the node, or by the running snapshot")]
+    #[expect(clippy::expect_used, reason = "an ACL is kept while a node or a snapshot uses it")]
     pub(super) fn get(&self, id: AclId) -> &Acl {
-        &self.slot(id).expect("an ACL that a node has").acl
+        &self.slot(id).expect("a node's ACL should be in the table").acl
     }
 
     /// Returns the hash of the ACL's content, which is the same on all replicas.

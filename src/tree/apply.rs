@@ -24,7 +24,7 @@ impl Tree {
     ///
     /// # Errors
     ///
-    /// Returns the refusal of a [`Txn::Refused`]. Any other error means that the transaction does not fit this tree:
+    /// For a [`Txn::Refused`], returns the refusal that it contains. Any other error means that the transaction cannot be applied:
     /// the state of this replica, or of the leader that made the transaction, is wrong. After any error, the tree and
     /// `changes` stay unchanged.
     pub fn apply(
@@ -39,7 +39,7 @@ impl Tree {
         match txn {
             Txn::Refused(refusal) => Err(*refusal),
             Txn::Multi(txns) => {
-                // A single operation is atomic anyway.
+                // A dry run makes the multi atomic. A single operation is already atomic, so it needs no dry run.
                 if txns.len() > 1 {
                     application.tree.dry_run(txns)?;
                 }

@@ -13,7 +13,7 @@ const SMALL: usize = 16;
 const LISTING_MIN_CHILDREN: usize = 1_000;
 
 /// A node with at least this many children, or at least `ALWAYS_LISTED_LEN` bytes of names, gets a listing even before
-/// the first read. Building it during a read would take too long.
+/// the first read. Building such a large listing during a read would take too long.
 const ALWAYS_LISTED_CHILDREN: usize = 4_000;
 const ALWAYS_LISTED_LEN: usize = 1 << 20;
 
@@ -188,7 +188,7 @@ mod tests {
         assert_eq!(left, (0..100).filter(|ordinal| ordinal % 7 == 3).collect::<Vec<_>>());
         assert_eq!(children.len(), left.len());
         assert_eq!(children.after(10).map(|(ordinal, _)| ordinal).next(), Some(17));
-        assert!(children.slots.len() < 50, "it was compacted");
+        assert!(children.slots.len() < 50, "the list should have been compacted");
     }
 
     #[test]
@@ -240,7 +240,7 @@ mod tests {
 
         children.remove(0, b"n0");
         children.add(1_001, NodeId(1_001), b"n1001");
-        let listed = children.listing(|_| panic!("no node is read again")).unwrap().names(children.len());
+        let listed = children.listing(|_| panic!("listing was rebuilt")).unwrap().names(children.len());
         assert!(listed.iter().eq(&names[1..]));
         assert_eq!(children.names_len(), names[1..].concat().len());
     }

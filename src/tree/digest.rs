@@ -1,5 +1,5 @@
 //! The digest of the tree: a wrapping sum of two terms for each node, one for its data and one for its metadata. So when a
-//! child is created or deleted, only a few words of the parent are hashed again, and not its data.
+//! child is created or deleted, only the parent's metadata is hashed again, not its data.
 //!
 //! Replicas compare the digest, and snapshots contain it. Changing how the digest is computed therefore changes the wire
 //! and snapshot formats.
@@ -12,10 +12,10 @@ use crate::types::Acl;
 use super::node::Node;
 use super::slab::Slab;
 
-/// The key of the root.
+/// The path hash ([`key`]) of the root node.
 const ROOT_KEY: u64 = 0x7175_6f72_6174_6531;
 
-/// Returns the key of a node, which is a hash of its path. The node must be among the children of its parent.
+/// Returns the key of a node, which is a hash of its path. The node must already be in its parent's list of children.
 pub(super) fn key(slab: &Slab, node: &Node) -> u64 {
     match slab.parent_of(node).and_then(Node::children) {
         Some(siblings) => words(&[siblings.parent_key, xxh3_64(node.name_bytes())]),

@@ -52,7 +52,7 @@ impl Tree {
         self.count(node.parent, Usage::default().minus(node.usage()));
     }
 
-    /// Adds `change` to the usage below `parent` and below each of its ancestors.
+    /// Adds `change` to the total quota usage of the descendants of `parent`, and does the same for each ancestor of `parent`.
     pub(super) fn count(&mut self, parent: NodeId, change: Usage) {
         let mut at = parent;
         while at != NodeId::NONE {
@@ -164,7 +164,7 @@ impl Tree {
         }
     }
 
-    /// Changes a node. `change` gets the node and its key in the digest, and must not change the node's name or parent.
+    /// Changes a node. `change` receives the node and its path hash ([`digest::key`]), and must not change the node's name or parent.
     /// `hash` is used to update the digest, and must cover all fields that change.
     pub(super) fn edit(
         &mut self,

@@ -1,23 +1,22 @@
 use std::time::Duration;
 
-/// Limits a batch of paths: no more are added once their total length reaches this many bytes.
+/// The size limit for a batch of paths, in bytes. No further path is added once the batch reaches this size.
 pub(super) const LISTED_LEN: usize = 1 << 16;
 
-/// Limits of a tree. Use the same values on all servers, except for `lookup_seed`. The limits have no effect on applied
-/// transactions, but with different limits one server refuses a request that another accepts.
+/// Limits of a tree. Use the same values on all servers, except for `lookup_seed`. The limits do not affect how transactions
+/// are applied, but with different limits one server refuses a request that another accepts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TreeLimits {
     /// The largest size of a node's data, and of all data in a multi together, in bytes.
     pub data_len: usize,
     /// The largest number of operations in a multi.
     pub multi_ops: usize,
-    /// The largest cost of one write or of one [`Read::Multi`](crate::types::Read::Multi), in steps. More expensive
-    /// requests are refused with [`TooExpensive`](crate::ErrorCode::TooExpensive), so that no request keeps a server
-    /// busy for long. An operation costs five steps, plus two for each element of its path. Each node that a recursive
-    /// delete removes is charged in the same way. Long paths cost more. In a multi, each recursive delete after the first
-    /// also costs steps for scanning all outstanding changes: those of the multi itself and those of other writes. So a
-    /// busy leader accepts fewer recursive deletes in one multi. A thousand steps take half a millisecond to one
-    /// millisecond.
+    /// The largest cost of one write or of one [`Read::Multi`](crate::types::Read::Multi), in units of work called steps. More
+    /// expensive requests are refused with [`TooExpensive`](crate::ErrorCode::TooExpensive), so that no request keeps a server
+    /// busy for long. An operation costs five steps, plus two for each element of its path. Each node that a recursive delete
+    /// removes is charged in the same way. Long paths cost more. In a multi, each recursive delete after the first also costs
+    /// steps for scanning all outstanding changes: those of the multi itself and those of other writes. So a busy leader
+    /// accepts fewer recursive deletes in one multi. A thousand steps take half a millisecond to one millisecond.
     pub request_work: u64,
     /// The largest number of reads in a [`Read::Multi`](crate::types::Read::Multi).
     pub multi_reads: usize,
@@ -44,8 +43,8 @@ impl Default for TreeLimits {
             multi_ops: 1 << 16,
             request_work: 30_000,
             multi_reads: 1 << 14,
-            // This equals the largest `data_len` that a server can be configured with. So a `Multi` with a single read
-            // is never refused because of its data.
+            // This equals the largest `data_len` that a server can be configured with. So a `Multi` can always read the data of
+            // at least one node.
             multi_read_bytes: 4 << 20,
             acl_entries: 1 << 10,
             container_grace: Duration::from_secs(60),

@@ -11,7 +11,7 @@ use crate::types::names::{BLOCK_LEN, names_in, put_name};
 /// children, that takes 65 ms.
 #[derive(Debug, Default)]
 pub(super) struct Listing {
-    /// The blocks, by the ordinal of the first child that was added to each.
+    /// The blocks, each keyed by the ordinal (position in creation order) of the first child that was added to it.
     blocks: BTreeMap<u64, Arc<Vec<u8>>>,
 }
 
@@ -77,7 +77,7 @@ mod tests {
             listing.remove(*ordinal, name.as_bytes());
         }
         listing.remove(0, b"n0");
-        assert_eq!(before.iter().count(), 2_000, "an earlier result does not change");
+        assert_eq!(before.iter().count(), 2_000, "removals must not change a list returned earlier");
         expected.retain(|(ordinal, _)| !goes(*ordinal));
         expected.push((2_000, "n0".to_owned()));
         listing.push(2_000, b"n0");

@@ -21,7 +21,7 @@ pub(super) struct NameIndexBuilder {
     shards: Vec<Vec<NameEntry>>,
 }
 
-/// A node and 32 bits of its hash, so that a table can grow without reading nodes.
+/// A node's id, and 32 bits of the hash of its parent and name. Storing the hash lets a table grow without reading nodes.
 #[derive(Clone, Copy, Debug)]
 struct NameEntry {
     hash: u32,

@@ -11,9 +11,9 @@ use super::quota::Usage;
 
 pub(super) use super::ids::NodeId;
 
-/// The ordinal of the first child that a client creates below a node. Smaller ordinals belong to the reserved nodes. As
-/// in ZooKeeper, reserved nodes do not advance the parent's counter of created children: the first sequential child of
-/// the root has sequence number 0.
+/// The ordinal (position in creation order) of the first child that a client creates below a node. Smaller ordinals belong to
+/// reserved nodes such as `/zookeeper`. As in ZooKeeper, reserved nodes do not advance the parent's counter of created
+/// children: the first sequential child of the root has sequence number 0.
 pub(super) const FIRST_ORDINAL: u64 = 2;
 
 /// The lifetime of a node, with the data that determines when the node is removed.
@@ -85,10 +85,10 @@ pub(super) struct Node {
 
 const _: () = assert!(size_of::<Option<Node>>() <= 48);
 
-/// The allocations of a node. This enum is 8 bytes smaller than two fields would be.
+/// The heap-allocated part of a node. This enum is 8 bytes smaller than separate fields for the bytes and for [`Extra`].
 #[derive(Debug)]
 enum Heap {
-    /// The name, then the data unless it is long, then the [`Revision`] if the node [`IS_REVISED`].
+    /// The name, then the data if it has at most [`COPIED_LEN`] bytes, then the [`Revision`] if the [`IS_REVISED`] flag is set.
     Plain(Box<[u8]>),
     Extra(Box<Extra>),
 }
@@ -96,7 +96,7 @@ enum Heap {
 /// The fields that keep their initial value in most nodes.
 #[derive(Debug)]
 pub(super) struct Extra {
-    /// Moved here from [`Heap::Plain`].
+    /// The name, data and revision, in the same layout as in [`Heap::Plain`].
     bytes: Box<[u8]>,
     /// The children, or `None` if there are none.
     pub(super) children: Option<Box<Children>>,
@@ -156,7 +156,7 @@ impl Node {
         if is_large || new.kind != Kind::Persistent {
             let extra = node.extra_mut();
             (extra.kind, extra.long_data) = (new.kind, long);
-            // Lossless, because each name was received in one frame.
+            // The cast cannot truncate: each name arrived in one network frame, and a frame's length fits in a `u32`.
             (extra.ordinal, extra.name_len) = (ordinal, new.name.len() as u32);
         }
         node
@@ -315,7 +315,7 @@ impl Node {
         }
     }
 
-    /// Returns the node without its children, as snapshots contain it.
+    /// Returns a copy of the node without its list of children, which snapshots do not store.
     pub(super) fn without_children(&self) -> Self {
         let bytes = self.bytes().into();
         let heap = match self.extra() {

@@ -12,10 +12,10 @@ use super::tree::Tree;
 
 /// The effects of transactions that the leader has proposed but not yet applied.
 ///
-/// Each record holds the complete future state of a node, after all of these transactions. So it does no harm if a
-/// record stays for a while after its transaction was applied. A record can be dropped as soon as the last transaction
-/// that changed it was applied ([`retire`](Self::retire)). Quota usage is an exception. It is recorded as a difference
-/// from the tree, so an applied transaction is counted twice until it is retired. Therefore call `retire` after each
+/// There is one record for each changed node. It holds the state that the node will have after all of these transactions. So it
+/// does no harm if a record stays for a while after its transaction was applied. A record can be dropped as soon as the last
+/// transaction that changed it was applied ([`retire`](Self::retire)). Quota usage is an exception. It is recorded as a
+/// difference from the tree, so an applied transaction is counted twice until it is retired. Therefore call `retire` after each
 /// applied transaction, before the next write is prepared. A new leader starts with no outstanding changes.
 #[derive(Default)]
 pub struct OutstandingChanges {
@@ -180,7 +180,7 @@ impl OutstandingChanges {
         applied.plus(self.growth.at(key))
     }
 
-    /// Returns the future ephemerals of the session, sorted.
+    /// Returns the sorted paths of the ephemerals that the session will own once all outstanding transactions are applied.
     pub(super) fn ephemerals_of(&self, tree: &Tree, session: SessionId) -> Vec<ZnodePath> {
         let mut paths = tree.ephemerals_of(session);
         paths.retain(|path| !self.nodes.contains_key(path));
@@ -250,7 +250,7 @@ impl OutstandingChanges {
         self.set_limits(tree, zxid, path, Some(data));
     }
 
-    /// Records a new state that does not change the data.
+    /// Records a change to a node's metadata, such as its ACL.
     pub(super) fn record_node(&mut self, zxid: Zxid, path: &ZnodePath, node: NodeView) {
         self.put(path.clone(), zxid, Some(node));
     }
@@ -378,8 +378,7 @@ impl OutstandingChanges {
         }
     }
 
-    /// If `path` is the node with the limits of a quota, records new limits from `data`, or their removal if `data` is
-    /// `None`.
+    /// Records a quota change if `path` is a `zookeeper_limits` node. `data` is the node's new data, or `None` if the node is deleted.
     fn set_limits(&mut self, tree: &Tree, zxid: Zxid, path: &ZnodePath, data: Option<Option<&Bytes>>) {
         let Some(target) = quota::limits_target(path.as_str()) else { return };
         let Some(key) = quota::key_of(tree.limits.lookup_seed, target) else { return };

@@ -1,4 +1,4 @@
-//! The leader's check of a write: it returns a transaction, or the error that ZooKeeper would return first.
+//! Validates a write on the leader and turns it into a transaction. Errors are checked in the same order as in ZooKeeper.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use super::outstanding::{NodeView, OutstandingChanges};
 use super::quota::Usage;
 use super::tree::Tree;
 
-/// The cost of an operation without its path, in steps of
+/// The base cost of an operation, excluding the cost of its path, in steps of
 /// [`TreeLimits::request_work`](super::TreeLimits::request_work).
 const OPERATION_COST: u64 = 5;
 
@@ -24,7 +24,7 @@ const OPERATION_COST: u64 = 5;
 /// and sorts their text.
 const LONG_ACL: usize = 16;
 
-/// The cost of each node that is deleted with a subtree, without its path.
+/// The cost of each node that a recursive delete removes, excluding the cost of the node's path.
 const DELETED_NODE_COST: u64 = 5;
 
 /// How many outstanding changes a recursive delete scans in one step.
@@ -52,7 +52,8 @@ impl Tree {
     ///
     /// # Errors
     ///
-    /// Returns the error that ZooKeeper would return first. On error, nothing is added to `outstanding`.
+    /// Returns why the write is refused. If several errors apply, returns the same one as ZooKeeper. On error, nothing is added
+    /// to `outstanding`.
     pub fn prepare(
         &self,
         outstanding: &mut OutstandingChanges,
@@ -113,7 +114,7 @@ impl Tree {
         if all_applied && outstanding.ephemerals(session).all(&mut fits) {
             return None;
         }
-        // An outstanding transaction of another client may have replaced the ephemeral with a node of its own.
+        // An outstanding transaction of another client may have replaced the ephemeral with a node that this session does not own.
         let is_its_own = |view: NodeView| view.kind == Kind::Ephemeral(session);
         part.retain(|path| outstanding.view(self, path.as_str()).is_some_and(is_its_own));
         for path in &part {
@@ -161,7 +162,7 @@ struct WorkBudget {
 }
 
 impl WorkBudget {
-    /// Subtracts `steps` and the cost of `path`.
+    /// Subtracts `steps` and the cost of `path` from the budget.
     fn spend(&mut self, steps: u64, path: &str) -> Result<(), ErrorCode> {
         let cost = steps.saturating_add(path_cost(path));
         self.left = self.left.checked_sub(cost).ok_or(ErrorCode::TooExpensive)?;

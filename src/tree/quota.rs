@@ -108,7 +108,7 @@ impl QuotaVerdict {
 /// The limits of all quotas, by the [key](quota_keys) of the path that the quota applies to.
 pub(super) type QuotaTable = BTreeMap<u64, QuotaLimits>;
 
-/// If `path` is the node with the limits of a quota, returns the path that the quota applies to.
+/// If `path` is a quota's [`LIMITS`] node, returns the path that the quota applies to.
 pub(super) fn limits_target(path: &str) -> Option<&str> {
     target(path.strip_suffix(LIMITS)?.strip_suffix('/')?)
 }
@@ -145,7 +145,7 @@ pub(super) struct Growth {
 }
 
 impl Growth {
-    /// Sets the seed, which must be that of the tree.
+    /// Sets the seed, which must be the tree's `lookup_seed`.
     pub(super) fn seeded(&mut self, seed: u64) -> &mut Self {
         self.seed = seed;
         self

@@ -173,9 +173,9 @@ impl Tree {
         }
     }
 
-    /// Returns the sorted paths of a session's ephemerals that start with `prefix`. Two costs are each limited to
-    /// `request_work`: one for the number of the session's ephemerals, and one for the length of their paths. The
-    /// length needs a limit because the tree stores a long name only once, but every path below that node repeats it.
+    /// Returns the sorted paths of a session's ephemerals that start with `prefix`. Fails if the session has too many
+    /// ephemerals, or if their paths are too long in total. Both limits derive from `request_work`. The length needs a limit
+    /// because the tree stores a long name only once, but every path below that node repeats it.
     fn list_ephemerals(
         &self,
         session: SessionId,
@@ -217,8 +217,8 @@ impl Tree {
         if acl.permits(wanted, &caller.identities) { Ok(node) } else { Err(ErrorCode::NoAuth) }
     }
 
-    /// Returns the text that clients read from the stats node of a quota, instead of its stored data: the current usage
-    /// of the quota's path. Returns `None` for any other node, and if the quota has no limits.
+    /// If `node` is a quota's `zookeeper_stats` node, returns the quota's current usage as text. Clients see this text instead
+    /// of the node's stored data. Returns `None` for any other node, and if the quota has no limits.
     fn shown_usage(&self, node: &Node) -> Option<String> {
         if !node.below_quota || node.name() != quota::STATS {
             return None;
@@ -231,8 +231,8 @@ impl Tree {
 
     fn names_of(&self, node: &Node, budget: &mut ReadBudget) -> Result<ChildNames, ErrorCode> {
         let Some(children) = node.children() else { return Ok(ChildNames::default()) };
-        // The listing is cached, so building it is not charged. Otherwise a read could fail only because it was the
-        // first.
+        // Building the cached list of names is not charged to the budget. Otherwise the first read could fail where later reads
+        // succeed.
         let Some(listing) = children.listing(|id| self.slab.get(id).name_bytes()) else {
             let ids = children.iter().map(|(_, id)| id);
             return self.names(ids, children.len(), budget).map(ChildNames::from);

@@ -9,8 +9,8 @@ use super::outstanding::{NodeView, OutstandingChanges};
 use super::tree::Tree;
 
 impl Tree {
-    /// Returns the paths of at most `limit` containers and TTL nodes that the leader can remove at `now`, or fewer if
-    /// their paths are long. The paths are sorted by due time, earliest first. The list may include nodes that an outstanding
+    /// Returns the paths of containers and TTL nodes that are due for removal at `now`. Returns at most `limit` paths, or fewer
+    /// if they are long. The paths are sorted by due time, earliest first. The list may include nodes that an outstanding
     /// transaction already deletes.
     #[must_use]
     pub fn nodes_to_reap(&self, now: WallTime, limit: usize) -> Vec<ZnodePath> {

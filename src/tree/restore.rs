@@ -13,8 +13,8 @@ use super::tree::Tree;
 
 /// Builds a [`Tree`] from the nodes of a snapshot. An error describes why the nodes do not form a valid tree.
 ///
-/// A node is *attached* to its parent as soon as the parent is attached. Most nodes are attached right after they are
-/// decoded, while they are still in the processor's cache.
+/// A snapshot may list a child before its parent. A node is therefore *attached* (linked into the tree) only once its parent is
+/// attached. Most nodes are attached right after they are decoded, while they are still in the processor's cache.
 ///
 /// The input is not trusted. Memory use is proportional to its size, and nothing recurses.
 #[derive(Debug)]
@@ -101,7 +101,7 @@ impl TreeRestore {
             return Err("a node's parent is missing, or it has a cycle");
         }
         tree.names = self.names.finish(&tree.slab).ok_or("two children have the same name")?;
-        // Reversed, so that the usage below a node is complete before it is added to that of the parent.
+        // Visit children before parents, so that a subtree's quota usage is complete before it is added to the parent's total.
         for id in self.parents.into_iter().rev() {
             let node = tree.slab.get_mut(id);
             let parent = node.parent;

@@ -2,7 +2,7 @@ use std::cell::Cell;
 
 use super::node::{Node, NodeId};
 
-/// Nodes per piece. The slab grows by whole pieces, so growing never moves a node.
+/// The number of nodes in one piece (a fixed-size allocation). The slab grows by adding pieces, so growing never moves a node.
 const PIECE: usize = 1 << 10;
 
 /// How many bytes of text can be copied in the time of one visit. A visit is one access to a slot, and is the unit in
@@ -56,15 +56,15 @@ impl Slab {
     }
 
     /// Returns a node that must exist.
-    #[expect(clippy::expect_used, reason = "the tree drops a node's id with the node")]
+    #[expect(clippy::expect_used, reason = "the tree never keeps the id of a removed node")]
     pub(super) fn get_mut(&mut self, id: NodeId) -> &mut Node {
-        self.slot_mut(id).and_then(Option::as_mut).expect("a node that the tree refers to")
+        self.slot_mut(id).and_then(Option::as_mut).expect("the id should refer to an existing node")
     }
 
     /// Returns a node that must exist.
-    #[expect(clippy::expect_used, reason = "the tree drops a node's id with the node")]
+    #[expect(clippy::expect_used, reason = "the tree never keeps the id of a removed node")]
     pub(super) fn get(&self, id: NodeId) -> &Node {
-        self.peek(id).expect("a node that the tree refers to")
+        self.peek(id).expect("the id should refer to an existing node")
     }
 
     /// Returns the node in a slot, or `None` if the slot is vacant.

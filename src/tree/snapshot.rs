@@ -11,8 +11,8 @@ use super::node::{Node, NodeId};
 use super::record;
 use super::tree::Tree;
 
-/// The maximum amount of work in one step, in visited slots. This keeps steps short if many slots are vacant or nodes
-/// are small.
+/// The maximum amount of work in one call of `write_snapshot`, in visited slots of the node slab. This keeps calls short if
+/// many slots are vacant or nodes are small.
 const STEP_WORK: usize = 1 << 14;
 
 /// The work of writing a node, in visited slots. It is high because the node's parts are scattered in memory.
@@ -101,7 +101,7 @@ impl RunningSnapshot {
         }
     }
 
-    /// Skips a slot from now on. Returns whether the snapshot would have written it otherwise.
+    /// Marks a slot so that the snapshot skips it. Returns whether the slot was still waiting to be written.
     pub(super) fn skip(&mut self, id: NodeId) -> bool {
         let bit = 1 << (id.0 % 64);
         (self.next..self.end).contains(&id.0)
@@ -121,8 +121,8 @@ impl RunningSnapshot {
         if let Some(acl) = acl {
             self.hashes_match &= digest::acl_hash(acl) == acls.hash(node.acl);
         }
-        // The record always fits: name and data are from one write and the ACL from another, and a write is at most
-        // half as large as the largest allowed record.
+        // The record cannot exceed the codec's size limit. Its content comes from at most two writes (one for the name and
+        // data, one for the ACL), and each write is at most half of that limit.
         codec::append_record(out, |out| record::put_node(out, id, node, acl));
         let hash = digest::node_hash(node, key, acls.hash(node.acl));
         self.computed_digest = self.computed_digest.wrapping_add(hash);

@@ -45,8 +45,8 @@ pub struct Tree {
 }
 
 impl Tree {
-    /// Creates the tree before the first transaction. It contains `/`, `/zookeeper` and `/zookeeper/quota`, which are
-    /// open to everyone, and `/zookeeper/config`, which everyone may read.
+    /// Creates the initial tree, to which no transaction has been applied. It contains `/`, `/zookeeper` and
+    /// `/zookeeper/quota`, which are open to everyone, and `/zookeeper/config`, which everyone may read.
     #[must_use]
     pub fn new(limits: TreeLimits) -> Self {
         let mut tree = Self::bare(limits);
@@ -176,7 +176,7 @@ impl Tree {
         RESERVED.contains(&path)
     }
 
-    /// Creates a tree without nodes, which cannot be used yet.
+    /// Creates a tree without any nodes. The caller must add the reserved nodes before the tree is used.
     pub(super) fn bare(limits: TreeLimits) -> Self {
         Self {
             slab: Slab::default(),
@@ -227,12 +227,12 @@ impl Tree {
             path.push_str(name);
         }
         self.slab.visit_text(path.len());
-        ZnodePath::parse(path).expect("a path of valid names")
+        ZnodePath::parse(path).expect("valid names should form a valid path")
     }
 
     /// Inserts a reserved node. This does not advance the parent's counter of created children, so the first sequential
     /// child of the root has sequence number 0.
-    #[expect(clippy::expect_used, reason = "there is room for the first four nodes")]
+    #[expect(clippy::expect_used, reason = "an empty slab has room for the four reserved nodes")]
     fn insert_reserved(
         &mut self,
         parent: NodeId,
@@ -246,7 +246,7 @@ impl Tree {
         let new = NewNode { name, data: Some(&[]), kind: Kind::Persistent, zxid, time };
         let mut node = Node::new(new, parent, ordinal, self.acls.acquire(acl));
         node.extra_mut().aversion = aversion;
-        let id = self.slab.insert(node).expect("capacity for a reserved node");
+        let id = self.slab.insert(node).expect("a new slab should have room for the reserved nodes");
         if parent != NodeId::NONE {
             self.names.insert(parent, name.as_bytes(), id);
             let key = digest::key(&self.slab, self.slab.get(parent));

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::acl_index::{AclIndex, IdentityKey};
 use super::{Identity, Permissions};
 
-/// An ACL has no index if it has a single entry with at most this many bytes of text.
+/// The size limit, in bytes of text, up to which a single-entry ACL is checked directly instead of through an [`AclIndex`].
 const MAX_UNINDEXED_LEN: usize = 256;
 
 /// An entry of an ACL: an identity and what it may do.
@@ -75,7 +75,7 @@ impl Acl {
         self.0.text_len
     }
 
-    /// Returns whether a caller with these identities may do any of `wanted`. The superuser always may.
+    /// Returns whether a caller with these identities has at least one of the `wanted` permissions. The superuser has all permissions.
     #[must_use]
     pub fn permits(&self, wanted: Permissions, caller: &[Identity]) -> bool {
         self.permits_with_keys(wanted, caller, caller.iter().map(IdentityKey::of))
@@ -115,7 +115,7 @@ impl Acl {
         self.index();
     }
 
-    /// Returns the index by identity, or `None` if there is only one short entry.
+    /// Returns the index for looking up identities, or `None` if there is only one short entry.
     fn index(&self) -> Option<&AclIndex> {
         let Entries { all, index, text_len } = &*self.0;
         let build = || Box::new(AclIndex::new(all.iter().map(|entry| (&entry.identity, entry.permissions))));

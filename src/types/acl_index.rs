@@ -25,8 +25,8 @@ impl IdentityKey {
 
 /// Finds the permissions that an ACL gives to an identity, without reading all its entries.
 ///
-/// Without the index, a check would cost the length of the ACL times the number of identities, and every change of a
-/// node is checked for every client that watches the node.
+/// Without the index, a permission check would compare every ACL entry with every identity of the caller. Checks are frequent:
+/// each change of a node needs one for every client that watches the node.
 #[derive(Default)]
 pub(super) struct AclIndex {
     /// The permissions of `world:anyone`.
@@ -107,13 +107,13 @@ impl AclIndex {
         self.filter.get(word).is_some_and(|word| word & bit != 0)
     }
 
-    /// Returns whether everyone may do any of `wanted`.
+    /// Returns whether `world:anyone` has at least one of the `wanted` permissions.
     pub(super) fn permits_anyone(&self, wanted: Permissions) -> bool {
         self.anyone.intersects(wanted)
     }
 
-    /// Returns whether an entry other than `world:anyone` allows `identity` any of `wanted`. `key` must be the key of
-    /// `identity`.
+    /// Returns whether an entry other than `world:anyone` grants `identity` at least one of the `wanted` permissions. `key`
+    /// must be the key of `identity`.
     pub(super) fn permits(&self, wanted: Permissions, identity: &Identity, key: IdentityKey) -> bool {
         match key {
             IdentityKey::Hash(hash) => {

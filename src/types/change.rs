@@ -9,7 +9,7 @@ pub struct Change {
     pub path: ZnodePath,
     /// What happened to it.
     pub kind: ChangeKind,
-    /// The node's ACL; for a deleted node, its last one. Only clients with READ permission receive events about the
+    /// The node's ACL; for a deleted node, the ACL at the time of deletion. Only clients with READ permission receive events about the
     /// node.
     pub acl: Acl,
 }

@@ -26,7 +26,7 @@ pub enum ErrorCode {
         "the members were not changed, because the new voters are not all running and synced; start them, then try again"
     )]
     NewConfigNoQuorum = -13,
-    /// The members are already being changed.
+    /// Another membership change is in progress.
     #[error("another change of the members is in progress; wait until it is complete, then try again")]
     ReconfigInProgress = -14,
     /// The node does not exist.

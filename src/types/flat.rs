@@ -1,6 +1,6 @@
 //! Lists of operations that must not be nested.
 //!
-//! A multi contains operations, but no other multi. The types do not rule this out, so bytes from a malicious peer or a
+//! A multi contains operations, but no other multi. The types do not prevent such nesting, so bytes from a malicious peer or a
 //! damaged file could be nested deeply enough to overflow the decoder's stack. [`flat`] refuses a list that is nested in another.
 
 use std::cell::Cell;
@@ -8,7 +8,7 @@ use std::cell::Cell;
 use serde::de::{Deserialize, Deserializer, Error as _};
 
 thread_local! {
-    /// Whether this thread is decoding a list. It is thread-local because a serde decoder has no context to keep it in.
+    /// Whether this thread is decoding a list. The flag is thread-local because serde offers no context in which to pass it.
     static IN_LIST: Cell<bool> = const { Cell::new(false) };
 }
 

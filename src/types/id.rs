@@ -35,7 +35,7 @@ impl fmt::Debug for ServerId {
     }
 }
 
-/// The configured id of an ensemble, the same on all its servers. In contrast, an `EnsembleId` is generated.
+/// The configured id of an ensemble, the same on all its servers. Not to be confused with `EnsembleId`, which is generated at random.
 ///
 /// A server refuses data and connections of an ensemble with another id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -222,7 +222,7 @@ impl ClientId {
 
 /// The sequence number of a write in its session: 1, 2, 3 … for as long as the session exists, also across reconnects.
 ///
-/// A write that is sent again with the same id is not executed again. The client gets the first answer.
+/// A write that is sent again with the same id is not executed again. The client receives the result of the first execution.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct RequestId(u64);
 

@@ -37,7 +37,7 @@ impl fmt::Debug for LeadershipId {
 pub struct EntryId {
     /// The zxid.
     pub zxid: Zxid,
-    /// The leadership that made the entry.
+    /// The leadership in which the entry was proposed.
     pub leadership: LeadershipId,
 }
 
@@ -53,9 +53,9 @@ impl EntryId {
 
 /// The last entry of each epoch of a history. This is enough to find the last entry in common with another history.
 ///
-/// The entries of an epoch are numbered from 1 without gaps, so the last one implies all others. Entries of the same
-/// leadership are the same in all histories, and so is everything before them: a server appends the entries of a
-/// leader only after it has adopted that leader's initial history.
+/// The entries of an epoch are numbered from 1 without gaps, so the last one implies all others. If two histories share an
+/// `EntryId`, they are identical up to that entry, because a server appends the entries of a leader only after it has adopted
+/// that leader's initial history.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Lineage {
     /// In ascending order.
@@ -74,7 +74,7 @@ impl Lineage {
     /// How many epochs are kept. With one election per day this covers almost three years.
     const MAX_EPOCHS: usize = 1_024;
 
-    /// Adds the next entry of the history, or skips ahead to the last entry of the next epoch.
+    /// Extends the history up to `end`, which is either the next entry or the last entry of the next epoch.
     pub fn push(&mut self, end: EntryId) {
         match self.ends.back_mut() {
             Some(last) if last.zxid.epoch() == end.zxid.epoch() => *last = end,
@@ -117,8 +117,8 @@ impl Lineage {
         of_epoch.is_some_and(|end| end.leadership == entry.leadership && entry.zxid <= end.zxid)
     }
 
-    /// Returns whether an entry of the history has this zxid. A zxid older than the known epochs counts as included. Does
-    /// not tell apart two histories that used the same epoch.
+    /// Returns whether an entry of the history has this zxid. A zxid older than all epochs kept in this lineage counts as
+    /// included. Does not tell apart two histories that used the same epoch.
     #[must_use]
     pub fn includes(&self, zxid: Zxid) -> bool {
         let of_epoch = self.ends.iter().rev().find(|end| end.zxid.epoch() <= zxid.epoch());
@@ -137,7 +137,7 @@ impl Lineage {
         }
     }
 
-    /// Returns the last entry in common with another history, or `None` if that entry is older than the known epochs.
+    /// Returns the zxid of the last entry that both histories share, or `None` if the lineages do not reach back far enough to find it.
     #[must_use]
     pub fn common_with(&self, other: &Self) -> Option<Zxid> {
         let mut own = self.ends.iter().rev().peekable();

@@ -30,11 +30,11 @@ impl LogEntry {
 pub enum LogOp {
     /// Promise to follow no leader of an older epoch.
     AcceptedEpoch(Epoch),
-    /// Record that the log contains the whole initial history of this epoch's leader. Comes after the
+    /// Record that the log contains the whole initial history of this epoch's leader. This step is written after the
     /// entries of that history.
     CurrentEpoch(Epoch),
-    /// Record that the server belongs to this ensemble and has these voters. Comes before the first epoch in which
-    /// these voters form the quorums.
+    /// Record that the server belongs to this ensemble and has these voters. This step is written before the first epoch
+    /// that uses these voters for its quorums.
     Membership(Membership),
     /// Append entries. The first one [`follows`](Zxid::follows) the last entry of the log, and each further entry
     /// follows its predecessor.
@@ -42,7 +42,7 @@ pub enum LogOp {
     /// Record that all entries up to this one are committed and must never be removed. Needs no write of its own if the
     /// same batch appends entries.
     Committed(Zxid),
-    /// Remove every entry after this zxid. It must be the zxid of a log entry or of the newest snapshot.
+    /// Remove every entry after this zxid. The zxid must belong to a log entry or to the newest snapshot.
     TruncateAfter(Zxid),
     /// Copy all entries after this zxid to a place where an operator can find them. The next step removes these entries.
     BackUpAfter(Zxid),
@@ -113,8 +113,8 @@ pub struct Recovered {
     pub committed: Zxid,
     /// The zxid of the newest snapshot that was verified, or `None` if the history starts at the beginning.
     pub snapshot: Option<Zxid>,
-    /// The zxid before the first entry that [`read_log`](crate::storage::Storage::read_log) can return. At most the
-    /// zxid of `snapshot`.
+    /// The start of the readable log: [`read_log`](crate::storage::Storage::read_log) can return the entries after this
+    /// zxid. It is never later than `snapshot`.
     pub log_start: Zxid,
     /// A summary of the older entries that are omitted from `log`: the id of the last omitted entry of each epoch. `log`
     /// begins right after the last entry of this list.

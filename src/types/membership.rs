@@ -130,7 +130,7 @@ pub struct Membership {
     pub ensemble: Option<EnsembleId>,
     /// The voters. Empty if the server has not joined an ensemble yet.
     pub voters: VoterList,
-    /// The previous voters, until a quorum of the new ones is known to have taken over.
+    /// The voters before the latest change. They are kept until a quorum of the new voters is known to have taken over.
     ///
     /// While this is set, every decision needs a quorum of both lists. `previous` is an empty list while the ensemble
     /// is being founded.
@@ -143,8 +143,8 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// Returns whether, as far as this server knows, the ensemble is still being founded. Nothing can have been
-    /// committed in it yet.
+    /// Returns whether, as far as this server knows, the ensemble is still being founded. Nothing is committed while an
+    /// ensemble is being founded.
     #[must_use]
     pub(crate) fn is_founding(&self) -> bool {
         self.previous.as_ref().is_some_and(VoterList::is_empty)

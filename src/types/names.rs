@@ -15,8 +15,8 @@ pub struct ChildNames {
     count: usize,
 }
 
-/// The approximate length of a block, in bytes. Adding or removing a child copies one block at most; listing
-/// all children costs one step for each block.
+/// The approximate length of a block, in bytes. Adding or removing a child copies at most one block. Listing all children
+/// copies one pointer per block.
 pub(crate) const BLOCK_LEN: usize = 2 << 10;
 
 impl ChildNames {

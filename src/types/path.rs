@@ -177,7 +177,7 @@ impl Serialize for ZnodePath {
     }
 }
 
-/// Validates the path: bytes from a peer or a file never become a path that the tree cannot hold.
+/// Validates the decoded path, so that an invalid path from a peer or a file never reaches the tree.
 impl<'de> Deserialize<'de> for ZnodePath {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let path = deserializer.deserialize_str(PathVisitor)?;

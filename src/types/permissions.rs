@@ -20,7 +20,7 @@ impl Permissions {
     pub const DELETE: Self = Self(8);
     /// Change the ACL.
     pub const ADMIN: Self = Self(16);
-    /// All five.
+    /// All five permissions.
     pub const ALL: Self = Self(31);
 
     /// Creates permissions from these bits. Unknown bits are kept, as in ZooKeeper.

@@ -84,7 +84,7 @@ pub enum Write {
         /// The data version that the node must have.
         expected: ExpectedVersion,
     },
-    /// Execute all of these or none, with one zxid. Each one sees the effects of those before it.
+    /// Execute these writes atomically, with one zxid. Each write sees the effects of the writes before it.
     Multi(#[serde(deserialize_with = "super::flat::flat")] Vec<Write>),
 }
 
@@ -167,7 +167,7 @@ pub enum Read {
     },
     /// The paths of the session's own ephemeral nodes that start with `prefix`.
     Ephemerals {
-        /// Compared as plain text, not element by element.
+        /// The prefix. It is compared as plain text, so `/a` also matches `/ab`.
         prefix: RequestPath,
     },
     /// The number of descendants of a node.
@@ -184,8 +184,8 @@ pub enum Read {
 
 /// A position in the list of a node's children.
 ///
-/// It is part of the replicated state and means the same on every server. Successive pages contain every child that
-/// existed the whole time, and none of them twice.
+/// It is part of the replicated state and means the same on every server. A child that exists throughout a paged listing
+/// appears on exactly one page.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct ChildCursor(u64);
 

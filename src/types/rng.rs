@@ -3,7 +3,7 @@ use rand_core::{Rng as _, SeedableRng as _};
 
 /// The source of all randomness in the core: ChaCha with 12 rounds, seeded by the host.
 ///
-/// The same seed gives the same run. Without the seed the output is unpredictable, so it is also used for passwords.
+/// The same seed gives the same numbers. They cannot be predicted without the seed, so the generator is also used for passwords.
 #[derive(Debug)]
 pub struct SeededRng(ChaCha12Rng);
 

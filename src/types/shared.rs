@@ -3,7 +3,7 @@
 //! A payload goes from the frame in which it arrived to the log, the other servers and the state machine. A serde decoder
 //! sees only a borrowed slice, so it would normally have to copy the payload. [`decode_sharing`] remembers the buffer
 //! that the slice belongs to, so that fields marked with [`bytes`], [`optional_bytes`] or [`bytes_list`] can share its
-//! memory. In any other decoder these fields are copied.
+//! memory. Outside of `decode_sharing`, these fields are copied.
 
 use std::cell::RefCell;
 use std::fmt;

@@ -29,7 +29,8 @@ pub enum LoggedTransaction<T = Transaction> {
     V1(T),
 }
 
-/// The connection that waits for the answer to a transaction. Only the server that has this connection uses it.
+/// The connection that waits for the answer to a transaction. All servers ignore it, except the server that the client is
+/// connected to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Origin {
     /// The server that the client is connected to.
@@ -51,8 +52,8 @@ pub struct NumberedRequest {
 
 /// A state change as it is logged and applied.
 ///
-/// The leader has decided everything that a request left open, such as the suffix of a sequential node. So the change
-/// has the same effect on every replica.
+/// The leader has already filled in the details that the request did not specify, such as the suffix of a sequential
+/// node. So the change has the same effect on every replica.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Txn {
     /// Creates a node. The parent's creation counter grows by one.
@@ -112,8 +113,8 @@ pub enum Txn {
     /// The nodes are not listed, because they might not fit into a frame. A replica finds the same nodes in its own
     /// tree: it applies every transaction to the same state as the leader.
     CloseSession {
-        /// The number of ephemeral nodes that the session has on the leader. This is information for readers of the
-        /// log; a replica deletes all ephemerals that the session has in the replica's tree.
+        /// The number of the session's ephemeral nodes, as counted by the leader. The number is only informational: each
+        /// replica deletes all of the session's ephemerals in its own tree.
         ephemerals: u64,
     },
     /// A write that was refused. Changes nothing. It is in the log so that its answer has a place in the total order.
@@ -130,7 +131,7 @@ pub enum Txn {
         /// would not pick the same ones.
         paths: Vec<ZnodePath>,
     },
-    /// Raises the feature level: the leader may now write transactions, and the servers may send messages, that only
-    /// servers of this level understand. All members support the new level. The level never decreases.
+    /// Raises the feature level. From now on, servers may use the transactions and messages that this level introduces.
+    /// All members support the new level. The level never decreases.
     FeatureLevel(u16),
 }

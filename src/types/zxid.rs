@@ -104,8 +104,8 @@ impl Zxid {
         if self.counter() == u32::MAX { None } else { Some(Self(self.0 + 1)) }
     }
 
-    /// Returns whether an entry with this zxid may come directly after one with the zxid `previous`: it has the next
-    /// counter of the same epoch, or it is the first of a later epoch.
+    /// Returns whether an entry with this zxid may come directly after the entry at `previous`. This zxid must have the
+    /// next counter of the same epoch, or be the first zxid of a later epoch.
     #[must_use]
     pub const fn follows(self, previous: Self) -> bool {
         if self.epoch().0 == previous.epoch().0 {

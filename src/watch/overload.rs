@@ -12,12 +12,12 @@ use crate::types::{Change, ChangeKind, ClientId, ZnodePath};
 use super::Watches;
 use super::tables::WatchKind;
 
-/// A client that receives at most this many events from a transaction is never disconnected to meet the limit. So a small
-/// transaction reaches any number of watchers.
+/// A client that receives at most this many events from a transaction is never disconnected, even if the total exceeds
+/// the limit. So all watchers of a small transaction receive their events.
 const FEW_EVENTS: usize = 4;
 
-/// How often the changes of a transaction trigger the watches of each kind at each path. The key has the path's length
-/// before the path, so that a long path is not compared byte by byte with each of its ancestors.
+/// How often the changes of a transaction trigger the watches of each kind at each path. Keys compare the path's length
+/// before its text, so that a long path is not compared byte by byte with each of its ancestors.
 type Triggers = BTreeMap<(WatchKind, usize, ZnodePath), usize>;
 
 /// An incremental search for clients that would receive too many events. Such clients are *forgotten*: they lose all
@@ -28,7 +28,7 @@ pub(crate) struct EventLimiter {
     limit: usize,
     spared: Option<ClientId>,
     uncounted: Triggers,
-    /// The paths whose watchers are counted, but not removed yet.
+    /// The paths whose events have been counted. The watches of forgotten clients still have to be removed from these paths.
     counted: Vec<(WatchKind, ZnodePath)>,
     events: HashMap<ClientId, usize>,
     /// The clients to forget, once all events are counted.
@@ -39,7 +39,7 @@ pub(crate) struct EventLimiter {
 impl EventLimiter {
     /// Visits the watchers of the next path. Returns how many there are, or `None` if no path is left.
     ///
-    /// Between two calls, clients may be forgotten and cleaned up. Watches must not be registered or fired.
+    /// Between two calls, the caller may forget clients and clean up their watches, but must not register or fire watches.
     pub(crate) fn visit_next(&mut self, watches: &mut Watches) -> Option<usize> {
         if let Some(((kind, _, path), times)) = self.uncounted.pop_first() {
             let visited = watches.table(kind).count(path.as_str());
@@ -51,8 +51,8 @@ impl EventLimiter {
             }
             return Some(visited);
         }
-        // Remove the triggered watches now, so that `fire` does not visit them. The other watches of these clients are
-        // cleaned up later.
+        // Remove the triggered watches of the busiest clients now, so that `fire` does not visit them. The other watches
+        // of these clients are cleaned up later.
         let (kind, path) = self.counted.pop().filter(|_| !self.busiest.is_empty())?;
         let visited = watches.table(kind).count(path.as_str());
         watches.table_mut(kind).retain(path.as_str(), |client| !self.is_busiest.contains(&client));
@@ -89,9 +89,9 @@ impl EventLimiter {
 
 impl Watches {
     /// Forgets clients, with all their watches, until these changes cause at most `limit` events. The client with the
-    /// most events goes first; in a tie, the newest client does. Keeps the client `spared` and all clients with only a
-    /// few events, even above the limit. Returns the forgotten clients. The caller must disconnect them, and [clean
-    /// up](Self::clean_up) their watches.
+    /// most events is forgotten first; in a tie, the newest client is chosen. Keeps the client `spared` and all clients
+    /// with only a few events, even above the limit. Returns the forgotten clients. The caller must disconnect them, and
+    /// [clean up](Self::clean_up) their watches.
     ///
     /// An event counts once for each watch that it matches, even if the client may not read the node. The cost is
     /// proportional to the number of matching watches, however often each one matches.
@@ -127,8 +127,8 @@ impl Watches {
 
     /// Returns `false` if the changes cannot cause more than `limit` events. Uses only the watcher count of each path.
     fn may_exceed(&self, changes: &[Change], limit: usize) -> bool {
-        // A change triggers a watch at most once. But `count` omits the remaining watches of disconnected clients, so
-        // this shortcut is valid only if there are none.
+        // A change triggers a watch at most once, so watches times changes is an upper bound. But `count` omits the
+        // remaining watches of disconnected clients, so this shortcut is valid only if there are none.
         if self.count().saturating_mul(changes.len()) <= limit && !self.needs_clean_up() {
             return false;
         }

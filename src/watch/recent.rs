@@ -6,8 +6,7 @@ use crate::types::{
     Acl, Change, ChangeKind, WatchEvent, WatchEventKind, WatchMode, ZnodePath, Zxid, pop_front_if,
 };
 
-/// A persistent watch cannot be resumed, because changes that it missed are no longer stored. Read the watched nodes
-/// again.
+/// A persistent watch cannot be resumed, because some of the missed changes are no longer stored. Read the watched nodes again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 #[error("changes up to {through} are no longer stored; read the watched nodes again and resume from there")]
 pub struct Compacted {
@@ -22,8 +21,8 @@ const MAX_PATHS_LEN: usize = 4 << 20;
 /// deleted, and one ACL can take up megabytes.
 const MAX_ACLS_LEN: usize = 8 << 20;
 
-/// How many bytes of each ACL do not count towards `MAX_ACLS_LEN`. So ACLs of up to about ten entries never shorten the
-/// stored history.
+/// The size, in bytes, up to which an ACL does not count towards `MAX_ACLS_LEN`. Only the excess counts, so ACLs of up to
+/// about ten entries never cause changes to be evicted.
 const UNCOUNTED_ACL_LEN: usize = 1 << 10;
 
 /// The memory of an ACL entry without its text, in bytes.
@@ -35,10 +34,10 @@ const ACL_ENTRY_LEN: usize = 100;
 #[derive(Debug)]
 pub struct RecentChanges {
     changes: VecDeque<StoredChange>,
-    /// The paths of the changes, one after the other, so that forgetting a change only moves an offset. If each path
-    /// had its own allocation, freeing it would cause a cache miss.
+    /// The paths of all changes, concatenated. Evicting a change then only moves an offset. If each path had its own
+    /// allocation, freeing it would cause a cache miss.
     paths: VecDeque<u8>,
-    /// The total length of all forgotten paths, in bytes.
+    /// The total length of all evicted paths, in bytes.
     forgotten: u64,
     /// The sum of [`StoredChange::acls_len`].
     acls_len: usize,
@@ -74,8 +73,8 @@ impl StoredChange {
 }
 
 impl RecentChanges {
-    /// Creates an empty store for at most `capacity` changes. The first transaction of the history can be added next;
-    /// if the state comes from a snapshot, call [`reset`](Self::reset) first.
+    /// Creates an empty store for at most `capacity` changes. The store assumes that no transaction has been applied yet.
+    /// If the state comes from a snapshot, call [`reset`](Self::reset) first.
     #[must_use]
     pub fn new(capacity: usize) -> Self {
         let (changes, paths) = (VecDeque::new(), VecDeque::new());
@@ -198,12 +197,12 @@ impl RecentChanges {
         self.forgotten += len as u64;
     }
 
-    #[expect(clippy::expect_used, reason = "the bytes of a path are kept as long as its change")]
+    #[expect(clippy::expect_used, reason = "a stored change always refers to the bytes of a valid path")]
     fn path_of(&self, change: &StoredChange) -> ZnodePath {
         let start = usize::try_from(change.start - self.forgotten).unwrap_or(usize::MAX);
         let text = self.paths.range(start..start.saturating_add(change.len)).copied().collect();
-        let text = String::from_utf8(text).expect("the bytes of a path");
-        ZnodePath::parse(text).expect("a path")
+        let text = String::from_utf8(text).expect("a stored path is valid UTF-8");
+        ZnodePath::parse(text).expect("only valid paths are stored")
     }
 }
 

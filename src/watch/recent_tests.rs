@@ -42,7 +42,7 @@ fn transaction_is_stored_completely_or_not_at_all() {
     assert_eq!(
         recent.compacted_through(),
         zxid(2),
-        "one change too many: both changes of transaction 2 are forgotten"
+        "only one of the two changes of transaction 2 would fit, so both are evicted"
     );
     assert_eq!(replay(&recent, "/a", WatchMode::Persistent, 1), Err(Compacted { through: zxid(2) }));
     assert_eq!(

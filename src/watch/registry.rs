@@ -143,7 +143,7 @@ impl Watches {
     }
 
     /// Removes the remaining watches of disconnected clients. Visits at most `paths` paths, or fewer if the paths are
-    /// long. Returns how much of this budget is left.
+    /// long. Returns the unused part of the `paths` budget.
     pub fn clean_up(&mut self, paths: usize) -> usize {
         let mut budget = paths;
         while budget > 0 {

@@ -100,7 +100,7 @@ fn guessed_paths_reveal_nothing_without_read_permission() {
     let all = || vec![path("/secret")];
     let to_restore = WatchesToRestore { data: all(), exist: all(), child: all(), ..to_restore(0) };
     assert_eq!(restore(&mut watches, &to_restore, &nodes), NOTHING);
-    assert_eq!(watches.count(), 0, "removed, as by an event that the client may not receive");
+    assert_eq!(watches.count(), 0, "the watches are used up, although the client receives no event");
 }
 
 #[test]

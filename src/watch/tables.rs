@@ -35,7 +35,7 @@ pub(super) struct WatchTable {
 #[derive(Debug)]
 enum Watchers {
     One(ClientId),
-    #[expect(clippy::box_collection, reason = "the common case stays at 16 bytes")]
+    #[expect(clippy::box_collection, reason = "the box keeps `Watchers` at 16 bytes")]
     Many(Box<VecDeque<ClientId>>),
 }
 

@@ -58,7 +58,8 @@ impl ZabConfig {
         self.chunk.saturating_mul(4)
     }
 
-    /// Returns how many bytes of entries may be in flight on one link. Requests have a lower limit, `REQUEST_WINDOW`.
+    /// Returns how many bytes of entries may be in flight on one link. Forwarded client requests have their own, lower
+    /// limit, `REQUEST_WINDOW`.
     pub(super) fn max_in_flight(&self) -> usize {
         self.chunk.saturating_mul(16).max(1 << 20)
     }
@@ -70,7 +71,7 @@ impl ZabConfig {
 }
 
 /// Returns whether a backlog of `entries` entries, with a total size of `bytes`, takes so long to apply that clients
-/// notice. Large entries take longer to apply, so their threshold is lower.
+/// notice. Large entries take longer to apply, so fewer of them make a long backlog.
 pub(super) const fn is_long_lag(entries: usize, bytes: usize) -> bool {
     entries > 2_048 || (entries > 256 && bytes > 1 << 20)
 }

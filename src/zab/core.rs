@@ -28,7 +28,8 @@ pub(super) struct Core {
     pub(super) feature_level: u16,
     /// Whether an input arrived since the outputs were last computed.
     pub(super) dirty: bool,
-    /// The largest epoch that was promised. It is durable once all writes in progress have completed.
+    /// The largest epoch that this server has promised: it follows no leader of an older epoch. The promise is durable
+    /// once all writes in progress have completed.
     pub(super) accepted: Epoch,
     /// The newest epoch whose initial history this server has in full. It is durable once all writes in progress have
     /// completed.
@@ -44,19 +45,20 @@ pub(super) struct Core {
     pub(super) acknowledged: BTreeMap<ServerId, Zxid>,
     /// The leader that `accepted` was promised to, if the promise was made since the process started.
     pub(super) promised: Option<(ServerId, LeadershipId)>,
-    /// The server that the last leader named in a hand-over, until this server starts its next role.
+    /// The successor that the last leader named when it handed over. Cleared when this server starts its next role.
     pub(super) successor: Option<ServerId>,
     /// The last commit point that was sent to the storage.
     pub(super) persisted_commit: Zxid,
     /// Whether acknowledged data may be lost.
     pub(super) may_have_lost_data: bool,
-    /// The write that marks the data as intact again.
+    /// Once this write is durable, `may_have_lost_data` is cleared.
     intact_after: Option<Ticket>,
-    /// The snapshot chunk that is being saved. It outlives the role that received it.
+    /// The snapshot chunk that is being saved. The save continues even if this server's role ends.
     pub(super) saving: Option<PendingChunk>,
     /// The lineage of the received snapshot that is about to replace the history.
     pub(super) received_lineage: Option<Lineage>,
-    /// Log reads in progress, oldest first: the generation of the role, and the zxid to read after.
+    /// The unanswered reads of the log, oldest first. Each has the `generation` in which it was requested, and the zxid
+    /// after which it starts.
     pub(super) reads: VecDeque<(u64, Zxid)>,
     /// Incremented with each new role, so that the results of an earlier role's log reads can be ignored.
     pub(super) generation: u64,
@@ -68,7 +70,7 @@ pub(super) struct Core {
     link_count: u64,
     last_issued: Ticket,
     last_durable: Ticket,
-    /// Writes in progress that change the log, each with the tip of the log once it is durable.
+    /// The pending writes that change the log, each with the zxid at which the log will end after that write.
     log_writes: VecDeque<(Ticket, Zxid)>,
     disk: DiskWatch,
     /// How many bytes may still be delivered in this step.
@@ -155,7 +157,7 @@ impl Core {
         self.dirty = true;
     }
 
-    /// Requests a durable write. If it appends entries, the commit point is written first, so that it survives a restart.
+    /// Requests a durable write. Before each append, the commit point is written too, so that a restart can recover the commit point.
     pub(super) fn persist(&mut self, op: LogOp) -> Ticket {
         if matches!(op, LogOp::Append(_)) {
             self.persist_committed();
@@ -203,7 +205,7 @@ impl Core {
         self.last_issued
     }
 
-    /// Adopts `membership` durably: the ensemble, and the voters that decide from now on.
+    /// Adopts `membership` durably: the ensemble, and the voters that form quorums from now on.
     pub(super) fn set_membership(&mut self, membership: Membership) {
         if self.membership != membership {
             self.quorum = quorum(&self.config, &membership);
@@ -293,8 +295,8 @@ impl Core {
         self.set_membership(Membership { previous: None, ..self.membership.clone() });
     }
 
-    /// Returns the ensemble that this server's history belongs to. `None` if it may still join any ensemble, because it
-    /// has received nothing from an established leader.
+    /// Returns the ensemble that this server's history belongs to. `None` if the server may still join any ensemble,
+    /// because it has received nothing from an established leader.
     pub(super) fn ensemble(&self) -> Option<EnsembleId> {
         let is_free = self.membership.is_founding() && self.history.tip() == Zxid::ZERO;
         self.membership.ensemble.filter(|_| !is_free)
@@ -324,7 +326,7 @@ impl Core {
             Some((self.persist(LogOp::Conflict(format!("{conflict}. {CONFLICT_HELP}"))), conflict));
     }
 
-    /// Describes the conflict with `peer`, whose history is of `peer_epoch`.
+    /// Describes the conflict with `peer`, whose history has the epoch `peer_epoch`.
     pub(super) fn conflict(&self, peer: ServerId, peer_epoch: Epoch, common: Option<Zxid>) -> Conflict {
         Conflict { peer, peer_epoch, epoch: self.current, committed: self.history.committed(), common }
     }
@@ -416,8 +418,8 @@ impl Core {
         ticket <= self.last_durable
     }
 
-    /// Returns how long this server waits for others. Discovery and synchronisation need several writes in a row, so a
-    /// slow disk makes their timeout longer.
+    /// Returns how long this server waits for other servers. Discovery and synchronisation need several writes in a row,
+    /// so a slow disk makes their timeout longer.
     pub(super) fn timeouts(&self) -> Timeouts {
         let config = &self.config;
         Timeouts {

@@ -45,8 +45,8 @@ impl DiskWatch {
 }
 
 impl DiskWatch {
-    /// Forgets how long writes took. For model checking, where a timeout may fire at any time: write times are not part
-    /// of the state.
+    /// Forgets how long writes took. The model checker lets a timeout fire at any time, so write times must not be part
+    /// of the state that it compares.
     pub(super) fn forget_times(&mut self, now: Time) {
         self.recent = Duration::ZERO;
         self.writing_since = self.writing_since.map(|_| now);
@@ -76,6 +76,6 @@ mod tests {
             disk.finish(at(2_000 + round), false);
         }
         disk.begin(at(3_000));
-        assert_eq!(disk.deadline(SECOND), Some(at(4_000)), "it is fast again");
+        assert_eq!(disk.deadline(SECOND), Some(at(4_000)), "fast writes restore the usual deadline");
     }
 }

@@ -15,7 +15,7 @@ pub(super) struct History {
     /// The zxid of the last entry in `window`, or `base` if the window is empty.
     tip: Zxid,
     base: Zxid,
-    /// The index of the first entry of the window in the whole history.
+    /// The index of the window's first entry. Indexes number the entries of the whole history consecutively.
     base_index: u64,
     /// The last entry of each epoch of the whole history.
     lineage: Lineage,
@@ -70,7 +70,7 @@ const MAX_WINDOW_BYTES: usize = 64 << 20;
 
 impl History {
     /// Creates the history of a restarted server. All entries are durable. They count as committed up to the stored
-    /// commit point. `lineage` is that of the newest snapshot.
+    /// commit point. `lineage` was stored with the newest snapshot.
     pub(super) fn new(recovered: Recovered, lineage: Lineage, limit: usize) -> Self {
         let snapshot = recovered.snapshot.filter(|snapshot| *snapshot > Zxid::ZERO);
         let committed = recovered.committed;
@@ -286,8 +286,8 @@ impl History {
         self.forget_runs();
     }
 
-    /// Returns the entries after `after` and up to `limit`, and their size: as many as fit into `bytes`, but at least
-    /// one if there is any. `None` if `after` or `limit` is not in the window.
+    /// Returns entries from the range `(after, limit]`, and their total size. Takes as many entries as fit into `bytes`,
+    /// but at least one unless the range is empty. `None` if `after` or `limit` is not in the window.
     pub(super) fn entries(&self, after: Zxid, limit: Zxid, bytes: usize) -> Option<(Vec<LogEntry>, usize)> {
         let from = self.offset(after)?;
         let to = if limit >= self.tip() { self.window.len() } else { self.offset(limit)? };

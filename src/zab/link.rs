@@ -19,7 +19,7 @@ pub(super) struct LinkEnd {
     id: LinkId,
     sent: u64,
     received: u64,
-    /// The sizes of the numbered messages that the other end has not reported as received, oldest first.
+    /// The size of each numbered message in flight, oldest first. A message is in flight until the other end reports its arrival.
     in_flight: VecDeque<usize>,
     in_flight_bytes: usize,
     /// When the other end last reported progress, or when the first message in flight was sent.
@@ -176,7 +176,7 @@ mod tests {
         receiver.admit(2);
         assert!(!receiver.is_missing(sent));
         sender.acknowledge(Time::ZERO, 2);
-        assert_eq!(sender.sent_count_message(), None, "all has arrived");
+        assert_eq!(sender.sent_count_message(), None, "all messages have arrived");
     }
 
     #[test]
@@ -191,7 +191,7 @@ mod tests {
         send(&mut link, 10, 0);
         send(&mut link, 50, 32);
         let both = link.deadline(TIMEOUT).unwrap();
-        assert!((at(1_110)..at(1_200)).contains(&both), "{both}: sending the second message is no progress");
+        assert!((at(1_110)..at(1_200)).contains(&both), "{both}: sending must not restart the timeout");
         assert!(link.acknowledge(at(1_000), 1));
         let second = link.deadline(TIMEOUT).unwrap();
         assert!((at(2_100)..at(2_200)).contains(&second), "{second}");
@@ -199,6 +199,6 @@ mod tests {
         assert_eq!(link.deadline(TIMEOUT), Some(second));
         assert!(link.acknowledge(at(1_600), 2));
         assert_eq!(link.deadline(TIMEOUT), None);
-        assert!(!link.acknowledge(at(1_700), 99), "more than was sent");
+        assert!(!link.acknowledge(at(1_700), 99), "acknowledging unsent messages changes nothing");
     }
 }

@@ -59,7 +59,7 @@ impl ZabMessage {
 /// The content of a [`ZabMessage`]. The description of each variant names the sender first, and ZooKeeper's packet in
 /// parentheses.
 ///
-/// Large and rare variants are boxed. Otherwise all inputs and outputs of a peer would be as large, and slower to move.
+/// Large and rare variants are boxed. Otherwise they would make every input and output of a peer larger, and slower to move.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Body {
     /// Learner: opens a link (FOLLOWERINFO, OBSERVERINFO; step CEPOCH of the ZAB paper).
@@ -156,7 +156,7 @@ pub enum Body {
         #[serde(deserialize_with = "crate::types::shared::bytes_list")]
         payloads: Vec<Bytes>,
     },
-    /// Leader: sends replies. The learner handles them after all entries that were committed before them.
+    /// Leader: sends replies. Before the learner handles a reply, it delivers all entries that were committed before that reply.
     Reply {
         /// The replies, opaque to ZAB.
         #[serde(deserialize_with = "crate::types::shared::bytes_list")]
@@ -180,10 +180,10 @@ pub enum Body {
         round: u64,
         /// How many numbered messages of the learner have arrived on the link.
         received: u64,
-        /// How many bytes of the learner's requests the leader has processed. The learner limits how many more it has
-        /// in flight.
+        /// How many bytes of the learner's requests the leader has processed. The learner uses this count to limit its
+        /// requests in flight.
         processed: u64,
-        /// How long the leader waits for others. The learner waits at least as long for the leader.
+        /// How long the leader waits for other servers. The learner waits at least as long for the leader.
         timeouts: Timeouts,
     },
     /// Learner: answers a heartbeat. Not numbered.
@@ -232,9 +232,9 @@ pub(super) fn request_size(payload: &Bytes) -> usize {
 /// window, no write would be executed sooner, and a client with a single write would wait behind all the queued requests.
 pub(super) const REQUEST_WINDOW: u64 = 128 << 10;
 
-/// How long a server waits for others. Leader and learner report these timeouts to each other. A learner uses the
-/// longer value of each timeout; a leader uses the longer `init`, and its own `sync`. So a slow disk does not break
-/// their link.
+/// How long a server waits for other servers. Leader and learner report these timeouts to each other. A learner uses the
+/// longer value of each timeout; a leader uses the longer `init`, and its own `sync`. So a slow disk does not break their
+/// link.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Timeouts {
     /// How long a peer may be silent.
@@ -273,9 +273,9 @@ pub struct Join {
     pub may_have_lost_data: bool,
     /// Whether it needs a snapshot, whatever its history is.
     pub needs_snapshot: bool,
-    /// The largest epoch that it promised.
+    /// The largest epoch that it has promised: it follows no leader of an older epoch.
     pub accepted: Epoch,
-    /// How long it waits for others.
+    /// How long it waits for other servers.
     pub timeouts: Timeouts,
     /// The epoch of its history.
     pub history_epoch: Epoch,
@@ -310,11 +310,11 @@ pub enum Promise {
 /// How a learner's history becomes a prefix of the leader's.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum SyncMode {
-    /// The learner's history already is a prefix, and ends with this zxid. The entries after it follow.
+    /// The learner's history already is a prefix, and ends with this zxid. The leader sends the later entries.
     Diff(Zxid),
-    /// The learner removes all entries after this zxid. The leader's entries after it follow.
+    /// The learner removes all entries after this zxid. The leader then sends its own later entries.
     Truncate(Zxid),
-    /// The snapshot at this zxid replaces the learner's history. The entries after it follow.
+    /// The snapshot at this zxid replaces the learner's history. The leader then sends the later entries.
     Snapshot(Zxid),
 }
 

@@ -46,9 +46,9 @@ pub use output::{
 
 /// The ZAB state machine of one server.
 ///
-/// Pass inputs with the `handle_*` methods and the methods of the role. Then call [`poll_output`](Self::poll_output)
-/// until it returns `None`. Inputs between two polls are batched: several proposals become one write and one message to
-/// each learner.
+/// Pass inputs with the `handle_*` methods, and with role-specific methods such as `propose`. Then call
+/// [`poll_output`](Self::poll_output) until it returns `None`. Inputs between two polls are batched: several proposals
+/// become one write and one message to each learner.
 ///
 /// An output that depends on a durable write is held back until [`handle_persisted`](Self::handle_persisted) reports
 /// that write.
@@ -98,7 +98,7 @@ impl Zab {
         self.role = RoleState::Learner(Box::new(Learner::new(&mut self.core, leader)));
     }
 
-    /// Makes the commit point durable. A restart then finds at least the state that is delivered now.
+    /// Makes the commit point durable. After a restart, all entries delivered so far are then known to be committed.
     pub fn persist_committed(&mut self) {
         self.core.persist_committed();
     }
@@ -189,8 +189,8 @@ impl Zab {
         self.resume_role();
     }
 
-    /// Handles the answer to [`ZabOutput::ReadLog`]: the entries after `after`, or none if the log no longer reaches
-    /// back that far.
+    /// Handles the answer to [`ZabOutput::ReadLog`]: the entries that follow the zxid `after`, or an empty list if the
+    /// log no longer reaches back that far.
     pub fn handle_log_read(&mut self, now: Time, after: Zxid, entries: Vec<LogEntry>) {
         self.core.advance(now);
         let Some((generation, requested)) = self.core.reads.pop_front() else { return };
@@ -412,10 +412,10 @@ impl Zab {
         }
     }
 
-    /// Requests a confirmation that no newer leader has a quorum. [`ZabOutput::Confirmed`] with the returned id, or
-    /// a larger one, is the confirmation. After that, a read is linearizable once everything that was
-    /// [committed](Self::committed) at this call is applied. Leader only: the call has no effect in other roles, and
-    /// the request is dropped when the role ends.
+    /// Requests a confirmation that no newer leader has a quorum. The confirmation arrives as [`ZabOutput::Confirmed`],
+    /// with the returned id or a larger id. After that, a read is linearizable once everything that was
+    /// [committed](Self::committed) at this call is applied. Leader only: the call has no effect in other roles, and the
+    /// request is dropped when the role ends.
     pub fn confirm(&mut self, now: Time) -> Confirmation {
         self.core.advance(now);
         self.core.confirmation.0 += 1;

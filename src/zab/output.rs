@@ -46,7 +46,7 @@ pub enum ZabOutput {
     /// Read entries of the log, then call [`handle_log_read`](super::Zab::handle_log_read). There is one such read at a
     /// time.
     ReadLog {
-        /// The last entry before those to read.
+        /// The read starts with the entry that follows this zxid.
         after: Zxid,
         /// The approximate maximum size, in bytes.
         limit: usize,
@@ -69,9 +69,9 @@ pub enum ZabOutput {
         /// The smallest zxid that the snapshot may have.
         at_least: Zxid,
     },
-    /// Learner: store this snapshot chunk and pass it to the restorer, then call
-    /// [`handle_chunk_saved`](super::Zab::handle_chunk_saved). There is one chunk at a time. A chunk at offset 0 starts
-    /// a new snapshot.
+    /// Learner: store this snapshot chunk and use it to restore the state, then call
+    /// [`handle_chunk_saved`](super::Zab::handle_chunk_saved). There is one chunk at a time. A chunk at offset 0 starts a
+    /// new snapshot.
     SaveChunk(SnapshotChunk),
     /// Leader: process a request that a synced learner forwarded. Requests of one learner come in order.
     Forwarded {
@@ -80,8 +80,7 @@ pub enum ZabOutput {
         /// The request.
         payload: Bytes,
     },
-    /// Learner: process a reply of the leader. Everything that was committed on the leader when it replied has been
-    /// delivered before.
+    /// Learner: process a reply of the leader. All entries that the leader had committed before replying have already been delivered.
     Replied {
         /// The reply.
         payload: Bytes,

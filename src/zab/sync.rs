@@ -28,8 +28,8 @@ pub(super) fn decide(history: &History, learner: &Lineage, needs_snapshot: bool)
                 Decision::Sync(SyncMode::Truncate(common))
             }
         }
-        // The snapshot must lie at or after the last common entry. Otherwise entries that the learner acknowledged
-        // would be missing from its disk until the entries after the snapshot arrive.
+        // The snapshot must lie at or after the last common entry. An older snapshot would remove acknowledged entries
+        // from the learner's disk, and they would be missing until the leader has sent them again.
         common => {
             let at_least = common.unwrap_or_else(|| tip.min(history.tip()));
             match history.snapshot() {

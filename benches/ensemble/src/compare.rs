@@ -45,7 +45,7 @@ pub async fn run(options: &Options) -> Result<()> {
 struct Comparison<'a> {
     options: &'a Options,
     ensembles: Vec<Ensemble>,
-    /// The requests per second of the open loop, once known.
+    /// The request rate of the open-loop workload, per second. Set by `--rate`, or derived from the result of the `set` workload.
     rate: Option<f64>,
     report: Report,
 }
@@ -98,7 +98,7 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Runs one turn, and prints its figure, the processor usage of the load generator, and the steal time.
+    /// Runs one turn, and prints the result, the processor usage of the load generator, and the steal time.
     async fn turn(&mut self, workload: &Workload, index: usize, round: usize) -> Result<f64> {
         let processor_time = || Duration::try_from(clock_gettime(ClockId::ProcessCPUTime));
         let (ensemble, started, used) = (&mut self.ensembles[index], Instant::now(), processor_time()?);

@@ -1,4 +1,4 @@
-//! A client connection with many requests in flight, in either protocol.
+//! A client connection with many requests in flight, speaking either ZooKeeper's or etcd's protocol.
 
 use std::time::{Duration, Instant};
 
@@ -72,7 +72,7 @@ impl Connection {
         Ok(started.elapsed())
     }
 
-    /// Closes an idle connection and its session, which would otherwise expire during a later turn.
+    /// Closes an idle connection and its session. A session left open would expire during a later measurement.
     pub async fn close(self) -> Result<()> {
         match self {
             Self::ZooKeeper(connection) => timeout(TIMEOUT, connection.close()).await?,

@@ -19,7 +19,7 @@ use crate::options::Options;
 use crate::system::{Member, System};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// A write that is sent during an election may get no reply. The next attempt starts after this time.
+/// How long to wait for the write that tests whether a server is ready. A write sent during an election may never get a reply.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A server process. Killed when dropped.
@@ -143,7 +143,7 @@ impl Ensemble {
         Ok(started.elapsed())
     }
 
-    /// Returns the client port of the last server, which is an observer if there is one.
+    /// Returns the client port of the last server. If the ensemble has observers, the last server is one of them.
     pub fn last_port(&self) -> Result<u16> {
         Ok(self.servers.last().context("there is no server")?.port)
     }
@@ -200,7 +200,7 @@ impl Ensemble {
 
 /// Finds a block of free ports below the range for outgoing connections.
 ///
-/// The listener keeps the first port of the block bound, so that no other ensemble picks the same block.
+/// The returned listener keeps the first port of the block bound, so that no other ensemble picks the same block.
 fn assign_ports(options: &Options) -> Result<(TcpListener, Vec<Member>)> {
     const BLOCK: u16 = 100;
     const MAX_MEMBERS: usize = BLOCK as usize / 3 - 1;

@@ -17,7 +17,7 @@ const RANGE: &str = "http://127.0.0.1/etcdserverpb.KV/Range";
 const SERIALIZABLE: [u8; 2] = [7 << 3, 1];
 /// `RangeResponse.count = 1`, the last field of a reply that has found its key.
 const ONE_KEY: [u8; 2] = [4 << 3, 1];
-/// etcd refuses writes while too many committed entries are not applied. A client must try again later.
+/// etcd refuses writes while too many committed entries are waiting to be applied. A client must try again later.
 const OVERLOADED: &str = "etcdserver: too many requests";
 
 pub struct EtcdConnection {
@@ -29,14 +29,14 @@ impl EtcdConnection {
     pub async fn open(stream: TcpStream) -> Result<Self> {
         let (sender, driver) =
             Builder::new().initial_connection_window_size(1 << 24).handshake(stream).await?;
-        // The driver ends when the sender is dropped. If it fails, the calls return its error.
+        // The driver ends when the sender is dropped. If the driver fails, the pending calls return its error.
         tokio::spawn(driver);
         Ok(Self { sender, calls: JoinSet::new() })
     }
 
     pub fn queue(&mut self, operation: Operation, key: &[u8], value: &[u8], due: Instant) {
         let mut message = Vec::with_capacity(16 + key.len() + value.len());
-        // gRPC's prefix: not compressed, and the length.
+        // The gRPC message prefix: a compression flag (0), and four bytes for the length, which is filled in below.
         message.extend([0; 5]);
         put_field(&mut message, 1, key);
         let method = if operation == Operation::Get {

@@ -1,4 +1,5 @@
-//! A large tree: its memory, the stalls while it grows, and the times for a restart and for catching up.
+//! Measures a large tree: memory use, write stalls while the tree grows, restart time, and the time an empty observer needs
+//! to catch up.
 
 use std::cell::Cell;
 use std::sync::mpsc;

@@ -19,7 +19,7 @@ use crate::ensemble::Ensemble;
 use crate::keys::{KeySet, random_bytes};
 use crate::options::Options;
 
-/// An open loop sends its requests at multiples of this interval. A shorter one costs more wake-ups.
+/// An open loop sends its requests at multiples of this interval. A shorter interval costs more wake-ups.
 const TICK: Duration = Duration::from_micros(500);
 
 /// A sequence of requests that all connections share.
@@ -46,7 +46,7 @@ impl Requests {
     }
 }
 
-/// Returns the measured part of a turn that starts now. It begins after a warm-up in which queues and caches fill.
+/// Returns the time window to measure. The window begins after a warm-up, which starts now and lets queues and caches fill.
 fn window(duration: Duration) -> Range<Instant> {
     let start = Instant::now() + duration / 5;
     start..start + duration

@@ -79,7 +79,7 @@ pub fn round_trip(duration: Duration) -> Result<f64> {
     median(latencies)
 }
 
-/// Returns how long the cores of this virtual machine have waited for its host, all cores together.
+/// Returns the time that this virtual machine has spent waiting for the hypervisor, summed over all cores.
 pub fn steal_time() -> Result<Duration> {
     let stat = std::fs::read_to_string("/proc/stat")?;
     let hundredths: u64 = stat.split_whitespace().nth(8).context("/proc/stat has no steal time")?.parse()?;

@@ -29,7 +29,8 @@ async fn main() -> Result<()> {
     }
     let options = Options::parse(std::env::args().skip(1))?;
     let run = async { if options.large { large::run(&options).await } else { compare::run(&options).await } };
-    // Paused servers do not handle signals. Dropping `run` kills them, and deletes their data.
+    // Catch signals here, because paused server processes cannot handle them. Dropping `run` kills the servers and deletes
+    // their data.
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut hangup = signal(SignalKind::hangup())?;

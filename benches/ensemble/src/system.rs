@@ -10,7 +10,8 @@ use anyhow::{Result, bail, ensure};
 const ZOOKEEPER_JAR: &str = "/usr/share/java/zookeeper.jar";
 const ETCD_PROGRAM: &str = "/usr/bin/etcd";
 
-/// The settings of both ZooKeeper and quorate. `syncLimit` is so high that a pause causes no election.
+/// The settings of both ZooKeeper and quorate. `syncLimit` is very high, so that suspending the servers between
+/// measurements causes no election.
 const ZOO_CFG: &str = "\
 tickTime=2000
 initLimit=900
@@ -115,7 +116,7 @@ fn etcd_command(dir: &Path, own: &Member, members: &[Member]) -> Command {
     command.args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients]);
     command.args(["--listen-peer-urls", &peers, "--initial-advertise-peer-urls", &peers]);
     command.args(["--quota-backend-bytes", "8589934592"]);
-    // Otherwise etcd logs every request that takes more than 100 ms, which under this load is most of them.
+    // Otherwise etcd logs every request that takes more than 100 ms, and under this load most requests do.
     command.args(["--logger", "zap", "--log-level", "error"]);
     command
 }

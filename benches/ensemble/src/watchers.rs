@@ -1,4 +1,4 @@
-//! A change that many clients watch, and how long it delays another client.
+//! Measures how long it takes to notify many watchers of one change, and how much the notifications delay another client's writes.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -12,8 +12,9 @@ use crate::connection::{Operation, TIMEOUT};
 use crate::ensemble::Ensemble;
 use crate::zookeeper::ZooKeeperConnection;
 
-/// Changes `watched`, which `count` clients of the last server watch. Returns the time until every watcher has its event, and
-/// the longest write to `other` that a client of the leader made meanwhile.
+/// Connects `count` clients to the last server, makes them watch the node `watched`, and changes that node. Meanwhile a
+/// client of the leader keeps writing to the node `other`. Returns the time until every watcher has its event, and the
+/// latency of the slowest write.
 pub async fn measure(
     ensemble: &Ensemble,
     count: usize,

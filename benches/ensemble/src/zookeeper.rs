@@ -96,7 +96,7 @@ impl ZooKeeperConnection {
         self.exchange(&mut Vec::new()).await
     }
 
-    /// Waits for the event of the only watch.
+    /// Waits for a watch event. The connection must have exactly one watch.
     pub async fn receive_event(&mut self) -> Result<()> {
         self.wait_for_frame().await?;
         let mut event = self.input.split();

@@ -1,11 +1,11 @@
 //! How fast the simulator is: `cargo bench -p quorate-sim`.
 //!
 //! Five servers and twenty clients in one thread, without faults. The load ranges from clients that only keep their
-//! sessions to clients that never pause; the name of a row is the load of each client. All invariants and oracles
-//! are checked. The table shows virtual time and operations per second of processor time. Virtual time without any event
-//! costs nothing; the column `not idle` shows the share of virtual time that was busy.
+//! sessions alive to clients that never pause; the name of a row is the load of each client. All invariants and oracles are
+//! checked. The table shows virtual time and operations per second of processor time. Virtual time without any event costs
+//! nothing; the column `not idle` shows the share of virtual time that was busy.
 
-#![allow(missing_docs, clippy::expect_used, reason = "a benchmark")]
+#![allow(missing_docs, clippy::expect_used, reason = "acceptable in a benchmark")]
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const SERVERS: u64 = 5;
 const CLIENTS: u64 = 20;
 
 fn main() {
-    // `cargo test` runs this only to check that it works.
+    // `cargo test` also runs this bench, without `--bench`, as a short smoke test.
     let whole = std::env::args().any(|argument| argument == "--bench");
     println!(
         "{SERVERS} servers, {CLIENTS} clients     virtual s/s   not idle   operations/s   messages/s   events/s"
@@ -64,5 +64,5 @@ fn main() {
 /// Returns the processor time of this thread.
 fn cpu_time() -> Duration {
     let spent = clock_gettime(ClockId::ThreadCPUTime);
-    Duration::new(spent.tv_sec.unsigned_abs(), u32::try_from(spent.tv_nsec).expect("below a second"))
+    Duration::new(spent.tv_sec.unsigned_abs(), u32::try_from(spent.tv_nsec).expect("tv_nsec is below 10^9"))
 }

@@ -7,10 +7,10 @@
 //! simulated: the network between servers, the connections of clients, disks ([`disk::SimDisk`]), clocks and the executor.
 //!
 //! After every step of every server, the world checks the invariants of ZAB from outside. It compares each server's
-//! messages and status with the requested, confirmed and recovered writes of its storage. The transactions that any
-//! server knows to be committed form one reference sequence, the *ghost*, with which every server must agree. An oracle
-//! replays this sequence in its own tree, and compares every reply and every watch event with the expected one.
-//! `docs/invariants.md` lists all invariants, with the file that checks each one and a test that shows it.
+//! messages and status with the writes that its storage received, confirmed and recovered. Once any server knows that a
+//! transaction is committed, the transaction joins a reference sequence, the *ghost*. Every server must agree with that
+//! sequence. An oracle replays this sequence in its own tree, and compares every reply and every watch event with the
+//! expected one. `docs/invariants.md` lists all invariants, with the file that checks each one and a test of that check.
 //!
 //! To find bugs in the quorum itself, [`Swarm`] draws whole worlds from seeds: ensemble, tiny limits, clients, and a [`Plan`] of faults. It checks
 //! safety during the faults. Then it heals a majority, leaves all other servers broken, and checks that the majority makes progress.

@@ -1,5 +1,6 @@
-//! Model checking of the production election, of the production ZAB and of whole peers, within bounds that take seconds.
-//! `long_searches.rs` and `examples/model_check.rs` have larger bounds, and docs/model-checking.md has their results.
+//! Model checking of the production election, of the production ZAB and of whole peers, with bounds so small that each search
+//! takes seconds. `long_searches.rs` and `examples/model_check.rs` have larger bounds, and docs/model-checking.md has their
+//! results.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 #[path = "model/holds.rs"]
@@ -147,7 +148,7 @@ fn repeated_search_of_peers_visits_the_same_states() {
 fn equal_peers_count_as_one_state() {
     let report = PeerBounds { delays: Some(3), ..PeerBounds::new(3) }.check();
     assert_holds(&report, 10_000);
-    assert!(report.local_states < 5_000, "{} states of one server", report.local_states);
+    assert!(report.local_states < 5_000, "too many per-server states: {}", report.local_states);
 }
 
 #[test]

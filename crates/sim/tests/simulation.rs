@@ -68,10 +68,10 @@ fn ensembles_survive_hung_disks() {
 fn remote_clients_keep_their_guarantees_under_all_faults() {
     let swarm = Swarm { remote_clients: true, fault_duration: Duration::from_secs(4), ..Swarm::default() };
     assert_survives(&swarm, 300..305);
-    assert_eq!(swarm.run(300).hash, swarm.run(300).hash, "the run cannot be repeated");
+    assert_eq!(swarm.run(300).hash, swarm.run(300).hash, "two runs with the same seed differ");
 }
 
-/// It is not enough that a kind of fault is configured: it must have happened in at least one simulation.
+/// Every kind of fault must actually happen in at least one simulation, not merely be enabled.
 #[test]
 fn scn_66_simulations_cover_every_kind_of_fault() {
     let required = [
@@ -339,6 +339,6 @@ fn expensive_requests_do_not_block_other_writers() {
         world.client().create("/done", "").await.unwrap();
         let longest = writer.await.unwrap();
         assert!(longest <= Duration::from_millis(250), "a write took {longest:?}");
-        assert_eq!(world.counters().epochs, 1, "no new leader was elected");
+        assert_eq!(world.counters().epochs, 1, "the leader must not change");
     });
 }

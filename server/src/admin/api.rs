@@ -121,7 +121,7 @@ async fn ensemble(admin: &Admin, facts: &Facts) -> Vec<Value> {
 /// The maximum number of rows of each list.
 const MAX_ROWS: usize = 200;
 
-/// Returns the lists of sessions, connections and watches.
+/// Responds with the lists of sessions, connections and watches.
 async fn facts(State(admin): State<Arc<Admin>>) -> Response {
     let facts = match Facts::collect_with_lists(&admin).await {
         Ok(facts) => facts,

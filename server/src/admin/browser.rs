@@ -13,7 +13,7 @@ use crate::json;
 
 /// How long reading a node may take.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long the session may be unused before it is closed.
+/// How long the [`Browser`]'s session may be unused before it is closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum number of children that are shown.
 const MAX_CHILDREN: usize = 500;
@@ -142,7 +142,7 @@ fn data(bytes: &[u8]) -> Value {
     let cut = shown.len() < bytes.len();
     match std::str::from_utf8(shown) {
         Ok(text) => json!({"text": text, "cut": cut}),
-        // The limit may be in the middle of a character.
+        // The truncation may have split a UTF-8 character.
         Err(error) if cut && error.error_len().is_none() => {
             json!({"text": String::from_utf8_lossy(shown.get(..error.valid_up_to()).unwrap_or_default()), "cut": cut})
         }

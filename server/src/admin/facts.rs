@@ -14,7 +14,7 @@ pub(super) struct Facts {
     pub(super) now: Now,
     pub(super) up: Duration,
     pub(super) status: Status,
-    /// The reports of the listeners and of the node.
+    /// The statistics of the client connections, and the result of `Node::inspect`.
     pub(super) report: ServerReport,
     pub(super) totals: Totals,
     pub(super) standalone: bool,

@@ -1,7 +1,7 @@
 //! The listener of the admin server. It limits the number of connections and closes idle ones.
 //!
-//! Anyone who can reach the port can open connections and send nothing. Without a limit, these would use up the file descriptors
-//! that clients and the storage need.
+//! Anyone who can reach the port can open connections and send nothing. Without a limit, such connections would use up the file
+//! descriptors that clients and the storage need.
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
@@ -188,7 +188,7 @@ mod tests {
             let mut client = TcpStream::connect(address).await.unwrap();
             // The connection may be closed already.
             let _ = client.write_all(request).await;
-            assert_eq!(client.read(&mut [0; 1]).await.unwrap_or(0), 0, "{request:?} is answered");
+            assert_eq!(client.read(&mut [0; 1]).await.unwrap_or(0), 0, "{request:?} must get no response");
         }
     }
 
@@ -226,10 +226,10 @@ mod tests {
             last = stream.deadline.deadline();
         }
         stream.write_all(b"200").await.unwrap();
-        assert!(stream.deadline.deadline() > last, "the response");
+        assert!(stream.deadline.deadline() > last, "writing a response must extend the deadline");
         last = stream.deadline.deadline();
         stream.read_u8().await.unwrap();
-        assert!(stream.deadline.deadline() > last, "the next request");
+        assert!(stream.deadline.deadline() > last, "the next request must extend the deadline");
     }
 
     #[tokio::test]
@@ -239,7 +239,7 @@ mod tests {
         let _second = TcpStream::connect(address).await.unwrap();
         let (accepted, _) = listener.accept().await;
         let early = timeout(Duration::from_millis(100), listener.accept()).await;
-        assert!(early.is_err(), "a second connection is accepted");
+        assert!(early.is_err(), "the second connection must wait until the first is closed");
         drop(accepted);
         // The permit of the dropped connection is free again.
         listener.accept().await;

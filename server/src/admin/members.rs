@@ -12,8 +12,8 @@ use quorate::types::{ErrorCode, Identity, ServerId};
 
 use super::Admin;
 
-/// How long a request waits for a membership change. After this timeout, the subcommand (such as `quorate join`)
-/// retries.
+/// How long an HTTP request waits for a membership change to complete. After this timeout, the subcommand (such as `quorate
+/// join`) retries.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Shows the members in the form of ZooKeeper's dynamic configuration.

@@ -125,7 +125,7 @@ fn leader_metrics(facts: &Facts) -> Vec<Metric> {
     ]
 }
 
-/// Returns the metrics that the four-letter word `mntr` shows in addition to those of the node and the listeners.
+/// Returns the metrics that this program adds to the four-letter word `mntr`: the file descriptor counts and `totals`.
 pub(crate) fn own_metrics(totals: &Totals) -> Map<String, Value> {
     let mut metrics = file_metrics();
     metrics.extend(total_metrics(totals));

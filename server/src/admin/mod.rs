@@ -1,4 +1,4 @@
-//! The admin server: HTTP for operators, scripts, Prometheus, and a page for people.
+//! The admin server: an HTTP interface for operators, scripts and Prometheus, with a web page that shows the server's status.
 //!
 //! | path | content |
 //! |---|---|
@@ -7,11 +7,11 @@
 //! | `/metrics` | ZooKeeper's metrics, in the format of Prometheus |
 //! | `/health/live`, `/health/ready` | 200 or 503: whether the server runs; whether it serves clients |
 //! | `/api/…` | the data for the page |
-//! | `/members` | the members of the ensemble; `quorate join` and others change them here |
+//! | `/members` | the members of the ensemble; `quorate join`, `remove` and `replace` post their changes here |
 //! | `/backup` | a backup of the ensemble, only for `quorate backup` |
 //!
-//! Subcommands such as `quorate backup` send the `Key`, which proves that they run as the server's own user. All other
-//! requests only read. The admin server has no other authentication, so:
+//! Subcommands such as `quorate backup` send the `Key`, which proves that they run as the server's own user. Requests without
+//! the key cannot change anything. The admin server has no other authentication, so:
 //!
 //! * It listens on the loopback address unless another address is configured.
 //! * It shows only the data of nodes that everyone may read.
@@ -78,7 +78,7 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// Creates the admin server. Nothing listens yet.
+    /// Creates the admin server. It accepts no connections until [`serve`](Self::serve) is called.
     #[must_use]
     pub fn new(
         node: Node,
@@ -107,7 +107,7 @@ impl Admin {
         })
     }
 
-    /// Returns the samples of the last ten minutes.
+    /// Returns the metric samples of the last ten minutes.
     #[must_use]
     pub fn history(&self) -> &History {
         &self.history

@@ -9,12 +9,12 @@ use tokio::sync::Mutex;
 use crate::config::HostPort;
 use crate::process::send_four_letter_word;
 
-/// How long the replies are cached.
+/// How long the other servers' replies to `srvr` are cached.
 const CACHE_DURATION: Duration = Duration::from_millis(1_500);
 /// How long a server may take to reply.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(800);
 
-/// The status of the other servers, from the four-letter word `srvr`, which needs no permission.
+/// The status of the other servers, from the four-letter word `srvr`, which is on the whitelist by default.
 #[derive(Debug)]
 pub(super) struct OtherServers {
     me: ServerId,

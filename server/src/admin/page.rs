@@ -7,7 +7,7 @@ use axum::routing::get;
 
 use super::Admin;
 
-/// Allows the page to load only its own three files, and to connect only to this server.
+/// The content security policy. It allows the admin page to load only its own three files, and to connect only to this server.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 

@@ -19,7 +19,7 @@ pub struct BackupOptions {
     /// The configuration file of the running server
     #[arg(value_name = "ZOO_CFG")]
     config: PathBuf,
-    /// The file to write. An existing one is replaced when the new one is complete
+    /// The file to write. An existing file is replaced only when the new backup is complete
     file: PathBuf,
 }
 

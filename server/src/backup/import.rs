@@ -13,7 +13,7 @@ use crate::run::{RunError, file_system, hold_client_ports};
 /// The options of `quorate import`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct ImportOptions {
-    /// The configuration file of the new server. It can be that of the ZooKeeper server
+    /// The configuration file of the new server. You can reuse the ZooKeeper server's file
     #[arg(value_name = "ZOO_CFG")]
     config: PathBuf,
     /// The dataDir of the ZooKeeper server, if it differs from the one in ZOO_CFG
@@ -51,7 +51,7 @@ fn has_log(dir: &Path) -> bool {
     entries.flatten().any(|entry| entry.file_name().as_encoded_bytes().starts_with(b"log."))
 }
 
-/// Writes the imported data to the directories `new`, for the server that `plan` describes. Returns a text for the operator.
+/// Writes the imported data to the directories `new`, for the server that `plan` describes. Returns a message for the operator.
 pub(super) fn write(imported: Imported, plan: &ServerPlan, new: &Directories) -> Result<String, RunError> {
     let mut text = format!(
         "Imported {} nodes and {} sessions of ZooKeeper, up to zxid {:#x}.\n",

@@ -73,7 +73,7 @@ pub fn mirror(options: &MirrorOptions) -> ExitCode {
 struct ZooKeeper {
     /// The servers that can lead.
     voters: BTreeMap<ServerId, ServerLine>,
-    /// With groups or weights, a minority of the voters can be a quorum.
+    /// Decides which sets of voters form a quorum. With groups or weights, even a minority of the voters can be a quorum.
     quorum: Quorum,
 }
 
@@ -169,7 +169,8 @@ impl ZooKeeper {
         self.quorum.is_reached(|id| self.voters.get(&id).is_some_and(|voter| probe(voter).is_ok()))
     }
 
-    /// Returns whether all voters refuse connections. After any other error, a voter may be running but unreachable.
+    /// Returns whether all voters refuse connections. Other errors, such as a timeout, do not count: the voter may be running
+    /// but unreachable.
     fn is_stopped(&self) -> bool {
         self.voters
             .values()

@@ -8,7 +8,7 @@ use thiserror::Error;
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum MirrorError {
-    /// No server returned the list of servers.
+    /// None of the given ZooKeeper servers returned the ensemble's list of servers (`/zookeeper/config`).
     #[error(
         "{0} does not answer as a ZooKeeper server; check the address, and whether the ensemble has a quorum"
     )]

@@ -63,7 +63,7 @@ pub(super) fn ensure_no_data(plan: &ServerPlan) -> Result<(), RunError> {
     }
 }
 
-/// Returns a text for the operator: the server's last zxid and epoch, and the consequences of recovering from its data.
+/// Returns a message for the operator: the server's last zxid and epoch, and the consequences of recovering from its data.
 fn describe_survivor(config: &Path) -> Result<String, RunError> {
     let plan = load(config)?.plan;
     let survivor = Survivor::open(file_system(&plan.directories)?, &plan.storage)?;
@@ -89,7 +89,7 @@ fn found(survivor: &Survivor) -> String {
 
 /// Replaces the data of a stopped server. `create` writes the new data to directories beside the current ones. Then the
 /// new directories are renamed to take the place of the current ones. The old data is
-/// kept. Returns a text for the operator.
+/// kept. Returns a message for the operator.
 ///
 /// If the power fails between the renames, one of the directories may be missing. The server then waits to receive the
 /// data from the other servers.
@@ -144,7 +144,7 @@ fn with_suffix(directories: &Directories, suffix: &str) -> Directories {
     }
 }
 
-/// Returns the directory of the snapshots and, if it is a separate one, that of the log.
+/// Returns the snapshot directory, and also the log directory if the two are separate.
 fn each(directories: &Directories) -> impl Iterator<Item = PathBuf> + use<> {
     [Some(directories.snapshots.clone()), directories.log.clone()].into_iter().flatten()
 }

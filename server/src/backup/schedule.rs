@@ -67,7 +67,7 @@ impl BackupFiles {
         self.dir.join(format!("{}{}.backup", self.prefix, now.strftime("%Y%m%dT%H%M%SZ")))
     }
 
-    /// Returns the complete backups, oldest first. There are none if the directory cannot be read.
+    /// Returns the complete backups, oldest first. The list is empty if the directory cannot be read.
     fn all(&self) -> Vec<PathBuf> {
         let mut files = self.with_extension("backup");
         files.sort_unstable();

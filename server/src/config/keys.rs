@@ -4,7 +4,7 @@ use strsim::levenshtein;
 
 use super::properties::parse_flag;
 
-/// The keys that have an effect here, each with an example value. A name that ends with a dot is a prefix: `server.`
+/// The keys that have an effect in quorate, each with an example value. A name that ends with a dot is a prefix: `server.`
 /// covers `server.1`.
 const IMPLEMENTED: &[(&str, &str)] = &[
     ("DigestAuthenticationProvider.superDigest", "super:xQJmxLMiHGwaqBvst5y6rkB6HQs="),
@@ -75,7 +75,7 @@ const IMPLEMENTED: &[(&str, &str)] = &[
     ("znode.container.checkIntervalMs", "60000"),
 ];
 
-/// Keys that enable a security feature which quorate does not have. They are refused unless they are off: the
+/// Keys that enable a security feature which quorate does not have. Such a key is refused unless it is set to false: the
 /// operator must decide to run without the feature.
 const UNSUPPORTED_PROTECTION: &[&str] = &[
     "audit.enable",
@@ -215,7 +215,7 @@ fn is_encrypted_key(key: &str) -> bool {
     key.starts_with("ssl.") && (key.ends_with("keyStore.password") || key.ends_with("keyStore.passwordPath"))
 }
 
-/// Returns the most similar known key, if the edit distance is at most a quarter of its length.
+/// Returns the most similar known key, if the edit distance is at most a quarter of the known key's length.
 fn nearest(key: &str) -> Option<&'static str> {
     let known = IMPLEMENTED.iter().map(|(name, _)| *name).chain(WITHOUT_EFFECT.iter().map(|(name, _)| *name));
     known
@@ -260,7 +260,7 @@ mod tests {
     #[test]
     fn java_property_with_prefix_has_no_effect_as_in_zookeeper() {
         let KeyCheck::Warn(text) = check_unused("zookeeper.snapCount", "10") else {
-            panic!("the key is refused")
+            panic!("expected a warning, but the key was refused")
         };
         assert!(text.contains("write `snapCount`"), "{text}");
     }

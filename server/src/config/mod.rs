@@ -2,7 +2,7 @@
 //!
 //! The text is parsed into [`Properties`], which are then parsed into a [`ZooCfg`]. The [`ZooCfg`] and the state of the data
 //! directory together give the [`ServerPlan`]. An invalid value is refused; the message names the line, the error and what to
-//! write instead. A key that is unknown or has no effect here is accepted with a [`Warning`]. A key that enables a security
+//! write instead. A key that is unknown or has no effect in quorate is accepted with a [`Warning`]. A key that enables a security
 //! feature which quorate does not have is refused.
 
 mod ensemble;

@@ -1,4 +1,4 @@
-//! Parses and validates the settings of a `zoo.cfg`, each by itself and together with related ones.
+//! Parses and validates the settings of a `zoo.cfg`, both individually and for consistency with each other.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -21,11 +21,11 @@ const DEFAULT_BACKLOG: u32 = 4_096;
 const DEFAULT_MAX_BUFFER: u32 = 0xf_ffff;
 /// The upper bound for `jute.maxbuffer`: servers cannot replicate larger node data.
 const LARGEST_MAX_BUFFER: i64 = 4 << 20;
-/// One hour. A longer tick is surely a mistake.
+/// The upper bound for `tickTime`, in milliseconds: one hour. A longer tick is surely a mistake.
 const MAX_TICK: i64 = 3_600_000;
 
 impl ZooCfg {
-    /// Returns `dynamicConfigFile`: the file with the `server.` lines, if they are in a separate one.
+    /// Returns `dynamicConfigFile`: the path of a separate file with the `server.` lines, if set.
     #[must_use]
     pub fn dynamic_file(properties: &Properties) -> Option<PathBuf> {
         let last = properties.entries().iter().rev().find(|entry| entry.key == "dynamicConfigFile")?;
@@ -350,7 +350,7 @@ fn listed_words(settings: &mut Settings) -> WordSet {
     words
 }
 
-/// Returns the digest, which must be `super:` followed by a SHA-1 hash in base64.
+/// Returns the superuser's digest, which must be `super:` followed by a SHA-1 hash in base64.
 fn super_digest(settings: &mut Settings) -> Option<String> {
     let entry = settings.entry("DigestAuthenticationProvider.superDigest")?;
     let is_hash = |hash: &str| {

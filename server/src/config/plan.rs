@@ -16,7 +16,8 @@ const SUBDIRECTORY: &str = "quorate";
 /// The maximum number of open connections if `maxCnxns` sets no limit.
 const MAX_CONNECTIONS: usize = 100_000;
 
-/// How long a server looks for a leader before it becomes read-only. As in ZooKeeper, it waits one tick instead if that is longer.
+/// How long a server looks for a leader before it becomes read-only. If `tickTime` is longer, the server waits for one tick
+/// instead, as in ZooKeeper.
 const READ_ONLY_AFTER: Duration = Duration::from_secs(2);
 
 /// A marker file in `dataDir`, written once the server has data. It distinguishes a server that has lost its data from a new server.
@@ -27,7 +28,7 @@ pub const HAD_DATA: &str = "quorate.had-data";
 pub struct DataDirState {
     /// The text of the file `myid`, if it exists.
     pub my_id: Option<String>,
-    /// Whether the file `initialize` exists. With it, the operator allows a server without data to vote.
+    /// Whether the file `initialize` exists. The operator creates this file to allow a server without data to vote.
     pub initialize: bool,
     /// Whether the directory contains the file [`HAD_DATA`] or ZooKeeper's data.
     pub had_data: bool,
@@ -43,10 +44,10 @@ pub struct ServerPlan {
     pub directories: Directories,
     /// How the storage is opened.
     pub storage: FileStorageOptions,
-    /// Whether a server without data may start as a member of a new ensemble and vote. It may if the file `initialize` exists.
-    /// Without that file, `db.autocreate` decides. If `db.autocreate` is not set, the server may start as new only if it never
-    /// had data, whether quorate's or ZooKeeper's. If this field is `false`, a server without data does not vote until a leader
-    /// has synchronised it, and a standalone one does not start.
+    /// Whether a server without data may start as a member of a new ensemble and vote. This is allowed if the file `initialize`
+    /// exists. Without that file, `db.autocreate` decides. If `db.autocreate` is not set, the server may start as new only if
+    /// it never had data, whether quorate's or ZooKeeper's. If this field is `false`, a server without data does not vote until
+    /// a leader has synchronised it, and a standalone one does not start.
     pub may_start_new: bool,
     /// The connection to the other servers, or `None` for a standalone server.
     pub peers: Option<PeerPlan>,
@@ -68,7 +69,7 @@ pub struct Directories {
 }
 
 impl Directories {
-    /// Returns the directory of the snapshots and that of the log. They may be the same.
+    /// Returns the snapshot directory and the log directory. They may be the same.
     #[must_use]
     pub fn both(&self) -> [PathBuf; 2] {
         [self.snapshots.clone(), self.log.clone().unwrap_or_else(|| self.snapshots.clone())]
@@ -86,7 +87,7 @@ pub struct PeerPlan {
     pub security: PlannedSecurity,
 }
 
-/// [`Security`](quorate::transport::tcp::Security) before its files are read.
+/// [`Security`](quorate::transport::tcp::Security) with the paths of the TLS files instead of their contents.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PlannedSecurity {
     /// All servers are on this machine.
@@ -117,7 +118,7 @@ impl ServerPlan {
         // A standalone server has no peers, so it cannot wait to be synchronised.
         let if_empty = if cfg.standalone { IfEmpty::Refuse } else { IfEmpty::SyncBeforeVoting };
         let mut storage = FileStorageOptions::new(cluster, server, if_empty);
-        // `snapRetainCount` includes the newest snapshot, as in ZooKeeper.
+        // `snapRetainCount` includes the newest snapshot, as in ZooKeeper, but the storage's `snapshots_kept` does not.
         storage.snapshots_kept = usize_of(cfg.storage.snapshots_kept.saturating_sub(1));
         if let Some(kib) = cfg.storage.preallocate_kib {
             storage.preallocate = u64::from(kib).saturating_mul(1024);

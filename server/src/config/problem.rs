@@ -54,7 +54,7 @@ impl fmt::Display for Problem {
     }
 }
 
-/// A message about a setting that is accepted, but that the operator should know about.
+/// A message for the operator about a setting that was accepted but deserves attention.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Warning {
     /// Where the setting is, or `None` if the warning is about the file as a whole.
@@ -72,7 +72,7 @@ impl fmt::Display for Warning {
     }
 }
 
-/// The error for an invalid configuration: all of its problems, in the order of the lines. Nothing was started.
+/// The error for an invalid configuration: all of its problems, in the order of the lines. The server was not started.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error("{}", lines(.0))]
 pub struct InvalidConfig(pub Vec<Problem>);

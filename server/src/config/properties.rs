@@ -6,7 +6,7 @@ use std::sync::Arc;
 pub struct Place {
     /// The path of the file, as the user wrote it.
     pub file: Arc<str>,
-    /// The line, from 1.
+    /// The line number, starting at 1.
     pub line: usize,
 }
 
@@ -31,7 +31,7 @@ pub struct Entry {
 ///
 /// Comments begin with `#` or `!`. Key and value are separated by `=`, `:` or white space. A line that ends with an odd
 /// number of backslashes continues in the next one. `\t \n \r \f \uXXXX` are escapes; any other character after a
-/// backslash stands for itself. Every text is a valid properties file.
+/// backslash stands for itself. Any text is a valid properties file, so parsing cannot fail.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Properties {
     entries: Vec<Entry>,

@@ -59,7 +59,7 @@ impl Settings {
         self.entry(key).map(|entry| entry.value)
     }
 
-    /// Returns all settings `prefix.<rest>`, each with its `<rest>`.
+    /// Returns all settings whose keys have the form `<prefix>.<suffix>`, each paired with its suffix.
     pub(super) fn family(&mut self, prefix: &str) -> Vec<(String, Entry)> {
         let rest = |key: &String| key.strip_prefix(prefix)?.strip_prefix('.').map(str::to_owned);
         let found: Vec<_> =

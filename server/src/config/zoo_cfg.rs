@@ -25,7 +25,7 @@ pub struct ZooCfg {
     pub session_min: Duration,
     /// `maxSessionTimeout`; 20 ticks by default.
     pub session_max: Duration,
-    /// `znode.container.checkIntervalMs`: how long an empty container is kept, if set.
+    /// `znode.container.checkIntervalMs`, if set: how long an empty container is kept.
     pub container_grace: Option<Duration>,
     /// `readonlymode.enabled`: whether a server without a quorum serves reads to clients that allow read-only mode.
     pub read_only_mode: bool,
@@ -158,7 +158,7 @@ pub enum ClientAuth {
 /// The settings of the storage.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StorageSettings {
-    /// `snapCount`: the maximum number of transactions between two snapshots. A large tree multiplies this limit by
+    /// `snapCount`: the maximum number of transactions between two snapshots. For a large tree, this limit is multiplied by
     /// `nodes / 400_000` (integer division).
     pub snapshot_every: u32,
     /// `snapSizeLimitInKb`: how many KiB of transactions may be logged between two snapshots, if set; 0 for no limit.
@@ -169,14 +169,14 @@ pub struct StorageSettings {
     pub preallocate_kib: Option<u32>,
     /// `commitLogCount`: how many log entries are kept in memory for learners, if set.
     pub log_window: Option<u32>,
-    /// `db.autocreate`: whether a server without data may vote, if set.
+    /// `db.autocreate`, if set: whether a server without data may vote.
     pub autocreate: Option<bool>,
 }
 
 /// The settings for scheduled backups.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BackupSettings {
-    /// `backup.dir`: the directory of the files. It must exist.
+    /// `backup.dir`: the directory for the backup files. It must exist.
     pub dir: PathBuf,
     /// `backup.interval`: the time between two backups. `zoo.cfg` specifies it in hours.
     pub interval: Duration,

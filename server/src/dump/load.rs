@@ -21,7 +21,7 @@ pub struct LoadOptions {
     file: Option<PathBuf>,
 }
 
-/// The node counts of a load, by outcome.
+/// How many nodes were created, replaced and ignored while loading a dump.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Loaded {
     /// The nodes that did not exist before.

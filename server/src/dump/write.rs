@@ -21,7 +21,7 @@ pub struct DumpOptions {
     path: String,
 }
 
-/// The node counts of a dump.
+/// How many nodes were written to a dump, and how many were skipped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Dumped {
     /// The nodes that were written.

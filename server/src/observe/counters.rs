@@ -71,14 +71,14 @@ impl Totals {
 #[derive(Debug, Default)]
 struct CounterState {
     totals: Totals,
-    /// The batch that is being written, and since when.
+    /// The log batch that is being written, and when the write began.
     persisting: Option<(PersistId, Time)>,
     /// When the current snapshot was begun.
     saving: Option<Time>,
     /// When the current election began.
     electing: Option<Time>,
     /// When the server stopped serving clients, or `None` while it serves them. The time from startup until the server
-    /// first serves counts too.
+    /// first serves also counts as unavailable.
     unavailable: Option<Time>,
     is_leader: bool,
     committed: Zxid,

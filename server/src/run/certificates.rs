@@ -4,9 +4,9 @@ use super::RunError;
 
 /// The certificates of one port. They can be reloaded while the server runs.
 pub(super) struct Certificates {
-    /// Who connects to the port, as the log names them: "clients" or "the other servers".
+    /// The name that log messages use for the port's peers: "clients" or "the other servers".
     pub(super) peers: &'static str,
-    /// Reads the files and uses them for new connections. After an error nothing has changed.
+    /// Reads the certificate files again and uses them for new connections. On error, the old certificates stay in use.
     pub(super) reload: Box<dyn Fn() -> Result<(), RunError> + Send>,
 }
 

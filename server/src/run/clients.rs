@@ -24,8 +24,8 @@ pub(crate) struct Ports {
     secure: Option<TcpSocket>,
 }
 
-/// Binds the ports for clients. Call this before opening the storage. If the ports are in use, this server may already be
-/// running with a different `dataDir`, and the failed start must not change the data in the newly configured directory.
+/// Binds the ports for clients. Call this before opening the storage. If the ports are in use, another instance of this server
+/// may be running with a different `dataDir`. The start must then fail before it changes any data.
 pub(super) async fn bind_ports(clients: &Clients) -> Result<Ports, RunError> {
     Ok(Ports {
         plain: bind_port("the client port", clients.plain.as_ref()).await?,

@@ -14,7 +14,7 @@ use thiserror::Error;
 use crate::backup::MirrorError;
 use crate::config::InvalidConfig;
 
-/// Why a server did not start, or stopped. Everything that it acknowledged is on its disk.
+/// Why a server failed to start, or why it stopped. Every write that the server acknowledged is on its disk.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum RunError {
@@ -148,7 +148,7 @@ pub enum RunError {
     EndedUnexpectedly,
 }
 
-/// Returns advice on which settings to correct if `error` is about certificates. Otherwise returns an empty text.
+/// Returns advice on which settings to correct if `error` is about certificates. Otherwise returns an empty string.
 fn certificate_advice(error: &TransportError) -> &'static str {
     match error {
         TransportError::Tls { .. } | TransportError::OwnCertificate { .. } => {

@@ -24,8 +24,8 @@ pub(super) fn open(plan: &ServerPlan) -> Result<FileStorage, RunError> {
     Ok(storage)
 }
 
-/// Waits until the server serves clients, then writes the file `HAD_DATA`. By then, even a server that started empty
-/// has received the data from the leader.
+/// Waits until the server serves clients, then writes the marker file `HAD_DATA`, which records that this server has had data.
+/// By then, even a server that started empty has received the data from the leader.
 pub(super) async fn record_first_data(node: Node, data_dir: PathBuf) {
     if node.until(|status| status.serving).await.is_ok() {
         write_had_data(&data_dir);

@@ -1,7 +1,8 @@
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// How many file descriptors are reserved for everything but clients: the files of the storage, two connections in each direction with every
-/// other server, 128 handshakes at the quorum port, and 64 connections each at the ports for the admin page and for metrics.
+/// How many file descriptors are reserved for everything except clients: the files of the storage, two connections in each
+/// direction with every other server, 128 handshakes at the quorum port, and 64 connections each at the ports for the admin
+/// page and for metrics.
 const RESERVED: usize = 350;
 
 /// Raises the process's limit of open files and sockets as far as the system allows. The initial limit is often 1024, and each client needs

@@ -11,8 +11,8 @@ use tracing_subscriber::layer::Context;
 const LINES_PER_MINUTE: u32 = 60;
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// Rate-limits log lines per call site. Clients and other machines cause many of the lines, and can do so thousands of times a
-/// second. Without a limit, the log could fill the disk and stop the server.
+/// Rate-limits log lines per call site. Clients and other machines can trigger some log statements thousands of times a second.
+/// Without a limit, the log could fill the disk and stop the server.
 ///
 /// Lines of the levels DEBUG and TRACE are not limited. They are off by default.
 pub(super) struct LogLimit {

@@ -21,7 +21,7 @@ pub(super) fn start(format: LogFormat) {
     start_at(format, "info");
 }
 
-/// Like `start`, with another default level. `RUST_LOG` overrides it.
+/// Like `start`, with `level` as the default log level. `RUST_LOG` overrides the default.
 pub(crate) fn start_at(format: LogFormat, level: &str) {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(level));
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);

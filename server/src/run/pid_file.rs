@@ -49,7 +49,8 @@ impl PidFile {
 }
 
 impl Drop for PidFile {
-    /// Empties the file, but does not remove it: another process may have just opened it to lock it, and all processes must lock the same file.
+    /// Empties the file, but does not remove it. All processes must lock the same file, and another process may already have
+    /// opened this one.
     fn drop(&mut self) {
         if let Err(error) = self.file.set_len(0) {
             tracing::debug!("{NAME} could not be emptied: {error}");
@@ -92,8 +93,8 @@ pub fn find_holder(data_dir: &Path) -> io::Result<Holder> {
     Ok(Holder::None)
 }
 
-/// Returns whether the pid file in `data_dir` contains this process id. Takes no lock, because a server that is just starting
-/// could then fail to lock the file.
+/// Returns whether the pid file in `data_dir` contains this process id. Does not lock the file, because holding the lock could
+/// make a starting server fail to acquire it.
 pub(crate) fn pid_file_contains(data_dir: &Path, pid: u32) -> bool {
     fs::read_to_string(path(data_dir)).is_ok_and(|text| text.trim().parse() == Ok(pid))
 }
@@ -144,7 +145,7 @@ mod tests {
         let dir = std::env::temp_dir().join(format!("quorate-pid-file-{}", std::process::id()));
         assert_eq!(find_holder(&dir).unwrap(), Holder::None);
         let mut pid_file = PidFile::hold(&dir).unwrap();
-        assert!(!pid_file_contains(&dir, std::process::id()), "the ports are not bound yet");
+        assert!(!pid_file_contains(&dir, std::process::id()), "`hold` must not write the process id");
         pid_file.write().unwrap();
         assert!(pid_file_contains(&dir, std::process::id()));
         assert_eq!(find_holder(&dir).unwrap(), Holder::Process(std::process::id()));

@@ -3,7 +3,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use super::RunError;
 
 /// The number of tasks that a thread runs before it polls for I/O events. An expensive request can keep a task busy for milliseconds, and
-/// other tasks receive nothing until the next poll. Polling after each task has no measurable cost.
+/// other tasks receive no I/O events until the next poll. Polling after each task has no measurable cost.
 pub(crate) const EVENT_INTERVAL: u32 = 1;
 
 /// The thread that runs the node and its connections to the other servers. Client connections run on other threads, so

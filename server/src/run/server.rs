@@ -43,7 +43,7 @@ impl RunningServer {
     ///
     /// # Errors
     ///
-    /// Returns the error of the first step that failed. Nothing runs after an error.
+    /// Returns the error of the first step that failed. After an error, nothing is left running.
     pub async fn start(loaded: LoadedConfig) -> Result<Self, RunError> {
         let LoadedConfig { cfg, plan, .. } = loaded;
         let mut pid = PidFile::hold(&plan.directories.data)?;
@@ -103,7 +103,7 @@ impl RunningServer {
         self.driver = None;
         match result {
             Ok(Err(error)) => error.into(),
-            // Nothing asked the node to stop, so it must not end without an error.
+            // Nothing asked the node to stop, so a clean exit is as unexpected as a panic.
             Ok(Ok(())) | Err(_) => RunError::EndedUnexpectedly,
         }
     }

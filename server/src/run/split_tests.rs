@@ -56,6 +56,6 @@ fn snapshots_are_separated_from_all_other_files() {
     let _held = fs.lock("lock").unwrap();
     for directory in ["snapshots", "log"] {
         let other = OsFileSystem::new(dir.0.join(directory)).unwrap();
-        assert!(other.lock("lock").is_err(), "{directory} is locked");
+        assert!(other.lock("lock").is_err(), "the directory {directory} must be locked");
     }
 }

@@ -15,7 +15,7 @@ use crate::json;
 pub(super) enum Style {
     /// As zkCli does.
     ZkCli,
-    /// Only the answer: lists with one item per line, raw data, and no connection events.
+    /// Without decoration: a list has one item per line, data is printed raw, and connection events are omitted.
     Quiet,
     /// One JSON document per command and event, each on one line.
     Json,
@@ -37,7 +37,7 @@ impl Style {
 
 /// The answer of one command.
 ///
-/// With [`Style::Json`], the methods add fields to a document, and text that a command writes becomes the field `output`.
+/// With [`Style::Json`], the methods add fields to a document. Any text that the command writes becomes the field `output`.
 pub(super) struct Answer<'a> {
     style: Style,
     zone: TimeZone,

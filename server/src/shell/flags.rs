@@ -29,7 +29,7 @@ pub(super) struct ParsedArgs {
     positional: Vec<String>,
 }
 
-/// Why options are invalid. The messages are those of zkCli, without the Java class in front.
+/// Why options are invalid. The messages are those of zkCli, without the leading Java class name.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub(super) enum BadFlag {
     #[error("Unrecognized option: {0}")]

@@ -201,7 +201,7 @@ impl Shell {
                 }
                 Some(value) => self.watches_shown.store(value == "on", Ordering::Relaxed),
             },
-            // `dispatch` runs the repeated command itself.
+            // Never reached: `dispatch` handles `redo` itself.
             Local::Redo => {}
         }
         Ok(Next::Command)

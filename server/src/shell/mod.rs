@@ -103,6 +103,6 @@ fn run_piped(options: ShellOptions) -> io::Result<bool> {
 }
 
 fn print_event(text: String) {
-    // If the output is closed, the next command fails and ends the shell.
+    // Ignore write errors. If standard output is closed, the next command that prints will fail and end the shell.
     let _ = io::stdout().write_all(text.as_bytes()).and_then(|()| io::stdout().flush());
 }

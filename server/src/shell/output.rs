@@ -48,7 +48,8 @@ pub(super) fn print_data(out: &mut dyn Write, data: Option<&[u8]>) -> io::Result
     }
 }
 
-/// Formats a date like Java: `Sat Nov 21 18:34:23 UTC 2026`. A time outside the supported range is returned as its milliseconds.
+/// Formats a date like Java: `Sat Nov 21 18:34:23 UTC 2026`. A time outside the supported range is formatted as a number of
+/// milliseconds.
 fn date(time: WallTime, zone: &TimeZone) -> String {
     match Timestamp::from_millisecond(time.as_millis()) {
         Ok(time) => time.to_zoned(zone.clone()).strftime("%a %b %d %H:%M:%S %Z %Y").to_string(),

@@ -109,7 +109,7 @@ impl Completer for ShellHelper {
             Completion::Word { start, candidates } => (start, candidates),
             Completion::Node { start, parent, prefix, quote } => {
                 let client = self.client.borrow();
-                // Without a connection the request would wait, and block the input.
+                // Ask the server only while connected. Otherwise the request would block, and the user could not type.
                 let connected =
                     matches!(client.state(), ClientState::Connected | ClientState::ConnectedReadOnly);
                 match connected.then(|| client.children(&parent, false)) {

@@ -40,7 +40,7 @@ pub struct UpOptions {
 
 /// Runs the ensemble until Ctrl-C, or until one of its servers fails.
 pub async fn main(options: UpOptions) -> ExitCode {
-    // Log lines would disturb the screen.
+    // On a terminal, logging is off, because log lines would garble the status table.
     logging::start_at(LogFormat::Human, if io::stdout().is_terminal() { "off" } else { "error" });
     let keep_data = options.dir.is_some();
     let dir = options

@@ -21,7 +21,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// How many lines of the log are shown if a server fails.
 const SHOWN_LOG_LINES: usize = 5;
 
-/// Runs the server of the configuration `file` in a process of its own, and starts it again if the process was killed
+/// Runs the server configured by `file` in a child process, and restarts the server if the process was killed
 /// or stopped. Sends its status to `rows`. Stops the server when the channel `shutdown` is closed.
 ///
 /// # Errors

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::observe::Sample;
 
-/// The status of one server, one row of the table. The server's process sends it to `quorate up` as a line of JSON.
+/// One server's row in the status table. The server's process sends the row to `quorate up` as a line of JSON.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Row {
     pub(super) server: u64,

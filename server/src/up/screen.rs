@@ -72,7 +72,8 @@ impl Screen {
                 row.write_ms
             );
         }
-        // The first page clears the screen and hides the cursor. Each line clears the rest of its old content.
+        // The first page clears the screen and hides the cursor. Each line ends with an escape code that erases any
+        // leftover text to its right.
         let start = if self.started { "\x1b[H" } else { "\x1b[2J\x1b[H\x1b[?25l" };
         self.started = true;
         format!("{start}{}\x1b[J", page.replace('\n', "\x1b[K\n"))

@@ -11,7 +11,7 @@ async fn backup_of_a_running_server_is_restored_on_another_one() {
     let backup = Path::new("backup");
     let mut server = TestServer::standalone(&dir, "");
     let (code, text) = run(&[backup, &server.file, &file]).await;
-    assert_eq!(code, Some(1), "the server does not run: {text}");
+    assert_eq!(code, Some(1), "`backup` must fail while the server is not running: {text}");
 
     server.run();
     let mut client = Client::connect(server.client).await;
@@ -19,11 +19,11 @@ async fn backup_of_a_running_server_is_restored_on_another_one() {
     assert_eq!(client.restrict_access("/kept").await, Some(0));
     let (code, text) = run(&[backup, &server.file, &file]).await;
     assert_eq!(code, Some(0), "{text}");
-    assert_eq!(server.get("/backup").await.0, 401, "without the key");
+    assert_eq!(server.get("/backup").await.0, 401, "a backup request without the key must be refused");
 
     let restore = Path::new("restore");
     let (code, text) = run(&[restore, &server.file, &file]).await;
-    assert_eq!(code, Some(3), "the server runs: {text}");
+    assert_eq!(code, Some(3), "`restore` must fail while the server is running: {text}");
     assert_eq!(server.terminate().await, Some(0));
     let (code, text) = run(&[restore, &server.file, &file]).await;
     assert!(code == Some(1) && text.contains("contains the data of a server"), "{text}");
@@ -32,7 +32,7 @@ async fn backup_of_a_running_server_is_restored_on_another_one() {
     let (code, text) = run(&[restore, &new.file, &file]).await;
     assert!(code == Some(0) && text.starts_with("Restored "), "{text}");
     new.run();
-    assert_eq!(Client::connect(new.client).await.get("/kept").await, Some(Err(-102)), "it has its ACL");
+    assert_eq!(Client::connect(new.client).await.get("/kept").await, Some(Err(-102)), "the ACL was lost");
 }
 
 #[tokio::test]
@@ -57,7 +57,7 @@ async fn ensemble_continues_from_one_of_three_servers_and_refuses_the_others() {
     servers.iter_mut().for_each(TestServer::run);
     let mut client = Client::connect(servers[0].client).await;
     assert_eq!(client.create("/kept", b"x").await, Some(0));
-    // The write needed only two servers. Wait until the third serves too.
+    // The write needed only two servers. Wait until all three servers serve clients.
     for server in &servers {
         server.mode().await;
     }
@@ -85,7 +85,7 @@ async fn ensemble_continues_from_one_of_three_servers_and_refuses_the_others() {
     assert_eq!(servers[1].terminate().await, Some(0));
     fs::remove_dir_all(servers[1].data.join("quorate")).unwrap();
     servers[1].run();
-    // Retry, because the server disconnects its clients once when it becomes a voter.
+    // Retry, because the server disconnects its clients when it becomes a voter.
     wait_until("server 2 has the data", || async {
         let mut client = Client::connect(servers[1].client).await;
         let has_synced = client.sync().await == Some(0);
@@ -107,7 +107,7 @@ async fn server_continues_with_the_data_of_zookeeper() {
         fs::copy(file.path(), zookeeper_data.join(file.file_name())).unwrap();
     }
     let (code, text) = run(&[Path::new("server"), &server.file]).await;
-    assert!(code == Some(3) && text.contains("run quorate import"), "it does not start without data: {text}");
+    assert!(code == Some(3) && text.contains("run quorate import"), "must ask for an import: {text}");
 
     let import = Path::new("import");
     let elsewhere = server.data.join("elsewhere");

@@ -58,7 +58,7 @@ async fn server_that_joins_without_data_records_that_it_has_had_data() {
     let file = servers[2].data.join("quorate.had-data");
     servers[2].run();
     servers[2].until_get("/health/live", 200, "live\n").await;
-    assert!(!file.exists(), "it has no data yet");
+    assert!(!file.exists(), "`quorate.had-data` must not exist before the server has data");
     assert!(servers[2].log().contains("has no data, and does not vote"), "{}", servers[2].log());
     servers[..2].iter_mut().for_each(TestServer::run);
     wait_until("the file exists", || async { file.exists().then_some(()) }).await;
@@ -71,7 +71,7 @@ async fn server_without_its_data_does_not_vote_until_it_has_recovered() {
     servers.iter_mut().for_each(TestServer::run);
     let mut client = Client::connect(servers[0].client).await;
     assert_eq!(client.create("/kept", b"x").await, Some(0));
-    // The write needed only two servers. Wait until the third serves too.
+    // The write needed only two servers. Wait until all three servers serve clients.
     for server in &servers {
         server.mode().await;
     }
@@ -80,11 +80,11 @@ async fn server_without_its_data_does_not_vote_until_it_has_recovered() {
     }
     std::fs::remove_dir_all(servers[2].data.join("quorate")).unwrap();
     servers[2].run();
-    wait_until("the log says that it does not vote", || async {
+    wait_until("the server logs that it may have lost data", || async {
         servers[2].log().contains("disk_state=MaybeLost").then_some(())
     })
     .await;
-    // One server with the data is not a quorum, because the empty server does not vote.
+    // The empty server and one server with data do not form a quorum, because the empty server does not vote.
     servers[0].run();
     servers[0].until_get("/health/live", 200, "live\n").await;
     servers[0].until_get("/health/ready", 503, "no quorum is reachable, or the disk hangs\n").await;
@@ -95,7 +95,8 @@ async fn server_without_its_data_does_not_vote_until_it_has_recovered() {
     assert_eq!(client.get("/kept").await, Some(Ok(b"x".to_vec())));
 }
 
-/// Without the volumes, the data directories have a `myid` but no data, so the servers appear to be a new ensemble.
+/// While the data volumes are not mounted, the data directories have a `myid` but no data, so the servers appear to be a
+/// new ensemble.
 #[tokio::test]
 async fn data_survives_a_start_of_all_servers_without_their_volumes() {
     let dir = TempDir::new();

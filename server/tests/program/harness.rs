@@ -60,7 +60,7 @@ impl Drop for TempDir {
 /// the test's server binds it.
 pub(crate) fn free_ports<const N: usize>() -> [u16; N] {
     static NEXT: AtomicU32 = AtomicU32::new(0);
-    // Other test processes begin at other ports.
+    // Derive the first port from the process id, so that concurrent test processes rarely collide.
     let first = 10_000 + std::process::id() % 360 * 50;
     let next = || u16::try_from(first + NEXT.fetch_add(1, Ordering::Relaxed)).unwrap();
     std::array::from_fn(|_| std::iter::repeat_with(next).find(|port| is_free(*port)).unwrap())
@@ -91,7 +91,8 @@ impl TestServer {
         Self::ensemble(dir, &["", "", ""], extra_config)
     }
 
-    /// Creates an ensemble with one server for each role. A role is the end of the server's line, such as `:observer`, or empty.
+    /// Creates an ensemble with one server for each role. A role is the suffix of the `server.N` line, such as `:observer`,
+    /// and may be empty.
     pub(crate) fn ensemble(dir: &TempDir, roles: &[&str], extra_config: &str) -> Vec<Self> {
         let ports: Vec<[u16; 4]> = roles.iter().map(|_| free_ports()).collect();
         let lines: String = (ports.iter().zip(roles).zip(1..))
@@ -99,8 +100,8 @@ impl TestServer {
                 format!("server.{n}=127.0.0.1:{quorum}:{election}{role}\n")
             })
             .collect();
-        // Both limits are an hour, so that no leader steps down on a busy machine. Failover is still fast, because the
-        // servers detect a process exit without a timeout.
+        // `initLimit` and `syncLimit` are one hour each, so that no leader steps down on a busy machine. Failover is still
+        // fast, because the servers detect a process exit without a timeout.
         let extra_config = format!("initLimit=7200\nsyncLimit=7200\n{lines}{extra_config}");
         let servers = ports.iter().zip(1..).map(|([.., client, admin], n)| {
             let server = Self::new(&dir.0.join(format!("{n}")), *client, *admin, &extra_config);
@@ -128,7 +129,7 @@ impl TestServer {
         self.run_with(&[]);
     }
 
-    /// Like `run`, with options of the command `server`.
+    /// Like `run`, but passes `options` to `quorate server`.
     pub(crate) fn run_with(&mut self, options: &[&str]) {
         self.spawn(Command::new(PROGRAM), options);
     }
@@ -194,7 +195,7 @@ impl TestServer {
         (status.code(), String::from_utf8(stdout).unwrap())
     }
 
-    /// Repeats a command until it succeeds, because each call waits for the server only for a limited time. Returns its output.
+    /// Retries a command until it succeeds, and returns its output. A single attempt can time out while it waits for the server.
     pub(crate) async fn wait_for_command(&self, name: &str) -> String {
         wait_until(&format!("`{name}` succeeds"), || async {
             let (code, text) = self.command(name).await;

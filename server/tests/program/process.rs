@@ -44,7 +44,8 @@ async fn start_status_restart_and_stop_work_like_zkserver() {
     assert!(output.contains("no quorate to stop"), "{output}");
 }
 
-/// Returns whether the output says that the server has stopped. `stop` waits only for a limited time, so a repeated call may find no server.
+/// Returns whether the output says that the server has stopped. "no quorate to stop" counts too: if `stop` times out, the
+/// server may exit before the test retries the command.
 fn has_stopped(output: &str) -> bool {
     output.contains("Stopping quorate ... STOPPED\n") || output.contains("no quorate to stop")
 }

@@ -7,7 +7,7 @@ use tokio::process::Command;
 use super::client::Client;
 use super::harness::{PROGRAM, TempDir, TestServer, wait_until};
 
-/// Runs a server that does not start. Returns its exit code and its standard error.
+/// Runs a server that is expected to fail at start-up. Returns its exit code and its standard error.
 async fn run_refused_server(file: &Path) -> (Option<i32>, String) {
     let output = Command::new(PROGRAM).arg("server").arg(file).output().await.unwrap();
     (output.status.code(), String::from_utf8(output.stderr).unwrap())
@@ -147,7 +147,7 @@ async fn server_stops_with_the_reason_if_its_disk_fails() {
     server.run();
     let mut client = Client::connect(server.client).await;
     assert_eq!(client.create("/n", b"x").await, Some(0));
-    // The next segment of the log cannot be created, because its directory is missing: like a disk that was removed.
+    // Simulate a removed disk: move the directory away, so that the next log segment cannot be created.
     fs::rename(server.data.join("quorate"), dir.0.join("removed")).unwrap();
     static LARGE: [u8; 1_000_000] = [7; 1_000_000];
     let mut acknowledged = 0;

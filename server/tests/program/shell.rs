@@ -25,7 +25,7 @@ async fn run(address: &str, words: &[&str]) -> CommandOutput {
         .unwrap();
     let out = String::from_utf8(result.stdout).unwrap();
     let out = out.strip_prefix(&format!("Connecting to {address}\n")).unwrap_or(&out);
-    // The event is missing if the command failed before there was a connection.
+    // Remove the connection event from the output. There is no such event if the command failed before there was a connection.
     let connected = event("SyncConnected type:None path:null").join("\n") + "\n";
     let out = out.strip_prefix(&connected).unwrap_or(out).to_owned();
     CommandOutput { code: result.status.code(), out, err: String::from_utf8(result.stderr).unwrap() }
@@ -56,7 +56,8 @@ async fn read_only_shell_reads_from_a_server_without_a_quorum() {
 #[tokio::test]
 async fn single_command_has_the_output_of_zkcli_and_an_exit_code() {
     let (_dir, _server, address) = start_server().await;
-    // The outputs of zkCli.sh 3.8.0. It prints confirmations on standard error, and results on standard output.
+    // The expected outputs come from zkCli.sh 3.8.0, which prints confirmations on standard error, and results on standard
+    // output.
     for (words, code, out, err) in [
         (&["create", "/app", "hello"][..], 0, "", "Created /app\n"),
         (&["create", "/app"], 1, "", "Node already exists: /app\n"),
@@ -125,7 +126,7 @@ async fn json_prints_one_document_per_command_and_event() {
     assert!(documents[10]["output"].as_str().unwrap().contains("getAcl /app"), "{}", documents[10]);
     assert_eq!(documents[11], json!({}));
     assert_eq!(documents[12], json!({"error": "Not connected", "code": null}));
-    assert_eq!(shell.quit("").await, Some(1), "the last command failed");
+    assert_eq!(shell.quit("").await, Some(1), "a failed command sets the exit code");
 }
 
 #[tokio::test]
@@ -186,7 +187,7 @@ async fn lines_from_a_pipe_are_run_as_commands() {
             .cloned()
             .collect::<Vec<_>>()
     );
-    assert_eq!(shell.quit("get /none\nquit\nls /\n").await, Some(1), "the last command failed");
+    assert_eq!(shell.quit("get /none\nquit\nls /\n").await, Some(1), "a failed command sets the exit code");
 }
 
 #[tokio::test]

@@ -9,8 +9,8 @@ use tokio::time::timeout;
 use super::client::SESSION_TIMEOUT;
 use super::harness::{DEADLINE, PROGRAM, TempDir, TestServer};
 
-/// The placeholder for the root path in the recording, and the root path of this test. This test's path is as long as
-/// the path that the recorded zkCli run used, because some error messages contain an index into the path.
+/// The placeholder for the root path in the recorded zkCli session, and the path that replaces it in this test. Some error
+/// messages contain an index into the path, so the replacement has the same length as the path that zkCli originally used.
 const ROOT: (&str, &str) = ("/ROOT", "/interop-r");
 
 /// A command and the lines that it printed. Lines of standard output start with `  | `, and those of standard error with `  ! `.
@@ -99,7 +99,7 @@ impl Shell {
             if line == "Command index out of range" {
                 break;
             }
-            // The list of all commands differs, because it contains commands that zkCli does not have.
+            // Skip the usage text, because it lists commands that zkCli does not have.
             if !line.starts_with('\t') && !line.starts_with("quorate shell [-server") {
                 printed.push(format!("  ! {}", normalise(&line)));
             }
@@ -116,7 +116,7 @@ async fn line(lines: &mut Lines<impl AsyncBufRead + Unpin>) -> String {
         .expect("the shell must not end")
 }
 
-/// Replaces the parts of a line that differ from run to run, in the same way as the recording.
+/// Replaces the parts of a line that differ from run to run with the placeholders that the recording uses.
 fn normalise(line: &str) -> String {
     let line = line.replace(ROOT.1, ROOT.0);
     let kind = match line.split_once(" = ") {

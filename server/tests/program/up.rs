@@ -47,7 +47,7 @@ impl Up {
     /// Waits until a server has this role. Returns the server and its process id.
     async fn server(&mut self, role: &str, is_wanted: impl Fn(&str) -> bool) -> (String, Pid) {
         loop {
-            // server 1 (process 4201): leader, epoch 2, …
+            // A status line looks like this: `server 1 (process 4201): leader, epoch 2, …`
             let line = self.line().await;
             let Some((server, rest)) = line.split_once(" (process ") else { continue };
             let (pid, status) = rest.split_once("): ").unwrap();
@@ -75,7 +75,7 @@ async fn up_runs_an_ensemble_until_ctrl_c() {
     assert_eq!(up.line().await, format!("connect to  127.0.0.1:{a},127.0.0.1:{b},127.0.0.1:{c}"));
     up.server("leader", |_| true).await;
     // On a busy machine the leader can change, and calls can fail. So repeat them until they succeed.
-    wait_until("one server has the write of another", || async {
+    wait_until("a write to one server is visible on another", || async {
         Client::connect(a).await.create("/x", b"1").await?;
         let mut other = Client::connect(c).await;
         other.sync().await?;
@@ -133,5 +133,5 @@ fn consecutive_free_ports() -> (u16, u16) {
         let are_consecutive = last_port == port + 2 && last_admin == admin + 2;
         (are_consecutive && (0..3).all(|n| is_free(port + 700 + n))).then_some((port, admin))
     });
-    found.expect("there are free ports")
+    found.expect("no consecutive free ports were found")
 }

@@ -49,7 +49,7 @@ fn truncated_damaged_and_foreign_files_are_refused_and_nothing_is_changed() {
     }
     let (magic, records) = whole.split_at(8);
     let (first, others) = records.split_at(codec::frame_len(records).unwrap());
-    let Ok(Record::Facts(facts)) = codec::decode_frame(first) else { panic!("the facts are missing") };
+    let Ok(Record::Facts(facts)) = codec::decode_frame(first) else { panic!("expected `Record::Facts`") };
     let newer = Record::Facts(BackupFacts { feature_level: 99, ..facts });
     let newer = [magic, &codec::encode_frame(&newer).unwrap(), others].concat();
     assert!(matches!(refuse(&newer), BackupError::FeatureLevel(needs) if needs.level == 99));
@@ -68,7 +68,7 @@ fn directory_with_data_is_refused_and_not_changed() {
     let error = restore(dir.path("backup"), dir.files("1"), &options(1)).unwrap_err();
     assert!(matches!(error, BackupError::NotEmpty(_)), "{error}");
     assert_eq!(contents(&dir.path("1")), before);
-    // A server that was formatted may vote. An interrupted restore must not leave such a server without data.
+    // A formatted directory is refused too. Its server may vote, so an interrupted restore would leave a voter without data.
     FileStorage::format(dir.path("2"), &options(2)).unwrap();
     let error = restore(dir.path("backup"), dir.files("2"), &options(2)).unwrap_err();
     assert!(matches!(error, BackupError::NotEmpty(_)), "{error}");

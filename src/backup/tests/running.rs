@@ -36,7 +36,7 @@ fn restored_ensemble_has_the_state_and_its_clients_continue_unless_they_have_see
     connector.set_node(&new);
     block_on(async {
         assert_eq!(client.get("/a").await.unwrap().bytes(), "old");
-        let mine = client.exists("/mine").await.unwrap().expect("the session continues");
+        let mine = client.exists("/mine").await.unwrap().expect("the ephemeral node must be restored");
         assert_eq!(Some(mine.ephemeral_owner), session);
         let created = client.create("/b", "").await.unwrap().stat.czxid;
         assert!(created > facts.zxid && client.last_seen() >= created);
@@ -61,7 +61,7 @@ fn other_servers_get_the_restored_data_and_then_vote() {
     let first = servers.start(1, &all, open(dir.path("1"), 1));
     let client = servers.client(&first);
     block_on(async {
-        assert_eq!(client.get("/a").await.unwrap().bytes(), "x", "the first server needs no other");
+        assert_eq!(client.get("/a").await.unwrap().bytes(), "x", "the restored server must serve alone");
         let mut events = first.events();
         let second = servers.start(2, &all, MemoryStorage::with_lost_data());
         let third = servers.start(3, &all, MemoryStorage::with_lost_data());

@@ -68,9 +68,8 @@ impl SessionMachine {
         self.calls.iter().any(|call| call.number.is_some())
     }
 
-    /// Counts the answer to a write. The write carried an acknowledgement of the first `acknowledges` answers. These
-    /// count as acknowledged only if the write succeeded, because the servers may not have processed a refused write's
-    /// acknowledgement.
+    /// Counts the answer to a write. `acknowledges` is the number of earlier answers that the write acknowledged. This
+    /// number is ignored if the write was refused, because the servers may not have processed the acknowledgement.
     pub(super) fn count_answer(&mut self, acknowledges: u64, result: &Result<Answer, Refusal>) {
         if result.is_ok() {
             self.acknowledged = self.acknowledged.max(acknowledges);

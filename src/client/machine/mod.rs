@@ -25,7 +25,7 @@ use crate::types::{
 /// How many times a call is retried after the quorum refused it with `SessionMoved`.
 const MAX_MOVED_RETRIES: u8 = 3;
 
-/// The client's protocol state machine, without I/O: decides what to send, and handles what arrives.
+/// The client's protocol state machine, without I/O: chooses the requests to send, and handles replies and watch events.
 #[derive(Debug)]
 pub(super) struct SessionMachine {
     identity: Option<(SessionId, Password)>,
@@ -44,7 +44,7 @@ pub(super) struct SessionMachine {
     heartbeats: BTreeMap<u64, Time>,
     /// When the last connect request was sent.
     requested_at: Time,
-    /// The time at which the client sent the newest heartbeat or connect request that the leader has confirmed. The
+    /// The send time of the newest heartbeat or connect request confirmed by the leader. The
     /// session lasts for at least one session timeout from this time.
     renewed_at: Time,
     /// The calls without an answer, in the order of issue. The first `sent` of them were sent on this connection.
@@ -75,9 +75,9 @@ struct PendingCall {
     moved_retries: u8,
     /// The value of `answers` when this call was sent. If the call is a write, it acknowledges that many answers.
     acknowledges: u64,
-    /// Whether the removal of a dropped watch was skipped because of this read. The read asks for the same watch, and
-    /// the server keeps only one registration for both. If the read registers no watch, the client must still remove
-    /// that registration.
+    /// Whether to remove the server-side watch if this call, a read, fails to register its own watch. Set when an older
+    /// watch of the same kind and path is dropped while the read is in flight. The server keeps one registration for both
+    /// watches, so the client cannot remove it before the read is answered.
     unwatch: bool,
     answer: OutcomeSender,
 }
@@ -88,7 +88,7 @@ enum CallBody {
     Request(Request),
     /// The creation of a node for an [`OwnedNode`].
     Own(Write),
-    /// The deletion of the node of an [`OwnedNode`] that was dropped.
+    /// The deletion of a node whose [`OwnedNode`] was dropped.
     Release(RequestPath),
     Subscribe {
         id: u64,
@@ -172,7 +172,7 @@ impl SessionMachine {
         self.last_seen
     }
 
-    /// Returns whether the session is being closed, and no caller waits for the answer to another call.
+    /// Returns whether the session is being closed, and no caller is waiting for anything but the close.
     pub(super) fn is_only_closing(&self) -> bool {
         let closes = |call: &PendingCall| matches!(call.body, CallBody::Request(Request::CloseSession));
         self.closing && self.calls.iter().all(|call| closes(call) || call.answer.is_canceled())
@@ -237,8 +237,8 @@ impl SessionMachine {
         }
     }
 
-    /// Deletes the node of a dropped `OwnedNode`. If the session is being closed, sends nothing, because the node is
-    /// ephemeral.
+    /// Deletes the node of a dropped `OwnedNode`. If the session is being closed, sends nothing: the node is ephemeral, so
+    /// the close deletes it.
     fn release(&mut self, path: RequestPath, answer: OutcomeSender) {
         if self.closing {
             drop(answer.send(Err(ClientError::Closed)));
@@ -347,7 +347,7 @@ impl SessionMachine {
         }
     }
 
-    /// Returns whether this read must wait until an earlier request to remove or restore watches is answered. Only local
+    /// Returns whether `call` must wait for the answer to an earlier request that removes or restores watches. Only local
     /// reads can overtake such a request. If the read overtook a removal, its new watch would be removed too. If it
     /// overtook a restore, the server could keep a watch that nobody waits for.
     fn must_wait(&self, call: &PendingCall) -> bool {
@@ -486,7 +486,7 @@ impl SessionMachine {
                 owned = created_by(written).map(|created| OwnedNode::new(created, self.dropped.clone()));
             }
             (CallBody::Release(path), Err(refusal)) if refusal.code == ErrorCode::Throttled => {
-                // Nothing was changed. Try again until the node is deleted.
+                // The throttled deletion had no effect. Try again until the node is deleted.
                 self.release(path, call.answer);
                 return DriverAction::Continue;
             }
@@ -572,7 +572,7 @@ fn watched_by(read: &Read) -> Option<(WatchTarget, &RequestPath)> {
     }
 }
 
-/// Returns the error of all calls after the session has reached the final state `state`.
+/// Returns the error with which all calls fail after the session has reached the final state `state`.
 pub(super) fn error_of(state: SessionState) -> ClientError {
     if state == SessionState::Expired { ClientError::SessionExpired } else { ClientError::Closed }
 }

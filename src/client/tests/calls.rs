@@ -178,9 +178,9 @@ fn dropped_call_is_executed_if_sent_and_skipped_if_waiting() {
     let options = ClientOptions { session_timeout: TIMEOUT, window: 1, ..ClientOptions::new([7; 32]) };
     let mut world = World::with(1, options);
     let mut link = world.attach();
-    // Sent, then dropped.
+    // This call is dropped after it has entered the window, so it is still sent.
     assert!(world.client.set("/1", "x").into_future().now_or_never().is_none());
-    // Dropped while it waits for space in the window.
+    // This call is dropped while it waits for space in the window.
     assert!(world.client.set("/2", "x").into_future().now_or_never().is_none());
     let third = world.issue(world.client.set("/3", "x"));
     let requests = link.requests();

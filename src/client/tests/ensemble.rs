@@ -1,5 +1,5 @@
-//! A client with a whole ensemble in one thread, on a clock that jumps from deadline to deadline: every run is the
-//! same.
+//! Tests of the client against a whole ensemble. They are deterministic: everything runs in one thread, on a clock that
+//! jumps from deadline to deadline.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -96,7 +96,7 @@ impl World {
 
     /// Stops a server between two polls of its driver, without a clean shutdown.
     pub(super) fn crash(&mut self, index: usize) {
-        let (_, abort) = self.slots[index].0.lock().take().expect("the server is running");
+        let (_, abort) = self.slots[index].0.lock().take().expect("the server must be running");
         abort.abort();
         self.pool.run_until_stalled();
     }
@@ -108,7 +108,7 @@ impl World {
             for _ in 0..rounds {
                 futures::pending!();
             }
-            let (_, abort) = slot.0.lock().take().expect("the server is running");
+            let (_, abort) = slot.0.lock().take().expect("the server must be running");
             abort.abort();
         };
         // This task wakes itself each time it is polled, so it runs after all other tasks that are awake.
@@ -129,7 +129,7 @@ impl World {
         Arc::new(slot)
     }
 
-    /// Returns a client that begins with the server at index `first`.
+    /// Returns a client that first tries the server at index `first`.
     pub(super) fn client(&mut self, first: usize, window: usize) -> Client {
         self.client_with(first, ClientOptions { window, ..ClientOptions::new([9; 32]) })
     }
@@ -156,7 +156,7 @@ impl World {
             }
             assert!(
                 self.clock.now().time.since(begin) < Duration::from_secs(120),
-                "the future does not complete"
+                "the future did not complete within 120 simulated seconds"
             );
             self.clock.advance_to_next();
         }
@@ -230,7 +230,7 @@ pub(super) fn create_makes_missing_parents_and_only_absent_nodes() {
         let made = client.create("/a/b/c/n-", "x").sequential().with_parents().await?;
         assert_eq!(made.path.as_str(), "/a/b/c/n-0000000000");
         assert_eq!(client.get("/a/b").await?.data, None);
-        // The second time the parents exist, and nothing else is written.
+        // The parents now exist, so the second create needs only one transaction.
         let again = client.create("/a/b/c/n-", "x").sequential().with_parents().await?;
         assert_eq!(Some(again.stat.czxid), made.stat.czxid.next());
 
@@ -321,9 +321,9 @@ pub(super) fn client_follows_a_server_that_restarts_in_the_same_process() {
 
 #[test]
 pub(super) fn writes_pending_during_a_crash_are_executed_once_and_in_order() {
-    // The crash alternates between the leader and the other server that has a client. After every two iterations, it is
-    // delayed by one more poll of all tasks. Some crashes hit the moment at which writes are committed but not
-    // answered.
+    // One client connects to the leader and another to a follower. Even iterations crash the leader, and odd iterations
+    // crash that follower. Later iterations poll all tasks more often before the crash. Some crashes hit the moment at
+    // which writes are committed but not answered.
     for rounds in 0..40 {
         let mut world = World::new(3);
         let leader = world.leader();
@@ -474,7 +474,7 @@ pub(super) fn ephemeral_of_a_killed_client_is_deleted_when_its_session_expires()
     let options = ClientOptions::new([1; 32]);
     let (client, driver) = Client::new(slots, Arc::new(clock.clone()), options).unwrap();
     let (driver, abort) = abortable(driver);
-    world.spawner.spawn_local(driver.map(|end| assert!(end.is_err(), "the driver is aborted"))).unwrap();
+    world.spawner.spawn_local(driver.map(|end| assert!(end.is_err(), "the driver ended early"))).unwrap();
     let other = world.client(1, 16);
     let gone = world.run(async move {
         client.create("/e", "").ephemeral().await.unwrap();

@@ -98,7 +98,7 @@ fn idle_client_acknowledges_its_answers_once() {
     let (mut world, mut link) = with_forty_writes();
     world.advance(TIMEOUT / 3);
     let tag = acknowledgement(&mut world, &mut link, 41).expect("the client acknowledges the answers");
-    // The answer is delayed.
+    // While the first acknowledgement is unanswered, the client must not send a second one.
     world.advance(TIMEOUT / 3);
     assert_eq!(acknowledgement(&mut world, &mut link, 42), None);
     link.answer(tag, Answer::Written(WriteResult::Multi(vec![])));
@@ -150,7 +150,7 @@ fn multi_counts_one_answer_per_operation() {
 #[test]
 fn heartbeats_overtake_requests_but_acknowledgements_never_overtake_writes() {
     let (mut world, mut link) = with_forty_writes();
-    // More requests than the connection can queue.
+    // Issue more requests than the connection can queue.
     for _ in 0..1_000 {
         let _read = world.issue(world.client.get("/a"));
     }

@@ -221,7 +221,7 @@ impl Model {
             match watch.now_or_never() {
                 Some(event) => {
                     let at = event.unwrap().zxid;
-                    assert!(at == Zxid::ZERO || at > *since, "{path} at {at}, read at {since}");
+                    assert!(at == Zxid::ZERO || at > *since, "{path}: event {at} is not after read {since}");
                 }
                 None => {
                     assert!(self.changed[*path] <= *since, "a change of {path} after {since} was lost");

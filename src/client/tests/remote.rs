@@ -31,7 +31,7 @@ pub(super) fn is_remote() -> bool {
 /// Runs connections on the executor of the test, through pipes in memory.
 pub(super) struct RemoteServers {
     tasks: UnboundedSender<BoxFuture<'static, ()>>,
-    /// The server's side needs timers. None of them goes off during a test.
+    /// Provides the Tokio timers that the server side of a connection needs. No timer fires during a test.
     _timers: EnterGuard<'static>,
 }
 

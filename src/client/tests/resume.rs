@@ -1,5 +1,5 @@
-//! Tests persistent watches against a naive model. No matter when connections break, each reader receives every event after
-//! its start exactly once and in order.
+//! Tests persistent watches against a naive model. No matter when connections break, each reader receives every event
+//! exactly once and in order, from the start of its watch.
 
 use std::collections::VecDeque;
 use std::task::{Context, Poll, Waker};
@@ -181,7 +181,7 @@ impl Model {
             while let Poll::Ready(Some(item)) = reader.mailbox.poll_next(&mut context) {
                 match item {
                     WatchItem::Event(event) => reader.received.push(event),
-                    WatchItem::Lost { .. } => panic!("nothing was lost"),
+                    WatchItem::Lost { .. } => panic!("the watch must not report lost events"),
                 }
             }
             let Some(start) = reader.start else {
@@ -204,7 +204,7 @@ impl Model {
         }
         self.check();
         for reader in &self.readers {
-            let start = reader.start.expect("the server has answered");
+            let start = reader.start.expect("the server must have answered every watch request");
             let expected = self.history.iter().filter(|event| event.zxid > start).count();
             assert_eq!(reader.received.len(), expected);
         }

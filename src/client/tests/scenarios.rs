@@ -1,4 +1,4 @@
-//! Scenarios that broke other systems, as a client of a whole ensemble sees them.
+//! Scenarios that broke other systems. Each test runs a whole ensemble, and checks the outcome through a client.
 
 use std::future::{Future as _, IntoFuture as _};
 use std::sync::Arc;
@@ -64,7 +64,7 @@ pub(super) fn scn_57_a_megabyte_of_watches_moves_to_another_server() {
             writer.create(path, "").await.unwrap();
         }
         let events = join_all(watches.into_iter().map(|watched| watched.watch)).await;
-        // The server did not disconnect the client because of its large request.
+        // Restoring so many watches must not cause the server to disconnect the client.
         assert!(futures::poll!(Box::pin(states.next())).is_pending());
         events
     });
@@ -97,7 +97,7 @@ pub(super) fn client_with_a_large_window_respects_the_servers_limit() {
         while states.next().await != Some(SessionState::Connected) {}
         let stats = try_join_all((0..3_000).map(|_| writer.set("/n", "x").into_future())).await.unwrap();
         assert!((1..).zip(stats).all(|(version, stat)| stat.version == version));
-        // The same for persistent watches: the client requests more of them than the server accepts at a time.
+        // The server's request limit also applies to persistent watches. Request more watches than the server accepts at a time.
         let watches = (0..1_500).map(|number| writer.watch(format!("/w{number}")).into_future());
         let watches = try_join_all(watches).await.unwrap();
         assert!(
@@ -142,9 +142,9 @@ pub(super) fn scn_63_watch_never_repeats_or_silently_loses_an_event() {
         }
         events
     });
-    assert_eq!(events, expected, "each event once, in order, and none from before the watch");
+    assert_eq!(events, expected, "the watch must report each write exactly once, in order");
 
-    // A watch from a future zxid reports nothing older.
+    // A watch that starts at a future zxid reports only the events after that zxid.
     let newest = *expected.last().unwrap();
     let future = Zxid::new(newest.epoch(), newest.counter() + 3);
     let after = world.run(async move {

@@ -61,8 +61,8 @@ fn attempts_back_off_while_no_server_accepts() {
         }
         world.advance(Duration::from_millis(10));
     }
-    // Within ten seconds, with 250 to 500 ms (`retry_max`) between attempts, there are 20 to 40 attempts, and a few
-    // more at the beginning.
+    // At full backoff (`retry_max`), attempts are 250 to 500 ms apart, which gives 20 to 40 attempts in ten seconds. The
+    // shorter delays at the start add a few more.
     assert!((20..=50).contains(&attempts), "{attempts} attempts");
 }
 
@@ -118,7 +118,7 @@ fn session_survives_an_outage_of_any_length() {
     assert_eq!(world.client.state(), SessionState::Disconnected);
     world.servers[0].down.store(false, Ordering::Relaxed);
     world.advance(TIMEOUT / 9);
-    let (request, mut link) = world.attempt(0).expect("the client still tries");
+    let (request, mut link) = world.attempt(0).expect("the client must keep trying to connect");
     assert_eq!(request.resume.map(|(session, _)| session), Some(SessionId::from_u64(0x77)));
     link.connect(&request);
     world.run();
@@ -162,7 +162,7 @@ fn unreachable_client_expires_locally_if_configured() {
     assert_eq!(write.take(), Some(Err(ClientError::SessionExpired)));
     assert_eq!(world.client.state(), SessionState::Expired);
 
-    // No new session takes its place, and later calls fail too.
+    // No new session replaces the expired session, and later calls fail too.
     world.servers[0].down.store(false, Ordering::Relaxed);
     world.advance(TIMEOUT);
     assert!(world.attempt(0).is_none());
@@ -215,7 +215,7 @@ fn client_without_a_session_never_stops_trying() {
     world.advance(TIMEOUT);
     // Skip the connection attempts from before the server went down: the client has abandoned them.
     let mut link = loop {
-        let (request, mut link) = world.attempt(0).expect("the client still tries");
+        let (request, mut link) = world.attempt(0).expect("the client must keep trying to connect");
         if !link.is_dropped() {
             link.connect(&request);
             break link;

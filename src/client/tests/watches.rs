@@ -49,7 +49,7 @@ fn one_shot_watch_reports_one_change() {
     link.event(zxid(5), DataChanged, "/b");
     link.event(zxid(6), ChildrenChanged, "/a");
     world.run();
-    assert!(watch.is_open(), "changes of other nodes or of another kind are not for this watch");
+    assert!(watch.is_open(), "the watch must ignore other nodes and other kinds of change");
     link.event(zxid(7), DataChanged, "/a");
     world.run();
     assert_eq!(watch.take(), Some(Ok(event(zxid(7), DataChanged, "/a"))));
@@ -120,7 +120,7 @@ fn one_shot_watches_are_restored_with_the_last_complete_zxid() {
             persistent: vec![],
             recursive: vec![],
         }),
-        "before the calls that were under way"
+        "the watches must be restored before the pending calls are sent again"
     );
     assert!(matches!(requests[1].1, Request::Write { .. }));
     link.event(Zxid::ZERO, Deleted, "/data");
@@ -165,7 +165,7 @@ fn dropped_one_shot_watch_is_removed_at_the_server() {
     world.run();
     assert_eq!(watch_requests(&mut link)[0].1, remove("/b"));
 
-    // The server has already removed a watch that has fired.
+    // Dropping a fired watch sends no request, because the server has already removed the watch.
     let fired = watch(&mut world, &mut link, "/c");
     link.event(zxid(5), DataChanged, "/c");
     world.run();

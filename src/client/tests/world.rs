@@ -100,7 +100,7 @@ impl World {
     }
 
     pub(super) fn attach_to(&mut self, index: usize) -> ServerLink {
-        let (request, mut link) = self.attempt(index).expect("the client asks this server");
+        let (request, mut link) = self.attempt(index).expect("the client must try to connect to this server");
         link.connect(&request);
         self.run();
         link
@@ -232,7 +232,7 @@ pub(super) fn set_of(request: &Request) -> (String, NumberedRequest) {
         Request::Write { write: Write::SetData { path, .. }, number: Some(number) } => {
             (path.as_str().to_owned(), *number)
         }
-        other => panic!("no numbered set: {other:?}"),
+        other => panic!("expected a `SetData` write with a request id: {other:?}"),
     }
 }
 

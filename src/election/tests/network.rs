@@ -40,7 +40,7 @@ struct Server {
     election: Option<Election>,
     /// The history on its disk, or `None` if the disk may have lost data.
     history: Option<Vote>,
-    /// Since when the server has been a leader without a quorum, or a follower without a leader.
+    /// When the server became a leader without a quorum, or a follower without a leader.
     failing_since: Option<Time>,
     /// Whether the server has settled into its role: as a leader it has a new epoch, as a follower it is synced.
     settled: bool,
@@ -74,7 +74,7 @@ pub(super) struct Network {
     pub(super) transcript: Vec<(Time, ServerId, ElectionOutput)>,
     /// The votes that were sent: the sender, its round, and the vote.
     votes_sent: BTreeSet<(ServerId, u64, Vote)>,
-    /// The servers that decided to lead, each with the round.
+    /// Each server that decided to lead, and the round in which it decided.
     led: BTreeSet<(ServerId, u64)>,
 }
 
@@ -152,7 +152,7 @@ impl Network {
         self.cut.remove(&(sid(from), sid(to)));
     }
 
-    /// Cuts all links except these.
+    /// Cuts all links except those in `links`.
     pub(super) fn only_links(&mut self, links: &[(u64, u64)]) {
         for one in self.numbers() {
             for other in self.numbers() {
@@ -192,7 +192,7 @@ impl Network {
         self.election(server).state()
     }
 
-    /// Returns `(server, vote)` for each running server: which server it votes for or follows.
+    /// Returns each running server, paired with the server that it votes for or follows.
     pub(super) fn votes(&self) -> Vec<(u64, u64)> {
         let votes = self
             .servers
@@ -219,7 +219,7 @@ impl Network {
         self.servers.keys().any(|server| self.is_established(*server))
     }
 
-    /// Returns a random quorum that contains no smaller one.
+    /// Returns a random quorum that contains no smaller quorum.
     pub(super) fn random_minimal_quorum(&mut self) -> Vec<u64> {
         let mut quorum: Vec<ServerId> = self.quorum.voters().collect();
         let mut unchecked = quorum.clone();
@@ -253,7 +253,7 @@ impl Network {
     }
 
     fn server(&mut self, server: u64) -> &mut Server {
-        self.servers.get_mut(&sid(server)).expect("a member")
+        self.servers.get_mut(&sid(server)).expect("the server is a member")
     }
 
     fn start(&mut self, server: ServerId) {
@@ -270,14 +270,18 @@ impl Network {
     fn step(&mut self, end: Time) -> bool {
         let timer = self.servers.values().filter_map(|server| server.election.as_ref()?.poll_timeout()).min();
         let message = self.wire.keys().next().map(|(at, _)| *at);
-        let next = [Some(self.next_check), timer, message].into_iter().flatten().min().expect("checks go on");
+        let next = [Some(self.next_check), timer, message]
+            .into_iter()
+            .flatten()
+            .min()
+            .expect("a role check is always scheduled");
         if next > end {
             self.now = end;
             return false;
         }
         self.now = self.now.max(next);
         if message.is_some_and(|at| at <= self.now) {
-            let (_, (from, to, notification)) = self.wire.pop_first().expect("there is one");
+            let (_, (from, to, notification)) = self.wire.pop_first().expect("a message is due");
             if let Some(election) = &mut self.server(to.number()).election {
                 election.handle_notification(next, from, notification);
                 self.drain(to);
@@ -288,7 +292,7 @@ impl Network {
                 election.handle_timeout(next);
                 self.drain(server);
                 let timer = self.election(server.number()).poll_timeout();
-                assert!(timer.is_none_or(|at| at > self.now), "a deadline that is due stayed armed");
+                assert!(timer.is_none_or(|at| at > self.now), "an expired timer is still set");
             }
         } else {
             self.next_check = self.now + CHECK;
@@ -331,18 +335,21 @@ impl Network {
         }
     }
 
-    /// Checks that an output keeps the guarantees of elections.
+    /// Checks that an output does not violate the election's safety guarantees.
     fn check_output(&mut self, server: ServerId, output: ElectionOutput) {
         match output {
             ElectionOutput::Send { notification, .. } => {
                 if let (ServerState::Looking, Some(vote)) = (notification.state, notification.vote) {
                     let own = notification.candidate.expect("a server that votes is a candidate itself");
-                    assert!((vote.epoch, vote.zxid) >= (own.epoch, own.zxid), "a vote for an older history");
+                    assert!(
+                        (vote.epoch, vote.zxid) >= (own.epoch, own.zxid),
+                        "a server voted for a history older than its own"
+                    );
                     self.votes_sent.insert((server, notification.round, vote));
                 }
             }
             ElectionOutput::Decided { leader, round } if leader == server => {
-                let vote = self.election(server.number()).vote().expect("it leads");
+                let vote = self.election(server.number()).vote().expect("a leader has a vote");
                 assert!(self.quorum.weight(server) > 0, "a server without weight leads");
                 let backs = |voter| voter == server || self.votes_sent.contains(&(voter, round, vote));
                 assert!(
@@ -380,8 +387,8 @@ impl Network {
         self.follows(leader, leader) && self.quorum.is_reached(|server| self.follows(server, leader))
     }
 
-    /// Simulates ZAB: a leader without a quorum and a follower without a leader give up, and all others get a new
-    /// epoch.
+    /// Stands in for ZAB. A leader without a quorum, or a follower without a leader, starts a new election after
+    /// `GIVE_UP`. A leader with a quorum begins a new epoch, and its followers adopt that epoch.
     fn check_roles(&mut self) {
         for server in self.servers.keys().copied().collect::<Vec<_>>() {
             let Some(election) = &self.servers[&server].election else { continue };
@@ -405,14 +412,14 @@ impl Network {
         if self.servers[&server].settled {
             return;
         }
-        let led = self.election(leader.number()).vote().expect("it leads");
+        let led = self.election(leader.number()).vote().expect("a leader has a vote");
         let settled = if server == leader {
             let followers = self.servers.iter().filter(|(other, _)| self.follows(**other, leader));
             let last = followers
                 .filter_map(|(_, state)| Some(state.history?.epoch))
                 .max()
-                .expect("it has one itself");
-            Vote { epoch: last.next().expect("few epochs"), ..led }
+                .expect("the leader itself has a history");
+            Vote { epoch: last.next().expect("the epoch does not overflow"), ..led }
         } else if self.servers[&leader].settled {
             led
         } else {
@@ -420,7 +427,7 @@ impl Network {
         };
         let state = self.server(server.number());
         state.settled = true;
-        state.election.as_mut().expect("it is up").update_vote(settled);
+        state.election.as_mut().expect("the server is up").update_vote(settled);
         state.history =
             state.history.map(|history| Vote { epoch: settled.epoch, zxid: settled.zxid, ..history });
     }

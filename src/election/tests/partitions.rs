@@ -7,12 +7,12 @@ use crate::election::ServerState::{Leading, Looking};
 use crate::quorum::Quorum;
 
 const LONG: Duration = Duration::from_secs(120);
-/// How fast OmniPaxos recovers: within four election timeouts.
+/// The time allowed for electing a leader after a partition: four election timeouts, which is how fast OmniPaxos recovers.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(4);
 
 const STAR_AROUND_3: [(u64, u64); 4] = [(3, 1), (3, 2), (3, 4), (3, 5)];
 
-/// Returns five servers that follow server 5.
+/// Returns an ensemble of five servers, led by server 5.
 fn led_by_5() -> Network {
     let mut net = Network::of(5);
     net.boot_all();
@@ -59,7 +59,7 @@ fn scn_35_hub_that_lacks_entries_of_a_quorum_is_not_elected() {
     assert_eq!(net.started(), 5);
     let sent = net.sent();
     net.run(LONG);
-    assert!(net.sent() - sent < 60 * 40, "they send at the longest interval: {}", net.sent() - sent);
+    assert!(net.sent() - sent < 60 * 40, "the servers did not back off: {} messages", net.sent() - sent);
 
     net.repair_one_way(4, 5);
     net.repair_one_way(5, 4);
@@ -98,7 +98,7 @@ fn chain_of_three_keeps_its_leader_and_epoch() {
         net.cut(1, 3);
         net.run(RECOVERY_LIMIT);
         let leaders: Vec<u64> = (1..=3).filter(|server| net.state(*server) == Leading).collect();
-        assert_eq!(leaders, [first_leader], "it still reaches 2, and that is a quorum");
+        assert_eq!(leaders, [first_leader], "the first leader still reaches a quorum");
         let vote = net.election(2).vote();
         let started = net.started();
         net.run(LONG);
@@ -147,7 +147,7 @@ fn server_that_cannot_send_deposes_nobody() {
     assert_eq!(
         (net.state(5), net.started()),
         (Looking, started),
-        "it hears the leader, but the leader does not hear it"
+        "5 keeps looking: it hears the leader, but the leader does not hear 5"
     );
 }
 
@@ -197,8 +197,8 @@ fn scn_38_ring_elects_a_leader_and_keeps_it() {
 
 #[test]
 fn scn_38_server_with_one_way_links_causes_at_most_one_election() {
-    // Two cases from ClickHouse Keeper, for each of the five servers: a "blind node" receives nothing, and with "blind
-    // others" no other server receives what it sends.
+    // Runs two cases from ClickHouse Keeper for each of the five servers. In "blind node", all messages to the server
+    // are lost. In "blind others", all messages from the server are lost.
     for (one, is_blind) in (1..=5).flat_map(|one| [(one, true), (one, false)]) {
         let mut net = led_by_5();
         let started = net.started();
@@ -224,9 +224,9 @@ fn scn_38_server_with_one_way_links_causes_at_most_one_election() {
         );
         assert_eq!(net.state(one), Looking);
         net.heal();
-        let took = net.run_until(LONG, |net| net.agreed() == Some(leader)).expect("all follow it");
+        let took = net.run_until(LONG, |net| net.agreed() == Some(leader)).expect("all follow the leader");
         assert!(took < RECOVERY_LIMIT, "{took:?}");
-        assert_eq!(net.election(leader).vote(), vote, "in the same epoch");
+        assert_eq!(net.election(leader).vote(), vote, "the epoch has not changed");
     }
 }
 
@@ -240,7 +240,7 @@ fn minority_does_not_disturb_the_majority_and_joins_it_later() {
     net.heal();
     let took = net.run_until(LONG, |net| net.agreed() == Some(5)).expect("all follow 5");
     assert!(took < RECOVERY_LIMIT, "{took:?}");
-    assert_eq!(net.election(5).vote(), vote, "in the same epoch");
+    assert_eq!(net.election(5).vote(), vote, "the epoch has not changed");
 }
 
 #[test]

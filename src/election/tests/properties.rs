@@ -12,7 +12,7 @@ use crate::types::{SeededRng, Time};
 const RECOVERY_LIMIT: Duration = Duration::from_secs(8);
 
 /// Runs twenty seconds of random faults: lost, duplicated, delayed and reordered messages, links cut in one or both
-/// directions, crashes and restarts. The network checks the guarantees at every output.
+/// directions, crashes and restarts. `Network` checks every output against the election's safety guarantees.
 fn chaos(seed: u64) -> Network {
     let mut rng = SeededRng::seed_from_u64(seed);
     let voters = [2, 3, 4, 5, 7][rng.below(5) as usize];
@@ -85,10 +85,11 @@ proptest! {
         prop_assert!(took.is_some(), "after {:?}: {:?}", RECOVERY_LIMIT, net.votes());
         let (leader, started) = (net.agreed(), net.started());
         net.run(Duration::from_secs(30));
-        prop_assert_eq!((net.agreed(), net.started()), (leader, started), "they keep this leader");
+        prop_assert_eq!((net.agreed(), net.started()), (leader, started), "the leader does not change");
     }
 
-    /// The servers outside of the quorum stay as the faults left them: down, or with some of their links cut.
+    /// Only one minimal quorum is repaired. The other servers stay as the faults left them: down, or with some of their
+    /// links cut.
     #[test]
     fn scn_28_connected_quorum_has_a_leader_soon(seed: u64) {
         let mut net = chaos(seed);
@@ -112,7 +113,7 @@ proptest! {
         cuts in prop::collection::vec((1..=7u64, 1..=7u64), 0..30),
         is_running: bool,
     ) {
-        // All histories are equal. The tests in `partitions` cover different ones.
+        // All histories are equal. The tests in `partitions` cover servers whose histories differ.
         let mut net = Network::of(voters);
         let is_cut = |from: u64, to: u64| cuts.contains(&(from, to));
         let mut reaches = |one| {
@@ -132,7 +133,7 @@ proptest! {
         prop_assert!(leaders.into_iter().all(&mut reaches));
         let started = net.started();
         net.run(Duration::from_secs(60));
-        prop_assert_eq!(net.started(), started, "there is no election after that");
+        prop_assert_eq!(net.started(), started, "no further election starts");
     }
 
     #[test]
@@ -159,7 +160,7 @@ proptest! {
             prop_assert!(election.poll_timeout().is_none_or(|at| at > now));
             prop_assert_eq!(election.poll_timeout().is_none(), election.leader().is_some());
             if was_settled {
-                prop_assert_eq!(election.state(), before, "only a start ends a role");
+                prop_assert_eq!(election.state(), before, "a server keeps its role until `start` is called");
                 let answers = |output: &ElectionOutput| matches!(output, ElectionOutput::Send { to, .. } if *to == sid(from));
                 prop_assert!(outputs.iter().all(answers));
             }

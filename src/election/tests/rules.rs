@@ -14,7 +14,8 @@ fn majority(voters: u64) -> Quorum {
     Quorum::majority((1..=voters).map(sid))
 }
 
-/// Returns server `server` of five, which has been looking since `NOW` and whose last zxid is 1.5.
+/// Returns the election of `server`, in an ensemble with five voters. The server has been looking since `NOW`, and its
+/// last zxid is 1.5.
 fn looking(server: u64) -> Election {
     started(server, &majority(5), Some(vote(1, 5, server)))
 }
@@ -78,7 +79,7 @@ fn decided(outputs: &[ElectionOutput]) -> Option<(ServerId, u64)> {
 #[test]
 fn start_sends_the_own_vote_to_every_voter() {
     let mut election = Election::new(config(2, &majority(3), &[9]), SeededRng::seed_from_u64(0));
-    assert_eq!((election.poll_timeout(), election.poll_output()), (None, None), "it begins idle");
+    assert_eq!((election.poll_timeout(), election.poll_output()), (None, None), "idle until `start`");
     election.start(NOW, Some(vote(1, 5, 2)));
     let own = vote(1, 5, 2);
     let sent = Notification { hears_you: false, wants_answer: true, ..candidate(own) };
@@ -104,15 +105,15 @@ fn better_candidate_gets_the_vote_if_it_hears_this_server() {
     let mut election = looking(3);
     let better = vote(1, 6, 1);
     let outputs = receive(&mut election, NOW, 1, Notification { hears_you: false, ..candidate(better) });
-    assert_eq!(election.vote(), Some(vote(1, 5, 3)), "it may be unable to receive");
-    assert!(sent_to(&outputs, 1)[0].hears_you, "it learns that this server hears it");
+    assert_eq!(election.vote(), Some(vote(1, 5, 3)), "1 gets no vote until it hears this server");
+    assert!(sent_to(&outputs, 1)[0].hears_you, "1 learns that this server hears it");
 
     let outputs = receive(&mut election, NOW, 1, candidate(better));
     assert!(outputs.contains(&ElectionOutput::VoteChanged { vote: better, proposed_by: sid(1) }));
     for voter in [1, 2, 4, 5] {
         assert_eq!(sent_to(&outputs, voter)[0].vote, Some(better), "all voters are notified");
     }
-    assert!(sent_to(&outputs, 9).is_empty(), "observers are not");
+    assert!(sent_to(&outputs, 9).is_empty(), "observers are not notified");
 }
 
 #[test]
@@ -131,11 +132,11 @@ fn larger_round_is_adopted_and_smaller_one_is_not_counted() {
     receive(&mut election, NOW, 1, backing(1, 1));
     let outputs = receive(&mut election, NOW, 2, backing(7, 2));
     assert_eq!(election.round(), 7);
-    assert_eq!(sent_to(&outputs, 4)[0].round, 7, "all are notified");
-    assert_eq!(decided(&drain_at(&mut election, NOW + FINALIZE)), None, "the vote of 1 was of another round");
+    assert_eq!(sent_to(&outputs, 4)[0].round, 7, "the other voters learn of the new round");
+    assert_eq!(decided(&drain_at(&mut election, NOW + FINALIZE)), None, "1 voted in an earlier round");
 
     let outputs = receive(&mut election, NOW + FINALIZE, 1, backing(3, 1));
-    assert_eq!(sent_to(&outputs, 1)[0].round, 7, "it gets an answer without asking");
+    assert_eq!(sent_to(&outputs, 1)[0].round, 7, "1 is sent the current round without asking");
     assert_eq!(decided(&drain_at(&mut election, NOW + 3 * FINALIZE)), None);
 
     receive(&mut election, NOW + 3 * FINALIZE, 1, backing(7, 1));
@@ -152,7 +153,7 @@ fn better_candidate_of_a_smaller_round_gets_no_vote() {
     let mut election = looking(3);
     receive(&mut election, NOW, 1, Notification { round: 2, ..candidate(vote(1, 4, 1)) });
     receive(&mut election, NOW, 5, candidate(vote(1, 6, 5)));
-    assert_eq!(election.vote(), Some(vote(1, 5, 3)), "that notification belongs to an earlier election");
+    assert_eq!(election.vote(), Some(vote(1, 5, 3)), "the notification from 5 is from an earlier round");
     receive(&mut election, NOW, 5, Notification { round: 2, ..candidate(vote(1, 6, 5)) });
     assert_eq!(election.vote(), Some(vote(1, 6, 5)));
 }
@@ -195,7 +196,7 @@ fn candidate_with_all_votes_does_not_wait() {
     let outputs = receive(&mut election, NOW, 2, backing(2));
     assert_eq!(decided(&outputs), Some((sid(3), 1)));
     for voter in [1, 2] {
-        assert_eq!(sent_to(&outputs, voter)[0].state, Leading, "its voters are notified at once");
+        assert_eq!(sent_to(&outputs, voter)[0].state, Leading, "the new leader notifies the voters at once");
     }
 }
 
@@ -233,7 +234,7 @@ fn leader_is_joined_only_if_it_reports_itself_that_it_leads() {
     assert_eq!(
         decided(&outputs),
         Some((sid(5), 12)),
-        "rounds and positions of settled servers are not compared"
+        "a leader and its followers need not report the same round and zxid"
     );
     assert_eq!(election.round(), 12);
 }
@@ -247,7 +248,7 @@ fn unconfirmed_leader_is_joined_after_the_finalise_wait() {
     let mut election = looking(3);
     receive(&mut election, NOW, 5, settled(Leading, 4, vote(2, 5, 5)));
     receive(&mut election, NOW, 5, candidate(vote(1, 5, 5)));
-    assert_eq!(decided(&drain_at(&mut election, NOW + FINALIZE)), None, "it stepped down meanwhile");
+    assert_eq!(decided(&drain_at(&mut election, NOW + FINALIZE)), None, "5 stepped down during the wait");
 }
 
 #[test]
@@ -310,10 +311,10 @@ fn observers_are_answered_but_not_counted() {
 #[test]
 fn observer_votes_if_a_server_of_a_later_epoch_asks() {
     let mut election = looking(9);
-    assert_eq!(election.vote(), None, "it is an observer");
+    assert_eq!(election.vote(), None, "9 is an observer, so it does not vote");
     let asks = |epoch| Notification { wants_answer: true, ..candidate(vote(epoch, 9, 4)) };
     let _ = receive(&mut election, NOW, 4, asks(1));
-    assert_eq!(election.vote(), None, "it knows the voters of this epoch");
+    assert_eq!(election.vote(), None, "9 knows that it is not a voter in epoch 1");
     let _ = receive(&mut election, NOW, 4, asks(2));
     assert_eq!(election.vote(), Some(vote(2, 9, 4)));
 }
@@ -325,7 +326,7 @@ fn observer_that_votes_does_not_stand_against_others() {
     for voter in 1..=3 {
         for output in receive(&mut election, NOW, voter, candidate(vote(1, 5, voter))) {
             let ElectionOutput::Send { notification, .. } = output else { continue };
-            assert!(!notification.reaches_quorum, "it cannot lead, so it must not claim to reach a quorum");
+            assert!(!notification.reaches_quorum, "9 cannot lead, so it must not claim to reach a quorum");
         }
     }
 }
@@ -347,7 +348,7 @@ fn returning_server_accepts_new_voters_that_it_does_not_know() {
 
     let mut election = looking(3);
     let outputs = receive(&mut election, NOW, 1, settled(Following, 9, vote(2, 9, 8)));
-    assert!(sent_to(&outputs, 8)[0].wants_answer, "it asks the leader of the others");
+    assert!(sent_to(&outputs, 8)[0].wants_answer, "3 contacts 8, the leader that 1 follows");
     receive(&mut election, NOW, 8, settled(Leading, 9, vote(2, 9, 8)));
     assert_eq!(decided(&drain_at(&mut election, NOW + FINALIZE)), Some((sid(8), 9)));
 }
@@ -375,7 +376,7 @@ fn observer_votes_for_a_stuck_candidate_that_treats_it_as_a_voter() {
     };
     assert_eq!(vote_after(GIVE_UP, 2), Some(vote(2, 5, 1)));
     assert_eq!(vote_after(Duration::ZERO, 2), None, "the candidate may still reach a quorum");
-    assert_eq!(vote_after(GIVE_UP, 0), None, "it does not help to found an ensemble");
+    assert_eq!(vote_after(GIVE_UP, 0), None, "an observer never votes in a new ensemble");
 }
 
 #[test]
@@ -386,10 +387,10 @@ fn voter_of_weight_zero_never_wins() {
     (1..=3).for_each(|server| net.history(server, 1, 2));
     [1, 2, 4].into_iter().for_each(|server| net.boot(server));
     net.run(GIVE_UP);
-    assert_eq!(net.agreed(), Some(2), "not 4, although it has the freshest history");
+    assert_eq!(net.agreed(), Some(2), "4 does not win, although it has the freshest history");
 
     let election = started(4, &quorum, Some(vote(1, 9, 4)));
-    assert_eq!(election.vote(), None, "it does not even vote for itself");
+    assert_eq!(election.vote(), None, "4 does not even vote for itself");
 }
 
 #[test]
@@ -405,7 +406,7 @@ fn observer_finds_the_leader_and_is_never_counted() {
     assert_eq!(net.state(8), Observing);
     net.crash(8);
     net.boot(8);
-    let took = net.run_until(GIVE_UP, |net| net.state(8) == Observing).expect("it finds the leader");
+    let took = net.run_until(GIVE_UP, |net| net.state(8) == Observing).expect("8 finds the leader");
     assert!(took < FINALIZE);
 }
 
@@ -415,7 +416,7 @@ fn server_that_may_have_lost_data_can_only_follow() {
     net.lose_data(3);
     [1, 3].into_iter().for_each(|server| net.boot(server));
     net.run(2 * GIVE_UP);
-    assert_eq!([1, 3].map(|server| net.state(server)), [Looking, Looking], "one vote that counts, of three");
+    assert_eq!([1, 3].map(|server| net.state(server)), [Looking, Looking], "only the vote of 1 counts");
     net.boot(2);
     net.run(3 * GIVE_UP);
     assert_eq!(net.agreed(), Some(2));
@@ -446,7 +447,7 @@ fn silent_candidate_loses_the_vote() {
     assert_eq!(election.vote(), Some(vote(1, 5, 5)));
     let mut now = NOW;
     while election.vote() == Some(vote(1, 5, 5)) {
-        now = election.poll_timeout().expect("it looks");
+        now = election.poll_timeout().expect("a looking server has a timer");
         drain_at(&mut election, now);
     }
     assert_eq!(election.vote(), Some(vote(1, 5, 3)));
@@ -464,7 +465,7 @@ fn candidate_without_a_quorum_gives_way_after_its_grace_period() {
     drain_at(&mut election, NOW + 4 * MIN);
     assert_eq!(election.vote(), Some(hub));
     receive(&mut election, NOW + 4 * MIN, 5, Notification { reaches_quorum: true, ..candidate(lonely) });
-    assert_eq!(election.vote(), Some(lonely), "now it reaches a quorum too");
+    assert_eq!(election.vote(), Some(lonely), "5 now reaches a quorum too, and wins the vote back");
 }
 
 #[test]
@@ -473,7 +474,7 @@ fn unanswered_server_asks_less_and_less_often() {
     let mut asked = Vec::new();
     let mut now = NOW;
     while now < NOW + Duration::from_secs(60) {
-        now = election.poll_timeout().expect("it looks");
+        now = election.poll_timeout().expect("a looking server has a timer");
         if !sent_to(&drain_at(&mut election, now), 2).is_empty() {
             asked.push(now);
         }
@@ -531,7 +532,7 @@ fn largest_round_and_epoch_do_no_harm() {
 #[test]
 fn notification_survives_encoding() {
     let sent = Notification { wants_answer: true, reaches_quorum: true, ..candidate(vote(3, 4, 5)) };
-    let bytes = crate::codec::encode(&sent).expect("it is small");
+    let bytes = crate::codec::encode(&sent).expect("a notification can be encoded");
     assert!(bytes.len() < 64, "{}", bytes.len());
     assert_eq!(crate::codec::decode::<Notification>(&bytes), Ok(sent));
 }
@@ -541,7 +542,7 @@ fn candidate_does_not_wait_for_a_peer_that_has_gone() {
     for returns in [false, true] {
         let mut election = started(2, &majority(3), Some(vote(1, 5, 2)));
         election.handle_peer_gone(NOW, sid(3));
-        assert_eq!(decided(&drain(&mut election)), None, "one is no quorum");
+        assert_eq!(decided(&drain(&mut election)), None, "one vote of three is not a quorum");
         if returns {
             receive(&mut election, NOW, 3, Notification { hears_you: false, ..candidate(vote(1, 5, 3)) });
         }

@@ -1,4 +1,4 @@
-//! The data that backups read while the server runs.
+//! Reads backups from a running server, and keeps the storage from purging data that a backup still needs.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -17,7 +17,7 @@ const MAX_AGE: Duration = Duration::from_secs(60 * 60);
 /// would take a processor and the disk away from the clients' writes.
 const PAUSE_AFTER_READ: u32 = 50;
 
-/// The upper limit for that pause. It allows about 10 MB per second.
+/// The upper limit for that pause. With pauses this long, a backup reads about 10 MB per second.
 const LONGEST_PAUSE: Duration = Duration::from_millis(10);
 
 /// After this time a backup no longer pauses, so that a very large one ends before [`MAX_AGE`].
@@ -51,7 +51,7 @@ impl Backups {
         if self.0.iter().any(is_late) { Duration::ZERO } else { LONGEST_PAUSE }
     }
 
-    /// Lowers the zxid of each purge in `batch`, so that the storage keeps the data that running backups read. The peer
+    /// Lowers the zxid of each purge in `batch`, so that the storage keeps the data still needed by running backups. The peer
     /// is not notified, so the storage may keep more than the peer assumes.
     pub(super) fn restrict_purges(&mut self, now: Time, batch: &mut WriteBatch) {
         self.0.retain(|backup| backup.reader.strong_count() > 0 && now.since(backup.started) < MAX_AGE);
@@ -123,6 +123,6 @@ mod tests {
         drop(first);
         assert_eq!(purge(&mut backups, Time::from_millis(2_000)), [LogOp::PurgeUpTo(at(20))]);
         let late = Time::from_millis(1_000) + MAX_AGE;
-        assert_eq!(purge(&mut backups, late), [LogOp::PurgeUpTo(at(30))], "it takes too long");
+        assert_eq!(purge(&mut backups, late), [LogOp::PurgeUpTo(at(30))], "the backup is too old");
     }
 }

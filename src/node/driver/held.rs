@@ -11,9 +11,10 @@ pub(super) struct HeldRequests {
     /// Cheap writes. They overtake expensive writes while the peer has no capacity for another expensive one.
     cheap: VecDeque<HeldRequest>,
     expensive: VecDeque<HeldRequest>,
-    /// Whether the last write was an expensive one. The next is then a cheap one, so that neither kind starves the other.
+    /// Whether the last write was an expensive one. If so, a cheap write goes next, so that neither kind starves the other.
     was_expensive: bool,
-    /// Expensive reads, and watch requests with long paths. Between two of them, the server does all its other work.
+    /// Expensive reads, and watch requests with long paths. At most one is processed per turn (one iteration of the
+    /// driver's loop).
     reads: VecDeque<HeldRequest>,
     /// Whether a read was processed in this turn.
     has_read: bool,
@@ -21,9 +22,8 @@ pub(super) struct HeldRequests {
     read_at: Time,
 }
 
-/// After a turn of the driver's loop with an expensive read, the next such read waits for the duration of that turn
-/// multiplied by this factor. This leaves most of the time for other requests, even if clients send expensive reads
-/// continuously.
+/// The pause between expensive reads, as a multiple of the duration of the turn that processed the previous read. This
+/// leaves most of the time for other requests, even if clients send expensive reads continuously.
 const PAUSE_AFTER_READ: u32 = 3;
 
 /// The upper limit for that pause. Without it, a turn during which the whole process was suspended would cause a very long pause.
@@ -33,7 +33,8 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 pub(super) type HeldRequest = (ClientId, u64, Request);
 
 impl HeldRequests {
-    /// Returns whether a request must wait: for capacity, for similar requests that already wait, or because it is an expensive read.
+    /// Returns whether a request must wait. An expensive read always waits. A write waits if the peer has no capacity
+    /// for it, or if other writes of its kind (cheap or expensive) are already waiting.
     pub(super) fn must_hold(&self, peer: &Peer, client: ClientId, request: &Request) -> bool {
         match request {
             Request::Write { .. } if Peer::is_expensive(request) => {
@@ -82,7 +83,7 @@ impl HeldRequests {
         self.pop_write_if(|client| peer.accepts_expensive_write(client))
     }
 
-    /// Removes and returns the next write. An expensive one is returned only if `accepts` allows it for its client.
+    /// Removes and returns the next write. Skips the expensive writes of clients for which `accepts` returns `false`.
     fn pop_write_if(&mut self, accepts: impl Fn(ClientId) -> bool) -> Option<HeldRequest> {
         if std::mem::take(&mut self.was_expensive) && !self.cheap.is_empty() {
             return self.cheap.pop_front();

@@ -26,7 +26,7 @@ impl Inbounds {
         self.waiting.push(inbound.into_future());
     }
 
-    /// Returns the next input. If there is none, the task is woken as soon as there is one.
+    /// Returns the next input. If none is ready, the task is woken when an input arrives.
     pub(super) fn next(&mut self, context: &mut Context<'_>) -> Option<ClientInput> {
         if let Some((inbound, taken)) = &mut self.current
             && *taken < RUN_LEN

@@ -12,18 +12,19 @@ use crate::types::{ClientId, ErrorCode, Now, Refusal, WatchEvent};
 
 use super::{Driver, MAX_INPUTS, TIME_SLICE};
 
-/// How much work the peer may do for requests in one turn, as measured by `Peer::work_done`.
+/// How much work the peer may do for requests in one turn of the driver's loop, as measured by `Peer::work_done`.
 const WORK_SLICE: u64 = 20_000;
 
 /// If a request takes this long, the driver moves on to the next client.
 const SLOW_REQUEST: Duration = Duration::from_micros(50);
 
-/// How often the driver passes `Input::KeepAlive` to the peer for clients whose requests it holds back, so that their
-/// sessions do not expire.
+/// How often the driver passes `Input::KeepAlive` to the peer on behalf of clients with held requests. This keeps their
+/// sessions from expiring.
 const HELD_REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Driver {
-    /// Processes at least one request, if there is one. Returns whether there was a request.
+    /// Processes waiting requests until the turn's time or work limit is reached. The first request is always
+    /// processed. Returns whether there were any requests.
     pub(super) fn process_requests(&mut self, context: &mut Context<'_>, now: Now) -> bool {
         let (started, work_before) = (self.clock.now().time, self.peer.work_done());
         let mut previous = started;

@@ -2,7 +2,7 @@
 //!
 //! Executors run tasks in the order in which they were woken. If 10,000 connections were woken at once, the next reply to
 //! any other client would wait until all of them have sent their events. Only the wake-up is delayed. The events are
-//! queued at once, so they keep their order with replies. If a client that was not woken yet gets another delivery, it
+//! queued at once, so their order relative to replies is preserved. If a client that was not woken yet gets another delivery, it
 //! is woken at once.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -50,7 +50,8 @@ impl DelayedWakes {
         outbound.queue_events(events).inspect(|()| outbound.wake())
     }
 
-    /// Wakes the next batch if the previous one has run. The driver calls this once per turn.
+    /// Wakes the next batch once the last client of the previous batch has taken its events, or `MAX_WAIT` has passed.
+    /// The driver calls this once per turn.
     pub(super) fn begin_turn(&mut self, now: Time, clients: &BTreeMap<ClientId, Outbound>) {
         self.woken = 0;
         if self.next_check().is_none_or(|check| now < check) {

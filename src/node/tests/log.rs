@@ -24,7 +24,7 @@ fn voter_without_data_warns_unless_it_is_the_only_voter() {
 fn server_without_a_quorum_warns_which_servers_are_missing() {
     let log = CapturedLog::start();
     let mut world = lone_voter();
-    assert_eq!(log.warnings("does not serve"), 0, "an election may take a moment");
+    assert_eq!(log.warnings("does not serve"), 0, "no warning yet: an election may take a moment");
     for _ in 0..15 {
         world.settle();
     }

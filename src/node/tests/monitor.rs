@@ -5,7 +5,7 @@ use futures::executor::block_on;
 use super::*;
 use crate::types::{LeadershipId, LogEntry, LogOp, WriteBatch};
 
-/// Records the commit point of the last turn.
+/// Records the commit point reported by the last call of `Monitor::turn`.
 #[derive(Default)]
 struct LastCommit(Mutex<Zxid>);
 

@@ -23,7 +23,7 @@ fn requests_of_a_client_that_leaves_long_lists_waiting_are_delayed() {
         world.send(&mut slow, tag, list());
     }
     let first = deliveries(&mut slow);
-    assert!((1..15).contains(&first.len()), "{} lists wait, of 100 kB each", first.len());
+    assert!((1..15).contains(&first.len()), "{} replies of 100 kB each were queued", first.len());
     world.pool.run_until_stalled();
     let all: Vec<_> = first.into_iter().chain(deliveries(&mut slow)).collect();
     let is_list = |delivery: &Delivery| matches!(delivery, Delivery::Reply(reply) if reply.result.is_ok());
@@ -49,7 +49,7 @@ fn clients_with_the_most_waiting_bytes_are_cut_off_at_the_limit() {
     for taken in cut_off {
         assert_eq!(taken[..], [Delivery::Closed(CloseReason::Overloaded)]);
     }
-    assert!(matches!(deliveries(&mut modest)[..], [Delivery::Reply(_)]), "it is not affected");
+    assert!(matches!(deliveries(&mut modest)[..], [Delivery::Reply(_)]), "`modest` still gets its reply");
     // Dropping these connections frees the memory of their unread deliveries.
     drop(greedy);
     let mut late = world.connect();
@@ -67,7 +67,7 @@ fn writes_beyond_the_capacity_wait_and_are_not_refused() {
     for (number, client) in clients.iter_mut().enumerate() {
         for tag in 0..5 {
             let request = create(&format!("/{number}-{tag}"));
-            client.send(tag, request).now_or_never().expect("there is space").unwrap();
+            client.send(tag, request).now_or_never().expect("the queue has space").unwrap();
         }
     }
     world.pool.run_until_stalled();
@@ -108,7 +108,7 @@ fn held_write_is_dropped_when_its_client_disconnects() {
         drop(client);
         world.pool.run_until_stalled();
     }
-    assert!(Arc::strong_count(&held) < 5, "{} writes are kept", Arc::strong_count(&held));
+    assert!(Arc::strong_count(&held) < 5, "{} writes are still in memory", Arc::strong_count(&held));
 }
 
 #[test]
@@ -120,9 +120,9 @@ fn small_write_overtakes_waiting_large_ones() {
     let mut modest = world.connect();
     for (number, client) in greedy.iter_mut().enumerate() {
         let request = multi((0..300).map(|child| create_write(&format!("/{number}-{child}"))));
-        client.send(0, request).now_or_never().expect("there is space").unwrap();
+        client.send(0, request).now_or_never().expect("the queue has space").unwrap();
     }
-    modest.send(0, create("/small")).now_or_never().expect("there is space").unwrap();
+    modest.send(0, create("/small")).now_or_never().expect("the queue has space").unwrap();
     world.pool.run_until_stalled();
     let zxid = |client: &mut Connection| match &deliveries(client)[..] {
         [Delivery::Reply(reply)] if reply.result.is_ok() => reply.zxid,
@@ -130,7 +130,7 @@ fn small_write_overtakes_waiting_large_ones() {
     };
     let small = zxid(&mut modest);
     let before = greedy.iter_mut().map(zxid).filter(|zxid| *zxid < small).count();
-    assert!(before <= 2, "{before} large writes were executed before it");
+    assert!(before <= 2, "{before} large writes were executed before the small one");
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn client_that_requests_many_very_long_lists_receives_them_all() {
     }
     assert_eq!(deliveries(&mut client).len(), 10);
     for tag in 0..30 {
-        client.send(tag, list()).now_or_never().expect("there is space").unwrap();
+        client.send(tag, list()).now_or_never().expect("the queue has space").unwrap();
     }
     let mut lists = 0;
     for _ in 0..100 {

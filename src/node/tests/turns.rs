@@ -63,18 +63,18 @@ fn expensive_requests_are_spread_over_turns_and_clients() {
     let mut connections = [world.connect(), world.connect()];
     for tag in 0..30 {
         for connection in &mut connections {
-            connection.send(tag, Request::Ping).now_or_never().expect("there is space").unwrap();
+            connection.send(tag, Request::Ping).now_or_never().expect("the queue has space").unwrap();
         }
     }
     world.pool.run_until_stalled();
-    // With the third request, more than two milliseconds have passed. So the turn ends, and frames and timeouts are processed.
+    // Three requests use up the time slice of two milliseconds. The turn then ends, so that frames and timeouts can be processed.
     let turns = monitor.take_turns();
     assert_eq!(turns.iter().map(Vec::len).collect::<Vec<_>>(), [3; 20]);
     for turn in turns {
         assert!(turn.iter().any(|client| *client != turn[0]), "one client used a whole turn: {turn:?}");
     }
     for connection in &mut connections {
-        assert_eq!(deliveries(connection).len(), 30, "all are answered without another wake-up");
+        assert_eq!(deliveries(connection).len(), 30, "all requests are answered without another wake-up");
     }
 }
 
@@ -83,7 +83,7 @@ fn request_that_takes_longer_than_a_slice_is_answered() {
     let (mut world, monitor) = World::with_request_cost(config(), Duration::from_millis(50));
     let mut connection = world.connect();
     for tag in 0..10 {
-        connection.send(tag, Request::Ping).now_or_never().expect("there is space").unwrap();
+        connection.send(tag, Request::Ping).now_or_never().expect("the queue has space").unwrap();
     }
     world.pool.run_until_stalled();
     assert_eq!(monitor.take_turns().iter().map(Vec::len).collect::<Vec<_>>(), [1; 10]);
@@ -95,7 +95,7 @@ fn cheap_requests_are_processed_in_one_turn() {
     let (mut world, monitor) = World::with_request_cost(config(), Duration::ZERO);
     let mut connection = world.connect();
     for tag in 0..60 {
-        connection.send(tag, Request::Ping).now_or_never().expect("there is space").unwrap();
+        connection.send(tag, Request::Ping).now_or_never().expect("the queue has space").unwrap();
     }
     world.pool.run_until_stalled();
     assert_eq!(monitor.take_turns().iter().map(Vec::len).collect::<Vec<_>>(), [60]);
@@ -105,7 +105,7 @@ fn cheap_requests_are_processed_in_one_turn() {
 fn expensive_reads_behind_a_write_are_answered_as_time_passes() {
     let mut world = World::new(config());
     let mut connection = world.connect();
-    // Listing so many nodes is more than the peer does in one step.
+    // Create so many children that listing them once uses up the peer's work budget for a step.
     world.send(&mut connection, 0, create("/a"));
     for part in 0..10 {
         let paths = (0..1_001).map(|number| format!("/a/{part}-{number}"));
@@ -115,20 +115,20 @@ fn expensive_reads_behind_a_write_are_answered_as_time_passes() {
     let is_done = |delivery: &Delivery| matches!(delivery, Delivery::Reply(reply) if reply.result.is_ok());
     assert!(made.len() == 11 && made.iter().all(is_done));
     world.settle();
-    connection.send(1, create("/b")).now_or_never().expect("there is space").unwrap();
+    connection.send(1, create("/b")).now_or_never().expect("the queue has space").unwrap();
     for tag in 2..12 {
         let read = Read::ChildrenPage { path: "/a".into(), after: None, limit: u32::MAX };
         let request = Request::Read { read, level: ReadLevel::Session, watch: false };
-        connection.send(tag, request).now_or_never().expect("there is space").unwrap();
+        connection.send(tag, request).now_or_never().expect("the queue has space").unwrap();
     }
     world.pool.run_until_stalled();
     let mut answered = deliveries(&mut connection).len();
-    assert_eq!(answered, 2, "the write, and what fits into one step");
+    assert_eq!(answered, 2, "the first step answers only the write and one read");
     while answered < 11 {
         world.clock.advance(Duration::from_micros(1));
         world.pool.run_until_stalled();
         let more = deliveries(&mut connection).len();
-        assert_eq!(more, 1, "after {answered}");
+        assert_eq!(more, 1, "each step answers one read; {answered} replies so far");
         answered += more;
     }
 }

@@ -17,7 +17,7 @@ use super::watching::{RESTORE_COST, take_restore_batch};
 const CLEANUP_BATCH: usize = 100;
 
 /// How many watched paths are removed immediately when clients disconnect, summed over all clients. The remaining paths
-/// are removed later. Like the work budget, this allowance is renewed whenever the time advances.
+/// are removed later. This allowance is renewed whenever the time advances.
 const IMMEDIATE_CLEANUPS: usize = 1_000;
 
 #[derive(Debug)]
@@ -110,8 +110,7 @@ impl Clients {
         self.backlog.cleanups_left = self.clean_up_watches(core, self.backlog.cleanups_left);
     }
 
-    /// Cleans up at most `paths` paths that disconnected clients were watching. Returns `paths` minus the number of paths
-    /// cleaned up.
+    /// Removes the watches of disconnected clients, from at most `paths` paths. Returns the unused part of that allowance.
     fn clean_up_watches(&mut self, core: &mut Core, paths: usize) -> usize {
         let left = self.watches.clean_up(paths);
         core.work_done += (paths - left) as u64;

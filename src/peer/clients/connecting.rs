@@ -1,7 +1,7 @@
 //! Clients that open or resume a session.
 //!
-//! A client must never see an older state than before. So it reports the largest zxid that it has seen, and the server
-//! accepts it only after applying that zxid.
+//! A client's view of the tree must never go back in time. So a connecting client reports the largest zxid that it has
+//! seen, and the server accepts the client only after applying that zxid.
 
 use crate::types::{ClientId, Zxid};
 
@@ -37,8 +37,9 @@ impl Clients {
             core.emit(Output::Closed { client, reason });
             return None;
         }
-        // The request number is random. Client ids can repeat after a restart of this server, and a transaction from
-        // before the restart must not be mistaken for the answer.
+        // The transaction that creates a session is matched to its client by client id and request number. Client ids
+        // can repeat after a restart, so the number is random. Otherwise a transaction from before the restart could
+        // match this client.
         let number = core.rng.next_u64();
         self.table.await_session(client, Connecting { number, identities, resume, last_seen });
         let Some((session, password)) = resume else {
@@ -47,7 +48,8 @@ impl Clients {
         if has_applied(core, last_seen) {
             return Some(LeaderRequest::Resume { client, session, password });
         }
-        // Either this server is behind, or the ensemble has lost the transaction. Catch up with the leader to find out.
+        // The client has seen a transaction that this server has not applied. Either this server is behind, or the
+        // ensemble's history lacks that transaction. Catch up with the leader; `continue_resume` then checks again.
         self.read_indexes.add(client, number);
         None
     }
@@ -69,8 +71,8 @@ impl Clients {
         None
     }
 
-    /// Refuses a client whose session or password the leader does not know. The password shows whether the session was
-    /// opened in this ensemble.
+    /// Refuses a client after the leader has rejected its session id or password. A password identifies the ensemble
+    /// that issued it. The client gets `Expired` if this ensemble issued the password, and `OtherHistory` otherwise.
     pub(in super::super) fn refuse_resume(&mut self, core: &mut Core, client: ClientId) {
         let Some(Connecting { resume: Some((_, password)), .. }) = self.table.connecting(client) else {
             return;

@@ -31,8 +31,8 @@ impl EventLists {
         self.events.push(event);
     }
 
-    /// Calls `emit` with each client, in order, and its events. A client with the same events as the one before it gets
-    /// the same list.
+    /// Calls `emit` with each client and its events, in the order of the client ids. Consecutive clients with the same
+    /// events share one list.
     pub(super) fn finish(mut self, mut emit: impl FnMut(ClientId, Arc<[WatchEvent]>)) {
         self.end_run();
         let mut last = None;

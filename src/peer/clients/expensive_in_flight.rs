@@ -1,8 +1,8 @@
 //! Limits the expensive writes that this server's clients have in flight to the leader.
 //!
 //! All servers execute all writes, one after the other, so a small write waits for any expensive write ahead of it. To
-//! keep that wait short, each server has only about one expensive write of its clients in flight at a time. The next
-//! ones wait at their server, where other requests overtake them.
+//! keep that wait short, each server has only about one expensive write of its clients in flight at a time. Further
+//! expensive writes wait at their server, where other requests overtake them.
 
 use std::collections::BTreeMap;
 
@@ -48,8 +48,8 @@ impl Clients {
     }
 
     /// Returns whether an expensive write of this client can be sent to the leader. Returns `false` while the client
-    /// waits for a `sync` or a linearizable read. Its writes are held back during that wait, and would all be sent at
-    /// once afterwards.
+    /// waits for a `sync` or a linearizable read. Its writes are held back during that wait, so any expensive writes
+    /// accepted now would pile up and then be sent all at once.
     pub(in super::super) fn accepts_expensive_write(&self, limits: &Limits, client: ClientId) -> bool {
         self.expensive.cost < (limits.request_work / 2).max(1) && !self.table.holds_back(client)
     }

@@ -30,7 +30,7 @@ pub(super) struct Heartbeats {
     has_new: bool,
     /// The earliest time for the next message to the leader.
     next_send: Time,
-    /// The number of the last round. Each message to the leader starts a new one.
+    /// The number of the last round. Each message to the leader starts a new round.
     round: u64,
 }
 
@@ -64,8 +64,8 @@ impl Clients {
         self.heartbeats.has_new.then_some(self.heartbeats.next_send)
     }
 
-    /// Returns the request that reports all unanswered heartbeats to the leader, if there are any. It includes those
-    /// that were reported before, because earlier requests may have been lost.
+    /// Returns the request that reports all unanswered heartbeats to the leader, if there are any. It includes
+    /// heartbeats that were reported before, because earlier requests may have been lost.
     pub(in super::super) fn report_heartbeats(&mut self, core: &Core) -> Option<LeaderRequest> {
         let heartbeats = &mut self.heartbeats;
         heartbeats.has_new = false;

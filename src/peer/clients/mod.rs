@@ -1,4 +1,4 @@
-//! The clients that are attached to this server: their requests, watches and heartbeats.
+//! The clients that are attached to this server (connected, and with a session): their requests, watches and heartbeats.
 
 mod backlog;
 mod connecting;

@@ -1,8 +1,9 @@
 //! Disconnects the clients with the most watch events if one transaction causes too many.
 //!
-//! The search for these clients visits every matching watch, so it may take several steps. Meanwhile the transaction is
-//! applied, but its events are *pending*. No client may see the new state before its events, so the server answers no
-//! request and applies no other transaction. It still exchanges messages with the other servers.
+//! The search for these clients visits every matching watch, so it may take several steps. During the search, the
+//! transaction has already been applied, but its events are *pending*. No client may see the new state before it
+//! receives these events, so the server answers no request and applies no other transaction. It still exchanges
+//! messages with the other servers.
 
 use crate::types::{Change, Transaction};
 use crate::watch::EventLimiter;
@@ -23,13 +24,13 @@ pub(super) struct PendingEvents {
     transaction: Transaction,
     outcome: ApplyOutcome,
     pub(super) changes: Vec<Change>,
-    /// The newest acknowledgement of heartbeats that has arrived meanwhile.
+    /// The newest acknowledgement of heartbeats that arrived while the events were pending.
     pub(super) heartbeat_ack: Option<HeartbeatAck>,
 }
 
 impl Clients {
-    /// Sends the watch events of an applied transaction, and then its answer. If there may be too many events, this is
-    /// left to [`continue_pending_events`](Self::continue_pending_events).
+    /// Sends the watch events of an applied transaction, and then its answer. If there may be too many events, both are
+    /// sent later, by [`continue_pending_events`](Self::continue_pending_events).
     pub(in super::super) fn handle_applied(
         &mut self,
         core: &mut Core,

@@ -4,7 +4,8 @@ use crate::types::{ClientId, SeededRng};
 
 use super::Clients;
 
-/// Reads and syncs that wait for a read index from the leader. A client that resumes its session may wait here too.
+/// The linearizable reads and syncs waiting for a *read index*: the leader's commit point, which this server must apply
+/// before it answers them. A client that resumes its session may wait here too.
 #[derive(Debug)]
 pub(super) struct ReadIndexes {
     /// The client and request number of each waiting read or sync, keyed by the token of its `ReadIndex` request.

@@ -15,7 +15,7 @@ use super::table::{Client, PendingBody, PendingRequest};
 /// Sending this many bytes of child names is as much work as visiting one node.
 const TEXT_PER_VISIT: usize = 256;
 
-/// The cost of an answer in visited nodes, in addition to the nodes that it contains.
+/// The fixed cost of an answer, measured in visited nodes. The nodes that the answer contains are counted on top.
 const ANSWER_COST: u64 = 5;
 
 impl Clients {
@@ -26,7 +26,7 @@ impl Clients {
         request: ClientRequest,
     ) -> Option<LeaderRequest> {
         let ClientRequest { client: id, tag, request } = request;
-        // A client that was just disconnected may still have sent this request.
+        // Ignore the request if its client has been disconnected in the meantime.
         let client = self.table.get_mut(id)?;
         // Heartbeats have their own limit. So they never disconnect a client that has reached its limit of requests.
         let is_heartbeat = matches!(request, Request::Heartbeat);
@@ -272,7 +272,7 @@ impl Clients {
     }
 }
 
-/// The longest identity in bytes. Each client may add several, and they stay in memory.
+/// The maximum length of an identity, in bytes. This bounds memory use, because each client may add several identities.
 const MAX_IDENTITY_LEN: usize = 1 << 10;
 
 /// Adds an identity to a client, unless the client already has that identity or has too many.

@@ -44,8 +44,8 @@ pub(super) struct Client {
     /// Unanswered requests, in order. Their numbers are consecutive.
     queue: VecDeque<PendingRequest>,
     next_number: u64,
-    /// Reads that wait for a read index from the leader, and the writes behind them. The writes are held back, because
-    /// a read must not see later writes of its own client.
+    /// The syncs and linearizable reads that are waiting for a read index (the leader's commit point), and the writes
+    /// queued behind them. The writes are held back, because a read must not see later writes of its own client.
     order: VecDeque<OrderedRequest>,
     /// Whether the client's first request is ready, but its answer is deferred to a later step.
     pub(super) is_deferred: bool,
@@ -243,7 +243,7 @@ impl Client {
         pop_front_if(&mut self.queue, PendingRequest::is_ready)
     }
 
-    /// Puts the first request back after a part of it was done.
+    /// Puts a partly processed request back at the front of the queue.
     pub(super) fn put_back(&mut self, first: PendingRequest) {
         self.queue.push_front(first);
     }

@@ -1,9 +1,9 @@
 //! Disconnects the clients with the most watch events if their events make the server fall behind.
 //!
 //! The leader does not know the watches of other servers. It can commit transactions much faster than a server with
-//! many watchers applies them, and all clients of that server would then wait longer and longer. So each server picks
-//! the last transaction in its log, and counts the watch events that it has to send before it can apply that
-//! transaction.
+//! many watchers applies them, and all clients of that server would then wait longer and longer. To detect this, each
+//! server picks the last transaction in its log, and counts the watch events that it has to send before it can apply
+//! that transaction.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,19 +17,19 @@ use super::Clients;
 /// How long the server must have worked on a backlog of transactions before it disconnects any watcher.
 const GRACE: Duration = Duration::from_millis(50);
 
-/// A client is *busy* if it is expected to get more events than this before the server has caught up. That is twice the
+/// A client is *busy* if it is expected to get more than this many events before the server has caught up. The value is twice the
 /// default limit on the writes that one client may have in flight.
 const MAX_QUIET_EVENTS: u64 = 2_048;
 
 /// How many events a client must have received before the server extrapolates how many more it will get.
 const MIN_SAMPLE: u64 = 100;
 
-/// The watch events that earlier transactions have caused while one transaction waits to be applied.
+/// A measurement of how long one transaction waits to be applied, and how many watch events the transactions ahead of it cause.
 #[derive(Debug, Default)]
 pub(super) struct WatchLoad {
     /// The transaction whose wait is measured: the last one in the log when the measurement began.
     waiting: Zxid,
-    /// How many transactions were applied meanwhile.
+    /// How many transactions were applied since the measurement began.
     transactions: u64,
     /// How long it took to apply those transactions. Waiting for the disk or the quorum does not count.
     took: Duration,
@@ -79,8 +79,8 @@ impl Clients {
         load.total = 0;
         load.by_client.retain(|client, _| self.table.get(*client).is_some() && Some(*client) != spared);
         let left = tip.counter() - if applied.epoch() == tip.epoch() { applied.counter() } else { 0 };
-        // The least busy of these clients stays connected. The events of a single client cost less than the
-        // transactions themselves.
+        // Of the busy clients, the one with the fewest events stays connected, because the events of a single client
+        // cost less than the transactions themselves.
         if let [_, busiest @ ..] = &load.busy_clients(left.into())[..]
             && !busiest.is_empty()
         {

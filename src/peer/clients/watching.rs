@@ -12,7 +12,7 @@ use super::table::ClientTable;
 /// The capacity to which the reused buffer of changes shrinks after a transaction.
 const KEPT_CAPACITY: usize = 1_000;
 
-/// How many bytes of paths each client may always watch, even if all clients together have reached their limit.
+/// Each client may always watch paths totalling this many bytes, even if the server-wide limit is reached.
 const MIN_WATCHED_LEN: usize = 64 << 10;
 
 /// The cost of registering one watch again after a reconnect, in visited nodes.
@@ -188,7 +188,7 @@ pub(super) fn take_restore_batch(request: &mut WatchRequest) -> Option<WatchRequ
     }
     let mut left = RESTORE_BATCH;
     let mut take = |paths: &mut Vec<RequestPath>| {
-        // Take paths from the end, because removing them from the front would move all others.
+        // Take paths from the end, because removing them from the front would shift the remaining paths.
         let taken =
             if paths.len() <= left { std::mem::take(paths) } else { paths.split_off(paths.len() - left) };
         left -= taken.len();

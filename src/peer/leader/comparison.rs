@@ -47,9 +47,9 @@ impl Leader {
         let reported = last.reported;
         self.comparison =
             Comparison { zxid, began: now, asked: servers.clone(), reported, ..Comparison::default() };
-        // The leader asks itself last, because it can answer at once. If it is a quorum on its own, that answer
-        // completes the comparison, and the result goes to the other servers. They must receive the request before the
-        // result.
+        // The leader asks itself last, because it can answer at once. If the leader alone is a quorum, its answer
+        // completes the comparison, and `QuorumDigest` is sent to the other servers. They must have received
+        // `SendDigest` before that.
         let (own, others): (Vec<_>, Vec<_>) =
             servers.into_iter().partition(|server| *server == core.config.server);
         for server in others.into_iter().chain(own) {

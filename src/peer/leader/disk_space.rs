@@ -1,4 +1,4 @@
-//! Full disks. While no quorum has free disk space, the ensemble refuses writes that add data.
+//! Handles full disks. While no quorum has free disk space, the ensemble refuses writes that add data.
 //!
 //! All servers store the same data, so their disks fill up at about the same time. If they went on writing, all would
 //! stop, and none could start again to delete anything. So each server reports a full disk to its leader, and continues
@@ -33,7 +33,7 @@ impl Leader {
     }
 }
 
-/// Returns whether the write does not add data.
+/// Returns whether the write only deletes or checks nodes.
 fn frees_space(write: &Write) -> bool {
     match write {
         Write::Delete { .. } | Write::DeleteTree { .. } | Write::Check { .. } => true,

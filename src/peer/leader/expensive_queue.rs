@@ -6,8 +6,8 @@
 //! writes of other clients overtake the expensive ones that wait.
 //!
 //! A multi can take longer on a follower than on the leader, because it may fire many watches there. Several multis
-//! could then pile up at a follower that the quorum does not need. So the next expensive write also waits a moment for
-//! all followers.
+//! could then pile up at a follower that the quorum does not need. To prevent this, the next expensive write also waits
+//! briefly for all followers to acknowledge the earlier multis.
 
 use std::collections::VecDeque;
 use std::collections::btree_map::{BTreeMap, Entry};
@@ -37,13 +37,13 @@ pub(super) struct ExpensiveQueue {
     cost: u64,
     /// Whether the last expensive write was applied within [`QUICK_COMMIT`], and no multi was proposed since.
     is_quick: bool,
-    /// Whether a follower is behind. Only one expensive write is in flight then, which leaves the disks time to help
-    /// that follower catch up.
+    /// Whether a follower is behind. If so, only one expensive write may be in flight, which leaves disk bandwidth for
+    /// that follower to catch up.
     has_follower_behind: bool,
     /// Expensive multis that some follower has not acknowledged, with the times of their proposals and their costs.
     unacknowledged: VecDeque<(Zxid, Time, u64)>,
     unacknowledged_cost: u64,
-    /// Writes that wait, and later requests of the same clients.
+    /// The expensive writes waiting to be proposed, and any later requests from the same clients.
     waiting: VecDeque<WaitingRequest>,
     /// The total size of the waiting requests in bytes.
     size: usize,
@@ -68,8 +68,9 @@ impl ExpensiveQueue {
         self.cost < proposed_limit && self.unacknowledged_cost < limit
     }
 
-    /// Returns the request if it can be handled now. Otherwise queues it: because it is expensive and others are in
-    /// flight, or because an earlier request of its client waits.
+    /// Returns the request if it can be handled now. Otherwise queues it. A request is queued if an earlier request of
+    /// its client is still waiting. An expensive write is also queued if the queue is not empty, or the in-flight limit
+    /// is reached.
     pub(super) fn admit(
         &mut self,
         limits: &Limits,

@@ -1,9 +1,9 @@
 //! Dynamic reconfiguration: membership changes while the ensemble runs.
 //!
 //! 1. The leader creates the node `/zookeeper/config/next` with the new members. From then on, all servers know the
-//!    addresses of the new ones, which can join and receive the data.
+//!    addresses of the new members, which can join and receive the data.
 //! 2. Once the new voters are synced, ZAB switches its quorum to them; see `zab/leader/voters`. A change of observers
-//!    or addresses does not need this.
+//!    or addresses skips this step.
 //! 3. One transaction writes the new members to `/zookeeper/config` and deletes `next`.
 //!
 //! If step 2 is not possible, the leader deletes `next`, and everything is as before.
@@ -11,7 +11,7 @@
 //! # Why this is safe
 //!
 //! The two znodes do not determine the quorum. They only record which change to make. ZAB changes the voters, and does
-//! so safely from any list to any other. There is one change at a time, because there is one node `next`.
+//! so safely between any two lists of voters. Only one change can be in progress, because there is only one `next` node.
 //!
 //! Any leader can continue a change, because only these cases are possible:
 //!
@@ -22,9 +22,9 @@
 //! | exists | those in `next` | does step 3 |
 //!
 //! Two rules exclude all other cases. First, the voters change only to those in a committed `next`. Second, a leader
-//! deletes `next` only in step 3, or while the old voters decide. If it is deleted while the old voters decide, the new
-//! voters can no longer take over. A server that still knows both lists needs the votes of a quorum of the old voters.
-//! At least one voter in that quorum has logged the deletion.
+//! deletes `next` only in step 3, or while the old voters decide. If `next` is deleted while the old voters decide, the
+//! new voters can no longer take over: a server that still knows both lists needs votes from a quorum of the old
+//! voters, and at least one voter in that quorum has logged the deletion.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -48,13 +48,14 @@ pub(super) struct MemberChanges {
     lists: BTreeMap<ServerId, (Ensemble, u64)>,
     /// The clients that wait for the change in progress.
     requesters: Vec<Origin>,
-    /// The last transaction that was proposed for a change. Nothing else is done before it is applied.
+    /// The last transaction that was proposed for a change. The change does not continue until this transaction is applied.
     proposed: Zxid,
     /// When the leader began to wait for new voters that are not connected.
     waiting_since: Option<Time>,
     /// Whether ZAB was asked to change the voters.
     is_attempted: bool,
-    /// Earliest time of the next attempt to adopt an edited list. Delays the retry if an attempt fails.
+    /// Earliest time of the next attempt to adopt a member list that an operator has edited in the servers'
+    /// configurations. Delays the retry if an attempt fails.
     next_adoption: Time,
 }
 
@@ -72,7 +73,7 @@ impl Leader {
     ///
     /// # Errors
     ///
-    /// Returns the reason if nothing is changed. The checks run in the same order as in ZooKeeper.
+    /// Returns the error code if the change is refused. The checks run in the same order as in ZooKeeper.
     pub(super) fn change_members(
         &mut self,
         core: &mut Core,
@@ -95,7 +96,8 @@ impl Leader {
             Some(next) if **next == members && is_allowed => {
                 self.members.requesters.push(origin);
                 if self.members.proposed > core.state.applied {
-                    // The last step is already proposed and the earlier requesters were answered then, so answer this one now.
+                    // The last step is already proposed, and the replies to the earlier requesters are already queued.
+                    // So this client needs its own reply.
                     let is_undone = next.voters() != core.zab.membership().voters;
                     let refusal = is_undone.then_some(ErrorCode::NewConfigNoQuorum);
                     self.answer_requesters(self.members.proposed, refusal);
@@ -172,10 +174,10 @@ impl Leader {
         *self.members.waiting_since.get_or_insert(now) + limit <= now && self.undo(core)
     }
 
-    /// Adopts a list that was edited in the configurations of the servers, if quorums of the current and of the new
-    /// voters are configured with it. Each server has one list, and any two quorums of the same voters share a server.
-    /// So at most one list qualifies at a time. After its adoption, a quorum of the new voters is configured with it,
-    /// so no competing list can undo the change.
+    /// Adopts a member list that an operator has edited in the servers' configurations. Both a quorum of the current
+    /// voters and a quorum of the new voters must be configured with the list. At most one list qualifies at a time,
+    /// because each server has one list, and any two quorums of the same voters overlap. For the same reason, no
+    /// competing list can undo the change afterwards.
     pub(in super::super) fn adopt_list(&mut self, core: &mut Core) {
         let is_idle = core.members.next.is_none() && self.members.proposed <= core.state.applied;
         let is_due = is_idle && core.now.time >= self.members.next_adoption;
@@ -302,7 +304,7 @@ impl Leader {
     }
 }
 
-/// Refuses a client's write to `/zookeeper/config` or a node below it, which only the leader changes. The ACL only
+/// Refuses a client's write to `/zookeeper/config` or a node below it. Only the leader may change these nodes. The ACL only
 /// selects the error code. It must not decide whether the write is refused, because an outstanding transaction may
 /// already have replaced the ACL.
 pub(super) fn check_protected(core: &Core, caller: &Caller, write: &Write) -> Result<(), Refusal> {
@@ -331,7 +333,7 @@ fn delete_next() -> Write {
     Write::Delete { path: NEXT.into(), expected: ExpectedVersion::Any }
 }
 
-/// Returns whether two quorums agree with `list`: one of the current voters, and one of the voters in `list`. A server
+/// Returns whether both a quorum of the current voters and a quorum of the voters in `list` agree with `list`. A server
 /// agrees if its entry in `lists` has the same members as `list`.
 fn is_agreed(core: &Core, lists: &BTreeMap<ServerId, &Ensemble>, list: &Ensemble) -> bool {
     let has = |server| lists.get(&server).is_some_and(|other| other.has_same_members(list));

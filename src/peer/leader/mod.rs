@@ -46,8 +46,8 @@ pub(super) struct Leader {
     entry_encoder: Encoder,
     sessions: SessionTracker,
     numbered: NumberedWrites,
-    /// Replies that wait until a quorum confirms that this server still leads, and their recipients. The replies could
-    /// be wrong if it no longer leads.
+    /// The replies, with their recipients, that are held until a quorum confirms this server's leadership. They could
+    /// be wrong if another leader has taken over.
     confirmations: VecDeque<(Confirmation, Vec<(ServerId, ConfirmedReply)>)>,
     comparison: Comparison,
     members: MemberChanges,
@@ -57,7 +57,7 @@ pub(super) struct Leader {
     /// Requests that arrived while the next epoch was starting, and their senders. They wait until that epoch is
     /// established.
     awaiting_epoch: Vec<(ServerId, LeaderRequest)>,
-    /// Expensive writes, and the requests behind them.
+    /// The expensive writes waiting to be proposed, and any later requests from the same clients.
     expensive: ExpensiveQueue,
     /// The highest feature level that this leader has proposed, or 0.
     proposed_level: u16,
@@ -115,7 +115,7 @@ impl Leader {
         if self.epoch_accepts_proposals(core) { self.expensive.next(&core.config.limits) } else { None }
     }
 
-    /// Removes and returns the requests that waited for the epoch that has begun.
+    /// Removes and returns the requests that were waiting for the new epoch to be established.
     pub(super) fn take_awaiting_epoch(&mut self) -> Vec<(ServerId, LeaderRequest)> {
         std::mem::take(&mut self.awaiting_epoch)
     }
@@ -220,16 +220,16 @@ impl Leader {
     /// Returns whether there is capacity for writes of this server's own clients (`own`), or for those of other
     /// servers.
     ///
-    /// The *share* for writes is an eighth of the limit for outstanding proposals. With a larger share, no write would
-    /// be executed sooner, and a client with a single write would wait behind all others. The other seven eighths are a
-    /// reserve for requests that are already in flight. Two sides compete for the share: this server's clients, and the
-    /// other servers. Each side may use half of the share even if the other side has used all of it, so that neither
-    /// starves the other. Together they stay below twice the share.
+    /// Writes normally use only an eighth of the limit for outstanding proposals. This part is called the *share*. With
+    /// a larger share, no write would be executed sooner, and a client with a single write would wait behind all
+    /// others. The other seven eighths are a reserve for requests that are already in flight. Two sides compete for the
+    /// share: this server's clients, and the other servers. Each side may use half of the share even if the other side
+    /// has used the whole share, so that neither starves the other. Together they stay below twice the share.
     ///
     /// While a follower is behind, the share is much smaller. That gives the follower time to catch up.
     pub(super) fn has_capacity(&self, core: &Core, own: bool) -> bool {
         let limits = &core.config.limits;
-        // Try the smaller share first. A light load fits it, which avoids the expensive check of the followers.
+        // Try the smaller share first. Under light load, this avoids the expensive call to `has_follower_behind`.
         self.fits_share::<192>(limits, own)
             || (self.fits_share::<8>(limits, own) && !core.zab.has_follower_behind())
     }
@@ -246,12 +246,12 @@ impl Leader {
         !fills(self.expensive.waiting(), DIVISOR) && (may_exceed || !fills(all, DIVISOR))
     }
 
-    /// Returns whether the epoch has zxids left, and no request waits for the next one.
+    /// Returns whether the epoch has zxids left, and no request waits for the next epoch.
     fn epoch_accepts_proposals(&self, core: &Core) -> bool {
         self.awaiting_epoch.is_empty() && core.zab.next_zxid().is_some()
     }
 
-    /// Returns the zxid of the next proposal, unless too many are outstanding or the next epoch is starting.
+    /// Returns the zxid of the next proposal, unless too many proposals are outstanding or the next epoch is starting.
     fn available_zxid(&self, core: &Core) -> Option<Zxid> {
         if self.proposed.is_full(&core.config.limits) { None } else { core.zab.next_zxid() }
     }
@@ -270,7 +270,7 @@ impl Leader {
         let Ok(payload) = self.entry_encoder.encode(&LoggedTransaction::V1(&transaction)) else { return };
         let len = payload.len();
         let proposed = core.zab.propose(payload).ok();
-        debug_assert_eq!(proposed, Some(zxid), "the caller has just taken this zxid");
+        debug_assert_eq!(proposed, Some(zxid), "the caller must pass ZAB's next zxid");
         self.numbered.proposed(&transaction);
         self.proposed.push(zxid, transaction, len);
     }

@@ -5,8 +5,8 @@ use crate::types::{NumberedRequest, RequestId, SessionId, Transaction, Txn, pop_
 
 use super::super::ReplicatedState;
 
-/// The numbered writes (writes with a `RequestId`) that this leader has proposed, by session. The answers to applied ones
-/// are in the replicated table of sessions.
+/// The numbered writes (writes with a `RequestId`) that this leader has proposed, by session. Once a write is applied,
+/// its answer is kept in the replicated table of sessions.
 #[derive(Debug, Default)]
 pub(super) struct NumberedWrites(BTreeMap<SessionId, ProposedWrites>);
 

@@ -6,7 +6,8 @@ use crate::types::{ServerId, Transaction, Txn, Zxid, pop_front_if};
 
 use super::super::Limits;
 
-/// A multi counts as one write for each operation, up to this many. Larger multis are expensive, and have a queue of their own.
+/// Each operation of a multi counts as one write, up to this many per multi. Larger multis are expensive, and have a
+/// queue of their own.
 const MAX_COUNTED_OPERATIONS: usize = 40;
 
 /// The limit on outstanding session creations is never lower than this.
@@ -16,7 +17,7 @@ const MIN_OPEN_LIMIT: usize = 64;
 #[derive(Debug)]
 pub(super) struct Proposals {
     leader: ServerId,
-    /// In order, with their encoded sizes.
+    /// The proposals in zxid order, with their encoded sizes.
     queue: VecDeque<(Zxid, Transaction, usize)>,
     /// The load of the leader and its clients.
     own: Load,

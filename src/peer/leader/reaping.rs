@@ -12,7 +12,7 @@ use super::Leader;
 pub(super) struct TrustedClock {
     /// The last trusted time of the wall clock.
     wall: WallTime,
-    /// Both clocks at the last call of [`advance`](Self::advance).
+    /// The monotonic time and the wall clock at the last call of [`advance`](Self::advance).
     clocks: Now,
     /// When the wall clock last jumped forward.
     jumped_at: Time,

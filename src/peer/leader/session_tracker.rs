@@ -115,7 +115,7 @@ impl SessionTracker {
     }
 
     /// Returns whether the session is marked as closing, but no closing transaction is proposed yet. Such a session
-    /// survives if this leader is lost.
+    /// would survive a leader change.
     pub(super) fn may_survive(&self, session: SessionId) -> bool {
         self.closing.get(&session) == Some(&false)
     }

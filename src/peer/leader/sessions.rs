@@ -11,7 +11,8 @@ use super::super::leader_messages::{ForwardedWrite, LeaderReply};
 use super::Leader;
 
 /// A client's close request is proposed at once if the session has at most this many ephemerals and the leader has
-/// capacity. Otherwise it waits for the next batch. `Limits::deletions_per_step` applies instead if it is lower.
+/// capacity. Otherwise the session is closed with the next batch of expired sessions. The threshold is capped at
+/// `Limits::deletions_per_step`.
 const FEW_EPHEMERALS: usize = 16;
 
 /// The pause between two batches of expired sessions.
@@ -66,8 +67,8 @@ impl Leader {
         // Before it serves the client, the client's server must apply the creation of the session.
         // And a quorum has to confirm first that this server leads. Otherwise another leader could expire
         // the session while the client believes it to be alive.
-        // A session's id is normally the zxid of its creation. An id imported from ZooKeeper is not, and can be larger
-        // than every zxid, so it is capped at the tip.
+        // A session's id is normally the zxid of its creation. But an id imported from ZooKeeper can be larger than
+        // every zxid, so the zxid to wait for is capped at the end of the log.
         let known = Zxid::from_u64(session.as_u64()).min(core.zab.tip());
         let resumed = LeaderReply::Resumed { client, session, password, timeout_millis };
         self.reply_if_leading(core, server, known, resumed);
@@ -83,7 +84,7 @@ impl Leader {
     }
 
     /// Closes a connection that no longer owns its session. If the new owner is connected to another server, this
-    /// happens only when the new owner writes or is replaced itself, as in ZooKeeper. The delay is for testing tools
+    /// happens only when the new owner sends a write or loses the session in turn, as in ZooKeeper. The delay supports test tools
     /// that end a session through a second connection. The first connection must then be notified that the session has
     /// expired. If it were closed at once, its client would reconnect and take the session back.
     fn close_moved(&mut self, displaced: Option<(ServerId, ClientId)>) {
@@ -174,7 +175,7 @@ impl Leader {
     }
 
     /// Proposes the end of a closing session (SCN-54). If the session has more than `limit` ephemerals, proposes only
-    /// to delete that many of them; the rest follows once this is applied. Returns the work, in visited nodes.
+    /// to delete that many of them; the rest follows once that deletion is applied. Returns the work, in visited nodes.
     fn close_session(
         &mut self,
         core: &mut Core,

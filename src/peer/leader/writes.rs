@@ -50,7 +50,7 @@ impl Leader {
             let estimate = cost_of(&write);
             let cost = estimate.min(core.config.limits.request_work);
             core.work_done += cost;
-            // The client's server has already checked the size, unless it is faulty.
+            // The client's server has already checked the size. Check again in case that server is faulty.
             let prepared = check_write_size(&write, &caller.identities)
                 .and_then(|_| check_protected(core, &caller, &write))
                 .and_then(|()| tree.prepare(&mut self.outstanding, &caller, zxid, core.now.wall, &write));

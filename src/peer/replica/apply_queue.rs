@@ -13,13 +13,13 @@ const MAX_APPLY_WORK: u64 = 10_000;
 /// earlier requests must be sent first. Also limits the work of applying transactions in one step.
 #[derive(Debug, Default)]
 pub(in super::super) struct ApplyQueue {
-    /// The first committed transaction that has to wait, and all behind it.
+    /// The first committed transaction that has to wait, and all later transactions.
     held: VecDeque<HeldTransaction>,
     /// The total encoded size of the held transactions in bytes.
     held_len: usize,
     /// The work that the server had done before this step applied its first transaction.
     work_before_step: Option<u64>,
-    /// When the step reached its limit with transactions left to apply.
+    /// The time at which the step reached its work limit with transactions left to apply.
     step_full_at: Option<Time>,
 }
 

@@ -90,8 +90,8 @@ pub enum BuildError {
 #[derive(Debug)]
 pub struct StateBuilder {
     state: ReplicatedState,
-    /// The nodes that had children, with `children_created` and `pzxid`. These are set last, because each new child
-    /// changes them.
+    /// The nodes that had children, with `children_created` and `pzxid`. `finish` sets these two values at the end,
+    /// because each new child changes them.
     parents: Vec<(ZnodePath, u32, Zxid)>,
     /// The changes of the last transaction. A scratch buffer, kept to reuse its allocation.
     changes: Vec<Change>,
@@ -151,8 +151,8 @@ impl StateBuilder {
     /// later than every epoch that clients have seen: a server refuses clients that have seen a later state than its
     /// own.
     ///
-    /// `last` is the last transaction of the old ensemble that the state includes. Clients that have seen a later one
-    /// cannot resume their sessions. So they notice that something was lost.
+    /// `last` is the last transaction of the old ensemble that the state includes. Clients that have seen a later
+    /// transaction cannot resume their sessions, which shows them that writes were lost.
     ///
     /// The grace period of containers that have lost their last child starts at `now`.
     #[must_use]

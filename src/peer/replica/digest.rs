@@ -2,7 +2,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ReplicatedState;
 
-/// The version of the algorithm. Increment it whenever the hashed data or the way of hashing changes.
+/// The version of the digest algorithm. Increment it whenever the hashed data or the way of hashing changes.
 const VERSION: u16 = 1;
 
 /// The digest of a state, as servers exchange it and snapshots contain it.

@@ -5,8 +5,8 @@
 //! even if it is the leader. Its disk is intact, so a restart repairs its state. If no quorum agrees, it is unknown
 //! which servers are right, and all of them continue.
 //!
-//! Digests are not written to the log, where a wrong one would outlive the state it was computed from. A server takes
-//! its snapshots at these zxids, and writes each snapshot only once its digest is verified. So a wrong state does not
+//! Digests are not written to the log, where a wrong digest would outlive the state it was computed from. A server takes
+//! its snapshots at the compared zxids, and writes each snapshot only once its digest is verified. So a wrong state does not
 //! become durable either.
 
 use std::collections::VecDeque;
@@ -18,10 +18,10 @@ use super::super::core::Core;
 use super::super::leader_messages::LeaderRequest;
 use super::{Digest, Replica};
 
-/// How many comparisons a slow server may have open. It ignores further ones.
+/// How many comparisons a slow server may have open. At this limit, it ignores further requests for a digest.
 const MAX_OPEN: usize = 64;
 
-/// The comparisons that this server takes part in.
+/// The comparisons that this server takes part in. A *checkpoint* is a zxid at which the states are compared.
 #[derive(Debug, Default)]
 pub(super) struct Checkpoints {
     open: VecDeque<PendingComparison>,

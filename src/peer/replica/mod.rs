@@ -75,8 +75,9 @@ impl Replica {
         self.replay_to.take_if(|last| *last <= zxid);
         let is_refused = matches!(transaction.txn, Txn::Refused(_) | Txn::Repeated);
         if outcome.result.is_err() && !is_refused {
-            // The state of this server or of the leader is wrong. All servers with the correct state get the same
-            // result. So their states stay equal, and the next comparison finds the server whose state is wrong.
+            // The leader validated this transaction, so either its state or this server's is wrong. It is safe to
+            // continue: all servers with the correct state get the same result, and the next comparison finds the
+            // faulty server.
             core.event(PeerEvent::ApplyFailed { zxid });
         }
         self.snapshots.count_applied(len);

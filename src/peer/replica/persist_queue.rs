@@ -3,7 +3,7 @@ use std::collections::VecDeque;
 use crate::types::{LogOp, PersistId, WriteBatch};
 use crate::zab::Ticket;
 
-/// Collects durable operations into batches (group commit). One batch is in flight at a time. Operations that arrive
+/// Collects log operations into batches (group commit). One batch is in flight at a time. Operations that arrive
 /// meanwhile become the next batch.
 #[derive(Debug)]
 pub(in super::super) struct PersistQueue {

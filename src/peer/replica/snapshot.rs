@@ -49,7 +49,7 @@ pub(super) struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
-    /// Starts a snapshot of the current state, whose history has this lineage.
+    /// Starts a snapshot of the current state. `lineage` identifies the history that led to this state.
     pub(super) fn begin(state: &mut ReplicatedState, lineage: Lineage) -> Self {
         state.tree.begin_snapshot();
         state.sessions.begin_snapshot();
@@ -100,7 +100,7 @@ pub enum RestoreError {
     /// The data does not start like a snapshot.
     #[error("this is not a snapshot")]
     Header,
-    /// The snapshot belongs to an ensemble that this server is too old or too new for.
+    /// This server is too old or too new for the snapshot's feature level.
     #[error(transparent)]
     FeatureLevel(#[from] UnsupportedLevel),
     /// A chunk is missing or was repeated.
@@ -186,7 +186,7 @@ impl StateRestore {
     ///
     /// # Errors
     ///
-    /// Returns an error if the snapshot is incomplete, or if the state differs from the saved one. That check is
+    /// Returns an error if the snapshot is incomplete, or if the state differs from the saved one. The comparison is
     /// skipped if the snapshot uses another version of the digest algorithm.
     pub fn finish(self) -> Result<ReplicatedState, RestoreError> {
         let header = self.header.filter(|header| self.tree.len() as u64 == header.nodes);

@@ -10,7 +10,7 @@ use super::super::{Halt, Limits, Output, PeerEvent};
 use super::snapshot::SnapshotWriter;
 use super::{Replica, ReplicatedState, RestoreError, StateRestore};
 
-/// The value of `share` that stands for the full limit.
+/// A snapshot is due at a random fraction of the configured limits. This is the denominator of that fraction.
 const FULL_SHARE: u64 = 1024;
 
 /// A large tree is saved less often: [`Limits::snapshot_every`] is multiplied by `nodes / NODES_PER_INTERVAL`, rounded
@@ -61,7 +61,7 @@ struct InFlightChunk {
 
 impl SnapshotTasks {
     pub(super) fn new(seed: [u8; 32]) -> Self {
-        // A separate generator from the one that draws passwords.
+        // Invert the seed, so that this generator differs from the one that generates session passwords.
         let rng = SeededRng::new(seed.map(|byte| !byte));
         let mut tasks = Self {
             applied: 0,
@@ -107,8 +107,8 @@ impl SnapshotTasks {
         self.in_flight.take_if(|chunk| chunk.zxid == zxid && chunk.offset == offset)
     }
 
-    /// Restarts the count, with a new random limit. Otherwise all servers would write their snapshots at the same time,
-    /// and writes to all logs would be slow meanwhile.
+    /// Resets the counters, and draws a new random limit for the next snapshot. With a fixed limit, all servers would
+    /// write their snapshots at the same time, and writes to all logs would be slow meanwhile.
     fn restart_count(&mut self) {
         (self.applied, self.applied_len) = (0, 0);
         self.share = FULL_SHARE - self.rng.below(FULL_SHARE / 2 + 1);
@@ -141,8 +141,8 @@ impl Replica {
         if self.snapshots.restore.is_some() {
             return Ok(());
         }
-        // A leader that has not synchronised a quorum yet cannot compare its state with others, and may need a snapshot
-        // to synchronise them.
+        // A new leader may need a snapshot to synchronise its followers. It cannot compare states until a quorum is
+        // synchronised, so it skips the verification.
         if is_establishing || self.checkpoints.is_verified(core.state.applied) {
             self.begin_snapshot(core);
             self.confirm_snapshot();
@@ -290,7 +290,7 @@ impl Replica {
     }
 }
 
-/// Returns whether this server may start a large snapshot at the applied zxid. Each zxid selects one member.
+/// Returns whether this server may start a large snapshot at the applied zxid. The zxid determines which member's turn it is.
 ///
 /// Random limits alone are not enough: under heavy load, all servers reach their limits between two comparisons of
 /// their states.

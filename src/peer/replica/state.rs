@@ -58,8 +58,8 @@ impl ReplicatedState {
         self.tree.digest().wrapping_add(self.sessions.digest()).wrapping_add(level)
     }
 
-    /// Returns whether the nodes and sessions match the digest, as far as is known. They are checked only while a
-    /// snapshot is written.
+    /// Returns whether the nodes and sessions match the digest, as far as is known. The nodes and sessions are checked
+    /// only while a snapshot is written.
     pub(super) fn is_intact(&self) -> bool {
         self.tree.is_intact() && self.sessions.is_intact()
     }
@@ -114,7 +114,7 @@ impl ReplicatedState {
 }
 
 pub(super) fn tree_limits(config: &PeerConfig) -> TreeLimits {
-    // The seed is secret, so that nobody can choose names that collide in the hash table. No output depends on it.
+    // The seed is secret, so that nobody can choose names that collide in the hash table. No output depends on the seed.
     let lookup_seed = SeededRng::new(config.seed).next_u64();
     let Limits { data_len, request_work, .. } = config.limits;
     let container_grace = config.timing.container_grace;

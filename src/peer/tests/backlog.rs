@@ -1,4 +1,5 @@
-//! Reads that wait for a write and cost more than one step allows.
+//! Tests of reads that are queued behind a write. When the write completes, the server may need several steps to answer
+//! them, because each step has a limited work budget.
 
 use std::time::Duration;
 
@@ -13,12 +14,13 @@ fn small_budget(config: &mut PeerConfig) {
     config.limits.answer_work = NODES - 1;
 }
 
-/// Lists the children of the big node.
+/// Lists the children of `/big`.
 fn list() -> Request {
     read(Read::Children { path: "/big".into() })
 }
 
-/// Starts three servers with a big node, and connects a client to the leader (`leads`) or to a follower.
+/// Starts three servers, and creates `/big` with `NODES` children. Connects a client to the leader if `leads` is true,
+/// otherwise to a follower.
 fn with_big_node(tune: fn(&mut PeerConfig), leads: bool) -> (Cluster, ServerId, ClientId) {
     let mut cluster = Cluster::new(3).tuned(tune).run();
     let leader = cluster.leader().unwrap();
@@ -48,7 +50,7 @@ fn holds_back(cluster: &Cluster, server: ServerId) -> bool {
     status.applied < status.committed.min(status.logged)
 }
 
-/// Sends a write and `reads` expensive reads behind it. Returns their tags.
+/// Sends a write, followed by the given number of expensive reads. Returns the tags of all these requests.
 fn begin(cluster: &mut Cluster, client: ClientId, reads: usize) -> Vec<u64> {
     cluster.clients.get_mut(&client).unwrap().received.clear();
     let mut tags = vec![cluster.send(client, write(set("/w", "1")))];
@@ -86,7 +88,7 @@ fn expensive_reads_behind_a_write_are_answered_over_several_steps() {
             }
         }
         assert!(written_at.is_some_and(|at| (2..1_000).contains(&at)), "{written_at:?}");
-        assert_eq!(replies(&cluster, client), tags, "in order");
+        assert_eq!(replies(&cluster, client), tags, "replies must arrive in request order");
         for tag in &tags[1..] {
             match &cluster.clients[&client].replies[tag].1 {
                 Ok(Answer::Found(ReadResult::Children { names, .. })) => {
@@ -155,7 +157,7 @@ fn deferred_reads_see_writes_of_others_after_their_watch_events() {
     assert_eq!(
         (&data[..], stat.mzxid),
         (&b"new"[..], zxid),
-        "the zxid of the answer is that of the state it shows"
+        "the reply must carry the zxid of the state that was read"
     );
     let received = &cluster.clients[&client].received;
     let event = received.iter().position(|received| matches!(received, Received::Event(_))).unwrap();
@@ -170,10 +172,10 @@ fn held_transactions_are_applied_when_the_client_disconnects() {
     begin(&mut cluster, client, 100);
     cluster.send(client, write(set("/w", "last")));
     let waiting = cluster.send(other, write(set("/w", "2")));
-    cluster.run_until("something is held back", |c| holds_back(c, server));
+    cluster.run_until("a committed transaction is held back", |c| holds_back(c, server));
     assert!(!is_answered(&cluster, other, waiting));
     cluster.input(server, Input::Disconnect(client));
-    assert!(is_answered(&cluster, other, waiting), "it is applied at once");
+    assert!(is_answered(&cluster, other, waiting), "the held write must be applied at once");
     assert_eq!(cluster.status(server).applied, cluster.status(server).committed);
 }
 
@@ -185,7 +187,7 @@ fn held_transactions_are_applied_when_the_server_stops_serving() {
     cluster.send(other, write(set("/w", "0")));
     begin(&mut cluster, client, 100);
     cluster.send(client, write(set("/w", "last")));
-    cluster.run_until("something is held back", |c| holds_back(c, server));
+    cluster.run_until("a committed transaction is held back", |c| holds_back(c, server));
     cluster.input(server, Input::PeerGone(leader));
     assert_eq!(cluster.clients[&client].closed, Some(CloseReason::NotServing));
     assert_eq!(cluster.status(server).applied, cluster.status(server).committed);

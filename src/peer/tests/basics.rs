@@ -60,13 +60,14 @@ fn first_start_of_five() {
     let settle = Duration::from_secs(1);
     let mut cluster = Cluster::new(5);
 
-    // One vote of five: server 1 keeps looking.
+    // Server 1 has only one of five votes, so it keeps looking.
     cluster.start(sid(1));
     cluster.run_for(settle);
     assert_eq!(roles(&cluster, &[1]), [Looking]);
     assert_eq!(cluster.take_votes(), [(1, 1, 1)]);
 
-    // Server 1 receives the vote for the larger id, and changes its own. Two votes of five: both keep looking.
+    // Server 1 receives the vote for the larger id, and changes its own vote. Server 2 has only two of five votes, so
+    // both servers keep looking.
     cluster.start(sid(2));
     cluster.run_for(settle);
     assert_eq!(roles(&cluster, &[1, 2]), [Looking, Looking]);
@@ -97,7 +98,7 @@ fn restart_with_history() {
     for (server, counter) in [(1, 8), (2, 8), (3, 8), (4, 7), (5, 7)] {
         give_history(&mut cluster, sid(server), counter);
     }
-    // Server 3 was the leader. It and server 5 are down.
+    // Server 3 was the leader. Servers 3 and 5 are down.
     for server in [1, 2, 4] {
         cluster.start(sid(server));
     }
@@ -163,7 +164,7 @@ fn scn_29_all_members_of_an_epoch_send_the_same_vote() {
     assert_eq!((vote.sid, vote.epoch, before.role), (sid(2), before.epoch, Role::Leading));
     assert!(
         [1, 3, 4].iter().all(|server| vote_of(&cluster, *server) == Some(vote)),
-        "leader, epoch and zxid"
+        "all votes must have the same leader, epoch and zxid"
     );
 
     // Server 1 restarts, and then server 5 joins for the first time. Each needs a quorum of equal votes to find the
@@ -174,13 +175,13 @@ fn scn_29_all_members_of_an_epoch_send_the_same_vote() {
     for server in [1, 5] {
         let joined_by = cluster.clock().time + Duration::from_secs(1);
         cluster.start(sid(server));
-        cluster.run_until("it follows", |c| c.role(sid(server)) == Role::Following);
-        assert!(cluster.clock().time < joined_by, "the votes were equal at once");
+        cluster.run_until("the server follows", |c| c.role(sid(server)) == Role::Following);
+        assert!(cluster.clock().time < joined_by, "the server must find the leader within a second");
         cluster.await_serving();
         assert_eq!(vote_of(&cluster, server), Some(vote));
     }
     let after = cluster.status(sid(2));
-    assert_eq!((after.role, after.epoch), (Role::Leading, before.epoch), "nobody was disturbed");
+    assert_eq!((after.role, after.epoch), (Role::Leading, before.epoch), "the leader must not change");
 }
 
 #[test]
@@ -206,7 +207,7 @@ fn returning_leader_rolls_back() {
     cluster.heal();
 
     // Servers 3 and 1 elect server 3 and continue.
-    cluster.run_until("3 leads", |c| c.leader() == Some(sid(3)));
+    cluster.run_until("server 3 leads", |c| c.leader() == Some(sid(3)));
     cluster.await_serving();
     let client = cluster.connect(sid(1));
     cluster.create(client, "/new", CreateMode::PERSISTENT);
@@ -251,7 +252,7 @@ fn no_write_is_acknowledged_without_a_quorum() {
     let tag = cluster.send(client, write(create("/a", CreateMode::PERSISTENT)));
     cluster.run_for(Duration::from_secs(30));
     assert!(!cluster.clients[&client].replies.contains_key(&tag));
-    assert_eq!(cluster.role(leader), Role::Looking, "it stepped down");
+    assert_eq!(cluster.role(leader), Role::Looking, "a leader without a quorum must step down");
 }
 
 #[test]

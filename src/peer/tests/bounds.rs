@@ -30,7 +30,8 @@ fn write_too_large_for_a_frame_is_refused() {
             },
         ]);
         let tag = cluster.send(client, write(large));
-        // The refused multi must not leave the parent among the outstanding changes, so creating a child fails.
+        // The multi is refused, so the leader must not record `parent` as about to be created. Creating a child must
+        // therefore fail.
         let child = cluster.ask(client, write(create(&format!("{parent}/child"), CreateMode::PERSISTENT)));
         assert_eq!(code(child), Some(ErrorCode::NoNode));
         assert_eq!(code(cluster.clients[&client].replies[&tag].1.clone()), Some(ErrorCode::BadArguments));
@@ -132,7 +133,7 @@ fn outstanding_bytes_of_an_isolated_leader_are_limited() {
         .run_until("all answered", |c| tags.iter().all(|tag| c.clients[&client].replies.contains_key(tag)));
     let refused = |tag: &&u64| cluster.clients[&client].replies[tag].1 == Err(ErrorCode::Throttled.into());
     let first = tags.iter().position(|tag| refused(&tag)).unwrap();
-    assert!((50..200).contains(&first), "refused from {first} on");
+    assert!((50..200).contains(&first), "write {first} was the first to be refused");
     assert!(tags[first..].iter().all(|tag| refused(&tag)));
 }
 
@@ -155,13 +156,13 @@ fn leader_takes_less_while_a_follower_catches_up() {
     };
     cluster.stop(follower);
     for _ in 0..5 {
-        assert!(write_ten(&mut cluster), "there is capacity for more");
+        assert!(write_ten(&mut cluster), "the leader must still accept writes");
         cluster.run_for(Duration::from_millis(100));
     }
     cluster.start(follower);
     cluster.run_until("the leader waits for the follower", |c| c.peer(leader).core.zab.has_follower_behind());
     assert!(!write_ten(&mut cluster));
-    cluster.run_until("it has caught up", |c| !c.peer(leader).core.zab.has_follower_behind());
+    cluster.run_until("the follower catches up", |c| !c.peer(leader).core.zab.has_follower_behind());
     cluster.run_for(Duration::from_millis(100));
     assert!(write_ten(&mut cluster));
 }
@@ -249,9 +250,9 @@ fn writes_do_not_wait_for_many_expiring_sessions() {
         cluster.run_for(Duration::from_millis(1));
     }
     let first = expired(&cluster);
-    assert!(first <= 500, "{first} in one step");
+    assert!(first <= 500, "{first} sessions expired in one step");
     cluster.ask(writer, write(set("/n", "x"))).unwrap();
-    assert!(expired(&cluster) < MANY as usize, "the write waited for all sessions");
+    assert!(expired(&cluster) < MANY as usize, "the write waited until all sessions had expired");
     cluster.run_until("all have expired", |c| expired(c) == MANY as usize && c.status(sid(1)).sessions == 1);
 }
 
@@ -268,7 +269,7 @@ fn scn_30_leader_resets_a_link_with_an_undecodable_request() {
     let (client, bystander) = (cluster.connect(hostile), cluster.connect(other));
     cluster.events.clear();
     cluster.forward_nonsense(hostile);
-    cluster.run_until("detached", |c| c.clients[&client].closed == Some(CloseReason::NotServing));
+    cluster.run_until("the client is closed", |c| c.clients[&client].closed == Some(CloseReason::NotServing));
     let is_reported =
         |event: &PeerEvent| matches!(event, PeerEvent::PeerMisbehaved { peer, .. } if *peer == hostile);
     assert!(cluster.events.iter().any(|(server, event)| *server == leader && is_reported(event)));
@@ -277,7 +278,7 @@ fn scn_30_leader_resets_a_link_with_an_undecodable_request() {
     assert_eq!(cluster.clients[&bystander].closed, None, "other connections are not affected");
     let session = cluster.session(client);
     let back = cluster.begin_connect(hostile, Some(session));
-    cluster.run_until("back", |c| c.clients[&back].connected.is_some());
+    cluster.run_until("the session is resumed", |c| c.clients[&back].connected.is_some());
 }
 
 #[test]
@@ -324,7 +325,7 @@ fn refused_requests_are_answered_in_order() {
 
 #[test]
 fn leader_with_an_exhausted_counter_does_not_spin_on_expired_sessions() {
-    // `Cluster` checks after every timeout that the next one is later.
+    // `Cluster` checks after every timeout that the peer's next timeout is in the future.
     let mut cluster = Cluster::new(3).tuned(|config| config.limits.last_counter = 6).run();
     let leader = cluster.leader().unwrap();
     let silent = cluster.connect(leader);
@@ -336,7 +337,7 @@ fn leader_with_an_exhausted_counter_does_not_spin_on_expired_sessions() {
         cluster.send(writer, Request::Write { write: set("/n", "x"), number: None });
     }
     cluster.run_for(Duration::from_millis(800));
-    assert_eq!(cluster.leader(), Some(leader), "it has not stepped down yet");
+    assert_eq!(cluster.leader(), Some(leader), "the leader must not have stepped down yet");
     cluster.heal();
     cluster.run_until("expired", |c| c.clients[&silent].closed.is_some());
     cluster.run_for(Duration::from_secs(10));
@@ -387,7 +388,7 @@ fn long_watched_paths_of_one_client_do_not_block_others() {
         assert_eq!(watch(&mut cluster, greedy, number), Some(ErrorCode::NoNode));
     }
     assert_eq!(watch(&mut cluster, greedy, 4), Some(ErrorCode::TooManyWatches));
-    assert_eq!(watch(&mut cluster, modest, 5), Some(ErrorCode::NoNode), "a little is always allowed");
+    assert_eq!(watch(&mut cluster, modest, 5), Some(ErrorCode::NoNode), "a first watch is allowed");
     assert_eq!(watch(&mut cluster, modest, 6), Some(ErrorCode::TooManyWatches));
     cluster.input(sid(1), Input::Disconnect(greedy));
     assert_eq!(watch(&mut cluster, modest, 6), Some(ErrorCode::NoNode));

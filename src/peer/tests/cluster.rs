@@ -1,4 +1,5 @@
-//! Several peers in one thread, with virtual time, a network with a fixed latency, and storages that survive a restart.
+//! A test cluster that runs several peers in one thread, in virtual time. The network has a fixed latency, and each
+//! peer's storage survives a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -156,7 +157,7 @@ impl Cluster {
 
     /// Waits until every running server serves.
     pub(super) fn await_serving(&mut self) {
-        self.run_until("all serve", |c| c.peers.values().all(|p| p.status(c.clock()).serving));
+        self.run_until("all servers serve", |c| c.peers.values().all(|p| p.status(c.clock()).serving));
     }
 
     /// Waits until these servers serve.
@@ -265,7 +266,7 @@ impl Cluster {
         self.hung.entry(server).or_default();
     }
 
-    /// Ends the hang. All pending writes become durable.
+    /// Makes a hung disk work again. All pending writes become durable.
     pub(super) fn release_disk(&mut self, server: ServerId) {
         let incarnation = self.incarnations[&server];
         for id in self.hung.remove(&server).unwrap_or_default() {
@@ -351,7 +352,7 @@ impl Cluster {
     pub(super) fn run_until(&mut self, what: &str, mut done: impl FnMut(&Self) -> bool) {
         let end = self.now + Duration::from_secs(60);
         while !done(self) {
-            assert!(self.step(end), "not within a minute: {what}\n{:#?}", self.statuses());
+            assert!(self.step(end), "timed out waiting for: {what}\n{:#?}", self.statuses());
         }
     }
 
@@ -377,7 +378,7 @@ impl Cluster {
                 self.peers.get_mut(&server).unwrap().handle_timeout(now);
                 self.drain(server);
                 let next = self.peers[&server].poll_timeout();
-                assert!(next.is_none_or(|next| next > self.now), "{server:?} spins at {next:?}");
+                assert!(next.is_none_or(|next| next > self.now), "{server:?} busy-loops at {next:?}");
                 true
             }
             _ => false,
@@ -412,8 +413,8 @@ impl Cluster {
         }
     }
 
-    /// Passes a message to a server, and returns the messages that the server sends in response. They are not
-    /// delivered.
+    /// Passes a message to a server, and returns the messages that the server sends in response. The returned messages
+    /// are not delivered.
     pub(super) fn answers_to(&mut self, server: ServerId, from: ServerId, message: Message) -> Vec<Message> {
         let now = self.clock();
         let peer = self.peers.get_mut(&server).unwrap();
@@ -472,7 +473,7 @@ impl Cluster {
                 Output::Reply(reply) => {
                     let client = self.clients.entry(reply.client).or_default();
                     client.received.push(Received::Reply(reply.tag));
-                    assert!(reply.zxid >= client.latest, "{reply:?} goes back from {}", client.latest);
+                    assert!(reply.zxid >= client.latest, "{reply:?} has a zxid below {}", client.latest);
                     client.latest = reply.zxid;
                     assert!(client.replies.insert(reply.tag, (reply.zxid, reply.result)).is_none());
                 }

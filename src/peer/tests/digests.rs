@@ -24,8 +24,8 @@ fn change(cluster: &mut Cluster, client: ClientId, path: &str, to: &'static str)
     assert!(matches!(answer, Ok(Answer::Written(WriteResult::DataSet(_)))), "{answer:?}");
 }
 
-/// Creates the node `/config` on all servers, and flips a bit of its data in the memory of one server: the leader
-/// (`leads`) or a follower.
+/// Creates the node `/config` on all servers, and flips a bit of its data in the memory of one server: the leader if
+/// `leads` is true, otherwise a follower.
 fn with_flipped_bit(tune: fn(&mut PeerConfig), leads: bool) -> (Cluster, ServerId) {
     let mut cluster = Cluster::new(3).tuned(tune).run();
     let leader = cluster.leader().unwrap();
@@ -65,14 +65,14 @@ fn scn_62_only_the_corrupted_server_halts_and_a_restart_repairs_it() {
         // corrupted server is wrong.
         let writer = cluster.connect(sid(if wrong == sid(1) { 2 } else { 1 }));
         change(&mut cluster, writer, "/config", "new");
-        cluster.run_until("it has stopped", |c| c.halted.is_some());
+        cluster.run_until("the corrupted server halts", |c| c.halted.is_some());
         let why = cluster.halted.take().unwrap();
         assert!(matches!(why, Halt::Diverged { .. }), "{why:?}");
         assert!(why.to_string().contains("Restart this server"), "{why}");
         assert!(why.to_string().contains("Never restore more than a minority"), "{why}");
-        assert!(!why.to_string().contains("empty"), "the data on the disk is intact: {why}");
+        assert!(!why.to_string().contains("empty"), "must not advise emptying an intact disk: {why}");
         cluster.stop(wrong);
-        cluster.run_until("another leads", |c| c.leader().is_some());
+        cluster.run_until("a new leader", |c| c.leader().is_some());
         cluster.await_serving();
         let writer = cluster.connect(cluster.leader().unwrap());
         change(&mut cluster, writer, "/config", "newer");
@@ -103,7 +103,7 @@ fn corrupted_state_is_found_by_the_next_snapshot_and_never_saved() {
                 break;
             }
         }
-        cluster.run_until("it has stopped", |c| c.halted.is_some());
+        cluster.run_until("the corrupted server halts", |c| c.halted.is_some());
         assert!(matches!(cluster.halted, Some(Halt::Damaged { .. })), "{:?}", cluster.halted);
         cluster.run_for(Duration::from_secs(2));
         restart_all(&mut cluster);
@@ -131,7 +131,7 @@ fn two_differing_servers_continue_until_a_third_decides() {
         assert_eq!(
             cluster.events.iter().filter(|(_, event)| is_reported(event)).count(),
             1,
-            "it is reported exactly once"
+            "the difference must be reported exactly once"
         );
         let saved = |event: &PeerEvent| matches!(event, PeerEvent::SnapshotSaved { .. });
         assert!(
@@ -141,7 +141,7 @@ fn two_differing_servers_continue_until_a_third_decides() {
 
         cluster.may_halt = Some(wrong);
         cluster.start(third);
-        cluster.run_until("it has stopped", |c| c.halted.is_some());
+        cluster.run_until("the corrupted server halts", |c| c.halted.is_some());
         cluster.run_for(Duration::from_secs(2));
         restart_all(&mut cluster);
         let reader = cluster.connect(third);
@@ -159,7 +159,7 @@ fn invalid_transaction_of_a_corrupted_leader_halts_only_the_leader() {
     cluster.may_halt = Some(leader);
     // Only the leader has the parent of this node.
     cluster.create(writer, "/nobody-made-this/child", CreateMode::PERSISTENT);
-    cluster.run_until("it has stopped", |c| c.halted.is_some());
+    cluster.run_until("the corrupted server halts", |c| c.halted.is_some());
     assert!(cluster.events.iter().any(|(_, event)| matches!(event, PeerEvent::ApplyFailed { .. })));
     cluster.run_for(Duration::from_secs(2));
     restart_all(&mut cluster);

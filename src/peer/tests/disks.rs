@@ -42,10 +42,10 @@ fn leader_with_a_hung_disk_steps_down_until_the_disk_recovers() {
     let began = cluster.now;
     cluster.hang_disk(old);
     cluster.send(stuck, write(create("/stuck", CreateMode::PERSISTENT)));
-    cluster.run_until("its clients are disconnected", |c| {
+    cluster.run_until("the old leader's clients are disconnected", |c| {
         [stuck, reader].iter().all(|client| c.clients[client].closed == Some(CloseReason::NotServing))
     });
-    cluster.run_until("another leads", |c| c.leader().is_some_and(|leader| leader != old));
+    cluster.run_until("a new leader", |c| c.leader().is_some_and(|leader| leader != old));
     write_anywhere(&mut cluster, "/next");
     assert!(cluster.now.since(began) < IN_TIME, "{:?}", cluster.now.since(began));
     assert!(cluster.events.contains(&(old, PeerEvent::DiskHangs)));
@@ -53,7 +53,7 @@ fn leader_with_a_hung_disk_steps_down_until_the_disk_recovers() {
     cluster.run_for(Duration::from_secs(600));
     assert_eq!(cluster.role(old), Role::Looking);
     let roles = cluster.events.iter().filter(|(_, event)| !matches!(event, PeerEvent::SessionExpired { .. }));
-    assert_eq!(roles.count(), 0, "the others keep their leader, and the old one stays silent");
+    assert_eq!(roles.count(), 0, "no server may report an event other than a session expiry");
     cluster.release_disk(old);
     cluster.await_serving();
     assert_eq!(cluster.role(old), Role::Following);
@@ -69,7 +69,7 @@ fn leader_with_a_hung_disk_does_not_wait_for_its_next_heartbeat() {
     let began = cluster.now;
     cluster.hang_disk(old);
     cluster.send(client, write(create("/stuck", CreateMode::PERSISTENT)));
-    cluster.run_until("its client is disconnected", |c| c.clients[&client].closed.is_some());
+    cluster.run_until("the client is disconnected", |c| c.clients[&client].closed.is_some());
     assert_eq!(cluster.now.since(began).as_millis() / 100, 100, "the sync timeout is 10 s");
 }
 
@@ -79,14 +79,14 @@ fn leader_with_a_hung_disk_releases_its_only_follower() {
     let old = cluster.leader().unwrap();
     let [follower, unreachable] = others(old);
     cluster.cut(old, unreachable);
-    cluster.run_until("only one follows", |c| c.role(unreachable) == Role::Looking);
+    cluster.run_until("the cut-off server stops following", |c| c.role(unreachable) == Role::Looking);
     let client = cluster.connect(follower);
     let began = cluster.now;
     cluster.hang_disk(old);
     cluster.send(client, write(create("/stuck", CreateMode::PERSISTENT)));
     cluster.run_for(IN_TIME);
-    assert_eq!(cluster.role(old), Role::Leading, "a single slow write costs no election");
-    cluster.run_until("another leads", |c| c.leader().is_some_and(|leader| leader != old));
+    assert_eq!(cluster.role(old), Role::Leading, "a single slow write must not cause an election");
+    cluster.run_until("a new leader", |c| c.leader().is_some_and(|leader| leader != old));
     write_anywhere(&mut cluster, "/next");
     assert!(cluster.now.since(began) < IN_TIME * 2, "{:?}", cluster.now.since(began));
 }
@@ -100,7 +100,7 @@ fn follower_with_a_hung_disk_disconnects_its_clients() {
     let began = cluster.now;
     cluster.hang_disk(hung);
     cluster.create(there, "/a", CreateMode::PERSISTENT);
-    cluster.run_until("its client is disconnected", |c| {
+    cluster.run_until("the client is disconnected", |c| {
         c.clients[&here].closed == Some(CloseReason::NotServing)
     });
     assert!(cluster.now.since(began) < IN_TIME, "{:?}", cluster.now.since(began));
@@ -127,7 +127,7 @@ fn leader_that_cannot_read_its_log_is_not_elected_again() {
     cluster.run_until("server 1 joins", |c| c.role(sid(1)) == Role::Following);
     cluster.run_for(Duration::from_millis(100));
     cluster.cut(sid(2), sid(3));
-    cluster.run_until("it gives up", |c| c.role(sid(3)) == Role::Looking);
+    cluster.run_until("server 3 steps down", |c| c.role(sid(3)) == Role::Looking);
     cluster.heal();
     cluster.await_serving_of(&[1, 2]);
     assert_eq!((cluster.leader(), cluster.role(sid(3))), (Some(sid(2)), Role::Looking));
@@ -154,8 +154,8 @@ fn slow_disks_do_not_cause_elections() {
         cluster.create(client, "/before", CreateMode::PERSISTENT);
         cluster.disk_latency = Duration::from_millis(millis);
         let (elections, done) = under_load(&mut cluster);
-        assert_eq!(elections, 0, "syncs of {millis} ms");
-        assert!(done >= 100, "syncs of {millis} ms: {done} done");
+        assert_eq!(elections, 0, "disk latency {millis} ms");
+        assert!(done >= 100, "disk latency {millis} ms: only {done} writes completed");
     }
 }
 
@@ -167,7 +167,7 @@ fn servers_with_slow_disks_elect_a_leader_and_keep_it() {
         cluster.start_all();
         cluster.await_serving();
         let (elections, done) = under_load(&mut cluster);
-        assert_eq!(elections, 0, "syncs of {millis} ms");
-        assert!(done >= 100, "syncs of {millis} ms: {done} done");
+        assert_eq!(elections, 0, "disk latency {millis} ms");
+        assert!(done >= 100, "disk latency {millis} ms: only {done} writes completed");
     }
 }

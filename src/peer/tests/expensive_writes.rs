@@ -87,7 +87,7 @@ fn requests_behind_a_waiting_write_keep_their_order() {
             cluster.send(client, request);
         }
     }
-    cluster.run_until("both have ended", |c| {
+    cluster.run_until("both clients have four replies", |c| {
         [one, other].iter().all(|client| c.clients[client].replies.len() >= 4)
     });
     for client in [one, other] {
@@ -123,15 +123,15 @@ fn more_large_writes_are_in_flight_while_they_commit_quickly() {
         assert_eq!(
             cluster.status(leader).committed.counter() - before,
             expected,
-            "syncs of {sync_millis} ms"
+            "disk latency {sync_millis} ms"
         );
     }
 }
 
 #[test]
 fn clients_of_a_follower_leave_capacity_for_those_of_the_leader() {
-    // Writes may use 100 outstanding proposals. The leader's clients and the followers' clients are each guaranteed 50
-    // of them.
+    // With this limit, up to 100 outstanding proposals are available for writes. The leader's clients and the
+    // followers' clients are each guaranteed 50 of them.
     let mut cluster = Cluster::new(3).tuned(|config| config.limits.outstanding = 800).run();
     let leader = cluster.leader().unwrap();
     let (own, other) = (cluster.connect(leader), cluster.connect(sid(1)));

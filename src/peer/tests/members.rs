@@ -85,7 +85,7 @@ fn servers_that_each_lead_an_ensemble_of_their_own_report_each_other() {
     cluster.run_for(Duration::from_secs(1));
     cluster.heal();
     for server in [1, 2].map(sid) {
-        cluster.run_until("it reports the other", |c| {
+        cluster.run_until("the server reports the other ensemble", |c| {
             c.events
                 .iter()
                 .any(|(at, event)| *at == server && matches!(event, PeerEvent::OtherEnsemble { .. }))
@@ -139,7 +139,7 @@ fn observer_joins_and_leaves() {
     cluster.create(admin, "/a", CreateMode::PERSISTENT);
     start_new(&mut cluster, 4, &[1, 2, 3]);
     cluster.run_for(Duration::from_secs(3));
-    assert_eq!(cluster.role(sid(4)), Role::Looking, "it is not a member yet");
+    assert_eq!(cluster.role(sid(4)), Role::Looking, "server 4 is not a member yet");
 
     let observer = Ensemble::default().with_observers([sid(4)]);
     let after = change(&mut cluster, admin, MemberChange::add(observer)).unwrap();
@@ -151,8 +151,8 @@ fn observer_joins_and_leaves() {
 
     let after = change(&mut cluster, admin, MemberChange::remove([sid(4)])).unwrap();
     assert_eq!(after.member(sid(4)), None);
-    cluster.run_until("it is notified", |c| c.role(sid(4)) == Role::Looking);
-    assert_eq!(members(&cluster, 4), [1, 2, 3].map(sid), "it knows that it was removed");
+    cluster.run_until("the removed server is notified", |c| c.role(sid(4)) == Role::Looking);
+    assert_eq!(members(&cluster, 4), [1, 2, 3].map(sid), "server 4 must know that it was removed");
     cluster.events.clear();
     cluster.run_for(Duration::from_secs(20));
     assert_eq!(cluster.role(sid(4)), Role::Looking);
@@ -171,7 +171,7 @@ fn one_server_grows_to_three_and_shrinks_again() {
         start_new(&mut cluster, new, &[1]);
         change(&mut cluster, admin, MemberChange::add(voter(new))).unwrap();
     }
-    cluster.run_until("all know it", |c| (1..=3).all(|server| voters(c, server) == list(&[1, 2, 3])));
+    cluster.run_until("three voters", |c| (1..=3).all(|server| voters(c, server) == list(&[1, 2, 3])));
     let client = cluster.connect(sid(3));
     assert!(cluster.exists(client, "/a"));
     assert_eq!(cluster.clients[&admin].closed, None, "the first server never stopped serving");
@@ -185,7 +185,7 @@ fn one_server_grows_to_three_and_shrinks_again() {
 
     let admin = cluster.connect_admin(sid(1));
     change(&mut cluster, admin, MemberChange::remove([2, 3].map(sid))).unwrap();
-    cluster.run_until("it leads alone", |c| c.leader() == Some(sid(1)) && voters(c, 1) == list(&[1]));
+    cluster.run_until("server 1 leads alone", |c| c.leader() == Some(sid(1)) && voters(c, 1) == list(&[1]));
     for server in [2, 3] {
         cluster.stop(sid(server));
     }
@@ -204,14 +204,14 @@ fn new_server_replaces_a_dead_one_in_one_change() {
     change(&mut cluster, admin, replace(2, 4)).unwrap();
     assert_eq!(cluster.clients[&admin].closed, None);
     cluster.stop(sid(3));
-    cluster.run_until("1 and 4 are a quorum", |c| c.leader().is_some());
+    cluster.run_until("servers 1 and 4 elect a leader", |c| c.leader().is_some());
     let client = cluster.connect(sid(4));
     assert!(cluster.exists(client, "/a"));
     // The dead server comes back with its data and its old member list.
     cluster.start(sid(2));
     cluster.run_for(Duration::from_secs(3));
     assert_eq!(cluster.role(sid(2)), Role::Looking);
-    assert_eq!(members(&cluster, 2), [1, 3, 4].map(sid), "it was notified that it is no longer a member");
+    assert_eq!(members(&cluster, 2), [1, 3, 4].map(sid), "server 2 must know that it was removed");
     assert_eq!(cluster.clients[&client].closed, None);
 }
 
@@ -236,7 +236,7 @@ fn invalid_changes_are_refused_and_change_nothing() {
     assert_eq!(
         change(&mut cluster, admin, only),
         Err(ErrorCode::NewConfigNoQuorum),
-        "the rest could not continue"
+        "the only remaining voter is down, so there would be no quorum"
     );
     assert_eq!(members(&cluster, leader.number()), [1, 2, 3].map(sid));
     assert_eq!(voters(&cluster, leader.number()), list(&[1, 2, 3]));
@@ -271,7 +271,7 @@ fn change_is_undone_if_the_new_voter_does_not_come() {
     assert_eq!(
         change(&mut cluster, second, MemberChange::add(voter(5))),
         Err(ErrorCode::ReconfigInProgress),
-        "there is one change at a time"
+        "only one membership change may run at a time"
     );
     run_with_clients(&mut cluster, 4, &[admin, second]);
     let refusal = cluster.clients[&admin].replies[&tag].1.clone().unwrap_err();
@@ -305,7 +305,7 @@ fn repeated_request_is_answered_during_the_last_step() {
     let (admin, second) = (cluster.connect_admin(sid(1)), cluster.connect_admin(leader));
     let change = || Request::ChangeMembers(MemberChange::remove([sid(1)]));
     cluster.send(admin, change());
-    cluster.run_until("the last step is proposed", |c| {
+    cluster.run_until("the last step of the change is proposed", |c| {
         let core = &c.peer(leader).core;
         core.zab.membership().voters == list(&[2, 3])
             && core.members.next.is_some()
@@ -313,7 +313,7 @@ fn repeated_request_is_answered_during_the_last_step() {
             && core.zab.tip() > core.state.applied
     });
     let tag = cluster.send(second, change());
-    cluster.run_until("it is answered", |c| c.clients[&second].replies.contains_key(&tag));
+    cluster.run_until("the retry is answered", |c| c.clients[&second].replies.contains_key(&tag));
     assert!(cluster.clients[&second].replies[&tag].1.is_ok());
 }
 
@@ -321,7 +321,7 @@ fn repeated_request_is_answered_during_the_last_step() {
 fn server_that_joined_just_before_its_removal_is_notified() {
     let mut cluster = Cluster::running(3);
     cluster.isolate(sid(3));
-    cluster.run_until("server 3 is left alone", |c| !c.status(sid(3)).serving);
+    cluster.run_until("server 3 stops serving", |c| !c.status(sid(3)).serving);
     cluster.await_serving_of(&[1, 2]);
     let admin = cluster.connect_admin(sid(1));
     change(&mut cluster, admin, MemberChange::remove([sid(3)])).unwrap();
@@ -333,7 +333,7 @@ fn server_that_joined_just_before_its_removal_is_notified() {
     let link = LinkId { incarnation: 1, number: 1 };
     let message = Message::Zab(ZabMessage { link, sequence: 1, body: Body::Ack { zxid: Zxid::ZERO } });
     cluster.input(cluster.leader().unwrap(), Input::Message { from: sid(3), message });
-    cluster.run_until("it is notified", |c| members(c, 3) == [1, 2].map(sid));
+    cluster.run_until("the removed server is notified", |c| members(c, 3) == [1, 2].map(sid));
 }
 
 #[test]
@@ -361,7 +361,7 @@ fn old_lists_do_not_undo_a_change_but_edited_ones_count() {
         cluster.run_for(Duration::from_secs(1));
         assert_eq!(voters(&cluster, server), list(&[2, 3, 4]));
     }
-    // An operator edits the lists and restarts the servers one by one.
+    // An operator edits the configured member lists and restarts the servers one by one.
     for server in [2, 3, 4] {
         cluster.lists.insert(sid(server), Ensemble::majority([2, 3].map(sid)).with_observers([sid(4)]));
         cluster.stop(sid(server));
@@ -369,7 +369,7 @@ fn old_lists_do_not_undo_a_change_but_edited_ones_count() {
         cluster.await_serving_of(&[2, 3, 4]);
         cluster.run_for(Duration::from_secs(1));
     }
-    cluster.run_until("the edited list counts", |c| {
+    cluster.run_until("the edited member list takes effect", |c| {
         voters(c, 2) == list(&[2, 3]) && c.role(sid(4)) == Role::Observing
     });
 }

@@ -93,7 +93,7 @@ fn voters_of_weight_0_do_not_count_towards_a_quorum() {
     cluster.stop(sid(1));
     let tag = cluster.send(client, write(create("/b", CreateMode::PERSISTENT)));
     cluster.run_for(Duration::from_secs(10));
-    assert!(!cluster.clients[&client].replies.contains_key(&tag), "one of two that count is no quorum");
+    assert!(!cluster.clients[&client].replies.contains_key(&tag), "a quorum needs both weighted voters");
     cluster.start(sid(1));
     cluster.await_serving();
     assert_eq!(cluster.leader(), Some(sid(2)));

@@ -106,7 +106,7 @@ fn scn_39_deposed_leader_does_not_answer_sync() {
     let client = cluster.connect(old);
     cluster.isolate(old);
     let tag = cluster.send(client, Request::Sync);
-    cluster.run_until("another leads", |c| c.leader().is_some_and(|leader| leader != old));
+    cluster.run_until("a new leader", |c| c.leader().is_some_and(|leader| leader != old));
     cluster.run_for(Duration::from_secs(5));
     assert!(!cluster.clients[&client].replies.contains_key(&tag));
     assert!(cluster.clients[&client].closed.is_some());
@@ -137,11 +137,11 @@ fn a_write_that_is_sent_again_gets_its_first_answer() {
     // The old connection is closed.
     cluster.run_until("closed", |c| c.clients[&client].closed.is_some());
 
-    // The first answer survives a change of leader.
+    // The stored answer to a write survives a change of leader.
     let leader = cluster.leader().unwrap();
     cluster.stop(leader);
     let next = [1, 2, 3].map(sid).into_iter().find(|server| *server != leader).unwrap();
-    cluster.run_until("another leads", |c| c.leader().is_some_and(|new| new != leader));
+    cluster.run_until("a new leader", |c| c.leader().is_some_and(|new| new != leader));
     cluster.await_serving();
     let third = cluster.begin_connect(next, Some((session, password)));
     cluster.run_until("resumed", |c| c.clients[&third].connected.is_some());

@@ -49,7 +49,7 @@ fn events_for_one_watcher(config: &mut PeerConfig) {
     config.limits.events_per_transaction = NODES;
 }
 
-/// Commits two large multis. Returns when server 2 has applied the first, and its events are pending.
+/// Commits two large multis. Returns when server 2 has applied the first multi, but has not sent its watch events yet.
 fn overload(cluster: &mut Cluster, writer: ClientId) {
     // Server 2's disk hangs while it logs the new session. Both multis queue up behind that write, and are then logged
     // in one batch.
@@ -110,7 +110,7 @@ fn server_that_loses_its_link_keeps_pending_events_for_clients_that_resume() {
     let since = cluster.status(sid(1)).applied;
     overload(&mut cluster, writer);
     cluster.reset_link(sid(2));
-    cluster.run_until("it stops serving", |c| !c.status(sid(2)).serving);
+    cluster.run_until("server 2 stops serving", |c| !c.status(sid(2)).serving);
     assert_eq!(cluster.clients[&watcher].received.len(), 1);
     cluster.await_serving();
 
@@ -120,8 +120,8 @@ fn server_that_loses_its_link_keeps_pending_events_for_clients_that_resume() {
     assert!(matches!(resumed, Ok(Answer::Resumed { missed }) if missed.len() == 2 * NODES));
 }
 
-/// Commits `bursts` times 1,000 writes to one node, which is watched by 30 clients of server 2. The disks are slow, and
-/// one step of server 2 takes `slow_step`. Returns how many of these clients were disconnected.
+/// Commits the given number of bursts, each of 1,000 writes to one node. The node is watched by 30 clients of server 2.
+/// The disks are slow, and one step of server 2 takes `slow_step`. Returns how many of the 30 clients were disconnected.
 fn disconnected_watchers(bursts: usize, slow_step: Duration) -> usize {
     let mut cluster = Cluster::new(3).tuned(|config| config.limits.events_per_transaction = 600).run();
     let writers: Vec<_> = (0..bursts).map(|_| cluster.connect(sid(3))).collect();

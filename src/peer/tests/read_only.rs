@@ -16,7 +16,7 @@ fn cluster() -> Cluster {
 fn lose_quorum(cluster: &mut Cluster) {
     cluster.stop(sid(2));
     cluster.stop(sid(3));
-    cluster.run_until("it looks for a leader", |c| c.role(sid(1)) == Role::Looking);
+    cluster.run_until("server 1 looks for a leader", |c| c.role(sid(1)) == Role::Looking);
     cluster.run_for(DELAY);
     assert!(cluster.status(sid(1)).read_only);
 }
@@ -63,12 +63,13 @@ fn only_new_clients_that_accept_it_get_a_read_only_session() {
     let session = cluster.session(owner);
     cluster.stop(sid(2));
     cluster.stop(sid(3));
-    cluster.run_until("it looks for a leader", |c| c.role(sid(1)) == Role::Looking);
+    cluster.run_until("server 1 looks for a leader", |c| c.role(sid(1)) == Role::Looking);
     cluster.accepts_read_only = true;
-    assert_eq!(refusal(&mut cluster, None), Some(CloseReason::NotServing), "an election may end soon");
+    assert_eq!(refusal(&mut cluster, None), Some(CloseReason::NotServing), "not read-only yet");
     cluster.run_for(DELAY);
 
-    // This session may expire elsewhere, and its client must not believe that it still owns its ephemerals.
+    // A read-only server does not resume a normal session. The other servers may expire the session, and its client
+    // must not believe that it still owns its ephemerals.
     assert_eq!(refusal(&mut cluster, Some(session)), Some(CloseReason::NotServing));
     let client = cluster.connect(sid(1));
     let session = cluster.session(client);
@@ -98,7 +99,7 @@ fn read_only_clients_are_disconnected_when_there_is_a_leader() {
     let writer = cluster.connect(sid(1));
     cluster.create(writer, "/a", CreateMode::PERSISTENT);
     let is_event = |one: &Received| matches!(one, Received::Event(event) if event.kind == WatchEventKind::ChildrenChanged);
-    assert!(!cluster.clients[&client].received.iter().any(is_event), "its watch was removed");
+    assert!(!cluster.clients[&client].received.iter().any(is_event), "the client's watch must be gone");
 }
 
 #[test]

@@ -24,9 +24,9 @@ fn clock_jump_at_most_halves_the_lifetime_of_ttl_nodes() {
         cluster.run_for(seconds(1));
         cluster.create(client, new, minute);
         cluster.run_for(seconds(28));
-        assert!(exists(&mut cluster, old), "{old} has gone");
+        assert!(exists(&mut cluster, old), "{old} was deleted too early");
         cluster.run_for(seconds(30));
-        assert!(exists(&mut cluster, new), "{new} has gone");
+        assert!(exists(&mut cluster, new), "{new} was deleted too early");
         cluster.run_for(seconds(4));
         assert!(!exists(&mut cluster, new), "{new} is still there");
         assert!(!exists(&mut cluster, old), "{old} is still there");

@@ -15,8 +15,8 @@ fn small_limits(config: &mut PeerConfig) {
     config.limits.last_counter = 150;
 }
 
-/// Runs a random history with all kinds of client requests, restarts of servers, and broken links. Returns the hash and
-/// the number of outputs.
+/// Runs a random history with all kinds of client requests, restarts of servers, and broken links. Returns a hash of
+/// all outputs, and their number.
 fn play(servers: u64, seed: u64) -> (u64, usize) {
     let mut rng = SeededRng::seed_from_u64(seed);
     let mut cluster = Cluster::new(servers).seeded(seed).tuned(small_limits).run();

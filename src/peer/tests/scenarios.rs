@@ -60,7 +60,7 @@ fn scn_16_server_with_a_replaced_disk_does_not_vote_until_it_is_synced() {
     assert!(cluster.exists(client, "/acknowledged"));
     assert_same_state(&mut cluster, &[1, 2, 3]);
 
-    // Server 2 votes again.
+    // Now that server 2 is synced, it may vote again.
     cluster.stop(sid(3));
     cluster.run_until("a leader", |c| c.leader().is_some());
     cluster.await_serving();
@@ -87,7 +87,7 @@ fn scn_21_snapshots_contain_only_committed_transactions() {
     // The old leader restarts with uncommitted entries in its log, loses the election, and is rolled back.
     cluster.stop(old);
     cluster.heal();
-    cluster.run_until("another leads", |c| c.leader().is_some_and(|leader| leader != old));
+    cluster.run_until("a new leader", |c| c.leader().is_some_and(|leader| leader != old));
     let client = cluster.connect(cluster.leader().unwrap());
     cluster.create(client, "/new", CreateMode::PERSISTENT);
     cluster.start(old);
@@ -117,8 +117,8 @@ fn scn_22_ensemble_recovers_from_a_crash_at_any_point_of_an_epoch_change() {
     }
 }
 
-/// Returns the number of outputs until all servers serve again, after a restart of a follower and the loss of the
-/// leader.
+/// Restarts a follower, and then stops the leader. Returns how many outputs the peers produce until all running servers
+/// serve again.
 fn outputs_of_a_restart(nodes: usize) -> usize {
     let mut cluster = Cluster::running(3);
     let leader = cluster.leader().unwrap();
@@ -133,7 +133,7 @@ fn outputs_of_a_restart(nodes: usize) -> usize {
     cluster.start(follower);
     cluster.await_serving();
     cluster.stop(leader);
-    cluster.run_until("another leads", |c| c.leader().is_some_and(|new| new != leader));
+    cluster.run_until("a new leader", |c| c.leader().is_some_and(|new| new != leader));
     cluster.await_serving();
     let count = &cluster.record.count;
     let heavy = ["SaveSnapshot", "ReadSnapshot", "ReadLog"];
@@ -168,7 +168,7 @@ fn scn_27_election_waits_for_the_write_in_flight() {
     let started = |(server, event): &(ServerId, PeerEvent)| {
         *server == follower && matches!(event, PeerEvent::ElectionStarted { .. })
     };
-    assert!(!cluster.events.iter().any(started), "the end of its log is not durable yet");
+    assert!(!cluster.events.iter().any(started), "no election may start before the log is durable");
     cluster.run_for(Duration::from_secs(2));
     assert!(cluster.events.iter().any(|(server, event)| {
         *server == follower
@@ -182,7 +182,7 @@ fn scn_31_unreachable_servers_do_not_delay_writes() {
     let leader = cluster.leader().unwrap();
     let unreachable: Vec<_> =
         [1, 2, 3, 4, 5].map(sid).into_iter().filter(|server| *server != leader).take(2).collect();
-    // One server is down. The other receives everything, but its messages are lost.
+    // One of the two unreachable servers is down. The other receives everything, but its messages are lost.
     cluster.stop(unreachable[0]);
     for server in [1, 2, 3, 4, 5] {
         cluster.cut_oneway(unreachable[1], sid(server));
@@ -197,7 +197,7 @@ fn scn_31_unreachable_servers_do_not_delay_writes() {
     }
     assert!(
         cluster.now.since(began) > Duration::from_secs(1),
-        "the link to the unreachable server has timed out"
+        "the test must run long enough for the link to the unreachable server to time out"
     );
     assert_eq!(cluster.leader(), Some(leader));
 }
@@ -222,7 +222,7 @@ fn scn_33_clients_stay_connected_when_the_zxid_counter_rolls_over() {
     }
     assert!(cluster.status(sid(1)).epoch.number() > 8);
     for client in clients {
-        assert_eq!(cluster.clients[&client].closed, None, "its connection survived all epochs");
+        assert_eq!(cluster.clients[&client].closed, None, "the connection must survive every epoch change");
         assert!(cluster.exists(client, "/e"));
     }
     let Ok(Answer::Found(ReadResult::Children { names, .. })) =
@@ -230,7 +230,7 @@ fn scn_33_clients_stay_connected_when_the_zxid_counter_rolls_over() {
     else {
         panic!("no children")
     };
-    assert_eq!(names.iter().filter(|name| name.starts_with("s-")).count(), 60, "each exactly once");
+    assert_eq!(names.iter().filter(|name| name.starts_with("s-")).count(), 60, "one node per create");
     assert_same_state(&mut cluster, &[1, 2, 3]);
 }
 
@@ -322,7 +322,7 @@ fn scn_44_sequence_numbers_are_never_reused() {
         }
         if round % 2 == 0 {
             cluster.stop(leader);
-            cluster.run_until("another leads", |c| c.leader().is_some_and(|new| new != leader));
+            cluster.run_until("a new leader", |c| c.leader().is_some_and(|new| new != leader));
             cluster.start(leader);
         } else {
             for server in [1, 2, 3] {
@@ -418,7 +418,7 @@ fn write_repeated_after_the_leader_is_lost_is_executed_once() {
         cluster.send(client, request.clone());
         cluster.run_for(Duration::from_micros(late * 500));
         cluster.stop(leader);
-        cluster.run_until("another leads", |c| c.leader().is_some_and(|new| new != leader));
+        cluster.run_until("a new leader", |c| c.leader().is_some_and(|new| new != leader));
         let again = resume_anywhere(&mut cluster, session, late);
         let answer = cluster.ask(again, request).unwrap();
         let Answer::Written(WriteResult::Created { path: made, .. }) = answer else { panic!("{answer:?}") };
@@ -443,7 +443,7 @@ fn stopped_leader_is_replaced_without_waiting_for_a_timeout() {
     let began = cluster.now;
     cluster.shut_down(leader);
     assert_eq!(cluster.clients[&client].closed, Some(CloseReason::NotServing));
-    cluster.run_until("another leads", |c| c.leader().is_some());
+    cluster.run_until("a new leader", |c| c.leader().is_some());
     assert!(cluster.now.since(began) < Duration::from_millis(300), "{:?}", cluster.now.since(began));
 }
 

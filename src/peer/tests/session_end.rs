@@ -1,4 +1,4 @@
-//! Sessions with too many ephemerals to be closed in one step.
+//! Tests of closing a session that has more ephemerals than one step can delete.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ fn session_close_is_answered_after_the_last_batch_of_ephemerals() {
         let (mut counts, mut last) = (Vec::new(), EPHEMERALS);
         while cluster.clients[&owner].closed.is_none() {
             let now = ephemerals(&cluster, sid(server));
-            assert!(last - now <= 10, "one transaction deletes {}", last - now);
+            assert!(last - now <= 10, "one transaction deleted {} ephemerals", last - now);
             if now != last {
                 counts.push(now);
             }
@@ -44,7 +44,7 @@ fn session_close_is_answered_after_the_last_batch_of_ephemerals() {
         assert!(counts.len() >= 10, "{counts:?}");
         assert_eq!(cluster.clients[&owner].closed, Some(CloseReason::ClosedByClient));
         assert!(cluster.clients[&owner].replies[&tag].1.is_ok());
-        assert_eq!(ephemerals(&cluster, sid(server)), 0, "none is left when the client is answered");
+        assert_eq!(ephemerals(&cluster, sid(server)), 0, "all ephemerals must be deleted before the reply");
         assert_eq!(cluster.status(sid(server)).sessions, 0);
     }
 }
@@ -56,10 +56,10 @@ fn new_leader_finishes_closing_a_session() {
     let leader = cluster.leader().unwrap();
     cluster.send(owner, Request::CloseSession);
     let others: Vec<ServerId> = [1, 2, 3].map(sid).into_iter().filter(|server| *server != leader).collect();
-    cluster.run_until("some are gone", |c| others.iter().all(|other| ephemerals(c, *other) < 60));
+    cluster.run_until("deletion is under way", |c| others.iter().all(|other| ephemerals(c, *other) < 60));
     cluster.stop(leader);
     assert!(ephemerals(&cluster, others[0]) > 0);
-    cluster.run_until("another leads", |c| c.leader().is_some_and(|new| new != leader));
+    cluster.run_until("a new leader", |c| c.leader().is_some_and(|new| new != leader));
     cluster.await_serving();
     let again = cluster.begin_connect(others[0], Some((session, password)));
     cluster.run_until("refused", |c| c.clients[&again].closed.is_some());
@@ -69,15 +69,15 @@ fn new_leader_finishes_closing_a_session() {
         "a closing session cannot be resumed"
     );
     let began = cluster.now;
-    cluster.run_until("all are gone", |c| others.iter().all(|other| ephemerals(c, *other) == 0));
-    assert!(cluster.now < began + Duration::from_secs(1), "it does not wait for the session's timeout");
-    cluster.run_until("the session too", |c| others.iter().all(|other| c.status(*other).sessions == 0));
+    cluster.run_until("no ephemeral is left", |c| others.iter().all(|other| ephemerals(c, *other) == 0));
+    assert!(cluster.now < began + Duration::from_secs(1), "closing must not wait for the session timeout");
+    cluster.run_until("no session is left", |c| others.iter().all(|other| c.status(*other).sessions == 0));
 }
 
 #[test]
 fn expired_client_is_closed_with_the_first_batch_of_ephemerals() {
     let (mut cluster, owner) = with_owner(2);
-    cluster.run_until("the first are gone", |c| ephemerals(c, sid(2)) < EPHEMERALS);
+    cluster.run_until("the first ephemerals are deleted", |c| ephemerals(c, sid(2)) < EPHEMERALS);
     assert!(ephemerals(&cluster, sid(2)) >= EPHEMERALS - 10);
     assert_eq!(cluster.clients[&owner].closed, Some(CloseReason::Expired));
 }
@@ -88,7 +88,7 @@ fn session_with_many_ephemerals_does_not_delay_the_end_of_others() {
     let other = cluster.connect(sid(2));
     cluster.create(other, "/other", CreateMode::EPHEMERAL);
     cluster.send(owner, Request::CloseSession);
-    cluster.run_until("some are gone", |c| ephemerals(c, sid(2)) < EPHEMERALS);
+    cluster.run_until("deletion is under way", |c| ephemerals(c, sid(2)) < EPHEMERALS);
     cluster.ask(other, Request::CloseSession).unwrap();
     assert!(ephemerals(&cluster, sid(2)) > EPHEMERALS / 2);
 }

@@ -39,7 +39,7 @@ fn a_silent_session_expires_after_its_timeout_and_not_before() {
     assert!(cluster.exists(alive, "/e"));
     while cluster.exists(alive, "/e") {
         cluster.run_for(Duration::from_millis(10));
-        assert!(cluster.now < last_heard + Duration::from_secs(6), "it never expires");
+        assert!(cluster.now < last_heard + Duration::from_secs(6), "the session did not expire");
     }
     assert!(
         cluster.now >= last_heard + Duration::from_secs(5),
@@ -73,7 +73,7 @@ fn new_leader_gives_sessions_a_full_timeout() {
     cluster.create(owner, "/e", CreateMode::EPHEMERAL);
     cluster.run_for(Duration::from_millis(4_500));
     cluster.stop(leader);
-    cluster.run_until("another leads", |c| c.leader().is_some_and(|new| new != leader));
+    cluster.run_until("a new leader", |c| c.leader().is_some_and(|new| new != leader));
     let began: Time = cluster.now;
     cluster.await_serving();
     let alive = cluster.connect(survivor);
@@ -95,11 +95,11 @@ fn isolated_leader_does_not_report_sessions_as_expired() {
     cluster.create(owner, "/lock", CreateMode::EPHEMERAL);
     cluster.isolate(old);
     keep_alive(&mut cluster, owner, 6);
-    assert_eq!(cluster.leader(), Some(old), "it has not stepped down yet");
+    assert_eq!(cluster.leader(), Some(old), "the leader must not have stepped down yet");
     let moved = cluster.begin_connect(old, Some((session, password)));
     cluster.run_until("an answer", |c| c.clients[&moved].closed.is_some());
     assert_eq!(cluster.clients[&moved].closed, Some(CloseReason::NotServing));
-    cluster.run_until("another leads", |c| c.leader().is_some_and(|new| new != old));
+    cluster.run_until("a new leader", |c| c.leader().is_some_and(|new| new != old));
     cluster.run_until("the other server serves", |c| c.status(other).serving);
     let back = cluster.begin_connect(other, Some((session, password)));
     cluster.run_until("resumed", |c| c.clients[&back].connected.is_some());
@@ -181,18 +181,18 @@ fn client_that_has_seen_what_the_ensemble_lacks_is_refused_by_every_server() {
     let seen = cluster.status(first).applied;
     let lost = Zxid::new(seen.epoch(), seen.counter() + 1);
     cluster
-        .run_until("all have it", |c| [1, 2, 3].iter().all(|server| c.status(sid(*server)).applied == seen));
+        .run_until("replication", |c| [1, 2, 3].iter().all(|server| c.status(sid(*server)).applied == seen));
     assert_eq!(refusals(&mut cluster, owner, seen), [None; 3]);
     assert_eq!(refusals(&mut cluster, owner, lost), [Some(CloseReason::OtherHistory); 3]);
     // The results are the same after the ensemble has moved on to a later epoch.
     cluster.last_seen = Zxid::ZERO;
     cluster.stop(first);
-    cluster.run_until("another leads", |c| c.leader().is_some_and(|leader| leader != first));
+    cluster.run_until("a new leader", |c| c.leader().is_some_and(|leader| leader != first));
     cluster.start(first);
     cluster.await_serving();
     let writer = cluster.connect(other);
     cluster.create(writer, "/b", CreateMode::PERSISTENT);
-    cluster.run_until("all have it", |c| c.status(first).applied > lost && c.status(other).applied > lost);
+    cluster.run_until("replication", |c| c.status(first).applied > lost && c.status(other).applied > lost);
     assert_eq!(refusals(&mut cluster, writer, seen), [None; 3]);
     assert_eq!(refusals(&mut cluster, writer, lost), [Some(CloseReason::OtherHistory); 3]);
 }
@@ -333,7 +333,7 @@ fn scn_60_racing_session_is_either_resumed_or_expired() {
         } else {
             assert_eq!(cluster.clients[&new].closed, Some(CloseReason::Expired));
             let reader = cluster.connect(sid(1));
-            assert!(!cluster.exists(reader, "/e"), "{late}: an expired session has none");
+            assert!(!cluster.exists(reader, "/e"), "{late}: an expired session must lose its ephemerals");
         }
         let _watches_nothing = observer;
     }
@@ -455,7 +455,7 @@ fn answered_heartbeat_guarantees_a_full_session_timeout() {
         let cut = cluster.now;
         while cluster.peer(rival).state().tree.lookup(lock.as_str()).is_some() {
             beat(&mut cluster);
-            assert!(cluster.now < cut + Duration::from_secs(40), "it never expires");
+            assert!(cluster.now < cut + Duration::from_secs(40), "the session did not expire");
         }
         let answered = |tag| cluster.clients[&holder].replies.contains_key(tag);
         assert!(

@@ -83,7 +83,7 @@ fn snapshot_transfer_restarts_after_the_leader_is_lost() {
         cluster.run_for(Duration::from_micros(late_by * 1_500));
         let leader = cluster.leader().unwrap();
         cluster.stop(leader);
-        cluster.run_until("another leads", |c| c.leader().is_some());
+        cluster.run_until("a new leader", |c| c.leader().is_some());
         cluster.await_serving();
         cluster.start(leader);
         cluster.await_serving();
@@ -117,7 +117,7 @@ fn abandoned_transfer_does_not_block_own_snapshots() {
         cluster.run_for(Duration::from_millis(late_by * 3));
         abandoned += u32::from(sent_snapshot(&cluster) && cluster.status(sid(1)).logged == before);
         cluster.stop(sid(3));
-        cluster.run_until("2 leads", |c| c.leader() == Some(sid(2)));
+        cluster.run_until("server 2 leads", |c| c.leader() == Some(sid(2)));
         cluster.await_serving();
         cluster.events.clear();
         let client = cluster.connect(sid(2));

@@ -1,6 +1,6 @@
 //! Readable transcripts of three servers. A line `> command` is followed by its results.
 //!
-//! Run the tests with `QUORATE_REWRITE=1` to write the transcripts again, then review the changes.
+//! Run the tests with `QUORATE_REWRITE=1` to regenerate the transcripts, then review the changes.
 //!
 //! | command | meaning |
 //! |---|---|

@@ -59,7 +59,7 @@ fn server_that_is_too_old_halts_and_names_the_level_it_needs() {
         cluster.releases.insert(sid(3), FIRST);
         cluster.may_halt = Some(sid(3));
         cluster.start(sid(3));
-        cluster.run_until("it halts", |c| c.halted.is_some());
+        cluster.run_until("server 3 halts", |c| c.halted.is_some());
         let unsupported = UnsupportedLevel { level: 2, supported: VersionRange::new(1, 1) };
         assert_eq!(cluster.halted.take(), Some(Halt::FeatureLevel(unsupported)));
         assert!(unsupported.to_string().contains("Install a release that supports level 2"));

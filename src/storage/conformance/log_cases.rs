@@ -33,7 +33,7 @@ async fn an_empty_store_recovers_empty(harness: &dyn Harness) -> CaseResult {
     let storage = harness.open();
     let found = recover(&*storage).await?;
     expect_eq(
-        "what was found",
+        "recovered state",
         &stored_state(&found),
         &StoredState { accepted: 0, current: 0, snapshot: None, log: vec![] },
     )?;
@@ -51,7 +51,7 @@ async fn written_data_survives_a_restart(harness: &dyn Harness) -> CaseResult {
     let storage = restart(harness, storage).await;
     let found = recover(&*storage).await?;
     expect_eq(
-        "what was found",
+        "recovered state",
         &stored_state(&found),
         &StoredState { accepted: 1, current: 1, snapshot: None, log: entries(1, 1..=5) },
     )?;
@@ -81,7 +81,7 @@ async fn the_steps_of_one_batch_take_effect_in_order(harness: &dyn Harness) -> C
     expect_eq("the log", &read_all(&*storage, Zxid::ZERO).await?, &log)?;
     let storage = restart(harness, storage).await;
     expect_eq(
-        "what was found",
+        "recovered state",
         &stored_state(&recover(&*storage).await?),
         &StoredState { accepted: 3, current: 3, snapshot: None, log },
     )
@@ -115,7 +115,7 @@ async fn a_refused_batch_changes_nothing(harness: &dyn Harness) -> CaseResult {
     write(&*storage, vec![LogOp::Append(entries(1, 4..=4))]).await?;
     let storage = restart(harness, storage).await;
     expect_eq(
-        "what was found",
+        "recovered state",
         &stored_state(&recover(&*storage).await?),
         &StoredState { accepted: 1, current: 0, snapshot: None, log: entries(1, 1..=4) },
     )

@@ -3,7 +3,7 @@
 //! ```
 //! use quorate::storage::{MemoryStorage, Storage, conformance};
 //!
-//! // The outer closure creates a new store. The inner one opens it, at first and after each restart.
+//! // The outer closure creates a new store. The inner closure opens the store, initially and after each restart.
 //! conformance::check(&|| {
 //!     let store = MemoryStorage::new();
 //!     Box::new(move || Box::new(store.clone()) as Box<dyn Storage>)

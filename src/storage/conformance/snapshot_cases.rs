@@ -29,7 +29,7 @@ async fn a_saved_snapshot_is_recovered_with_the_entries_after_it(harness: &dyn H
     let storage = restart(harness, storage).await;
     let found = recover(&*storage).await?;
     expect_eq(
-        "what was found",
+        "recovered state",
         &stored_state(&found),
         &StoredState { accepted: 0, current: 0, snapshot: Some(zxid(1, 4)), log: entries(1, 5..=7) },
     )?;
@@ -59,7 +59,7 @@ async fn an_unfinished_snapshot_is_not_recovered(harness: &dyn Harness) -> CaseR
     expect_refused(&*storage, vec![LogOp::ResetTo(zxid(1, 5))]).await?;
     let storage = restart(harness, storage).await;
     let found = recover(&*storage).await?;
-    expect_eq("what was found", &(found.snapshot, found.log), &(None, entries(1, 1..=6)))?;
+    expect_eq("recovered state", &(found.snapshot, found.log), &(None, entries(1, 1..=6)))?;
     expect_chunk_refused(
         storage.save_snapshot(snapshot_chunk(zxid(1, 5), 200, &snapshot_bytes(100), true)).await,
     )
@@ -151,7 +151,7 @@ async fn a_snapshot_of_another_history_is_dropped_at_a_restart(harness: &dyn Har
     )?;
     let storage = restart(harness, storage).await;
     let found = recover(&*storage).await?;
-    expect_eq("what was found", &(found.snapshot, found.log), &(None, entries(3, 1..=7)))?;
+    expect_eq("recovered state", &(found.snapshot, found.log), &(None, entries(3, 1..=7)))?;
     expect_not_found(storage.read_snapshot(zxid(5, 10), 0, 10).await)
 }
 
@@ -162,7 +162,7 @@ async fn a_truncation_removes_later_snapshots(harness: &dyn Harness) -> CaseResu
     save(&*storage, zxid(7, 4), &snapshot_bytes(40), 64).await?;
     write(&*storage, vec![LogOp::TruncateAfter(zxid(7, 3))]).await?;
     expect_not_found(storage.read_snapshot(zxid(7, 4), 0, 10).await)?;
-    // A different entry at the same zxid: the removed snapshot must not be used for it.
+    // Append a different entry at the zxid of the removed snapshot. Recovery must not use that snapshot.
     write(&*storage, vec![LogOp::Append(vec![filled_entry(7, 4, 10, 0xEE)])]).await?;
     let storage = restart(harness, storage).await;
     let found = recover(&*storage).await?;
@@ -215,7 +215,7 @@ async fn a_reset_makes_the_snapshot_the_start_of_the_history(harness: &dyn Harne
     let storage = restart(harness, storage).await;
     let found = recover(&*storage).await?;
     expect_eq(
-        "what was found",
+        "recovered state",
         &stored_state(&found),
         &StoredState { accepted: 6, current: 6, snapshot: Some(zxid(5, 10)), log: entries(5, 11..=12) },
     )?;
@@ -235,7 +235,7 @@ async fn a_reset_without_a_saved_snapshot_is_refused(harness: &dyn Harness) -> C
     expect_eq("the log", &read_all(&*storage, Zxid::ZERO).await?, &entries(1, 1..=3))?;
     let storage = restart(harness, storage).await;
     let found = recover(&*storage).await?;
-    expect_eq("what was found", &(found.snapshot, found.log), &(Some(zxid(1, 2)), entries(1, 3..=3)))
+    expect_eq("recovered state", &(found.snapshot, found.log), &(Some(zxid(1, 2)), entries(1, 3..=3)))
 }
 
 async fn a_purge_keeps_what_recovery_needs(harness: &dyn Harness) -> CaseResult {
@@ -279,7 +279,7 @@ async fn a_purge_without_a_snapshot_does_nothing(harness: &dyn Harness) -> CaseR
     expect_eq("the log", &read_all(&*storage, Zxid::ZERO).await?, &entries(1, 1..=5))?;
     let storage = restart(harness, storage).await;
     let found = recover(&*storage).await?;
-    expect_eq("what was found", &(found.snapshot, found.log_start), &(Some(zxid(1, 5)), Zxid::ZERO))
+    expect_eq("recovered state", &(found.snapshot, found.log_start), &(Some(zxid(1, 5)), Zxid::ZERO))
 }
 
 async fn a_truncation_before_the_oldest_snapshot_is_refused(harness: &dyn Harness) -> CaseResult {

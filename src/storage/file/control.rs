@@ -44,7 +44,7 @@ pub(super) struct Control {
     pub(super) membership: Membership,
     /// The first segment in use. Older ones are obsolete and will be removed.
     pub(super) first_segment: u64,
-    /// The log reached at least this zxid when the record was written. If it ends earlier now, entries were lost.
+    /// The log reached at least this zxid when the record was written. If the log now ends earlier, entries were lost.
     pub(super) floor: Zxid,
     /// Everything up to this zxid is committed. Log records may contain a later commit point.
     pub(super) committed: Zxid,
@@ -145,7 +145,8 @@ impl ControlFile {
         let is_intact = all_slots_readable && membership.is_some();
         let members = membership.as_ref().map_or_else(MembershipRef::default, |_| members);
         if membership.is_none() {
-            // `persist` removes the reference to the damaged copies. So the record itself must report the loss.
+            // `persist` will write the record without its reference to the damaged membership, so the next recovery
+            // would not find the damage. Store the loss in the record itself.
             record.maybe_lost.get_or_insert_with(|| "the list of voters is damaged".to_owned());
         }
         record.membership = membership.unwrap_or_default();
@@ -291,7 +292,7 @@ mod tests {
         // Simulate a recovery that is interrupted after its first write.
         first.persist().unwrap();
         let Ok(LoadedControl::Intact(second)) = ControlFile::load(file) else {
-            panic!("it is still damaged")
+            panic!("the control file is still damaged")
         };
         files.remove(&name).unwrap();
         assert!(second.record().maybe_lost.is_some());

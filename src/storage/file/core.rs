@@ -20,7 +20,7 @@ use crate::types::{LogEntry, LogOp, Recovered, SnapshotChunk, WriteBatch, Zxid};
 
 const LOCK: &str = "lock";
 
-/// The storage without its threads. Each call does its work before it returns.
+/// The synchronous part of the file storage, without the background threads. Each call does its work before it returns.
 ///
 /// Locks are always taken in the order of the fields.
 pub(super) struct Core {

@@ -27,7 +27,7 @@ const EVICTED_AT_ONCE: u64 = 4 << 20;
 
 /// Writes the log and the control record. There is only one writer.
 ///
-/// It must not be used after any of its calls failed: it is then unknown which data reached the disk, and a repeated
+/// Do not use a `Log` after any of its methods has failed. It is then unknown which data reached the disk, and a repeated
 /// sync could succeed although data was lost.
 pub(super) struct Log {
     pub(super) fs: Arc<dyn FileSystem>,
@@ -114,7 +114,7 @@ impl Log {
         Ok(purge)
     }
 
-    /// Writes the file that prevents the next recovery. It contains the reason, for an operator.
+    /// Writes the `CONFLICT` file, which makes the next recovery fail. The file describes the conflict for an operator.
     fn write_conflict(&self, what: &str) -> Result<(), StorageError> {
         let to_error = io_error(|| format!("writing {}", self.fs.display(CONFLICT)));
         let file = self.fs.create_new(CONFLICT).map_err(&to_error)?;
@@ -123,8 +123,8 @@ impl Log {
         self.fs.sync_dir().map_err(&to_error)
     }
 
-    /// Drops and returns the segments that contain no entry after `oldest_kept`, the zxid of the oldest snapshot to
-    /// keep. The caller must remove their files.
+    /// Removes obsolete segments from the index and returns them. The caller must delete their files. A segment is
+    /// obsolete if it has no entry after `oldest_kept`, the zxid of the oldest snapshot to keep.
     pub(super) fn purge(&mut self, oldest_kept: Zxid) -> Result<Vec<Segment>, StorageError> {
         let first = self.index.lock().segment_of_next(oldest_kept);
         if first.number == self.control.first_segment {

@@ -2,7 +2,7 @@
 //!
 //! | file | content |
 //! |---|---|
-//! | `control` | epochs, voters, whether data may have been lost, where the log starts: two alternating slots, each stored twice |
+//! | `control` | the epochs, the voters, a flag for possible data loss, and the start of the log |
 //! | `log-<number>` | a log segment: a header, then records that are chained by their checksums |
 //! | `snapshot-<zxid>` | a complete snapshot, with a checksum for each block and one for the whole file |
 //! | `snapshot-<zxid>.received` | a snapshot from a leader that is not part of the history yet |
@@ -12,9 +12,10 @@
 //! | `reserve` | takes up space that the log can use when the disk is full |
 //! | `lock` | locked while the storage is open |
 //!
-//! A batch costs one write and one sync of the log. If the batch changes an epoch, `control` is written and synced too.
-//! Every read verifies checksums. Files are not mapped into memory, and the storage does not cache
-//! their contents. On Linux, logs and snapshots are evicted from the page cache soon after they are written.
+//! Updates of `control` alternate between two slots, and each slot is stored twice. A `WriteBatch` costs one write and one sync
+//! of the log. If the batch changes an epoch, `control` is written and synced too. Every read verifies checksums. Files are not
+//! mapped into memory, and the storage does not cache their contents. On Linux, logs and snapshots are evicted from the page
+//! cache soon after they are written.
 
 mod control;
 mod core;
@@ -83,7 +84,7 @@ impl FileStorage {
     /// Prepares `dir` for a server of a new ensemble. Must be called once for each server, before its first start.
     /// Creates the directory if it does not exist.
     ///
-    /// Call it where the ensemble is set up, for instance in an operator's command or behind a flag that is given once.
+    /// Call this function when the ensemble is set up, for instance in an operator's command or behind a flag that is given once.
     /// Do not call it at every start: a server that lost its disk must not start as a new one and vote.
     ///
     /// ```
@@ -248,8 +249,8 @@ impl Drop for FileStorage {
     fn drop(&mut self) {
         self.core.cancel_purges();
         if let Some(threads) = &self.threads {
-            // A running purge keeps the directory locked, so make it skip its pauses: the guard lives until the purge
-            // thread reaches this job. An error means that the thread has already ended.
+            // A running purge keeps the directory locked, so make the purge skip its pauses. The job posted below keeps the
+            // `hurry` guard alive until all earlier purges have finished. An error means that the thread has already ended.
             let hurry = self.pace.hurry();
             let _ = threads.post(Worker::Purges, Box::new(move || drop(hurry)));
         }

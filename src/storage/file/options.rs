@@ -9,7 +9,7 @@ pub struct FileStorageOptions {
     pub server: ServerId,
     /// What to do if the directory is empty.
     pub if_empty: IfEmpty,
-    /// What to do about damage that a torn last write does not explain.
+    /// What to do if data is damaged, other than by a torn last write.
     pub recovery: RecoveryPolicy,
     /// The maximum length of a log segment, in bytes. From 4 KiB to 1 GiB; other values are clamped.
     pub segment_len: u64,
@@ -20,9 +20,9 @@ pub struct FileStorageOptions {
     /// reserve: the ensemble refuses writes that add data, and deleting nodes frees space. With 0, a server stops
     /// when its disk is full.
     pub reserve: u64,
-    /// How many snapshots a purge keeps at or before the zxid that it purges up to. The minimum is 1. The log after the
-    /// oldest kept snapshot is kept too. The newest of these snapshots has its checksums verified by every purge; the older
-    /// snapshots are verified only once.
+    /// How many old snapshots a purge keeps; at least 1. A purge removes data up to a given zxid, and only snapshots at or
+    /// before that zxid count toward this number. The log after the oldest kept snapshot is kept too. Every purge verifies the
+    /// checksums of the newest counted snapshot; the older snapshots are verified only once.
     ///
     /// A server purges up to its second newest snapshot, so its directory contains one snapshot more than this number.
     pub snapshots_kept: usize,
@@ -71,7 +71,7 @@ pub enum IfEmpty {
     SyncBeforeVoting,
 }
 
-/// What to do about damage that a power cut does not explain.
+/// What to do if recovery finds damage that a power cut cannot have caused.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub enum RecoveryPolicy {
     /// Fail with [`Damaged`](crate::storage::StorageError::Damaged) and change nothing, so that an operator can

@@ -9,11 +9,11 @@ use crate::types::{EntryId, LeadershipId, LogEntry, Zxid};
 /// |---|---|
 /// | 0..4 | start mark |
 /// | 4..8 | length of the payload |
-/// | 8..12 | checksum of the previous record: the chain |
+/// | 8..12 | checksum of the previous record, which links the records into a chain |
 /// | 12..16 | offset up to which this segment was durable when the record was written |
 /// | 16..24 | zxid |
 /// | 24..32 | a zxid up to which the history was known to be committed when the record was written |
-/// | 32..40 | leadership that made the entry |
+/// | 32..40 | id of the leadership that proposed the entry |
 /// | 40..44 | flags |
 /// | 44..48 | CRC32C of the segment's identity, the record's offset and the 44 bytes above |
 ///
@@ -110,7 +110,8 @@ pub(super) const fn record_len(payload_len: usize) -> u64 {
     (HEAD_LEN + TRAIL_LEN) as u64 + (payload_len as u64).next_multiple_of(ALIGN)
 }
 
-/// Appends the record for offset `at` to the buffer. Returns its checksum, which the next record refers to.
+/// Encodes `entry` as a record and appends it to `buffer`. `at` is the offset that the record will have in its segment. Returns
+/// the record's checksum, which is stored in the next record's header.
 pub(super) fn put_record(
     buffer: &mut Vec<u8>,
     seed: u32,

@@ -52,8 +52,8 @@ pub(super) fn format(fs: Arc<dyn FileSystem>, options: &FileStorageOptions) -> R
 /// Reads and checks the stored state, makes it durable, and returns it.
 ///
 /// Nothing is changed until it is certain that the directory belongs to this server and that the recovery policy allows
-/// the server to continue. The only exception is an interrupted reset, which is completed first. If the power fails in
-/// the middle, the next recovery repeats the work.
+/// the server to continue. The only exception is an interrupted reset of the log to a leader's snapshot, which is completed
+/// first. If the power fails in the middle, the next recovery repeats the work.
 pub(super) fn recover(
     fs: Arc<dyn FileSystem>,
     options: &FileStorageOptions,
@@ -92,7 +92,7 @@ impl Recovery<'_> {
         self.finish(control_file, control, survey, &files)
     }
 
-    /// Returns the error for a history that contradicts that of the quorum.
+    /// Reads the `conflict` file, which explains how this server's history contradicts the quorum's. Returns the text as an error.
     fn read_conflict(&self) -> Result<StorageError, StorageError> {
         let file = self.open(CONFLICT)?;
         let mut what = vec![0; MAX_CONFLICT];
@@ -248,7 +248,7 @@ impl Recovery<'_> {
         match self.options.if_empty {
             IfEmpty::Refuse => Err(StorageError::Unformatted(self.fs.display(""))),
             IfEmpty::SyncBeforeVoting => {
-                Ok("the directory was empty, and what it held may have been lost".to_owned())
+                Ok("the directory was empty, and its data may have been lost".to_owned())
             }
         }
     }
@@ -282,7 +282,7 @@ impl Recovery<'_> {
 
     /// Reads the log, and verifies the snapshot that the server will start from.
     ///
-    /// Older snapshots are usually most of the data, so they are not read now. A purge verifies them before relying on
+    /// Older snapshots usually make up most of the data, so they are not read now. A purge verifies them before relying on
     /// them.
     fn survey(&self, control: &Control, files: &Files) -> Result<Survey, StorageError> {
         let with = |snapshots| survey(&*self.fs, self.options, control, &files.segments, snapshots);
@@ -297,8 +297,9 @@ impl Recovery<'_> {
         if verified == snapshots { Ok(survey) } else { with(&verified) }
     }
 
-    /// Returns the complete snapshots of this server. Verifies their checksums, newest first, until `verified` snapshots
-    /// have passed. For older snapshots, checks only the header, the trailer and the length.
+    /// Returns the complete snapshots of this server. Verifies their checksums, newest first, and stops verifying once the
+    /// number of intact snapshots reaches `verified`. For the remaining snapshots, checks only the header, the trailer and the
+    /// length.
     fn complete_snapshots(&self, files: &Files, verified: usize) -> Result<BTreeSet<Zxid>, StorageError> {
         let mut sound = BTreeSet::new();
         for zxid in files.snapshots.iter().rev() {
@@ -364,7 +365,7 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// Returns why data may have been lost, if the policy allows the server to continue. Fails otherwise.
+    /// Applies the recovery policy to `problem`. Returns a description of the damage if the server may continue, or an error if not.
     fn tolerate_damage(&self, problem: Problem) -> Result<String, StorageError> {
         let Problem { file, offset, what } = problem;
         match self.options.recovery {
@@ -375,7 +376,7 @@ impl Recovery<'_> {
         }
     }
 
-    /// Makes the recovered state durable, removes obsolete files, and returns the open log and that state.
+    /// Makes the recovered state durable and removes obsolete files. Returns the open log and the recovered state.
     fn finish(
         &self,
         mut control_file: ControlFile,

@@ -86,7 +86,7 @@ mod tests {
     use super::*;
     use crate::storage::fs::{FileSystem as _, OsFileSystem};
 
-    /// Returns two separate handles of a removed file that takes three steps to free.
+    /// Creates a file of `3 * STEP_LEN` bytes, opens it twice, and removes it. Returns both handles.
     fn removed_file(name: &str) -> (Arc<dyn File>, Box<dyn File>) {
         let files = OsFileSystem::new(std::env::temp_dir()).unwrap();
         let name = format!("quorate-{name}-{}", std::process::id());

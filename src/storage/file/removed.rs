@@ -9,23 +9,23 @@ use crate::types::Zxid;
 
 use super::index::read_ranges;
 
-/// How many files of removed entries are kept. The oldest ones are removed first.
+/// How many backup files are kept. The oldest files are deleted first.
 const MAX_FILES: usize = 8;
 /// How many bytes are copied at a time.
 const PIECE_LEN: usize = 1 << 20;
 
 const PREFIX: &str = "removed-";
 
-/// Returns the name of the file that keeps the entries after `after`, up to `last`, once they are removed from the
-/// log.
+/// Returns the name of the backup file for entries that were removed from the log. The file covers the zxids from `after`
+/// (exclusive) to `last` (inclusive).
 #[must_use]
 pub fn removed_entries_file_name(after: Zxid, last: Zxid) -> String {
     format!("{PREFIX}{:016x}-{:016x}", after.as_u64(), last.as_u64())
 }
 
 impl Log {
-    /// Copies the entries after `after` to a file of their own, durably. The file has the format of a log segment, with
-    /// segment number 0.
+    /// Copies all entries with a zxid greater than `after` to a backup file, and syncs that file. The file has the format of a
+    /// log segment, with segment number 0.
     pub(super) fn save_removed(&self, after: Zxid) -> Result<(), StorageError> {
         if after >= self.tip {
             return Ok(());

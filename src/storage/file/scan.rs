@@ -43,7 +43,7 @@ pub(super) enum Tail {
     Torn,
     /// A record that was written completely and damaged later. It may have been acknowledged.
     DamagedLastRecord,
-    /// A damaged or missing record with later records after it. A torn write does not explain that.
+    /// A damaged or missing record with later records after it. A torn write cannot cause such damage.
     DamagedInMiddle,
 }
 
@@ -63,7 +63,8 @@ impl SegmentReader {
         self.load(at, len).map(|range| self.piece.get(range).unwrap_or_default())
     }
 
-    /// Reads a new piece unless the current one contains these bytes. Returns their range in the piece.
+    /// Ensures that `self.piece` holds the `len` bytes at offset `at`, reading from the file if needed. Returns their range in
+    /// the piece.
     fn load(&mut self, at: u64, len: usize) -> io::Result<Range<usize>> {
         if let Some(range) = self.range_in_piece(at, len) {
             return Ok(range);
@@ -104,8 +105,9 @@ impl SegmentReader {
     /// [`slot`](Self::slot) found there, if any.
     ///
     /// A record is always written over zeros or past the end of the file, and a disk writes whole
-    /// sectors. So a record with a sector of zeros was torn by a power cut. Its sync never finished, so it was never
-    /// acknowledged. A record that ends in zeros also counts as torn, in case a disk writes only part of a sector.
+    /// sectors. So a record with a sector of zeros was torn by a power cut. The sync of such a record never finished, so the
+    /// record was never acknowledged. A record that ends in zeros also counts as torn, in case a disk writes only part of a
+    /// sector.
     ///
     /// There is one exception. Each record stores how much of the segment was durable when it was written. If a later
     /// record shows that the damaged bytes were durable, the damage is not a torn write.
@@ -127,8 +129,7 @@ impl SegmentReader {
         })
     }
 
-    /// Calls `visit` for every valid record header from offset `from` on. Returns whether there is anything but
-    /// zeros.
+    /// Calls `visit` for every valid record header from offset `from` on. Returns whether that part of the file has any non-zero byte.
     pub(super) fn sweep(
         &mut self,
         seed: u32,

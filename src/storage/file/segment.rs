@@ -24,7 +24,7 @@ pub(super) struct SegmentHeader {
     /// Later segments have larger numbers, and no number is used twice.
     pub(super) number: u64,
     pub(super) kind: SegmentKind,
-    /// The checksum of the last record before this segment. The first record refers to it.
+    /// The checksum of the last record before this segment. The header of this segment's first record repeats it.
     pub(super) chain: u32,
     /// The zxid before the first record.
     pub(super) start: Zxid,
@@ -35,8 +35,8 @@ pub(super) struct SegmentHeader {
 pub(super) enum SegmentKind {
     /// The previous segment was full.
     Continues,
-    /// The segment is the first one of a history that is new, or that was reset to a snapshot. The segment is valid
-    /// once the control record names it as the first.
+    /// The segment starts the log, either in a new directory or after a reset to a snapshot. It becomes valid once the
+    /// `control` file names it as the first segment.
     Begins,
 }
 

@@ -241,7 +241,7 @@ impl SnapshotIdentity {
     }
 }
 
-/// Returns the total length of the checksums after the blocks.
+/// Returns the total length of the block checksums for a snapshot of `len` bytes.
 fn sums_len(len: u64) -> u64 {
     len.div_ceil(BLOCK as u64) * SUM_LEN as u64
 }

@@ -24,7 +24,7 @@ const PIECE_LEN: usize = 1 << 20;
 #[derive(Default)]
 pub(super) struct Survey {
     pub(super) outline: Outline,
-    /// The segments in use. The last one ends after its last valid record.
+    /// The segments in use. The `end` of the last segment is the end of its last valid record.
     pub(super) segments: Vec<Segment>,
     /// The entries that follow the newest intact snapshot and are not known to be committed. The list is short: it holds no
     /// more entries than were in flight at one time.
@@ -36,9 +36,9 @@ pub(super) struct Survey {
     /// The offset in the last segment after which the data may not be durable. The header of the last record shows that
     /// everything before this offset was synced.
     pub(super) maybe_unsynced_from: u64,
-    /// Whether the last segment must be truncated after the last record to keep.
+    /// Whether the file of the last segment must be truncated at the segment's `end`.
     pub(super) cut: bool,
-    /// Damage that a power cut does not explain.
+    /// Damage that a power cut cannot have caused.
     pub(super) problem: Option<Problem>,
     /// Damage to the last record, which may have been acknowledged.
     pub(super) last_record_damage: Option<String>,
@@ -151,7 +151,7 @@ pub(super) fn holds_records(
     Ok(found)
 }
 
-/// Returns the error for another server's data.
+/// Returns the error that reports that the directory belongs to another server.
 pub(super) fn wrong_owner(
     options: &FileStorageOptions,
     cluster: ClusterId,
@@ -169,7 +169,7 @@ impl Survey {
         self.outline.tip()
     }
 
-    /// Returns a problem at the end of the log.
+    /// Creates a `Problem` whose file and offset point to the end of the log.
     pub(super) fn problem_at_end(&self, what: String) -> Problem {
         let (file, offset) = self
             .segments
@@ -198,7 +198,7 @@ impl Survey {
         self.outline.snapshots().next_back().filter(|at| *at > self.tip())
     }
 
-    /// Removes the snapshots that do not belong to this history from the outline.
+    /// Drops a snapshot from `outline` if its zxid is not part of this log's history.
     pub(super) fn drop_foreign_snapshots(&mut self) {
         let foreign_snapshots: Vec<Zxid> =
             self.outline.snapshots().filter(|at| !self.outline.contains(*at)).collect();

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | 0..7 | the kind of file |
 //! | 7 | the version of its format |
-//! | 8..12 | CRC32C of these eight bytes, big-endian |
+//! | 8..12 | CRC32C of bytes 0..8, big-endian |
 //!
 //! The fixed layout lets a program distinguish a file of a newer version from a damaged one. All files of a directory share
 //! one version.

@@ -39,7 +39,7 @@ impl<F: Fn(ServerId, Bytes) -> Option<(ServerId, Bytes)> + Send + Sync> Transpor
     }
 }
 
-/// A transport that sends frames with a function.
+/// A transport whose `send` is replaced by a closure.
 struct ChangedSend<F>(HubTransport, F);
 
 #[async_trait]
@@ -138,7 +138,7 @@ fn recv_that_ends_by_itself_is_a_violation() {
 
 #[test]
 fn losing_an_added_server_is_a_violation() {
-    /// Never sends to a server that was removed once.
+    /// A transport that stops sending to a removed server, even after the server is added again.
     struct Forgetful(HubTransport, Mutex<BTreeSet<ServerId>>);
 
     #[async_trait]

@@ -20,8 +20,8 @@ use crate::types::{Lane, ServerId};
 /// How long to wait when accepting fails, for example because no file descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// How many bytes are read and discarded after a peer was refused. Closing a connection with unread bytes resets it,
-/// and the peer could lose the answer.
+/// How many bytes are read and discarded after a peer was refused. Closing a connection with unread bytes resets it, and the
+/// peer might never receive the refusal.
 const DRAIN_LEN: u64 = 4096;
 
 /// Accepts the connections that peers open, and receives frames on them.
@@ -185,7 +185,7 @@ async fn handshake(
         Ok(Hello { from, lane, .. }) => Ok(PeerConnection { from, lane, stream }),
         Err(refusal) => {
             stream.shutdown().await.map_err(closed)?;
-            // Closing a connection with unread bytes resets it, and the peer could lose the answer.
+            // Closing a connection with unread bytes resets it, and the peer might never receive the refusal.
             let mut rest = stream.take(DRAIN_LEN);
             tokio::io::copy(&mut rest, &mut tokio::io::sink()).await.map_err(closed)?;
             Err(LinkError::Refused(refusal))

@@ -44,8 +44,8 @@ impl TcpConfig {
     /// servers share one list.
     ///
     /// If that address is a host name, the server listens at every IPv4 address of the machine: the name may not
-    /// resolve yet when the server starts, and may resolve to another address later, as in Kubernetes. `localhost` is
-    /// the loopback address.
+    /// resolve yet when the server starts, and may resolve to another address later, as in Kubernetes. For `localhost`, the
+    /// server listens only at the loopback address.
     ///
     /// # Errors
     ///
@@ -104,8 +104,8 @@ pub enum Security {
     /// No encryption and no authentication. Use this only if every machine that can reach the port is trusted as much as the
     /// servers themselves.
     InsecureTrustedNetwork,
-    /// Like [`InsecureTrustedNetwork`](Self::InsecureTrustedNetwork), for servers on one machine. The transport neither listens at
-    /// nor connects to an address that is not a loopback address.
+    /// Like [`InsecureTrustedNetwork`](Self::InsecureTrustedNetwork), for servers on one machine. The transport listens at and
+    /// connects to loopback addresses only.
     LoopbackOnly,
 }
 

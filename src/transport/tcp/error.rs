@@ -53,18 +53,16 @@ pub enum TransportError {
     )]
     NoTls,
     /// The port could not be bound.
-    #[error(
-        "could not listen at {address}: {source}; is the port in use, or the address not this machine's?"
-    )]
+    #[error("could not listen at {address}: {source}; is the port in use, or is this not a local address?")]
     Listen {
         /// The address.
         address: SocketAddr,
         /// The error of the operating system.
         source: io::Error,
     },
-    /// The caller is not within a tokio runtime, or the runtime lacks I/O or time.
+    /// The caller is not within a tokio runtime, or the runtime's I/O or time driver is disabled.
     #[error(
-        "there is no tokio runtime with I/O and time; build one with `enable_all`, and call this \
+        "there is no tokio runtime with I/O and time enabled; build one with `enable_all`, and call this \
          within it or after entering its handle"
     )]
     NoRuntime,
@@ -105,7 +103,7 @@ pub enum LinkError {
     Frame(CodecError),
 }
 
-/// Why a server refused a connection. Nothing changed in that server.
+/// Why a server refused a connection. A refused connection does not affect the refusing server.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Error)]
 #[non_exhaustive]
 pub enum ConnectionRefusal {

@@ -8,10 +8,10 @@ use crate::types::ServerId;
 
 /// Detects that a peer's process has ended, based on the state of the connections to and from the peer.
 ///
-/// When a process ends, the operating system closes all its connections and refuses new ones. Neither alone is proof: the network
-/// can break a connection, and a server refuses connections until it listens. A peer therefore counts as gone only if three
-/// conditions hold: it was connected before, all its connections to this server have ended, and it refused this server's
-/// latest connection attempt.
+/// When a process ends, the operating system closes all its connections and refuses new ones. Neither sign alone proves that
+/// the process has ended: the network can break a connection, and a starting server refuses connections until it listens. A
+/// peer therefore counts as gone only if three conditions hold: it was connected before, all its connections to this server
+/// have ended, and it refused this server's latest connection attempt.
 #[derive(Default, Debug)]
 pub(super) struct GonePeers {
     peers: Mutex<BTreeMap<ServerId, Presence>>,
@@ -116,16 +116,16 @@ mod tests {
             drop(urgent);
             if refused_first {
                 gone_peers.refused(PEER);
-                assert!(!reports_peer(&gone_peers), "the other connection is open");
+                assert!(!reports_peer(&gone_peers), "the peer's bulk connection is still open");
                 drop(bulk);
             } else {
                 drop(bulk);
-                assert!(!reports_peer(&gone_peers), "the connections only broke");
+                assert!(!reports_peer(&gone_peers), "the peer has not refused a connection yet");
                 gone_peers.refused(PEER);
             }
             assert!(reports_peer(&gone_peers));
             gone_peers.refused(PEER);
-            assert!(!reports_peer(&gone_peers), "it was reported before");
+            assert!(!reports_peer(&gone_peers), "a peer must be reported only once");
         }
     }
 

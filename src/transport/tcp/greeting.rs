@@ -2,7 +2,7 @@ use bytes::{Buf as _, BufMut as _};
 
 use crate::types::VersionRange;
 
-/// A protocol over TCP, between servers or for clients. The first message on a connection identifies the protocol:
+/// The first message on a TCP connection from a server or a client. It identifies the protocol:
 ///
 /// | bytes | field, integers big-endian |
 /// |---|---|
@@ -11,7 +11,7 @@ use crate::types::VersionRange;
 /// | 10..12 | the highest version that the sender supports |
 ///
 /// The other side answers with the magic, the version that both use from then on (the highest that both support), and a
-/// status byte, where 0 means that the connection is accepted. The two messages stay the same in all versions.
+/// status byte, where 0 means that the connection is accepted. The greeting and the answer have the same layout in all versions.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Greeting {
     pub(crate) magic: [u8; 8],
@@ -49,7 +49,7 @@ impl Greeting {
         bytes
     }
 
-    /// Returns the version and the code of an answer, or `None` if it comes from another protocol.
+    /// Returns the version and the status byte of an answer, or `None` if it comes from another protocol.
     pub(crate) fn decode_answer(self, answer: &[u8; ANSWER_LEN]) -> Option<(u16, u8)> {
         let mut fields = answer.strip_prefix(&self.magic)?;
         Some((fields.get_u16(), fields.get_u8()))

@@ -16,13 +16,13 @@ use futures::{FutureExt as _, StreamExt as _};
 /// thousands of handshakes at once, without any certificate. If handshakes ran on the runtime's threads, heartbeats
 /// would wait behind them.
 pub(crate) struct HandshakeThreads {
-    /// One queue per thread. They need no bound: each connection has at most one handshake.
+    /// One queue per thread. The queues need no bound: each connection has at most one handshake.
     queues: Vec<mpsc::UnboundedSender<BoxFuture<'static, ()>>>,
     next: AtomicUsize,
 }
 
 impl HandshakeThreads {
-    /// Starts the threads. They end when this is dropped and the last handshake has ended.
+    /// Starts the threads. They end when the returned value is dropped and the last handshake has ended.
     pub(crate) fn start() -> io::Result<Self> {
         let count = thread::available_parallelism().map_or(1, |processors| (processors.get() / 2).max(1));
         let start = |_| {

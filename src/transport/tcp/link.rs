@@ -10,10 +10,11 @@ use crate::codec;
 /// A ping, sent between frames. No frame begins with these bytes.
 const PING: [u8; 4] = *b"QRT~";
 
-/// How many bytes of buffer are reserved for a read. The buffer grows with the data that arrives, not with the announced length.
+/// How many bytes of buffer are reserved for a read. The buffer grows with the data that arrives, not with the length that a
+/// frame header announces.
 const READ_LEN: usize = 64 << 10;
 
-/// The rest of a buffer is used for the next read if it has at least this many bytes.
+/// A buffer is reused for the next read if it has at least this many bytes of spare capacity.
 const MIN_READ_LEN: usize = 8 << 10;
 
 /// A connection, encrypted or not.

@@ -53,9 +53,9 @@ const BACKLOG: u32 = 1024;
 /// and the servers can start in any order.
 ///
 /// A connection begins with a handshake that names the ensemble, the two servers and the lane. An unexpected server is refused
-/// before anything changes. A second connection for the same peer and lane replaces the first, after the remaining frames of the
-/// first were received. Both sides send pings, so a connection whose other end vanished is detected and opened again: the first
-/// time at once, then with exponential backoff, by default up to a second.
+/// without affecting other connections. A second connection for the same peer and lane replaces the first, after the remaining
+/// frames of the first were received. Both sides send pings, so a dead connection is detected and reopened. The first retry is
+/// immediate; later retries back off exponentially, by default up to a second.
 ///
 /// The queue for each peer is bounded. When it is full, the urgent lane drops its oldest frame, and the bulk lane drops the new
 /// one. Frames that are in transit when a connection breaks are lost.
@@ -92,7 +92,8 @@ pub struct LinkStatus {
     /// How many frames were dropped so far, because the queue was full or the peer was unreachable for a long time. Frames that
     /// were in transit when a connection broke are not counted.
     pub dropped: u64,
-    /// Why there is no connection, or, if a connection is open, why reconnecting with the new address or certificate fails.
+    /// Why there is no connection. If `connected` is true, this is instead the error from reconnecting after a change of
+    /// address or certificate.
     pub error: Option<LinkError>,
 }
 

@@ -61,7 +61,7 @@ impl Outbox {
         }
     }
 
-    /// Counts a frame that was dropped before it was offered.
+    /// Counts a frame that the caller dropped instead of passing it to [`Self::offer`].
     pub(super) fn count_dropped(&self) {
         let mut state = self.state.lock();
         state.dropped = state.dropped.saturating_add(1);
@@ -103,7 +103,7 @@ impl Outbox {
         self.state.lock().connected
     }
 
-    /// Clears the last error. Called after a connection that stayed open for a while, so that the next error is logged
+    /// Clears the last error. Called when a long-lived connection ends, so that the next error is logged
     /// again.
     pub(super) fn clear_error(&self) {
         self.state.lock().error = None;

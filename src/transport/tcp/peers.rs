@@ -19,7 +19,7 @@ pub(super) struct Peers(Mutex<PeersState>);
 #[derive(Default)]
 struct PeersState {
     links: BTreeMap<ServerId, PeerLinks>,
-    /// Diallers of removed peers. They still send the frames that were queued before the removal.
+    /// The sending tasks ([`Dialler`]s) of removed peers. They still send the frames that were queued before the removal.
     leaving: Vec<Task>,
 }
 
@@ -111,8 +111,8 @@ impl Peers {
         self.0.lock().links.get_mut(&peer).map(|links| Arc::clone(&links.lane(lane).outbox))
     }
 
-    /// Starts a task that receives frames from a peer. `start` gets the task of the older connection, which the peer has replaced. Does
-    /// nothing if there is no such peer.
+    /// Starts a task that receives frames from a peer. `start` spawns that task; its argument is the task that reads the peer's
+    /// previous connection, if any. Does nothing if there is no such peer.
     pub(super) fn set_reader(&self, peer: ServerId, lane: Lane, start: impl FnOnce(Option<Task>) -> Task) {
         if let Some(links) = self.0.lock().links.get_mut(&peer) {
             let reader = &mut links.lane(lane).reader;

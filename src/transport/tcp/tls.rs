@@ -21,7 +21,7 @@ use crate::types::{ClusterId, ServerId};
 pub(super) struct Tls {
     cluster: ClusterId,
     current: RwLock<Certificates>,
-    /// For incoming handshakes, which anyone can start.
+    /// Dedicated threads for incoming handshakes, so that a flood of handshakes cannot block the runtime.
     threads: HandshakeThreads,
 }
 

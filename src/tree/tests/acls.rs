@@ -73,5 +73,5 @@ fn changes_contain_the_acls_that_decide_who_sees_them() {
     leader.changes.clear();
     leader.write(&set_acl("/p", Acl::open())).unwrap();
     leader.write(&check("/p", ExpectedVersion::Any)).unwrap();
-    assert!(leader.changes.is_empty(), "nobody watches ACLs");
+    assert!(leader.changes.is_empty(), "setting an ACL or checking a version must not report a change");
 }

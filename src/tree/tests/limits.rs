@@ -49,7 +49,7 @@ fn read_multi_limits_the_size_of_all_results_but_single_reads_are_unlimited() {
         let refused = leader.read(&Read::Multi(vec![read.clone(); fit + 1]));
         assert_eq!(refused, Err(ErrorCode::BadArguments), "{} of {read:?}", fit + 1);
         leader.tree.limits.multi_read_bytes = 1;
-        assert!(leader.read(&read).is_ok(), "{read:?} alone");
+        assert!(leader.read(&read).is_ok(), "{read:?} should succeed outside a multi");
         leader.tree.limits.multi_read_bytes = 100;
     }
     // A failed read adds no bytes to the total. But if the limit is exceeded, the whole request is refused, including
@@ -92,12 +92,12 @@ fn visited_nodes_are_counted_even_if_the_read_fails() {
     assert_eq!(visited(&leader, &Read::Get { path: "/none".into() }), (1, false));
     assert_eq!(visited(&leader, &children), (101, true));
     assert_eq!(visited(&leader, &Read::ChildrenPage { path: "/a".into(), after: None, limit: 7 }), (8, true));
-    assert_eq!(visited(&leader, &below), (1, true), "the count is stored");
+    assert_eq!(visited(&leader, &below), (1, true), "counting descendants must not visit them");
     assert_eq!(visited(&leader, &Read::CountDescendants { path: "/".into() }), (1, true));
     assert_eq!(
         visited(&leader, &Read::Ephemerals { prefix: "/none".into() }),
         (401, true),
-        "none has the prefix"
+        "all ephemerals are visited, even if no path has the prefix"
     );
     assert_eq!(
         visited(&leader, &Read::Multi(vec![children.clone(), below, Read::Multi(vec![])])),
@@ -108,7 +108,7 @@ fn visited_nodes_are_counted_even_if_the_read_fails() {
     assert_eq!(
         visited(&leader, &Read::Multi(vec![children; 4])),
         (203, false),
-        "the third one exceeds the limit"
+        "the multi should stop at its third read, which exceeds `multi_read_bytes`"
     );
 }
 
@@ -141,7 +141,7 @@ fn longest_sequential_node_that_can_be_created_can_be_deleted() {
         leader.write(&create(&format!("{}/{}", "/d".repeat(600), "n".repeat(len)), mode)).ok()
     });
     let Some(WriteResult::Created { path, .. }) = longest else { panic!("{longest:?}") };
-    assert!(path.name().len() < 5_000, "longer names are refused");
+    assert!(path.name().len() < 5_000, "the longest names tried should have been refused");
     leader.write(&delete(path.as_str())).unwrap();
 }
 
@@ -185,8 +185,8 @@ fn deep_tree_is_read_saved_and_dropped_without_recursion() {
         let new = NewNode { name: "d", data: None, kind: Kind::Persistent, zxid: zxid(1), time: leader.time };
         at = leader.tree.insert(at, new, &Acl::open()).unwrap();
     }
-    // Adding each new node to the usage of all its ancestors would take long. A restore computes the usage of all nodes
-    // in one pass.
+    // The loop above does not update the ancestors' quota usage, which would be slow. Restoring a snapshot computes the usage
+    // of all nodes in one pass.
     let digest = leader.tree.digest();
     leader.tree = restore(&snapshot(&mut leader.tree, 1 << 16));
     assert_eq!(leader.read(&Read::CountDescendants { path: "/d".into() }), Ok(ReadResult::Count(49_999)));

@@ -75,7 +75,7 @@ impl TestLeader {
     }
 
     fn stat(&self, path: &str) -> Stat {
-        self.tree.lookup(path).unwrap_or_else(|| panic!("{path} exists")).0
+        self.tree.lookup(path).unwrap_or_else(|| panic!("{path} does not exist")).0
     }
 
     fn has(&self, path: &str) -> bool {
@@ -181,12 +181,12 @@ fn contents(tree: &Tree) -> Vec<Shown> {
             let path = tree.path_of(id);
             let Ok(ReadResult::Data { data, stat }) = tree.read(&root, &Read::Get { path: (&path).into() })
             else {
-                panic!("{path} is there")
+                panic!("cannot read {path}")
             };
             let Ok(ReadResult::Children { names, .. }) =
                 tree.read(&root, &Read::Children { path: (&path).into() })
             else {
-                panic!("{path} is there")
+                panic!("cannot read {path}")
             };
             let acl = tree.lookup(path.as_str()).unwrap().1;
             (path, data, stat, acl, names.into())

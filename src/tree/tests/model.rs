@@ -216,7 +216,7 @@ impl Model {
         }
     }
 
-    #[expect(clippy::too_many_arguments, reason = "a create has this many parts")]
+    #[expect(clippy::too_many_arguments, reason = "takes each field of a create request")]
     fn create(
         &mut self,
         caller: &Caller,
@@ -247,7 +247,7 @@ impl Model {
         Ok(WriteResult::Created { path: ZnodePath::parse(&path).unwrap(), stat: self.stat(&path) })
     }
 
-    #[expect(clippy::too_many_arguments, reason = "a node has this many parts")]
+    #[expect(clippy::too_many_arguments, reason = "takes each field of the new node")]
     fn make(
         &mut self,
         path: &str,

@@ -14,7 +14,7 @@ use super::*;
 enum Step {
     Write(Caller, Write),
     Close(SessionId),
-    /// Offers every due node to the reaper.
+    /// Tries to delete every container and TTL node that is due for removal.
     Reap,
     Read(Caller, Read),
 }
@@ -111,7 +111,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Lets the leader prepare a step as `zxid`, and the model predict its result.
+/// Prepares `step` as transaction `zxid`, as a leader would. Pairs each transaction with the result that the model predicts.
 fn decide(
     tree: &Tree,
     outstanding: &mut OutstandingChanges,
@@ -136,8 +136,7 @@ fn decide(
             vec![(zxid, transaction(*session, time, txn), Ok(WriteResult::Checked))]
         }
         Step::Reap => {
-            // The list is from the applied tree. Outstanding transactions may keep some of these nodes from being
-            // removed.
+            // `nodes_to_reap` sees only applied transactions. An outstanding transaction may prevent the removal of a listed node.
             let due = tree.nodes_to_reap(time, usize::MAX);
             let mut decisions = Vec::new();
             for path in due {
@@ -158,7 +157,8 @@ fn apply(tree: &mut Tree, changes: &mut Vec<Change>, (zxid, entry, expected): &D
     assert_eq!(&written, expected, "{:?}", entry.txn);
 }
 
-/// Runs `steps` with up to `depth` outstanding transactions. A second replica applies them as decoded from the log.
+/// Runs `steps` with up to `depth` outstanding transactions. A second replica applies the same transactions after an
+/// encode/decode round trip.
 fn run(steps: &[Step], depth: usize) -> (Tree, Vec<Change>) {
     let limits = TreeLimits { container_grace: std::time::Duration::ZERO, ..TreeLimits::default() };
     let mut tree = Tree::new(limits.clone());

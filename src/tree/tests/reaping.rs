@@ -72,7 +72,7 @@ fn ttl_node_is_removed_when_its_data_is_older_than_the_ttl() {
     assert_eq!(
         leader.tree.next_reap_time(),
         Some(WallTime::from_millis(born + 10 + 101)),
-        "children do not keep it alive"
+        "creating and deleting a child must not restart the TTL"
     );
 }
 

@@ -37,7 +37,7 @@ fn a_fresh_tree_has_the_reserved_nodes_only() {
     let leader = TestLeader::new();
     assert_eq!(leader.tree.len(), 4);
     // As in ZooKeeper, cversion is twice the number of created children minus the number of current children. Reserved
-    // nodes do not count as created, so their parents have a negative cversion. ZooKeeper's clients know this.
+    // nodes do not count as created, so their parents have a negative cversion.
     assert_eq!((leader.stat("/").cversion, leader.stat("/").num_children), (-1, 1));
     assert_eq!((leader.stat("/zookeeper").cversion, leader.stat("/zookeeper").num_children), (-2, 2));
     assert_eq!(leader.tree.lookup("/zookeeper/config").unwrap().1, Acl::read_only());
@@ -349,7 +349,7 @@ fn closing_a_session_deletes_its_ephemerals_including_outstanding_ones() {
     leader.tree.apply(first, session(7), leader.time, &made, &mut changes).unwrap();
     leader.tree.apply(second, session(7), leader.time, &gone, &mut changes).unwrap();
     leader.apply(session(7), &Txn::CloseSession { ephemerals: listed.len() as u64 }).unwrap();
-    assert_eq!(leader.tree.ephemeral_owners().len(), 1, "the number is known without iterating");
+    assert_eq!(leader.tree.ephemeral_owners().len(), 1, "only session 8 should still own ephemerals");
     assert_eq!(leader.tree.ephemeral_owners().collect::<Vec<_>>(), [(session(8), 1)]);
     assert_eq!(leader.tree.ephemeral_count(), 1);
     assert_eq!(leader.stat("/p").pzxid, leader.zxid);
@@ -448,7 +448,7 @@ fn missing_data_differs_from_empty_data() {
     let txn = Txn::SetData { path: path("/a"), data: None, version: 0 };
     leader.tree.apply(zxid, session(7), time, &txn, &mut leader.changes).unwrap();
     assert_eq!(data(&leader), None);
-    assert_ne!(leader.tree.digest(), digest, "the digest distinguishes them");
+    assert_ne!(leader.tree.digest(), digest, "missing data and empty data must have different digests");
 }
 
 #[test]

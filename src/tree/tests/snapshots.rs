@@ -71,7 +71,7 @@ fn scn_42_restored_tree_counts_the_nodes_of_each_acl() {
         leader.write(&set_acl(name, unique_acl())).unwrap();
     }
     let mut restored = TestLeader { tree: restore(&snapshot(&mut leader.tree, 100)), ..leader };
-    // The ACL is removed with the last of its nodes. Then another ACL may take its id.
+    // The ACL is removed when the last node that uses it is deleted. Only then may another ACL take its id.
     let root = Caller { session: session(9), identities: vec![Identity::new("super", "")] };
     for name in ["/a", "/b"] {
         restored.write_as(&root, &delete(name)).unwrap();
@@ -99,7 +99,7 @@ fn snapshot_of_a_mostly_vacant_tree_takes_several_short_steps() {
         steps += 1;
     }
     assert!(records.len() < 1_000);
-    assert_eq!(steps, 7, "16384 slots per step");
+    assert_eq!(steps, 7, "each step should scan about 16,384 of the 100,000 slots");
     assert_eq!(restore(&records).digest(), leader.tree.digest());
 }
 
@@ -121,7 +121,7 @@ fn children_that_come_before_their_parents_are_restored() {
     let copy = restore(&snapshot(&mut leader.tree, 100));
     assert_eq!((copy.digest(), contents(&copy)), (leader.tree.digest(), contents(&leader.tree)));
     assert_eq!(copy.slab.get(copy.root).usage(), leader.tree.slab.get(leader.tree.root).usage());
-    assert_eq!(copy.next_reap_time(), None, "the container has children");
+    assert_eq!(copy.next_reap_time(), None, "a container with children must not be due for removal");
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn snapshot_detects_a_corrupted_name() {
     }
 }
 
-/// Hand-written nodes, as only a faulty or malicious server would send them.
+/// Tests with invalid snapshot records, which only a faulty or malicious server would send.
 mod forged {
     use super::super::super::acls::AclId;
     use super::super::super::node::{Kind, NewNode, Node, NodeId};
@@ -180,7 +180,7 @@ mod forged {
         node
     }
 
-    /// Returns why these nodes are refused. The first one has an open ACL with the id 0.
+    /// Tries to restore a tree from `nodes`, and returns the error. The first node's record defines an open ACL with the id 0.
     fn why(nodes: Vec<(u32, Node)>) -> &'static str {
         let mut restore = TreeRestore::new(TreeLimits::default());
         let acls = std::iter::once(Some(Acl::open())).chain(std::iter::repeat(None));

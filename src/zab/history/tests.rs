@@ -176,7 +176,7 @@ fn entries_stop_at_the_requested_size() {
         assert_eq!(size, entries.iter().map(entry_size).sum::<usize>());
         entries.iter().map(|entry| entry.zxid.counter()).collect::<Vec<_>>()
     };
-    assert_eq!(batch(1, 9, 0), [2], "at least one");
+    assert_eq!(batch(1, 9, 0), [2], "one entry is returned even if it exceeds the size limit");
     assert_eq!(batch(1, 9, 2 * entry_size(&entry(1, 1))), [2, 3]);
     assert_eq!(batch(1, 4, 1_000), [2, 3, 4]);
     assert_eq!(batch(4, 4, 1_000), [0; 0]);
@@ -235,7 +235,7 @@ fn epoch_ends_describe_entries_missing_from_the_recovered_log() {
         );
     }
     assert_eq!(history.committed(), entry(6, 2).zxid);
-    assert_eq!(history.deliver(), None, "the rest is not known to be committed");
+    assert_eq!(history.deliver(), None, "entry 6.3 is not known to be committed");
     assert!(history.set_committed(entry(6, 3).zxid));
     assert_eq!(history.deliver(), Some(entry(6, 3)));
 }

@@ -17,7 +17,7 @@ use super::{Leader, LeaderStage};
 /// How many bytes of requests are processed for each learner per step.
 const REQUESTS_PER_STEP: usize = 64 << 10;
 
-/// How long deliveries may keep the leader from processing requests.
+/// How long the leader may postpone the requests of learners while it delivers committed entries.
 const MAX_REQUEST_PAUSE: Duration = Duration::from_millis(10);
 
 /// How many init timeouts a live learner may go without an acknowledgement.
@@ -184,7 +184,7 @@ impl Leader {
     /// Drops learners that are silent, unreachable or stuck.
     ///
     /// A live but slow learner costs little and gets a long timeout: its disk may be slow, and if the disk hangs, the
-    /// learner leaves by itself. A timeout is still needed, because the learner keeps the log from being purged.
+    /// learner leaves by itself. A timeout is still needed, because the leader cannot purge log entries that the learner still needs.
     pub(super) fn drop_laggards(&mut self, core: &mut Core) {
         let (now, own) = (core.now, core.timeouts());
         let late = |learner: &LearnerLink| {
@@ -230,9 +230,9 @@ impl Leader {
     /// Returns whether this server's disk has been hung for the init timeout, while a follower has acknowledged entries
     /// that are not durable here.
     ///
-    /// If the leader and its followers form a quorum with no server to spare, nothing is committed without this disk. But
-    /// the followers may reach voters that this server does not reach, and form a quorum with them. Stepping down may not
-    /// help, so the leader waits for the init timeout instead of the shorter sync timeout.
+    /// If the leader and its followers form a quorum with no server to spare, nothing is committed without this disk. If
+    /// the leader steps down, the followers may form a quorum with voters that the leader cannot reach. But that is not
+    /// certain, so the leader waits for the init timeout instead of the shorter sync timeout.
     fn blocks_commits(&self, core: &Core) -> bool {
         let is_ahead = |learner: &LearnerLink| !learner.observer && learner.acked > core.history.durable();
         core.is_disk_hung_for(core.timeouts().init)
@@ -269,7 +269,7 @@ impl Leader {
         self.settle_confirmations(core);
     }
 
-    /// Sends each learner the number of messages that were sent to it, so that it detects lost ones.
+    /// Reports to each learner how many messages this leader has sent it, so that the learner can detect lost messages.
     pub(super) fn send_sent_counts(&self, core: &mut Core) {
         for (server, learner) in &self.learners {
             if let Some(message) = learner.link.sent_count_message() {
@@ -286,7 +286,7 @@ impl Leader {
         }
     }
 
-    /// Returns the last heartbeat round that was answered by a quorum of servers that have lost no data.
+    /// Returns the last heartbeat round that a quorum of intact servers has answered. A server is intact if it has lost no data.
     ///
     /// A server that lost its disk may have forgotten that it promised a newer epoch, or belonged to that epoch's quorum.
     /// It must not help an older leader to form a competing quorum. So it counts towards a quorum only after a quorum of

@@ -60,9 +60,9 @@ impl Leader {
         Ok(())
     }
 
-    /// Refuses a server whose history is of a newer epoch, and returns whether it did. This leader may itself be the
-    /// outdated one, so it refuses only after a quorum has answered a heartbeat. That heartbeat must have been sent after
-    /// the server first tried to join.
+    /// Refuses a server whose history has a newer epoch than this leader's. Returns whether the server was refused. This
+    /// leader may itself be the outdated one, so it refuses only after a quorum has answered a heartbeat. That heartbeat
+    /// must have been sent after the server first tried to join.
     pub(super) fn refuse_newer(
         &mut self,
         core: &mut Core,

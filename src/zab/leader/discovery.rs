@@ -47,9 +47,9 @@ impl Leader {
         if self.refuse_newer(core, from, id, &join) {
             return Ok(());
         }
-        // Decide whether to accept the learner's disk id. If no id is recorded for the server, accept it unless the
-        // server is a voter that may have lost data. For a server that does not vote yet, lost data does not matter:
-        // none of its acknowledgements has counted towards a commit.
+        // Decide whether to accept the learner's disk id. If no id is recorded for the server, accept the reported id
+        // unless the server is a voter that may have lost data. For a server that does not vote yet, lost data does not
+        // matter: none of its acknowledgements has counted towards a commit.
         let is_known = match core.membership.disks.get(&from) {
             Some(known) if known.disk == join.disk => true,
             // Another disk id is recorded. An earlier leader may have synchronised the new data, and then lost its
@@ -96,7 +96,7 @@ impl Leader {
         Ok(())
     }
 
-    /// Announces the epoch to all learners that have joined. This server has promised it durably.
+    /// Announces the epoch to all learners that have joined. This server's own promise must already be durable.
     pub(super) fn announce_epoch(&mut self, core: &mut Core, epoch: Epoch) {
         self.stage = LeaderStage::Gathering { epoch };
         let servers: Vec<_> = self.learners.keys().copied().collect();
@@ -178,8 +178,8 @@ impl Leader {
         is_confirmed
     }
 
-    /// Gives up the epoch if a quorum has answered, but too few servers have promised it to this bid, because some had
-    /// already promised it to another bid. The next bid uses a later epoch.
+    /// Gives up this leadership bid if a quorum has answered, but too few of the answers are promises. That happens if
+    /// some servers had already promised the same epoch to another bid. The next bid uses a later epoch.
     pub(super) fn check_promises(&self, core: &Core) -> Result<(), StepDownReason> {
         let has_answered = |learner: &LearnerLink| learner.counts_for_quorum && learner.has_reported();
         let is_stuck = matches!(self.stage, LeaderStage::Gathering { .. })

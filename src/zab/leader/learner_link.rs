@@ -55,7 +55,7 @@ pub(super) struct LearnerLink {
     pub(super) promise_round: u64,
     /// When its last message arrived.
     pub(super) heard: Time,
-    /// When the learner last made progress with the data in flight, or when data was sent to it while it was idle.
+    /// When the learner last acknowledged new data. Also set when data is sent to an idle learner.
     pub(super) progress: Time,
     /// The last entry that the learner acknowledged as durable.
     pub(super) acked: Zxid,
@@ -86,7 +86,7 @@ pub(super) struct LearnerLink {
     /// How many bytes of the learner's requests were processed, and the count that the last heartbeat reported.
     pub(super) processed: u64,
     reported: u64,
-    /// Replies that were not sent yet, each with the commit point at the time when it was made.
+    /// The unsent replies, each with the commit point that was current when the reply was queued.
     pub(super) replies: Vec<(Zxid, Bytes)>,
 }
 
@@ -198,7 +198,7 @@ impl LearnerLink {
         self.counts_for_quorum && self.acked_new_leader
     }
 
-    /// Returns whether messages of this learner show that this server still leads.
+    /// Returns whether this learner's messages count as evidence that the leader still has a quorum.
     pub(super) const fn follows(&self) -> bool {
         self.counts_for_quorum && (self.acked_new_leader || self.serves)
     }

@@ -55,7 +55,8 @@ pub(super) struct Leader {
     pending_confirmations: VecDeque<(u64, Confirmation)>,
     /// The learner for which the log was last read.
     last_read_for: Option<ServerId>,
-    /// Servers whose history is of a newer epoch, each with the last heartbeat round before its first attempt to join.
+    /// Servers whose history has a newer epoch than this leader's. The value is the last heartbeat round before the
+    /// server first tried to join.
     newer_servers: BTreeMap<ServerId, u64>,
     /// Whether an acknowledgement arrived, or a write of this server became durable, since the commit point was last
     /// computed.
@@ -228,7 +229,7 @@ impl Leader {
             .fold(self.next_tick, Time::min)
     }
 
-    /// Returns when to step down because this server's disk hangs while a quorum of others continues.
+    /// Returns when to step down because this server's disk hangs while a quorum of other servers keeps committing.
     fn disk_deadline(&self, core: &Core) -> Option<Time> {
         core.disk_deadline().filter(|_| self.serves)
     }
@@ -414,7 +415,8 @@ impl Leader {
         self.drop_learner(core, server, "the learner misbehaved");
     }
 
-    /// Quorum predicate: `own` for this server, `is(learner)` for a connected learner, otherwise `false`.
+    /// Evaluates a condition for `server` in a quorum check. Returns `own` for this server, `is(learner)` for a connected
+    /// learner, and `false` for any other server.
     fn satisfies(&self, core: &Core, own: bool, server: ServerId, is: impl Fn(&LearnerLink) -> bool) -> bool {
         if server == core.config.server { own } else { self.learners.get(&server).is_some_and(is) }
     }

@@ -32,7 +32,8 @@ impl Leader {
             learner.knows_acknowledged &= !has_changed;
             let understands = learner.levels.highest >= ACKNOWLEDGED_LEVEL;
             if understands && learner.up_to_date && !learner.observer && !learner.knows_acknowledged {
-                // The learner records nothing beyond its own history. If it is behind, it needs the message again.
+                // The learner caps the reported zxids at its own commit point. So a learner that is behind needs the
+                // message again later.
                 learner.knows_acknowledged = learner.acked >= core.history.committed();
                 core.send(*server, learner.link.unnumbered(Body::Acknowledged(core.acknowledged.clone())));
             }
@@ -41,7 +42,7 @@ impl Leader {
 
     /// Lets restored voters be synchronised once that is safe.
     ///
-    /// Once the voter receives entries, its history may no longer show that its disk was restored, even if the
+    /// Once a restored voter receives entries, its history may no longer show that its disk was restored, even if the
     /// synchronisation is interrupted. So a quorum of other servers must first confirm this leader, and must have the
     /// entries that the voter has lost.
     pub(super) fn admit_restored_voters(&mut self, core: &Core) {
@@ -63,8 +64,8 @@ impl Leader {
 }
 
 impl LearnerLink {
-    /// Treats a joining voter like one that has lost its disk, if its history ends before an entry that it acknowledged.
-    /// `round` is the leader's last heartbeat round.
+    /// Checks whether a joining voter lacks an entry that it once acknowledged. If so, the voter is treated as if it had
+    /// lost its disk. `round` is the leader's last heartbeat round.
     pub(super) fn check_for_older_image(&mut self, core: &mut Core, peer: ServerId, tip: Zxid, round: u64) {
         if self.counts_for_quorum
             && let Some(&acknowledged) = core.acknowledged.get(&peer)

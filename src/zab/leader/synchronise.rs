@@ -19,9 +19,9 @@ impl Leader {
             LeaderStage::Established { .. } => (true, true),
             _ => return,
         };
-        // Synchronisation sends the list of voters. So learners wait until the write that completes a change of the
-        // voters is durable here. Otherwise a restart of this server could undo a change that learners have already
-        // received.
+        // Synchronisation sends the list of voters. If a change of the voters is being completed, learners wait until the
+        // final list is durable on this server. Otherwise a restart of this server could undo a change that learners have
+        // already received.
         let is_completing = self.completion.is_some_and(|ticket| !core.is_durable(ticket));
         for (server, learner) in &mut self.learners {
             if let SyncPhase::Waiting { requested } = learner.phase
@@ -132,8 +132,8 @@ impl Leader {
         };
         learner.acked_new_leader = true;
         learner.record_acked(core.now, tip);
-        // The learner has recovered everything that it had lost. But it must not help to establish the leader, so it
-        // counts towards a quorum only if the leader is already established.
+        // A learner that had lost data has now recovered all of it. But such a learner must not help to establish the
+        // leader, so it counts towards a quorum only if the leader is already established.
         if learner.may_have_lost_data && learner.is_disk_known && established {
             (learner.counts_for_quorum, learner.may_have_lost_data) = (true, false);
         }

@@ -1,4 +1,4 @@
-//! Which voters decide, and how they change.
+//! The list of voters, and how a leader changes it.
 //!
 //! The list of voters is durable and changes only at the start of an epoch. [`Zab::change_voters`] makes an established
 //! leader bid for a new epoch that starts with both the old and the new list:
@@ -35,7 +35,7 @@ impl Leader {
         }
     }
 
-    /// Returns whether `server` votes, or will vote if the change that this bid introduces succeeds.
+    /// Returns whether `server` is a voter, or is among the new voters that this bid introduces.
     pub(super) fn may_vote(&self, server: ServerId) -> bool {
         self.quorum.is_voter(server) || self.change.as_ref().is_some_and(|change| change.contains(server))
     }
@@ -86,8 +86,8 @@ impl Leader {
     }
 
     /// Records the disk ids of the connected voters. A voter with replaced data does not help to establish this epoch;
-    /// it counts towards a quorum only afterwards. By then a quorum of other servers has stored the new id. So every
-    /// quorum that could count the voter's old data includes a server that knows the new id.
+    /// it counts towards a quorum only afterwards. By then a quorum of other servers has stored the new id. If the old
+    /// data returns, every quorum therefore includes a server that recognises it as outdated.
     fn record_disks(&mut self, core: &Core, epoch: Epoch, membership: &mut Membership) {
         let Membership { voters, previous, disks, .. } = membership;
         let votes =
@@ -126,8 +126,9 @@ impl Leader {
         }
     }
 
-    /// Lets the new voters decide alone once a quorum of them, and this server, have recorded that durably. All other
-    /// servers are notified last: until then, the votes of the previous voters may be needed to replace this leader.
+    /// Completes a change of the voters, so that the previous voters no longer count. First, this server and a quorum of
+    /// the new voters must have recorded the completion durably. All other servers are notified last: until then, the
+    /// votes of the previous voters may be needed to replace this leader.
     pub(super) fn complete_voter_change(&mut self, core: &mut Core) {
         if !self.is_established() {
             return;

@@ -71,7 +71,7 @@ impl Learner {
         }
     }
 
-    /// Appends entries: proposals with a commit point, or entries that are all committed.
+    /// Appends entries from the leader. `committed` is the leader's commit point, or `None` if all of the entries are committed.
     pub(super) fn handle_entries(
         &mut self,
         core: &mut Core,
@@ -130,8 +130,8 @@ impl Learner {
             )));
         }
         self.needs_snapshot = false;
-        // The `CurrentEpoch` record marks a server that may have lost data as intact again. So it is written even if
-        // the epoch did not change.
+        // If this server may have lost data, the `CurrentEpoch` record marks its data as intact again. In that case the
+        // record is written even if the epoch did not change.
         if core.current < epoch || core.may_have_lost_data {
             core.enter_epoch(epoch);
         }

@@ -145,7 +145,7 @@ impl Learner {
             self.heard = core.now;
         }
         if self.phase == LearnerPhase::Conflicting && sequence > 0 {
-            // The leader sent this before it knew of the conflict.
+            // The leader sent this message before it knew of the conflict.
             return Ok(());
         }
         let result = match (body, sequence > 0) {
@@ -307,7 +307,8 @@ impl Learner {
             core.send(self.leader, message);
         }
         if let Some((_, committed)) = self.up_to_date {
-            // Replies can be older than UPTODATE if the leader has started its next epoch on this link.
+            // If the leader has started its next epoch on this link, replies from before UPTODATE may still be queued.
+            // Deliver them first.
             deliver_replies_before(&mut self.replies, core, committed);
         }
         if let Some((epoch, _)) =
@@ -465,8 +466,8 @@ pub(super) const MAX_WAITING_BYTES: usize = 64 << 20;
 /// A violation of the protocol by the leader.
 struct ProtocolError(String);
 
-/// Delivers the replies that were made before `end` was committed. A reply comes after everything that was committed
-/// before it, and before everything that was committed later.
+/// Delivers the replies that the leader queued before it committed `end`. Replies and committed entries are delivered in
+/// the order in which they occurred on the leader.
 fn deliver_replies_before(replies: &mut VecDeque<(Zxid, Bytes)>, core: &mut Core, end: Zxid) {
     while let Some((_, payload)) =
         pop_front_if(replies, |(barrier, _)| *barrier < end && *barrier <= core.history.delivered())

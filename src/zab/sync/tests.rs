@@ -105,7 +105,7 @@ proptest! {
                 prop_assert!(common < snapshot);
                 prop_assert!(zxid >= last_common);
             }
-            Decision::Wait(at_least) => prop_assert!(false, "no snapshot at {at_least} is needed"),
+            Decision::Wait(at_least) => prop_assert!(false, "needless wait for a snapshot at {at_least}"),
         }
         if snapshot == 0 {
             prop_assert!(!matches!(decide(&history, &lineage(&theirs), false), Decision::Sync(SyncMode::Snapshot(_))));

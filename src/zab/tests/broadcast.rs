@@ -19,7 +19,7 @@ fn pipelined_proposals_are_committed_in_order() {
             all.extend(net.propose(1, burst));
             net.step();
         }
-        net.until("all are applied", |net| {
+        net.until("all proposals are applied", |net| {
             (1..=3).all(|number| net.zab(number).delivered() == all[all.len() - 1])
         });
         let applied: Vec<_> = net.server(2).applied.iter().map(|(zxid, _)| *zxid).collect();
@@ -49,13 +49,13 @@ fn commit_does_not_wait_for_the_leaders_disk_but_its_delivery_does() {
     for write in &mut net.server(1).writes {
         write.0 = late;
     }
-    net.until("the followers deliver it", |net| {
+    net.until("the followers deliver the entry", |net| {
         net.zab(2).delivered() == zxid && net.zab(3).delivered() == zxid
     });
     assert!(net.now < late);
     assert_eq!(net.zab(1).committed(), zxid);
-    assert!(net.zab(1).delivered() < zxid, "the leader could still forget it");
-    net.until("the leader delivers it", |net| net.zab(1).delivered() == zxid);
+    assert!(net.zab(1).delivered() < zxid, "the entry is not durable on the leader yet");
+    net.until("the leader delivers the entry", |net| net.zab(1).delivered() == zxid);
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn only_established_leaders_propose_and_only_synced_learners_forward() {
     net.follow(2, 1);
     assert_eq!(net.zab(2).forward(Bytes::new()), Err(ForwardError::NotSynced));
     assert_eq!(net.zab(1).forward(Bytes::new()), Err(ForwardError::NotSynced));
-    net.until("they are synced", |net| net.zab(2).is_synced());
+    net.until("S2 is synced", |net| net.zab(2).is_synced());
     assert_eq!(net.zab(2).forward(Bytes::new()), Ok(()));
 }
 
@@ -83,13 +83,13 @@ fn requests_arrive_in_order_and_replies_follow_earlier_commits() {
         }
     }
     net.drain(2);
-    net.until("all arrived", |net| net.server(1).forwarded.len() == 20);
+    net.until("all requests have arrived", |net| net.server(1).forwarded.len() == 20);
     let forwarded = std::mem::take(&mut net.server(1).forwarded);
     for (number, (from, payload)) in forwarded.into_iter().enumerate() {
         assert_eq!((from, &payload[..]), (sid(2), &[number as u8][..]));
         let zxid = net.propose(1, 1)[0];
         if number == 10 {
-            net.until("it is committed", |net| net.zab(1).committed() >= zxid);
+            net.until("the entry is committed", |net| net.zab(1).committed() >= zxid);
             // The reply may arrive before S2's disk is done.
             net.zab(1).reply(sid(2), Bytes::from(zxid.to_string()));
             net.drain(1);
@@ -107,11 +107,11 @@ fn reply_precedes_later_commits_even_if_one_sync_makes_both_durable() {
     net.form(1, &[2, 3]);
     let before = net.propose(1, 1)[0];
     net.delay_write(2, |op| matches!(op, LogOp::Append(_)));
-    net.until("it is committed", |net| net.zab(1).committed() == before);
+    net.until("the entry is committed", |net| net.zab(1).committed() == before);
     net.zab(1).reply(sid(2), Bytes::from_static(b"denied"));
     net.drain(1);
     let after = net.propose(1, 5);
-    net.until("S2 knows that they are committed", |net| net.zab(2).committed() == after[4]);
+    net.until("S2 knows that the later entries are committed", |net| net.zab(2).committed() == after[4]);
     assert!(net.zab(2).delivered() < before);
     net.sync_all(2);
     assert_eq!(net.zab(2).delivered(), after[4]);
@@ -142,7 +142,7 @@ fn reply_precedes_the_commits_of_a_later_uptodate() {
     net.until("the next epoch begins without S2", |net| net.zab(1).next_zxid() == Some(zx(2, 1)));
     let before = net.propose(1, 1)[0];
     net.delay_write(2, |op| matches!(op, LogOp::Append(_)));
-    net.until("it is committed", |net| net.zab(1).committed() == before);
+    net.until("the entry is committed", |net| net.zab(1).committed() == before);
     net.zab(1).reply(sid(2), Bytes::from_static(b"denied"));
     net.commit(1, 1, &[1, 3]);
     late_ack.into_iter().for_each(|message| net.inject(sid(2), sid(1), message));
@@ -160,10 +160,10 @@ fn confirmation_needs_a_quorum_that_answers_after_the_request() {
     let second = net.zab(1).confirm(now);
     net.keep_trace = true;
     net.drain(1);
-    assert_eq!(net.bodies(1, 2).len(), 1, "one heartbeat serves both");
+    assert_eq!(net.bodies(1, 2).len(), 1, "one heartbeat serves both confirmations");
     assert_eq!(net.server(1).confirmed, []);
-    net.until("it is confirmed", |net| net.server(1).confirmed == [second]);
-    assert!(net.now.since(now) < Duration::from_millis(5), "at once, not with the next regular heartbeat");
+    net.until("the leadership is confirmed", |net| net.server(1).confirmed == [second]);
+    assert!(net.now.since(now) < Duration::from_millis(5), "the leader must send a heartbeat at once");
     assert!(second > first);
     for number in [3, 4, 5] {
         net.isolate(number);
@@ -172,7 +172,7 @@ fn confirmation_needs_a_quorum_that_answers_after_the_request() {
     net.zab(1).confirm(now);
     net.drain(1);
     net.until("the leader steps down", |net| !net.server(1).ended.is_empty());
-    assert_eq!(net.server(1).confirmed, [second], "two of five are no quorum");
+    assert_eq!(net.server(1).confirmed, [second], "two of five voters are not a quorum");
 }
 
 #[test]
@@ -189,7 +189,7 @@ fn lost_heartbeat_only_delays_a_confirmation() {
     net.run(Duration::from_millis(10));
     assert_eq!(net.server(1).confirmed, []);
     net.heal();
-    net.until("it is confirmed", |net| net.server(1).confirmed == [requested]);
+    net.until("the leadership is confirmed", |net| net.server(1).confirmed == [requested]);
     assert_eq!(net.server(1).ended, []);
 }
 
@@ -217,7 +217,7 @@ fn follower_with_a_hung_disk_steps_down_without_delaying_the_others() {
     let mut net = Net::with(3, 0, 8, |config| config.window = 4);
     net.form(1, &[2, 3]);
     net.propose(1, 1);
-    net.until("S3 has it", |net| net.zab(3).tip() == zx(1, 1));
+    net.until("S3 has the entry", |net| net.zab(3).tip() == zx(1, 1));
     let late = net.now + Duration::from_secs(5);
     for write in &mut net.server(3).writes {
         write.0 = late;
@@ -226,7 +226,7 @@ fn follower_with_a_hung_disk_steps_down_without_delaying_the_others() {
     assert!(net.now < late);
     net.commit(1, 50, &[1, 2]);
     assert!(net.zab(1).learners().all(|learner| learner.server != sid(3)));
-    net.until("its disk answers", |net| net.zab(3).is_settled());
+    net.until("S3's writes complete", |net| net.zab(3).is_settled());
     net.follow(3, 1);
     net.until("S3 is synced in the end", |net| net.zab(3).delivered() == zx(1, 51));
     assert_eq!(net.server(1).ended, []);
@@ -272,7 +272,7 @@ fn follower_steps_down_at_once_if_its_leader_is_a_candidate_again() {
     net.zab(2).handle_candidate(now, sid(1), Epoch::ZERO);
     net.zab(2).handle_candidate(now, sid(3), Epoch::new(1));
     net.drain(2);
-    assert_eq!(net.server(2).ended, [], "a delayed vote of the leader, and a vote of another server");
+    assert_eq!(net.server(2).ended, [], "S2 ignores a stale vote from its leader, and any vote from S3");
     net.zab(2).handle_candidate(now, sid(1), Epoch::new(1));
     net.drain(2);
     assert_eq!(net.server(2).ended, [StepDownReason::LeaderNotLeading]);
@@ -293,5 +293,5 @@ fn leader_survives_a_short_absence_of_its_followers() {
     net.start(2);
     net.follow(2, 1);
     let zxid = net.propose(1, 1)[0];
-    net.until("it is synced again", |net| net.zab(2).delivered() == zxid);
+    net.until("S2 is synced again", |net| net.zab(2).delivered() == zxid);
 }

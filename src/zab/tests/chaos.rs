@@ -124,7 +124,10 @@ fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
                     panic!("seed {seed}: no server is configured to stand alone")
                 }
                 ZabEvent::Misbehaved { what, .. } => {
-                    panic!("seed {seed}: {server:?} was accused: {what}", server = server.config.server)
+                    panic!(
+                        "seed {seed}: a peer of {server:?} misbehaved: {what}",
+                        server = server.config.server
+                    )
                 }
             };
         }

@@ -46,8 +46,8 @@ fn entries_committed_before_a_restart_are_not_removed() {
     net.start(2);
     assert_eq!(net.zab(2).committed(), zx(1, 7), "the commit point is in the log");
     net.follow(2, 3);
-    net.until("it gives up", |net| has_given_up(net, 2));
-    assert!(net.server(2).disk.conflict, "a restart does not forget it");
+    net.until("S2 gives up", |net| has_given_up(net, 2));
+    assert!(net.server(2).disk.conflict, "the conflict is recorded on disk");
     assert_eq!(net.server(2).disk.log, log);
     let StepDownReason::Conflict(conflict) = net.server(2).ended[0] else {
         panic!("{:?}", net.server(2).ended)
@@ -55,7 +55,7 @@ fn entries_committed_before_a_restart_are_not_removed() {
     assert_eq!((conflict.peer, conflict.common), (sid(3), Some(zx(1, 2))));
     assert!(
         net.server(3).events.iter().any(|event| matches!(event, ZabEvent::Conflict(_))),
-        "both servers report it"
+        "the leader reports the conflict too"
     );
     net.commit(3, 1, &[1, 3]);
 }
@@ -65,10 +65,10 @@ fn histories_with_the_same_zxids_are_distinguished() {
     let (mut net, log) = two_histories(1);
     let zxids = |entries: &[LogEntry]| entries.iter().map(|entry| entry.zxid).collect::<Vec<_>>();
     let other = net.server(3).disk.log.clone();
-    assert_eq!(zxids(&log)[..other.len()], zxids(&other), "3 and 1 did not know that the epoch was used");
+    assert_eq!(zxids(&log)[..other.len()], zxids(&other), "S1 and S3 have reused the epoch of S2's log");
     net.start(2);
     net.follow(2, 3);
-    net.until("it gives up", |net| has_given_up(net, 2));
+    net.until("S2 gives up", |net| has_given_up(net, 2));
     assert_eq!(net.server(2).disk.log, log);
     let StepDownReason::Conflict(conflict) = net.server(2).ended[0] else {
         panic!("{:?}", net.server(2).ended)
@@ -88,7 +88,7 @@ fn server_with_a_newer_epoch_than_the_quorum_stops_instead_of_waiting() {
     });
     net.run(std::time::Duration::from_millis(500));
     net.follow(2, 3);
-    net.until("it gives up", |net| has_given_up(net, 2));
+    net.until("S2 gives up", |net| has_given_up(net, 2));
     assert_eq!(net.server(2).disk.log, log);
     net.commit(3, 1, &[1, 3]);
 }
@@ -103,10 +103,10 @@ fn leader_contradicted_by_a_quorum_stops_and_the_quorum_continues() {
     net.lead(2);
     net.follow(1, 2);
     net.follow(3, 2);
-    net.until("it gives up", |net| has_given_up(net, 2));
+    net.until("S2 gives up", |net| has_given_up(net, 2));
     assert!(net.server(2).disk.conflict);
     assert_eq!([2, 3].map(|number| net.server(number).disk.log.clone()), [log, kept]);
-    net.until("the others have left it", |net| {
+    net.until("S1 and S3 no longer follow S2", |net| {
         [1, 3].iter().all(|number| net.zab(*number).leader().is_none())
     });
     net.form(3, &[1]);
@@ -124,7 +124,7 @@ fn without_a_quorum_both_sides_wait_and_keep_their_histories() {
     net.follow(3, 2);
     net.until("the bid fails", |net| net.server(2).ended == [StepDownReason::NoQuorum]);
     assert_eq!([2, 3].map(|number| net.server(number).disk.log.clone()), [log, kept]);
-    assert!(!net.server(2).disk.conflict && !net.server(3).disk.conflict, "only a third server can decide");
+    assert!(!net.server(2).disk.conflict && !net.server(3).disk.conflict, "neither side has a quorum");
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn learner_that_reports_a_false_conflict_only_loses_its_link() {
     let committed = net.zab(3).lineage(zx(1, 2));
     let body = Body::Conflict { epoch: entry(1, 1).zxid.epoch(), committed, common: Some(Zxid::ZERO) };
     net.inject(sid(3), sid(1), ZabMessage { link, sequence, body });
-    net.until("its link is reset", |net| net.server(3).links_lost == 1);
-    net.until("it is synced again", |net| net.zab(3).is_synced());
+    net.until("S3's link is reset", |net| net.server(3).links_lost == 1);
+    net.until("S3 is synced again", |net| net.zab(3).is_synced());
     net.commit(1, 1, &[1, 2, 3]);
 }

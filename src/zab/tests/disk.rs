@@ -26,7 +26,7 @@ impl Disk {
     pub(super) fn apply(&mut self, op: LogOp) {
         match op {
             LogOp::AcceptedEpoch(epoch) => {
-                assert!(epoch > self.accepted, "a promise is never revoked");
+                assert!(epoch > self.accepted, "the accepted epoch must increase");
                 self.accepted = epoch;
             }
             LogOp::CurrentEpoch(epoch) => {
@@ -36,7 +36,7 @@ impl Disk {
             LogOp::Membership(membership) => self.membership = membership,
             LogOp::Append(entries) => {
                 for entry in entries {
-                    assert!(entry.zxid.follows(self.tip()), "{} after {}", entry.zxid, self.tip());
+                    assert!(entry.zxid.follows(self.tip()), "{} does not follow {}", entry.zxid, self.tip());
                     self.log.push(entry);
                 }
             }
@@ -46,7 +46,7 @@ impl Disk {
             LogOp::TruncateAfter(to) => {
                 assert!(to >= self.committed.min(self.tip()), "committed entries are never removed");
                 let is_there = self.log.iter().any(|entry| entry.zxid == to) || to == self.newest().0;
-                assert!(is_there, "the log is truncated after one of its entries");
+                assert!(is_there, "the truncation point must be a log entry or the newest snapshot");
                 self.log.retain(|entry| entry.zxid <= to);
                 self.snapshots.retain(|zxid, _| *zxid <= to);
             }
@@ -55,7 +55,7 @@ impl Disk {
                 self.log_start = zxid;
                 self.committed = zxid;
                 self.snapshots.retain(|at, _| *at == zxid);
-                assert_eq!(self.snapshots.len(), 1, "the snapshot is there");
+                assert_eq!(self.snapshots.len(), 1, "`ResetTo` needs a saved snapshot at its zxid");
             }
             LogOp::PurgeUpTo(to) => {
                 self.log_start = self.log_start.max(to);

@@ -20,7 +20,7 @@ use super::net::{Net, entry, sid, zx};
 fn link(net: &Net, from: u64, to: u64) -> (LinkId, u64) {
     let of = net.trace.iter().rev().filter(|(a, b, _)| (*a, *b) == (sid(from), sid(to)));
     let mut numbered = of.filter(|(_, _, message)| message.sequence > 0);
-    let last = &numbered.next().expect("something was sent").2;
+    let last = &numbered.next().expect("the trace has a numbered message on this link").2;
     (last.link, last.sequence)
 }
 
@@ -33,8 +33,8 @@ fn rejecting_a_payload_resets_the_link() {
         let (now, lost) = (net.now, net.server(2).links_lost);
         net.zab(rejecting).reject(now, sid(peer), "an invalid payload".to_owned());
         net.drain(rejecting);
-        net.until("the learner is detached", |net| net.server(2).links_lost == lost + 1);
-        net.until("it is synced again", |net| net.zab(2).is_synced());
+        net.until("the learner loses its link", |net| net.server(2).links_lost == lost + 1);
+        net.until("S2 is synced again", |net| net.zab(2).is_synced());
         net.commit(1, 1, &[1, 2, 3]);
         assert_eq!(net.server(3).links_lost, 0, "the other learner is not affected");
     }
@@ -130,8 +130,8 @@ fn scn_09_leader_survives_any_message_of_one_learner() {
             assert_eq!(net.zab(1).accepted_epoch(), Epoch::new(1), "{body:?}");
             net.commit(1, 1, &[1, 2]);
             let last = net.propose(1, 1)[0];
-            net.until("it has all entries again", |net| {
-                // A real election would find the leader.
+            net.until("S3 has all entries again", |net| {
+                // This test has no election, so make S3 follow the leader again.
                 if net.zab(3).leader().is_none() {
                     net.follow(3, 1);
                 }
@@ -178,7 +178,7 @@ fn scn_12_learner_logs_only_entries_that_follow_its_tip() {
             if net.zab(3).leader().is_none() {
                 net.follow(3, 1);
             }
-            net.until("it is synced", |net| net.zab(3).is_synced());
+            net.until("S3 is synced", |net| net.zab(3).is_synced());
             net.commit(1, 1, &[1, 2, 3]);
         }
     }
@@ -242,7 +242,7 @@ fn leader_refuses_invalid_joins() {
         let id = LinkId { incarnation: 5, number: 1 };
         net.inject(sid(from), sid(1), ZabMessage { link: id, sequence: 1, body: Body::Join(Box::new(join)) });
         net.run(Duration::from_millis(50));
-        assert_eq!(net.zab(1).epoch(), None, "{refusal:?} does not help to choose an epoch");
+        assert_eq!(net.zab(1).epoch(), None, "{refusal:?}: a refused learner must not complete a quorum");
         assert!(net.bodies(1, from).contains(&&Body::Refused(refusal)));
         assert!(net.server(1).events.iter().any(|event| matches!(event, ZabEvent::Misbehaved { .. })));
         net.form(1, &[2]);
@@ -257,11 +257,11 @@ fn scn_32_servers_of_different_ensembles_do_not_link() {
     net.join_ensemble(3, 4);
     net.form(1, &[2]);
     net.follow(3, 1);
-    net.until("it is refused", |net| net.server(3).ended == [StepDownReason::Refused(JoinRefusal::Ensemble)]);
+    net.until("S3 is refused", |net| net.server(3).ended == [StepDownReason::Refused(JoinRefusal::Ensemble)]);
     assert_eq!(
         net.zab(2).ensemble(),
         Some(EnsembleId::new(1)),
-        "a server without an ensemble joins the leader's"
+        "a server without an ensemble joins the leader's ensemble"
     );
     assert_eq!(net.zab(3).ensemble(), Some(EnsembleId::new(4)), "the refused server keeps its ensemble");
 }

@@ -44,7 +44,7 @@ fn learner_that_applies_slowly_makes_its_leader_wait() {
         net.drain(1);
         commit_at_once(&mut net);
     }
-    assert_eq!(net.zab(2).tip(), zx(1, 17), "one entry is delivered, and 16 MiB wait");
+    assert_eq!(net.zab(2).tip(), zx(1, 17), "S2 has delivered one entry, and has a backlog of 16 MiB");
     net.commit(1, 1, &[1, 2]);
 }
 
@@ -116,7 +116,7 @@ fn leader_keeps_its_quorum_while_it_delivers_a_long_history() {
         net.start_with_log(number, 1, 1, &log);
     }
     net.form(1, &[2, 3]);
-    assert_eq!(net.zab(1).delivered(), zx(1, 3_000), "`Net` checks the budget of each step");
+    assert_eq!(net.zab(1).delivered(), zx(1, 3_000), "the leader delivers the whole history");
     net.commit(1, 1, &[1, 2, 3]);
 }
 
@@ -157,10 +157,10 @@ fn returning_server_syncs_although_proposals_outpace_its_disk() {
         delay_writes(&mut net, &mut delayed);
         propose_much(&mut net);
     }
-    assert!(net.zab(3).tip() < net.zab(1).tip(), "it lags");
+    assert!(net.zab(3).tip() < net.zab(1).tip(), "S3 is synced although it still lags");
 }
 
-/// Each read waits for the leader's other work, so a learner must not need many of them, even if messages are small.
+/// Each read of the log waits for the leader's other work. So a learner must catch up with few reads, even if messages are small.
 #[test]
 fn follower_catches_up_with_few_reads_of_the_log() {
     let mut net = Net::with(3, 0, 5, |config| config.chunk = 1_000);
@@ -178,7 +178,7 @@ fn follower_catches_up_with_few_reads_of_the_log() {
     net.keep_trace = true;
     let began = net.now;
     net.follow(3, 1);
-    net.until("it is synchronised", |net| net.zab(3).is_synced());
+    net.until("S3 is synchronised", |net| net.zab(3).is_synced());
     assert!(net.now.since(began) < Duration::from_millis(500), "{:?}", net.now.since(began));
     let largest = net.bodies(1, 3).into_iter().map(|body| match body {
         Body::Propose { entries, .. } => entries.len(),
@@ -197,7 +197,7 @@ fn returning_follower_counts_as_behind_for_a_limited_time() {
             propose_much(&mut net);
         }
         net.follow(3, 1);
-        net.until("it is behind", |net| net.zab(1).has_follower_behind());
+        net.until("S3 counts as behind", |net| net.zab(1).has_follower_behind());
         let (began, mut delayed) = (net.now, None);
         while net.zab(1).has_follower_behind() {
             if is_slow {
@@ -226,7 +226,11 @@ fn requests_wait_on_their_server_while_the_leader_holds_them() {
     net.drain(2);
     net.run(Duration::from_secs(20));
     assert!(!net.zab(2).can_forward());
-    assert_eq!(net.server(1).forwarded, [(sid(2), Bytes::from_static(b"alive"))], "urgent requests pass");
+    assert_eq!(
+        net.server(1).forwarded,
+        [(sid(2), Bytes::from_static(b"alive"))],
+        "only the urgent request is processed"
+    );
     let sent = net.bodies(2, 1).into_iter().map(|body| match body {
         Body::Forward { payloads } => payloads.len(),
         _ => 0,
@@ -236,9 +240,9 @@ fn requests_wait_on_their_server_while_the_leader_holds_them() {
     net.drain(3);
     net.run(Duration::from_secs(1));
     net.zab(1).hold_requests(false);
-    net.until("all have arrived", |net| net.server(1).forwarded.len() == 102);
+    net.until("all requests have arrived", |net| net.server(1).forwarded.len() == 102);
     let of_two = net.server(1).forwarded.iter().filter(|(from, _)| *from == sid(2)).skip(1);
-    assert!(of_two.map(|(_, payload)| payload[0]).eq(0..100), "in their order");
+    assert!(of_two.map(|(_, payload)| payload[0]).eq(0..100), "S2's requests arrive in order");
     net.until("S2 can forward again", |net| net.zab(2).can_forward());
     assert_eq!((net.server(2).links_lost, net.server(3).links_lost), (0, 0));
 }

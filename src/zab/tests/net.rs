@@ -46,7 +46,7 @@ pub(super) struct Server {
     pub(super) disk: Disk,
     /// Writes in progress, and when each is durable.
     pub(super) writes: VecDeque<(Time, Ticket, LogOp)>,
-    /// Other answers of the storage, and when they arrive.
+    /// The pending results of reads and of saved snapshot chunks, each with its arrival time.
     answers: VecDeque<(Time, Answer)>,
     receiving: Option<(Zxid, Vec<u8>)>,
     /// Everything that was applied, from the start of the history.
@@ -101,7 +101,7 @@ pub(super) struct Net {
     pub(super) read_delay: Duration,
     /// The server whose history is no longer compared with `ghost`, because more data was lost than ZAB tolerates.
     forked: Option<ServerId>,
-    /// Directed pairs between which all messages are lost.
+    /// The (sender, receiver) pairs whose messages are all lost.
     pub(super) blocked: BTreeSet<(ServerId, ServerId)>,
     pub(super) rng: SeededRng,
     /// Messages in flight, by arrival.
@@ -324,7 +324,7 @@ impl Net {
     pub(super) fn propose(&mut self, leader: u64, count: usize) -> Vec<Zxid> {
         let positions: Vec<_> = (0..count)
             .map(|_| {
-                let next = self.zab(leader).next_zxid().expect("it can propose");
+                let next = self.zab(leader).next_zxid().expect("the leader is able to propose");
                 let payload = Bytes::from(format!("{next} by {leader}"));
                 let zxid = self.zab(leader).propose(payload.clone()).unwrap();
                 assert_eq!(zxid, next);
@@ -342,7 +342,9 @@ impl Net {
         let positions = self.propose(leader, count);
         let last = *positions.last().unwrap();
         let on = on.to_vec();
-        self.until("it is applied", |net| on.iter().all(|number| net.zab(*number).delivered() >= last));
+        self.until("the proposals are applied", |net| {
+            on.iter().all(|number| net.zab(*number).delivered() >= last)
+        });
         positions
     }
 
@@ -456,7 +458,7 @@ impl Net {
     /// Runs until the server requests a write that satisfies `is`. Delays the writes in progress by 300 ms, which also
     /// holds up later writes.
     pub(super) fn delay_write(&mut self, number: u64, is: impl Fn(&LogOp) -> bool) {
-        self.until("it writes", |net| net.server(number).writes.iter().any(|(.., op)| is(op)));
+        self.until("the write starts", |net| net.server(number).writes.iter().any(|(.., op)| is(op)));
         let late = self.now + Duration::from_millis(300);
         self.server(number).writes.iter_mut().for_each(|write| write.0 = late);
     }
@@ -483,7 +485,7 @@ impl Net {
         let now = self.now;
         let server = self.server(number);
         let writes = std::mem::take(&mut server.writes);
-        let last = writes.back().expect("something waits").1;
+        let last = writes.back().expect("at least one write is in progress").1;
         writes.into_iter().for_each(|(.., op)| server.disk.apply(op));
         self.zab(number).handle_persisted(now, last);
         self.drain(number);

@@ -26,8 +26,8 @@ fn rolled_back(net: &mut Net, number: u64) -> Vec<(Zxid, Zxid)> {
 fn assert_same_history(net: &mut Net, on: &[u64]) {
     let truth = net.ghost.committed.clone();
     for number in on {
-        assert_eq!(net.server(*number).applied, truth, "S{number} has applied something else");
-        assert_eq!(net.server(*number).disk.history(), truth, "S{number} has logged something else");
+        assert_eq!(net.server(*number).applied, truth, "S{number} has applied the wrong entries");
+        assert_eq!(net.server(*number).disk.history(), truth, "S{number} has logged the wrong entries");
     }
 }
 
@@ -42,7 +42,7 @@ fn scn_01_candidate_reports_its_log_not_its_applied_state() {
     assert_eq!(
         net.zab(1).candidate().map(|(_, tip)| tip),
         Some(alone),
-        "it reports an entry that is not applied"
+        "S1's vote includes the entry that is logged but not applied"
     );
     assert_eq!(net.zab(1).delivered(), zx(1, 2));
     net.form(2, &[3]);
@@ -63,7 +63,7 @@ fn scn_02_epoch_without_entries_outranks_entries_of_an_older_epoch() {
     net.form(2, &[1]);
     net.commit(2, 2, &[1, 2]);
     net.follow(3, 2);
-    net.until("all hold 1.2", |net| net.zab(3).is_synced());
+    net.until("all servers have entry 1.2", |net| net.zab(3).is_synced());
     for number in 1..=3 {
         net.step_down(number);
     }
@@ -85,7 +85,7 @@ fn scn_02_epoch_without_entries_outranks_entries_of_an_older_epoch() {
     net.run(Duration::from_millis(50));
     assert!(
         net.zab(3).candidate() > net.zab(2).candidate(),
-        "epoch 3 decides, although its log ends with 1.2"
+        "S3 is the better candidate because of its newer epoch, although its log ends with 1.2"
     );
     net.form(3, &[2]);
     assert_eq!(rolled_back(&mut net, 2), [(lost, zx(1, 2))]);
@@ -157,14 +157,14 @@ fn scn_04_06_25_newleader_is_acknowledged_only_when_all_is_durable() {
         let mut net = before_sync(mode, 4);
         let history = net.server(1).disk.history();
         net.keep_trace = true;
-        // On a slow disk, entries that were acknowledged too early would be missing.
+        // Use a slow disk, so that a premature acknowledgement would arrive while entries are still missing from the disk.
         net.disk_delay = Duration::from_millis(80);
         net.lead(1);
         net.follow(2, 1);
         net.until("NEWLEADER is acknowledged", |net| {
             net.bodies(2, 1).iter().any(|body| matches!(body, Body::AckNewLeader { .. }))
         });
-        let [sync] = modes(&mut net, 1, 2)[..] else { panic!("{mode}: not one synchronisation") };
+        let [sync] = modes(&mut net, 1, 2)[..] else { panic!("{mode}: expected exactly one sync") };
         assert!(sync.to_string().starts_with(mode.split('+').next().unwrap()), "{mode}: {sync}");
         let epoch = net.zab(1).epoch().unwrap();
         assert_eq!(
@@ -249,8 +249,8 @@ fn scn_08_19_24_proposals_during_a_join_reach_the_learner_once() {
             let last = net.commit(1, 1, &[1, 2, 3, 4]);
             assert!(last[0].counter() > 21);
             assert_same_history(&mut net, &[1, 2, 3, 4]);
-            assert_eq!(net.server(3).events, [], "no learner had to restart");
-            assert_eq!(net.server(4).events, [], "no learner had to restart");
+            assert_eq!(net.server(3).events, [], "the learner joined without a link reset");
+            assert_eq!(net.server(4).events, [], "the learner joined without a link reset");
         }
     }
 }
@@ -276,7 +276,7 @@ fn scn_11_late_writes_of_an_earlier_role_change_nothing() {
     net.disk_delay = Duration::from_millis(300);
     net.blocked.insert((sid(1), sid(2)));
     net.propose(1, 3);
-    net.until("S3 has them in memory", |net| net.zab(3).tip() == zx(1, 5));
+    net.until("S3 has the proposals in memory", |net| net.zab(3).tip() == zx(1, 5));
     assert!(!net.zab(3).is_settled());
     assert_eq!(net.zab(3).candidate(), None, "entries that are not durable are not reported");
     net.isolate(1);
@@ -288,10 +288,10 @@ fn scn_11_late_writes_of_an_earlier_role_change_nothing() {
     net.follow(3, 2);
     net.until("S3 promises", |net| net.bodies(3, 2).iter().any(|body| matches!(body, Body::AckEpoch(_))));
     assert_eq!(net.server(3).disk.tip(), zx(1, 5), "the old writes were durable before the promise was sent");
-    net.until("one of them leads or gives up", |net| {
+    net.until("S2 is established or gives up its bid", |net| {
         net.zab(2).is_established() || !net.server(2).ended.is_empty()
     });
-    assert_eq!(net.server(2).ended, [StepDownReason::LessRecent(sid(3))], "it reported its real history");
+    assert_eq!(net.server(2).ended, [StepDownReason::LessRecent(sid(3))], "S3 reported its late writes");
     net.step_down(3);
     net.until("everything is durable", |net| net.zab(2).is_settled() && net.zab(3).is_settled());
     net.form(3, &[2]);
@@ -317,7 +317,10 @@ fn scn_13_newleader_follows_the_whole_snapshot_and_all_entries() {
     let first_entries = at(&|body| matches!(body, Body::Propose { .. }));
     assert!(sync < last_chunk && last_chunk < first_entries && first_entries < new_leader);
     assert_eq!(bodies.iter().filter(|body| matches!(body, Body::NewLeader { .. })).count(), 1);
-    assert!(bodies.iter().filter(|body| matches!(body, Body::Chunk(_))).count() > 1, "it came in chunks");
+    assert!(
+        bodies.iter().filter(|body| matches!(body, Body::Chunk(_))).count() > 1,
+        "the snapshot was sent in several chunks"
+    );
 }
 
 #[test]
@@ -354,7 +357,7 @@ fn scn_18_promise_is_durable_before_it_is_sent() {
     });
     let epoch = net.zab(1).epoch().unwrap();
     assert_eq!(net.server(1).disk.accepted, epoch);
-    net.until("it is promised", |net| net.bodies(2, 1).iter().any(|body| matches!(body, Body::AckEpoch(_))));
+    net.until("S2 promises", |net| net.bodies(2, 1).iter().any(|body| matches!(body, Body::AckEpoch(_))));
     let epoch = net.zab(1).epoch().unwrap();
     assert_eq!(net.server(2).disk.accepted, epoch);
     // A power cut must not lead to a second use of the epoch.
@@ -388,12 +391,12 @@ fn scn_33_exhausted_counter_starts_a_new_epoch_and_loses_nothing() {
     assert_eq!(net.zab(1).next_zxid(), None);
     assert!(net.zab(1).propose(bytes::Bytes::new()).is_err());
     net.until("the next epoch begins", |net| net.zab(1).next_zxid() == Some(zx(2, 1)));
-    assert_eq!(net.zab(1).delivered(), first[4], "all entries were committed before");
+    assert_eq!(net.zab(1).delivered(), first[4], "all entries of the old epoch are delivered");
     assert_eq!(net.commit(1, 1, &[1, 2, 3]), [zx(2, 1)]);
     for number in 1..=3 {
         assert!(
             net.server(number).ended.is_empty() && net.server(number).links_lost == 0,
-            "S{number} continues"
+            "S{number} keeps its role and its links"
         );
     }
     assert_same_history(&mut net, &[1, 2, 3]);
@@ -406,12 +409,12 @@ fn next_epoch_does_not_repeat_an_earlier_snapshot() {
     net.commit(1, 2, &[1, 2, 3]);
     net.snapshot(1);
     net.request_snapshot(3);
-    net.until("it is synced again", |net| net.zab(3).is_synced());
+    net.until("S3 is synced again", |net| net.zab(3).is_synced());
     let lost = net.server(3).links_lost;
     net.propose(1, 3);
     net.until("the next epoch begins", |net| net.zab(1).next_zxid() == Some(zx(2, 1)));
     net.commit(1, 1, &[1, 2, 3]);
-    assert_eq!(net.server(3).links_lost, lost, "its clients would lose their connections");
+    assert_eq!(net.server(3).links_lost, lost, "S3 must keep its link, or its clients are disconnected");
 }
 
 #[test]
@@ -447,7 +450,7 @@ fn scn_33_no_server_leads_without_an_epoch_left() {
     let mut net = Net::new(1, 0, 35);
     net.start_with_log(1, u32::MAX, 7, &[]);
     net.lead(1);
-    net.until("it gives up", |net| net.server(1).ended == [StepDownReason::EpochsExhausted]);
+    net.until("S1 gives up", |net| net.server(1).ended == [StepDownReason::EpochsExhausted]);
 }
 
 #[test]
@@ -481,11 +484,11 @@ fn returning_leader_rolls_back() {
     net.commit(3, 2, &[1, 3]);
     net.start(2);
     net.follow(2, 3);
-    net.until("it is synced", |net| net.zab(2).is_synced());
+    net.until("S2 is synced", |net| net.zab(2).is_synced());
     assert_eq!(rolled_back(&mut net, 2), [(lost, zx(1, 3))]);
     assert_eq!(net.zab(2).tip(), zx(2, 2));
     assert_same_history(&mut net, &[1, 2, 3]);
-    assert!(net.ghost.committed.iter().all(|(zxid, _)| *zxid != lost), "it is visible nowhere");
+    assert!(net.ghost.committed.iter().all(|(zxid, _)| *zxid != lost), "no server delivered the lost entry");
 }
 
 #[test]

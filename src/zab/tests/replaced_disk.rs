@@ -17,7 +17,7 @@ fn replace_disk(net: &mut Net) -> Disk {
         std::mem::replace(&mut net.server(2).disk, Disk { may_have_lost_data: true, ..Disk::default() });
     net.start(2);
     net.follow(2, 1);
-    net.until("the next epoch starts, in which the new disk counts", |net| {
+    net.until("the next epoch starts, and S2's new disk counts towards a quorum", |net| {
         net.zab(1).next_zxid() == Some(zx(2, 1)) && net.counts(1, 2) && net.counts(1, 3)
     });
     old
@@ -45,11 +45,11 @@ fn old_disk_of_a_replaced_server_cannot_lose_newer_entries() {
 
     net.lead(2);
     net.follow(3, 2);
-    net.until("3 refuses to follow it", |net| net.server(3).ended == [StepDownReason::LeaderNotLeading]);
+    net.until("S3 refuses to follow S2", |net| net.server(3).ended == [StepDownReason::LeaderNotLeading]);
     net.step_down(2);
     net.lead(3);
     net.follow(2, 3);
-    net.until("3 has no quorum with it", |net| net.server(3).ended.ends_with(&[StepDownReason::NoQuorum]));
+    net.until("S3's bid with S2 fails", |net| net.server(3).ended.ends_with(&[StepDownReason::NoQuorum]));
 
     net.crash(2);
     // Put the new disk back. It is intact, because a leader has synchronised it.
@@ -95,9 +95,9 @@ fn promise_does_not_count_if_its_disk_is_lost_before_a_quorum_has_promised() {
     assert_eq!(
         net.zab(5).current_epoch(),
         Epoch::new(1),
-        "3 and 4 may never have held their promises together"
+        "S4 crashed before S3 promised, so their promises must not form a quorum"
     );
 
     net.follow(2, 5);
-    net.until("2 and 3 confirm their promises", |net| net.zab(5).next_zxid() == Some(zx(2, 1)));
+    net.until("S2 and S3 confirm their promises", |net| net.zab(5).next_zxid() == Some(zx(2, 1)));
 }

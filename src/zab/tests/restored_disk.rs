@@ -33,7 +33,7 @@ fn restored_follower_is_reported_and_counts_again_once_it_is_synced() {
     let image = take_image(&mut net, 2);
     restore(&mut net, 2, image);
     net.follow(2, 1);
-    net.until("2 is synced", |net| net.zab(2).is_synced());
+    net.until("S2 is synced", |net| net.zab(2).is_synced());
     let report = ZabEvent::PeerLostWrites { peer: sid(2), tip: zx(1, 2), acknowledged: zx(1, 4) };
     assert!(net.server(1).events.contains(&report));
     net.crash(3);
@@ -54,7 +54,7 @@ fn restored_server_forms_no_quorum_with_a_server_that_missed_writes() {
 
         net.lead(3);
         net.follow(restored, 3);
-        net.until("3 has no quorum", |net| net.server(3).ended.ends_with(&[StepDownReason::NoQuorum]));
+        net.until("S3 has no quorum", |net| net.server(3).ended.ends_with(&[StepDownReason::NoQuorum]));
 
         net.start(intact);
         net.form(intact, &[3, restored]);
@@ -75,12 +75,12 @@ fn restored_server_does_not_help_a_leader_that_was_replaced() {
 
     net.follow(2, 1);
     net.propose(1, 1);
-    net.until("1 steps down", |net| net.server(1).ended == [StepDownReason::QuorumLost]);
+    net.until("S1 steps down", |net| net.server(1).ended == [StepDownReason::QuorumLost]);
     assert_eq!(net.zab(1).committed(), zx(1, 4));
 
     net.lead(1);
     net.follow(2, 1);
-    net.until("its next bid fails too", |net| net.server(1).ended.ends_with(&[StepDownReason::NoQuorum]));
+    net.until("S1's next bid fails too", |net| net.server(1).ended.ends_with(&[StepDownReason::NoQuorum]));
 }
 
 #[test]
@@ -109,5 +109,5 @@ fn restored_follower_gets_no_entries_until_a_quorum_of_others_has_what_it_lost()
     net.follow(2, 1);
     net.run(Duration::from_millis(290));
     assert_eq!(net.zab(2).tip(), zx(1, 2));
-    net.until("2 is synced after 3 has caught up", |net| net.counts(1, 2));
+    net.until("S2 is synced after S3 has caught up", |net| net.counts(1, 2));
 }

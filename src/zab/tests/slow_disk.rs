@@ -35,7 +35,7 @@ fn learner_waits_for_the_successor_of_a_hand_over_until_the_sync_timeout() {
     assert_eq!(net.zab(1).hand_over(now), Some(sid(2)));
     net.follow(1, 2);
     net.run(Duration::from_millis(990));
-    assert_eq!(net.server(1).ended, [], "the successor may not know yet");
+    assert_eq!(net.server(1).ended, [], "S1 waits, because S2 may not know of the hand-over yet");
     net.run(Duration::from_millis(900));
     assert_eq!(net.server(1).ended, [StepDownReason::LeaderNotLeading]);
 }
@@ -46,7 +46,7 @@ fn learner_gives_up_a_leader_that_crashes_during_discovery() {
     net.lead(1);
     net.follow(2, 1);
     net.run(Duration::from_secs(41));
-    assert_eq!(net.server(2).ended, [], "it waits for both slow disks");
+    assert_eq!(net.server(2).ended, [], "S2 waits for the leader's slow disk and for its own");
     net.crash_hard(1);
     net.run(timeout);
     assert_eq!(net.server(2).ended, [StepDownReason::LeaderSilent]);

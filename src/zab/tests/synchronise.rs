@@ -45,7 +45,7 @@ fn lagging_learner_gets_missing_entries_from_memory_or_log() {
         net.commit(1, 40, &[1, 2]);
         net.start(3);
         net.follow(3, 1);
-        net.until("it is synced", |net| net.zab(3).is_synced());
+        net.until("S3 is synced", |net| net.zab(3).is_synced());
         assert_eq!(modes(&mut net, 1, 3), [SyncMode::Diff(Zxid::ZERO), SyncMode::Diff(zx(1, 2))]);
         assert_applied_all(&mut net, 3);
     }
@@ -78,7 +78,7 @@ fn learner_far_behind_gets_a_snapshot_in_chunks_and_then_entries() {
     net.keep_trace = true;
     net.follow(3, 1);
     net.follow(4, 1);
-    net.until("they are synced", |net| net.zab(3).is_synced() && net.zab(4).is_synced());
+    net.until("both learners are synced", |net| net.zab(3).is_synced() && net.zab(4).is_synced());
     for number in [3, 4] {
         assert_eq!(modes(&mut net, 1, number), [SyncMode::Snapshot(zx(1, 90))]);
         assert_applied_all(&mut net, number);
@@ -105,7 +105,7 @@ fn commits_continue_while_a_snapshot_is_sent() {
     net.follow(3, 1);
     let mut most = Duration::ZERO;
     let mut before = net.now;
-    net.until("it is synced", |net| {
+    net.until("S3 is synced", |net| {
         if net.now.since(before) > Duration::from_millis(10) {
             let start = net.now;
             net.commit(1, 1, &[1, 2]);
@@ -115,7 +115,7 @@ fn commits_continue_while_a_snapshot_is_sent() {
         }
         net.zab(3).is_synced()
     });
-    assert_eq!(modes(&mut net, 1, 3).len(), 1, "snapshots taken meanwhile do not restart it");
+    assert_eq!(modes(&mut net, 1, 3).len(), 1, "newer snapshots do not restart the synchronisation");
     assert!(most < Duration::from_millis(20), "commits took up to {most:?}");
     assert_eq!(net.server(1).ended, []);
 }
@@ -136,7 +136,7 @@ fn snapshot_that_fails_to_restore_is_sent_again() {
     let now = net.now;
     net.zab(3).handle_snapshot_refused(now);
     net.drain(3);
-    net.until("it is synced", |net| net.zab(3).is_synced());
+    net.until("S3 is synced", |net| net.zab(3).is_synced());
     assert_applied_all(&mut net, 3);
     assert_eq!(modes(&mut net, 1, 3).len(), 2);
 }
@@ -153,7 +153,7 @@ fn learner_that_needs_a_snapshot_waits_until_one_exists() {
     assert!(!net.zab(3).is_synced());
     net.commit(1, 1, &[1, 2]);
     net.snapshot(1);
-    net.until("it is synced", |net| net.zab(3).is_synced());
+    net.until("S3 is synced", |net| net.zab(3).is_synced());
     assert_eq!(modes(&mut net, 1, 3).last(), Some(&SyncMode::Snapshot(zx(1, 6))));
     assert_applied_all(&mut net, 3);
 }
@@ -165,7 +165,7 @@ fn observer_gets_only_committed_entries_and_never_counts() {
     net.form(1, &[2, 3]);
     net.follow(4, 1);
     net.follow(5, 1);
-    net.until("they are synced", |net| net.zab(4).is_synced() && net.zab(5).is_synced());
+    net.until("both learners are synced", |net| net.zab(4).is_synced() && net.zab(5).is_synced());
     net.commit(1, 20, &[1, 2, 3, 4, 5]);
     for number in [4, 5] {
         let bodies = net.bodies(1, number);
@@ -210,8 +210,8 @@ fn server_that_may_have_lost_data_counts_only_once_synced_with_an_established_le
     if net.zab(3).leader().is_none() {
         net.follow(3, 1);
     }
-    net.until("it counts", |net| net.counts(1, 3));
-    assert!(net.zab(3).candidate().is_some(), "it is intact again");
+    net.until("S3 counts towards a quorum", |net| net.counts(1, 3));
+    assert!(net.zab(3).candidate().is_some(), "S3's data counts as intact again");
     net.crash(2);
     net.commit(1, 1, &[1, 3]);
 }
@@ -245,7 +245,7 @@ fn scn_16_server_that_lost_its_disk_does_not_help_a_replaced_leader() {
     }
     net.form(1, &[3]);
     net.follow(2, 1);
-    net.until("its new disk counts", |net| net.counts(1, 2));
+    net.until("S2 counts towards a quorum again", |net| net.counts(1, 2));
     net.crash(3);
     net.commit(1, 1, &[1, 2]);
 }
@@ -259,7 +259,7 @@ fn learner_that_promised_a_newer_epoch_syncs_but_does_not_count() {
     net.start_with_log(3, epoch.number() + 4, 0, &[]);
     net.keep_trace = true;
     net.follow(3, 1);
-    net.until("it is synced", |net| net.zab(3).is_synced());
+    net.until("S3 is synced", |net| net.zab(3).is_synced());
     assert!(
         net.bodies(3, 1)
             .iter()
@@ -268,7 +268,7 @@ fn learner_that_promised_a_newer_epoch_syncs_but_does_not_count() {
     net.crash(2);
     net.propose(1, 1);
     net.until("the leader steps down", |net| !net.server(1).ended.is_empty());
-    assert_eq!(net.ghost.committed.len(), 2, "its acknowledgement did not commit anything");
+    assert_eq!(net.ghost.committed.len(), 2, "S3's acknowledgement did not commit anything");
     net.run(Duration::from_secs(2));
     net.form(1, &[3]);
     assert_eq!(net.zab(1).epoch().unwrap().number(), epoch.number() + 5);
@@ -285,11 +285,11 @@ fn follower_of_a_newer_epoch_refuses_a_replaced_leader() {
     net.form(3, &[2]);
     net.commit(3, 2, &[2, 3]);
     net.heal();
-    assert!(net.zab(1).is_established(), "it does not know yet");
+    assert!(net.zab(1).is_established(), "S1 does not know yet that it was replaced");
     let now = net.now;
     net.zab(2).follow(now, sid(1));
     net.drain(2);
-    net.until("it refuses", |net| net.server(2).ended == [StepDownReason::LeaderNotLeading]);
+    net.until("S2 refuses to follow S1", |net| net.server(2).ended == [StepDownReason::LeaderNotLeading]);
     assert_eq!(net.zab(2).tip(), zx(2, 2));
 }
 
@@ -300,13 +300,13 @@ fn learner_waits_for_a_successor_that_starts_later() {
     let now = net.now;
     assert_eq!(net.zab(3).hand_over(now), Some(sid(2)));
     net.drain(3);
-    net.until("it is notified", |net| net.server(1).ended == [StepDownReason::HandedOver(sid(2))]);
+    net.until("S1 is notified", |net| net.server(1).ended == [StepDownReason::HandedOver(sid(2))]);
     net.follow(1, 2);
     net.run(Duration::from_millis(700));
     net.lead(2);
     net.until("the learner is synced", |net| net.zab(1).is_synced());
     net.follow(3, 1);
-    net.until("it gives up", |net| net.server(3).ended == [StepDownReason::LeaderNotLeading]);
+    net.until("S3 gives up", |net| net.server(3).ended == [StepDownReason::LeaderNotLeading]);
 }
 
 #[test]
@@ -317,18 +317,18 @@ fn heartbeats_reveal_a_lost_last_message() {
     let zxid = net.propose(1, 1)[0];
     net.run(Duration::from_millis(20));
     net.heal();
-    net.until("it is delivered", |net| net.zab(3).delivered() == zxid);
+    net.until("S3 delivers the entry", |net| net.zab(3).delivered() == zxid);
     assert_eq!(net.server(3).links_lost, 1);
     assert_eq!((net.server(1).ended.len(), net.server(3).ended.len()), (0, 0), "no election was needed");
     // The other direction: an acknowledgement is lost.
-    net.until("it is synced again", |net| net.zab(3).is_synced());
+    net.until("S3 is synced again", |net| net.zab(3).is_synced());
     net.isolate(2);
     net.blocked.insert((sid(3), sid(1)));
     let zxid = net.propose(1, 1)[0];
     net.run(Duration::from_millis(20));
     net.heal();
     net.isolate(2);
-    net.until("it is committed", |net| net.zab(1).delivered() == zxid);
+    net.until("the entry is committed", |net| net.zab(1).delivered() == zxid);
     assert_eq!(net.server(1).ended, []);
 }
 
@@ -375,10 +375,10 @@ fn log_purged_during_a_synchronisation_leads_to_a_snapshot() {
     net.snapshot(1);
     net.keep_trace = true;
     net.follow(3, 1);
-    net.until("it catches up", |net| net.zab(3).tip() > zx(1, 10));
+    net.until("S3 catches up", |net| net.zab(3).tip() > zx(1, 10));
     // An operator may purge the log without the leader's knowledge.
     net.server(1).disk.apply(LogOp::PurgeUpTo(zx(1, 100)));
-    net.until("it is synced", |net| net.zab(3).is_synced());
+    net.until("S3 is synced", |net| net.zab(3).is_synced());
     let syncs = net.bodies(1, 3).into_iter().filter_map(|body| match body {
         Body::Sync(mode) => Some(*mode),
         _ => None,
@@ -399,9 +399,9 @@ fn entries_durable_together_with_the_epoch_are_acknowledged_too() {
     net.follow(2, 1);
     let waits =
         |net: &mut Net, wanted: fn(&LogOp) -> bool| net.server(2).writes.iter().any(|(.., op)| wanted(op));
-    net.until("the epoch waits", |net| waits(net, |op| matches!(op, LogOp::CurrentEpoch(_))));
+    net.until("S2 is writing the epoch", |net| waits(net, |op| matches!(op, LogOp::CurrentEpoch(_))));
     let last = *net.propose(1, 1).last().unwrap();
-    net.until("a proposal waits", |net| net.zab(2).tip() == last);
+    net.until("S2 has received the proposal", |net| net.zab(2).tip() == last);
     assert!(waits(&mut net, |op| matches!(op, LogOp::CurrentEpoch(_))));
 
     net.sync_all(2);
@@ -417,12 +417,12 @@ fn snapshot_of_an_earlier_link_is_reported_only_once_it_has_replaced_the_log() {
         net.snapshot(1);
     }
     net.follow(3, 1);
-    net.until("it saves the last chunk", |net| net.delay_last_chunk(3));
+    net.until("S3 saves the last chunk", |net| net.delay_last_chunk(3));
     net.follow(3, 1);
     net.keep_trace = true;
     net.delay_write(3, |op| matches!(op, LogOp::ResetTo(_)));
     let has_reported = |net: &Net| net.bodies(3, 1).iter().any(|body| matches!(body, Body::AckEpoch(_)));
     assert!(!has_reported(&net));
-    net.until("it is synced", |net| net.zab(3).is_synced());
+    net.until("S3 is synced", |net| net.zab(3).is_synced());
     assert!(has_reported(&net));
 }

@@ -23,7 +23,7 @@ fn three_of_five() -> Net {
 fn with_observers(mut net: Net) -> Net {
     net.follow(4, 3);
     net.follow(5, 3);
-    net.until("they are synced", |net| [4, 5].iter().all(|number| net.zab(*number).is_synced()));
+    net.until("the observers are synced", |net| [4, 5].iter().all(|number| net.zab(*number).is_synced()));
     net
 }
 
@@ -41,8 +41,8 @@ fn configured_voters_do_not_count_in_an_existing_ensemble() {
     net.lead(1);
     net.follow(4, 1);
     net.follow(5, 1);
-    net.until("it gives up", |net| net.server(1).ended.contains(&StepDownReason::NoQuorum));
-    assert!(net.zab(3).is_established(), "the leader of the voters is not disturbed");
+    net.until("S1 gives up", |net| net.server(1).ended.contains(&StepDownReason::NoQuorum));
+    assert!(net.zab(3).is_established(), "S3 keeps leading the real voters");
     assert_eq!(net.zab(1).membership().voters, list(&[1, 2, 3]));
 }
 
@@ -52,16 +52,16 @@ fn observers_become_voters_and_observers_again_on_their_links() {
     let (three, five) = (list(&[1, 2, 3]), list(&[1, 2, 3, 4, 5]));
     assert_eq!(net.zab(4).role(), ZabRole::Observer);
     net.change_voters(3, &five);
-    net.until("all know it", |net| (1..=5).all(|number| has_completed(net, number, &five)));
+    net.until("the change is complete", |net| (1..=5).all(|number| has_completed(net, number, &five)));
     assert_eq!(net.zab(4).role(), ZabRole::Follower);
     net.commit(3, 3, &[1, 2, 3, 4, 5]);
     net.isolate(1);
     net.isolate(2);
     net.commit(3, 1, &[3, 4, 5]);
     net.heal();
-    net.until("1 and 2 are back", |net| [1, 2].iter().all(|number| net.zab(*number).is_synced()));
+    net.until("S1 and S2 are synced again", |net| [1, 2].iter().all(|number| net.zab(*number).is_synced()));
     net.change_voters(3, &three);
-    net.until("all know it", |net| (1..=5).all(|number| has_completed(net, number, &three)));
+    net.until("the change is complete", |net| (1..=5).all(|number| has_completed(net, number, &three)));
     assert_eq!(net.zab(4).role(), ZabRole::Observer);
     net.commit(3, 3, &[1, 2, 3, 4, 5]);
     assert_eq!([4, 5].map(|number| net.server(number).links_lost), [0, 0]);
@@ -75,7 +75,7 @@ fn new_voters_that_crash_during_a_change_do_not_block_the_old_ones() {
     for number in [4, 5] {
         net.crash(number);
     }
-    net.until("it leads with the old voters", |net| net.zab(3).is_established());
+    net.until("S3 leads with the old voters", |net| net.zab(3).is_established());
     assert_eq!(net.zab(3).membership().voters, list(&[1, 2, 3]));
     net.commit(3, 1, &[1, 2, 3]);
 }
@@ -89,7 +89,7 @@ fn leader_that_lost_its_vote_steps_down() {
     assert_eq!(net.zab(3).membership().voters, two);
     net.form(2, &[1]);
     net.follow(3, 2);
-    net.until("it observes", |net| net.zab(3).is_synced());
+    net.until("S3 observes", |net| net.zab(3).is_synced());
     assert_eq!(net.zab(3).role(), ZabRole::Observer);
     net.commit(2, 1, &[1, 2, 3]);
 }
@@ -100,9 +100,9 @@ fn leader_refuses_learners_that_are_no_longer_members() {
     net.zab(3).set_members([1, 2, 3, 4].map(sid).into());
     net.drain(3);
     let refused = StepDownReason::Refused(JoinRefusal::NotAMember);
-    net.until("it is refused", |net| net.server(5).ended == [refused]);
+    net.until("S5 is refused", |net| net.server(5).ended == [refused]);
     net.follow(5, 3);
-    net.until("it is refused again", |net| net.server(5).ended == [refused; 2]);
+    net.until("S5 is refused again", |net| net.server(5).ended == [refused; 2]);
     assert!(net.zab(4).is_synced());
 }
 
@@ -118,12 +118,12 @@ fn removed_voters_help_to_replace_a_leader_that_crashes_during_the_change() {
     net.isolate(1);
     net.isolate(2);
     let last = net.propose(3, 1).pop();
-    net.until("only 4 and 5 have the last entry", |net| {
+    net.until("only S4 and S5 have received the last entry", |net| {
         [4, 5].iter().all(|n| Some(net.zab(*n).tip()) == last)
     });
     net.crash(3);
     net.heal();
-    net.until("the others complete the change", |net| {
+    net.until("the remaining servers complete the change", |net| {
         assign(net, true);
         [1, 2, 4, 5].iter().all(|number| has_completed(net, *number, &three) && net.zab(*number).is_settled())
     });
@@ -140,14 +140,14 @@ fn server_that_stands_alone_never_rejoins_its_old_ensemble() {
     net.crash(1);
     net.server(1).config.standalone = true;
     net.start(1);
-    net.until("its new ensemble is durable", |net| net.zab(1).is_settled());
+    net.until("S1's new ensemble is durable", |net| net.zab(1).is_settled());
     assert_ne!(net.zab(1).ensemble(), before);
     net.crash(1);
     net.server(1).config.standalone = false;
     net.start(1);
     net.follow(1, 3);
-    net.until("it is refused", |net| !net.server(1).ended.is_empty());
-    assert!(net.zab(1).tip() == net.zab(3).tip(), "it keeps its history");
+    net.until("S1 is refused", |net| !net.server(1).ended.is_empty());
+    assert!(net.zab(1).tip() == net.zab(3).tip(), "S1 keeps its history");
 }
 
 /// One run: random changes of the voters, crashes, partitions and message losses, under arbitrary leaders. Then the
@@ -194,7 +194,7 @@ fn run(seed: u64) {
         assert!(net.now < end, "seed {seed}: {voters:?} do not take over\n{}", net.describe());
         assign(&mut net, true);
         propose(&mut net);
-        // This is long enough for the slowest disks.
+        // 200 ms is long enough even for the slowest disks of this test.
         net.run(Duration::from_millis(200));
         let synced = |net: &mut Net, number| net.zab(number).is_synced() || net.zab(number).is_established();
         if (1..=5).all(|number| synced(&mut net, number)) {

@@ -173,8 +173,8 @@ impl Cluster {
         self.servers.get(&server).and_then(|view| deciding_quorum(&view.requested.membership))
     }
 
-    /// Checks that the transaction at `zxid` is durable on a quorum. Servers with damaged disks count too, because they
-    /// may have had the transaction.
+    /// Checks that the transaction at `zxid` is durable on a quorum. A server with a damaged disk counts towards the
+    /// quorum, because it may have had the transaction before the damage.
     ///
     /// # Errors
     ///
@@ -206,8 +206,8 @@ impl Cluster {
         self.check_holders(self.quorum.clone(), holds)
     }
 
-    /// Like [`check_quorum`](Self::check_quorum). But while the voters change, it is enough that every quorum includes a
-    /// server for which `holds` is true. A quorum of the old voters alone meets this condition.
+    /// Like [`check_quorum`](Self::check_quorum), but weaker during a membership change: every quorum only needs to include
+    /// one server for which `holds` is true. A quorum of the old voters alone meets this condition.
     ///
     /// # Errors
     ///

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 macro_rules! points {
     ($($point:ident = $what:literal,)*) => {
-        /// A situation that a good set of simulated worlds must reach: a simulation that never reaches it does not test it. (These are the
+        /// A situation that at least one simulated world must reach; otherwise the situation is untested. (These are the
         /// "sometimes" assertions of Antithesis and FoundationDB; SCN-66.)
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
         #[non_exhaustive]
@@ -101,7 +101,7 @@ impl Coverage {
         Self { hits: CoveragePoint::ALL.iter().map(|_| AtomicU64::new(0)).collect() }
     }
 
-    /// Counts that `point` was reached.
+    /// Records one hit of `point`.
     pub(crate) fn sometimes(&self, point: CoveragePoint) {
         if let Some(hits) = self.hits.get(point as usize) {
             hits.fetch_add(1, Ordering::Relaxed);

@@ -116,8 +116,8 @@ impl History {
             && self.between(base, self.tip()).eq(recovered.log.iter().map(as_pair))
     }
 
-    /// Applies `batch` to a copy of this history, step by step, until the copy matches `recovered`, and returns the
-    /// copy. Returns `None` if it never matches. Each entry is a step.
+    /// Applies `batch` to a copy of this history, step by step, until the copy matches `recovered`, and returns the copy.
+    /// Returns `None` if it never matches. A step is one appended entry, or one log operation of another kind.
     pub(crate) fn reached_within(&self, batch: &WriteBatch, recovered: &Recovered) -> Option<Self> {
         let mut state = self.clone();
         if state.matches(recovered) {
@@ -138,7 +138,8 @@ impl History {
         None
     }
 
-    /// Returns whether `recovered` is this history after any number of steps of `batch`. Each entry is a step.
+    /// Returns whether `recovered` matches this history after zero or more steps of `batch` have been applied. A step is
+    /// one appended entry, or one log operation of another kind.
     pub(crate) fn matches_within(&self, batch: &WriteBatch, recovered: &Recovered) -> bool {
         // Try `matches` first: it nearly always succeeds, and unlike `reached_within` it does not copy the history.
         self.matches(recovered) || self.reached_within(batch, recovered).is_some()
@@ -200,7 +201,10 @@ mod tests {
             assert!(history.matches_within(&batch, &recovered(all[..shown].to_vec(), 0)));
         }
         assert!(history.matches_within(&batch, &recovered(all.clone(), 1)));
-        assert!(!history.matches_within(&batch, &recovered(all[..2].to_vec(), 1)), "epoch before history");
+        assert!(
+            !history.matches_within(&batch, &recovered(all[..2].to_vec(), 1)),
+            "the epoch must not become durable before the entries that precede it"
+        );
         assert!(!history.matches_within(&batch, &recovered(vec![], 0)), "a durable entry is lost");
         assert!(!history.matches(&recovered(all[..2].to_vec(), 0)), "only the batch has the second entry");
     }

@@ -1,6 +1,7 @@
-//! Checks worlds in which operators damage more data directories than a quorum tolerates: on any number of servers,
-//! the directory is not mounted, is empty, or is an older copy. Even then, an acknowledged write that is on any disk
-//! must stay on a disk. At the end it must be served, or kept where an operator can find it.
+//! Checks worlds in which operators damage more data directories than a quorum tolerates: on any number of servers, the
+//! directory is not mounted, is empty, or is an older copy. Even then, the servers must never delete the last copy of an
+//! acknowledged write. At the end of the run, each surviving write must be visible to clients, or kept where an operator
+//! can find it.
 
 use std::collections::BTreeSet;
 use std::io::BufRead as _;
@@ -92,9 +93,9 @@ impl World {
         self.inner().ledger.0.lock().on_disks = on_disks;
     }
 
-    /// Checks at the end that each write on a disk is served, or kept for the operator: in a file that a server has
-    /// reported, or at a server that does not serve. Skips this check if there is no leader, or if the nodes cannot be
-    /// listed.
+    /// Checks at the end of a run that each acknowledged write that is still on a disk is either visible to clients or kept
+    /// for the operator. A write counts as kept if it is in a file that a server has reported, or on a server that is not
+    /// serving. Skips this check if there is no leader, or if the nodes cannot be listed.
     ///
     /// # Errors
     ///
@@ -187,7 +188,7 @@ mod tests {
                 server.restart();
             }
             world.write_to_ledger(world.now() + SOON).await;
-            assert_eq!(world.inner().ledger.len(), written, "no server serves");
+            assert_eq!(world.inner().ledger.len(), written, "no write succeeds while unmounted");
             for server in servers {
                 world.apply(Fault::Mount(server.id()));
                 server.restart();
@@ -195,7 +196,10 @@ mod tests {
             world.write_to_ledger(world.now() + SOON).await;
             assert!(world.inner().ledger.len() > written);
             let listed = world.client().children("/").linearizable().await.unwrap();
-            assert!(listed.names.len() > world.inner().ledger.len(), "all is served again");
+            assert!(
+                listed.names.len() > world.inner().ledger.len(),
+                "the nodes of all acknowledged writes are visible again"
+            );
         });
     }
 
@@ -206,7 +210,7 @@ mod tests {
             world.apply(Fault::Unmount(servers[0].id()));
             servers[0].restart();
             world.sleep(SOON).await;
-            assert!(!world.mount(servers[0].id()), "it has acknowledged writes since");
+            assert!(!world.mount(servers[0].id()), "the server already votes with its replacement directory");
         });
     }
 

@@ -48,7 +48,7 @@ impl Leader {
         self.leases.input(SERVER, Time::from_millis(millis), &Input::Request(request));
     }
 
-    /// The session's client has moved to another server, which reports the session on a link.
+    /// The session's client has moved to another server, which reports the session to the leader as active.
     fn receives_report(&self, millis: u64) {
         let payload = encode_active_sessions(vec![SessionId::from_u64(9), SessionId::from_u64(7)]).unwrap();
         let message =
@@ -74,7 +74,7 @@ fn expiry_soon_after_a_request_is_found() {
     for (expires, sound) in [(5_001, false), (6_999, false), (7_000, true)] {
         let leader = Leader::new(PATIENT);
         leader.receives_request(5_000);
-        assert_eq!(leader.expires(expires), sound, "the request counts at once, for the whole timeout");
+        assert_eq!(leader.expires(expires), sound, "a request immediately restarts the session timeout");
     }
 }
 

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use crate::Failure;
 
 /// A record of acknowledged writes. Each write creates a node that has a unique name and is never deleted. A clone is
-/// another handle.
+/// another handle to the same record.
 #[derive(Clone, Default)]
 pub(crate) struct Ledger(pub(super) Arc<Mutex<LedgerState>>);
 
@@ -16,7 +16,7 @@ pub(super) struct LedgerState {
     pub(super) acknowledged: BTreeSet<u32>,
     /// The acknowledged writes that were on a disk at the last check.
     pub(super) on_disks: BTreeSet<u32>,
-    /// The files in which servers saved entries that they removed from their logs, as reported to the operator.
+    /// The backup files that servers have reported to the operator. Each holds entries that a server removed from its log.
     pub(super) reported: BTreeSet<String>,
     /// The first failure.
     pub(super) lost: Option<Failure>,
@@ -28,7 +28,7 @@ impl Ledger {
         self.0.lock().acknowledged.len()
     }
 
-    /// Records that a server has reported a file with entries that it removed from its log.
+    /// Records that a server has reported a backup file of entries removed from its log.
     pub(crate) fn record_reported(&self, file: String) {
         self.0.lock().reported.insert(file);
     }

@@ -1,6 +1,6 @@
-//! Checks whether a history of one object is linearizable: the search of Wing and Gong with the cache of Lowe ("Testing
-//! for linearizability", 2017). The check does not depend on how the quorum works. It uses only the call time, the
-//! return time and the result of each operation.
+//! Checks whether a history of one object is linearizable, using Wing and Gong's search algorithm with Lowe's cache
+//! ("Testing for linearizability", 2017). The check does not depend on how the quorum works. It uses only the call time,
+//! the return time and the result of each operation.
 
 use std::collections::HashSet;
 use std::fmt::Debug;
@@ -31,11 +31,11 @@ pub(crate) struct Call<O, A> {
 /// The result of the search.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Verdict {
-    /// An order of the operations explains the history.
+    /// Some sequential order of the operations produces the observed results.
     Linearizable,
-    /// No order explains the history.
+    /// No sequential order produces the observed results.
     NotLinearizable,
-    /// The search has reached its limit.
+    /// The search has reached its step limit.
     Undecided,
 }
 

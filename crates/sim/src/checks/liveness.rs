@@ -7,8 +7,8 @@ use quorate::types::{Epoch, ErrorCode, ServerId, Zxid};
 use crate::world::STORAGE_TIMEOUT;
 use crate::{Actor, CoveragePoint, Failure, Fault, JoinHandle, LinkFaults, Process, World, WorldConfig};
 
-/// The maximum number of times that `demand_progress` waits for the servers to catch up. Each wait lasts up
-/// to `limit`. It waits again only if the server that is furthest behind advanced during the previous wait.
+/// The maximum number of times that `demand_progress` waits for the servers to catch up. Each wait lasts up to that
+/// function's `limit`. Another wait follows only if the server that is furthest behind advanced during the previous wait.
 const CATCH_UP_PERIODS: u32 = 5;
 
 /// How long an idle ensemble must stay unchanged.
@@ -17,8 +17,8 @@ const QUIET_TIME: Duration = Duration::from_secs(10);
 /// The maximum number of periods of `QUIET_TIME` to wait for the last sessions to expire.
 const SETTLE_PERIODS: u32 = 6;
 
-/// The maximum number of messages per second that an idle ensemble sends for each ordered pair of servers: heartbeats, their answers, and
-/// the votes of servers that find no leader.
+/// The maximum number of messages per second that an idle ensemble sends for each ordered pair of servers. This allows for
+/// heartbeats, their answers, and the votes of servers that find no leader.
 const IDLE_MESSAGES_PER_SECOND: u64 = 60;
 
 /// Returns how long a client's next write may take after a quorum has been healed. This allows time for:
@@ -45,9 +45,9 @@ impl World {
     /// Heals the servers of `core` and the links between them. Everything else stays as it is: stopped servers stay down, and links that are
     /// cut or held stay so.
     ///
-    /// The random faults of all links end, too. Otherwise the server with the newest history might keep losing one
-    /// frame in ten. That server could win every election without ever synchronising a learner. ZooKeeper's election has
-    /// the same weakness. Clients can reach all running servers again.
+    /// However, random faults such as frame loss stop on all links. Otherwise the server with the newest history might keep
+    /// losing one frame in ten. That server could win every election without ever synchronising a learner. ZooKeeper's
+    /// election has the same weakness. Clients can reach all running servers again.
     pub fn heal(&self, core: &[ServerId]) {
         self.note(Actor::World, "heal", &[core.len() as u64], || format!("{core:?}"));
         self.network().set_all_faults(LinkFaults::default());
@@ -96,7 +96,7 @@ impl World {
             }
         };
         match self.timeout(limit, write).await {
-            // A refusal is a committed transaction, too.
+            // A refused write also shows progress, because the refusal is committed as a transaction.
             Some(Ok(_) | Err(ClientError::Refused(_))) => {}
             Some(Err(error)) => return Err(self.too_slow(core, &format!("a write, which failed: {error}"))),
             None => return Err(self.too_slow(core, "a write of a new client")),
@@ -168,7 +168,7 @@ impl World {
         Failure::TooSlow { at: self.now(), what: format!("{what} ({})", states.join("; ")) }
     }
 
-    /// Checks that an ensemble makes progress when no new faults happen, even if the present ones are permanent. Within
+    /// Checks that an ensemble makes progress once no new faults happen, even if existing faults are permanent. Within
     /// `limit`, it elects a leader and commits a write. Within another `limit`, all clients complete their pending
     /// requests. Then the ensemble comes to rest: it keeps its leader and its epoch, and sends no more messages than
     /// heartbeats need.
@@ -238,7 +238,7 @@ impl World {
                     self.sleep(Duration::from_millis(20)).await;
                 }
                 Err(ClientError::SessionExpired | ClientError::Closed) => client = new(),
-                // A refusal is a committed transaction, too.
+                // A refused write also shows progress, because the refusal is committed as a transaction.
                 Ok(_) | Err(ClientError::Refused(_)) => return Ok(()),
                 Err(error) => return Err(error),
             }
@@ -353,7 +353,7 @@ mod tests {
         world.servers().into_iter().find(|server| server.id() != leader).unwrap()
     }
 
-    /// Returns the outcome of all liveness checks when `fault` happens before them.
+    /// Applies `fault`, then runs all liveness checks and returns their outcome.
     fn demand(fault: impl Fn(&World)) -> Result<(), Failure> {
         let world = World::new(11);
         let core = all(&world);
@@ -384,8 +384,8 @@ mod tests {
         assert!(matches!(outcome, Err(Failure::TooSlow { .. })), "{outcome:?}");
     }
 
-    /// Returns the outcome for a server that has missed this many writes. The leader reads them one at a time from a
-    /// slow disk.
+    /// Runs `demand_progress` after a follower has missed `writes` writes. The leader reads the missed entries one at a
+    /// time from a slow disk.
     fn demand_after_missing(writes: usize) -> Result<(), Failure> {
         let mut config =
             WorldConfig { disk_latency: Latency::fixed(Duration::from_millis(20)), ..WorldConfig::default() };
@@ -493,7 +493,7 @@ mod tests {
         assert_eq!(violated(demand(storm)), "NoMessageStorm");
     }
 
-    /// Returns the outcome when a server has no disk space for the snapshot that it requests. The leader sends the
+    /// Runs the liveness checks while a server has no disk space for the snapshot that it requests. The leader sends the
     /// snapshot in small chunks.
     fn demand_with_full_disk(fault: impl Fn(&World)) -> Result<(), Failure> {
         let mut config = WorldConfig::default();
@@ -516,7 +516,7 @@ mod tests {
             fault(&world);
             let core: Vec<_> = all(&world).into_iter().filter(|server| *server != away.id()).collect();
             let outcome = world.demand_liveness(&core, Vec::new(), LIMIT).await;
-            assert!(world.hits(CoveragePoint::SnapshotNotSaved) > 5, "it repeats its request");
+            assert!(world.hits(CoveragePoint::SnapshotNotSaved) > 5, "the server keeps requesting snapshots");
             outcome
         });
         world.end();

@@ -43,7 +43,8 @@ pub(crate) use sessions::SessionCheck;
 
 use crate::Failure;
 
-/// Checks the invariants of one world, and keeps the first violation as the world's failure. A clone is another handle.
+/// Checks the invariants of one world, and keeps the first violation as the world's failure. A clone is another handle to
+/// the same checker.
 #[derive(Clone)]
 pub(crate) struct Checker {
     state: Arc<Mutex<CheckerState>>,
@@ -56,7 +57,7 @@ struct CheckerState {
     /// For each [`ServerEventKind`], the indices of the invariants that handle it.
     handlers: Vec<Vec<usize>>,
     failure: Option<Failure>,
-    /// Whether all checks have stopped, because more data was lost than a quorum tolerates.
+    /// Whether all checks have stopped, for example because more data was lost than a quorum tolerates.
     is_disabled: bool,
     checks: u64,
     /// The tasks that wait for the next commit.
@@ -145,7 +146,7 @@ impl Checker {
         }
     }
 
-    /// Stops all checks, because more data is about to be lost than a quorum tolerates.
+    /// Stops all checks, for example because more data is about to be lost than a quorum tolerates.
     pub(crate) fn disable(&self) {
         self.state.lock().is_disabled = true;
     }

@@ -18,8 +18,8 @@ use crate::checks::{Checker, Cluster, ServerEvent};
 /// A check of every reply and every watch event that clients receive. It replays the committed transactions in a tree
 /// that keeps every version, and compares each whole reply with the state at its zxid.
 ///
-/// It finds writes that are not linearizable, reads that mix several states, and watch events that arrive after the new
-/// data.
+/// It finds writes that are not linearizable, reads that mix several states, and watch events that arrive after the client
+/// has already seen the change.
 #[derive(Clone)]
 pub(crate) struct Oracle {
     /// The maximum number of outstanding requests per client.
@@ -59,7 +59,7 @@ struct ConnectedClient {
     caller: Caller,
     /// The unanswered requests with their tags, in the order of their arrival.
     requests: VecDeque<(u64, Request)>,
-    /// By tag: the minimum zxid of the reply. Only for syncs and linearizable reads.
+    /// For the tag of each pending sync or linearizable read: the minimum zxid that the reply must show.
     min_zxid: BTreeMap<u64, Zxid>,
 }
 
@@ -137,8 +137,8 @@ impl Oracle {
     /// `status.applied`. A watch event is expected only if the client's current identities may read the node.
     pub(crate) fn applied(&self, at: Time, status: &Status, checker: &Checker) {
         if status.has_pending_events {
-            // Postpone the check until the turn in which the server sends the pending watch events. Every reply is
-            // checked in any case.
+            // Postpone the check until the turn in which the server sends the pending watch events. Replies are still
+            // checked as they are sent, in `output`.
             return;
         }
         let (server, zxid) = (status.server, status.applied);
@@ -331,7 +331,7 @@ impl Replica {
                     return Err(("ReadOrder", what));
                 }
                 self.advance(server, reply.zxid, reference, cluster)?;
-                // A request can also be refused for reasons that do not come from the tree.
+                // The server itself refused the read, for example by throttling, so there is no result to compare with the tree.
                 if is_server_refusal {
                     return self.watches.check_delivered(reply.client, reply.zxid.min(self.applied));
                 }
@@ -399,7 +399,7 @@ impl Replica {
         }
         if self.is_restoring(client) && !self.watches.expects(client, event) {
             // The server found this change when it restored the client's watches. The change was made before this
-            // connection.
+            // connection was opened.
             self.watches.delivered_late(client, event);
             return Ok(());
         }

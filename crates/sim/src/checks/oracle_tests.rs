@@ -215,8 +215,8 @@ fn replies_that_match_the_history_are_sound() {
     script.expect_sound();
 }
 
-/// A multi creates a sequential node below `/a`, and then replaces `/a`. The answer names `path` for the sequential
-/// node.
+/// A multi creates a sequential node below `/a`, and then replaces `/a`. The reply claims that the sequential node was
+/// created at `path`.
 fn creates_and_replaces(path: &str) -> Script {
     let script = Script::new();
     let (acl, mode) = (Acl::open(), CreateMode { sequential: true, ..CreateMode::PERSISTENT });
@@ -373,9 +373,9 @@ fn sequence_number_beyond_the_created_children_is_found() {
         is_possible_answer(&write, &answer, at(9), 0, &script.oracle.state.lock().reference)
     };
     script.ends_turn(8, 5);
-    assert!(shows("/a/n0000000001", 4), "the answer to a resent write, below the parent of that time");
-    assert!(!shows("/a/n0000000002", 4), "fewer children had been created then");
-    assert!(!shows("/a/n0000000001", 9), "and fewer now");
+    assert!(shows("/a/n0000000001", 4), "a resent write is checked against the parent as it was at 1.4");
+    assert!(!shows("/a/n0000000002", 4), "only two children had been created by 1.4");
+    assert!(!shows("/a/n0000000001", 9), "the recreated parent has never had a child");
 }
 
 #[test]

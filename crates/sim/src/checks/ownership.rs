@@ -9,8 +9,8 @@ use crate::checks::reference::Entry;
 ///
 /// The exact rules:
 ///
-/// 1. Each committed transaction of a session, except its creation and its expiry, came through a connection to which a
-///    server had given the session.
+/// 1. Each committed transaction of a session came through a connection that had been granted the session. The session's
+///    creation and expiry are exempt.
 /// 2. If a connection requests a session that another connection already has, it becomes the owner when the leader
 ///    learns of the request. This check cannot observe that moment, but it precedes the new owner's first transaction.
 ///    After that transaction, no transaction of the old owner is committed, except the end of the session, which any
@@ -127,7 +127,7 @@ impl Ownership {
         Ok(())
     }
 
-    /// Checks a server that has applied everything up to `zxid`.
+    /// Checks rule 3 (replaced connections are closed) for a server that has applied everything up to `zxid`.
     pub(crate) fn applied(&self, server: ServerId, zxid: Zxid) -> CheckResult {
         if self.outdated.is_empty() {
             return Ok(());
@@ -207,7 +207,7 @@ mod tests {
         ownership.session_given(server, client, session()).is_ok()
     }
 
-    /// Returns whether the transaction of the session at this position may have come through this connection.
+    /// Commits a transaction of the session at `zxid(counter)` through the given connection. Returns whether the check accepts it.
     fn writes(ownership: &mut Ownership, counter: u32, (server, client): Connection) -> bool {
         let origin = Origin { server, client, number: counter.into() };
         ownership.committed(&[Entry::empty(zxid(counter), session(), Some(origin))]).is_ok()
@@ -217,7 +217,7 @@ mod tests {
     fn owned() -> Ownership {
         let mut ownership = Ownership::default();
         requests(&mut ownership, OLD);
-        assert!(writes(&mut ownership, 1, OLD), "its creation");
+        assert!(writes(&mut ownership, 1, OLD), "a session is created before it is granted to a connection");
         assert!(is_given(&mut ownership, OLD));
         assert!(writes(&mut ownership, 2, OLD));
         ownership
@@ -234,7 +234,7 @@ mod tests {
     #[test]
     fn scn_64_write_through_the_old_connection_after_the_new_one_wrote_is_found() {
         let mut ownership = moved();
-        assert!(writes(&mut ownership, 3, OLD), "it may have been faster than the move");
+        assert!(writes(&mut ownership, 3, OLD), "the write may have reached the leader before the move");
         assert!(writes(&mut ownership, 4, NEW));
         assert!(writes(&mut ownership, 5, NEW));
         assert!(!writes(&mut ownership, 6, OLD));
@@ -261,7 +261,7 @@ mod tests {
         ownership.disconnected(OLD.0, OLD.1);
         requests(&mut ownership, third);
         assert!(is_given(&mut ownership, third));
-        assert!(writes(&mut ownership, 4, third), "back on the first server");
+        assert!(writes(&mut ownership, 4, third), "a new connection to the first server may write");
         assert!(!writes(&mut ownership, 5, NEW));
     }
 
@@ -287,7 +287,7 @@ mod tests {
     #[test]
     fn an_old_connection_that_its_server_does_not_close_is_found() {
         let mut ownership = moved();
-        assert!(ownership.applied(OLD.0, zxid(3)).is_ok(), "its server may not know yet");
+        assert!(ownership.applied(OLD.0, zxid(3)).is_ok(), "the old server may not know of the move yet");
         assert!(writes(&mut ownership, 4, NEW));
         assert!(ownership.applied(OLD.0, zxid(3)).is_ok());
         assert!(ownership.applied(NEW.0, zxid(4)).is_ok());

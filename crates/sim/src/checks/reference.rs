@@ -1,5 +1,5 @@
-//! Replays the committed transactions in a simple reference implementation, with which every reply and every event is
-//! compared. Checks the invariants of the committed history itself, too.
+//! Replays the committed transactions in a simple reference implementation. Every reply and every watch event is compared
+//! with that implementation. Checks the invariants of the committed history itself, too.
 
 mod outcome;
 mod permission;
@@ -25,7 +25,7 @@ pub(crate) struct ReferenceHistory {
     sessions: BTreeMap<SessionId, Session>,
     /// The connections for which a session was created.
     opened: BTreeSet<(ServerId, ClientId, u64)>,
-    /// The number of sessions, without those that have begun to end.
+    /// The number of sessions, excluding sessions that have ended or are being closed.
     live_sessions: u64,
     coverage: Coverage,
 }
@@ -49,7 +49,7 @@ pub(crate) struct Entry {
 
 #[derive(Default)]
 struct Session {
-    /// The first of the transactions that end the session, if there are several.
+    /// If ending the session takes several transactions, the zxid of the first one.
     ending: Option<Zxid>,
     ended: Option<Zxid>,
     last: Option<RequestId>,
@@ -79,7 +79,7 @@ impl ReferenceHistory {
     ///
     /// # Errors
     ///
-    /// Returns the rule that the sequence breaks, and how.
+    /// Returns the name of the rule that a transaction violates, and a description of the violation.
     pub(crate) fn replay(&mut self, ghost: &Ghost) -> Result<(), Violation> {
         for (zxid, payload) in ghost.after_first(self.entries.len()) {
             let LoggedTransaction::V1(transaction) = codec::decode(payload).map_err(|error| {

@@ -18,7 +18,7 @@ const MAX_CALLS: usize = 300;
 const MAX_STEPS: usize = 200_000;
 
 /// Records all operations of clients on a few dedicated nodes, the registers. Checks that this history is linearizable,
-/// without using zxids. A clone is another handle.
+/// without using zxids. A clone is another handle to the same history.
 #[derive(Clone, Default)]
 pub(crate) struct Registers {
     state: Arc<Mutex<RegistersState>>,
@@ -131,7 +131,8 @@ impl Registers {
     }
 }
 
-/// A node whose parent always exists and which everyone may change. It has data and a version, or does not exist.
+/// The sequential model of a register: a node that is either absent, or has data and a version. Its parent always exists,
+/// and every client may change it.
 pub(crate) struct Register;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,7 +1,7 @@
 use super::*;
 use crate::{Failure, World};
 
-/// Records these calls, one after the other, each on one register.
+/// Records `calls` in order, without overlap. Each call is a register number, an operation and its answer.
 fn recorded(calls: &[(u64, Operation, Answer)]) -> Registers {
     let registers = Registers::default();
     for (register, operation, answer) in calls {

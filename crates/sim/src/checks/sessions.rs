@@ -11,10 +11,10 @@ use quorate::types::{ErrorCode, LoggedTransaction, RequestId, SessionId, Time, T
 use crate::Failure;
 use crate::checks::{Checker, Ghost};
 
-/// Checks that the replies and events that clients receive meet the following guarantees. A session never goes back in zxid, even
-/// when it moves to another server. A non-local read never shows a write that the same client sent after it. Watch events
-/// arrive in the order of the transactions. A session that is reported as expired has expired, and never comes back.
-/// (ZooKeeper's consistency guarantees: single system image, sequential consistency.)
+/// Checks that the replies and events that clients receive meet the following guarantees. A session never goes back in
+/// zxid, even when it moves to another server. A non-local read never shows a write that the same client sent later than
+/// the read. Watch events arrive in the order of the transactions. A session that is reported as expired has expired, and
+/// never comes back. (ZooKeeper's consistency guarantees: single system image, sequential consistency.)
 #[derive(Clone)]
 pub(crate) struct SessionCheck {
     checker: Checker,
@@ -48,7 +48,7 @@ struct ConnectionState {
 struct PendingRequest {
     tag: u64,
     order: Order,
-    /// Whether it is a write that was not sent before, on any connection.
+    /// Whether the request is a write that was not sent before, on any connection.
     is_new_write: bool,
 }
 
@@ -151,7 +151,7 @@ impl SessionState {
 }
 
 impl SessionCheckState {
-    /// Returns the session that is reported as expired.
+    /// Returns the session that `delivery` reports as expired, if any.
     fn reported_as_expired(&self, connection: u64, delivery: &Delivery) -> Option<SessionId> {
         let attached = self.attached.get(&connection).map(|attached| attached.session);
         match delivery {
@@ -246,7 +246,7 @@ impl SessionCheckState {
                 let Some(attached) = self.attached.get_mut(&connection) else {
                     return Err(("ConnectedFirst", format!("{event:?} arrives before the session")));
                 };
-                // The event for a change that a one-shot watch missed has no zxid, so its order cannot be checked.
+                // If a one-shot watch missed a change during a reconnect, the event has no zxid, so its order cannot be checked.
                 if event.zxid == Zxid::ZERO {
                     return Ok(());
                 }

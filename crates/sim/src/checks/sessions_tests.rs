@@ -57,7 +57,7 @@ impl Script {
     }
 }
 
-/// Requests a new session, or resumes session 1.1 after this zxid.
+/// Requests a new session, or resumes session 1.1 if `last_seen` is given.
 fn session_request(last_seen: Option<Zxid>) -> SessionRequest {
     let resume = last_seen.map(|_| (session(1), Password::new([0; 16])));
     let (last_seen, identities) = (last_seen.unwrap_or_default(), Vec::new());

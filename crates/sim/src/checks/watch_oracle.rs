@@ -6,9 +6,9 @@ use quorate::types::{
     WatchEvent, WatchEventKind, WatchMode, WatchTarget, Zxid,
 };
 
-/// Predicts the watch events that the clients of one server must receive. It keeps a plain list of the registered
-/// watches, and compares it with every change. (ZooKeeper: a one-shot watch fires once, and before its client sees the
-/// new state; none is lost.)
+/// Predicts the watch events that the clients of one server must receive. It keeps a plain list of the registered watches,
+/// and compares it with every change. (ZooKeeper: a one-shot watch fires once, before its client sees the new state, and no
+/// event is lost.)
 #[derive(Default)]
 pub(crate) struct WatchOracle {
     clients: BTreeMap<ClientId, ClientWatches>,

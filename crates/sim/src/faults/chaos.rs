@@ -10,7 +10,7 @@ use crate::machine::{ClientLinks, Machine};
 use crate::{Actor, Fault, LinkFaults, Plan, World};
 
 impl World {
-    /// Applies a fault now. Some faults end others, such as [`Fault::Repair`].
+    /// Applies a fault now. Some variants, such as [`Fault::Repair`], end an earlier fault.
     pub fn apply(&self, fault: Fault) {
         self.note(Actor::World, "fault", &[], || fault.to_string());
         if fault.changes_directory() {
@@ -130,7 +130,7 @@ impl World {
                         let world = self.weak();
                         let soon = self.now() + Duration::from_millis(100);
                         self.inner().executor().at(soon, move || {
-                            // The fault may have happened already, or the disk was repaired.
+                            // Do nothing if the planned fault has already happened, or was cancelled by a disk repair.
                             if let Some(world) = world.upgrade()
                                 && world.with_machine(server, |machine| machine.is_fault_planned())
                                     == Some(true)
@@ -260,7 +260,7 @@ impl World {
         }
     }
 
-    /// Cuts the power of the machine now, and cancels the planned faults of its disk.
+    /// Cuts the power of the server's machine now, and cancels the planned faults of its disk.
     pub(crate) fn cut_power(&self, server: ServerId) {
         self.stop(server);
         self.count_fault("power_loss");

@@ -38,7 +38,7 @@ pub enum Fault {
     Reorder(Rate),
     /// Sets the latency of all links between servers.
     Latency(crate::Latency),
-    /// Kills the process of a server. All that it has written to its disk is kept, even if it was not synced.
+    /// Kills the process of a server. Everything that the server has written to its disk is kept, even if it was not synced.
     Crash(ServerId),
     /// Cuts the power of a server's machine, now or during one of its next disk operations. Unsynced data may be lost; see
     /// [`StorageConfig::loss`](crate::StorageConfig::loss).
@@ -83,22 +83,23 @@ pub enum Fault {
     WipeDisk(ServerId),
     /// Stops two servers and swaps their disks.
     SwapDisks(ServerId, ServerId),
-    /// Copies the server's directory, and replaces the previous copy.
+    /// Saves a copy of the server's directory, replacing any earlier copy.
     CopyDirectory(ServerId),
     /// Stops the server and restores the last copy of its directory.
     RestoreDirectory(ServerId),
     /// Stops the server and unmounts its directory: at the next start, the server finds an empty one.
     Unmount(ServerId),
-    /// Stops the server and mounts its directory again, which hides the data written since the unmount. Has no effect
-    /// if the quorum relies on that data. This protection ends once the world has lost more data than a quorum
-    /// tolerates.
+    /// Stops the server and mounts its original directory again, discarding the data written since the
+    /// [`Unmount`](Self::Unmount). Has no effect if the server has synced with a leader since the unmount, because the
+    /// quorum may rely on the new data. However, the directory is mounted anyway if the invariant checks are off, as they
+    /// are in a world that deliberately loses more data than a quorum tolerates.
     Mount(ServerId),
     /// Repairs the server's disk: it responds, and has no space limit and no planned faults. The data is kept.
     RepairDisk(ServerId),
-    /// Breaks the connections of a client process. Both ends notice it.
+    /// Breaks the connections of a client process. Both the client and the server see each connection close.
     Disconnect(u64),
-    /// Cuts a client process off from all servers, until [`Reconnect`](Self::Reconnect). Its session expires if this
-    /// lasts longer than the session timeout.
+    /// Cuts a client process off from all servers, until [`Reconnect`](Self::Reconnect). Its session expires if the process
+    /// stays cut off for longer than the session timeout.
     ExpireSession(u64),
     /// Lets a client process reach the servers again.
     Reconnect(u64),

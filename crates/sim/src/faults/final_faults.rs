@@ -7,17 +7,18 @@ use quorate::types::{SeededRng, ServerId};
 use crate::text::duration;
 use crate::{Fault, Latency, LinkFaults, Topology, World};
 
-/// How the servers of the core reach each other after the fault phase.
+/// How the servers of the *core* are connected once the random faults have ended. The core is the set of servers that are
+/// healed and must then make progress.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum CoreShape {
     /// All servers reach each other.
     Clique,
-    /// All servers reach the given server, but not each other. (SCN-34, quorum loss; "bridge" in the tests of
-    /// ClickHouse Keeper.)
+    /// Each server is connected only to the given server, the hub. (The "quorum loss" scenario, SCN-34; "bridge" in the
+    /// tests of ClickHouse Keeper.)
     Hub(ServerId),
-    /// Each server reaches only its neighbours in the order of their ids. (SCN-36, chained.)
+    /// Each server reaches only its neighbours in the order of their ids. (The "chained" scenario, SCN-36.)
     Chain,
 }
 
@@ -62,8 +63,8 @@ impl Outage {
     }
 }
 
-/// The permanent faults after the fault phase. The *core* is a set of healed servers that can form a quorum. Each other
-/// server may have an outage.
+/// The permanent faults that follow the fault phase, the part of a run in which random faults happen. The *core* is a set
+/// of healed servers that can form a quorum. Each other server may have an outage.
 ///
 /// The random faults of the fault phase are temporary. Permanent faults expose different bugs. (The simulator of
 /// TigerBeetle also has separate modes for safety and liveness.)
@@ -98,7 +99,9 @@ impl FinalFaults {
         Self { core, shape: CoreShape::Clique, outages: Vec::new() }
     }
 
-    /// Draws the final faults. A fully connected core is a majority taken from `intact`; the other shapes need all voters.
+    /// Chooses the final faults at random. With [`CoreShape::Clique`], the core is a bare majority of the voters, chosen
+    /// from `intact`. With [`CoreShape::Hub`] or [`CoreShape::Chain`], the core consists of all voters. Each server outside
+    /// the core gets a random [`Outage`].
     pub(crate) fn draw(rng: &mut SeededRng, topology: &Topology, intact: Vec<ServerId>) -> Self {
         let voters = &topology.voters;
         let shape = match rng.below(6) {

@@ -8,7 +8,7 @@ use quorate::types::{SeededRng, ServerId, Time};
 
 use crate::{Case, Fault, Mode, Plan, Topology};
 
-/// Adds maintenance to some of the worlds of safety mode.
+/// Decides at random whether to add maintenance to `case`, and which kind. Only cases in [`Mode::Safety`] get any.
 pub(crate) fn draw(rng: &mut SeededRng, topology: &Topology, case: &mut Case) {
     if case.mode != Mode::Safety {
         return;
@@ -24,9 +24,9 @@ pub(crate) fn draw(rng: &mut SeededRng, topology: &Topology, case: &mut Case) {
         restore_directories(rng, topology, &mut case.plan, until);
         // As in the server program, damaged data is not repaired automatically, but left to an operator.
         case.config.files.recovery = RecoveryPolicy::Strict;
-        // If a majority restarts from old copies, it can start a second history that reuses the zxids of the first.
-        // Servers notice that only by comparing their states. An epoch must last long enough for this comparison, so
-        // the zxid counter must not roll over early.
+        // If a majority restarts from old copies, it can start a second history that reuses the zxids of the first. Servers
+        // detect the divergence only by comparing their states. An epoch must last long enough for this comparison, so the
+        // zxid counter must not roll over early.
         case.config.limits.last_counter = u32::MAX;
         case.final_faults.core = servers(topology);
     }
@@ -60,7 +60,7 @@ fn change_voters(rng: &mut SeededRng, topology: &Topology, plan: &mut Plan, unti
     finish(plan, until);
 }
 
-/// Returns the restarts that give all servers the newest list of voters, if the plan ends in the middle of such a change.
+/// If the plan ends in the middle of a rolling restart with a new list of voters, returns the restarts that are still missing.
 pub(crate) fn remaining_restarts(case: &Case) -> impl Iterator<Item = Fault> {
     let newest_first = || {
         case.plan.faults.iter().rev().filter_map(|(_, fault)| match fault {
@@ -105,7 +105,7 @@ fn restore_directories(rng: &mut SeededRng, topology: &Topology, plan: &mut Plan
         rotate(rng, &mut servers);
         let count = 1 + usize::try_from(rng.below(servers.len() as u64)).unwrap_or(0);
         for server in servers.iter().take(count) {
-            // The first fault must be a restored copy, because `exceeds_fault_tolerance` recognises such a plan by that fault.
+            // The first damage must be a `RestoreDirectory`, because `exceeds_fault_tolerance` looks only for that fault.
             match rng.below(5) {
                 0 if plan.exceeds_fault_tolerance() => unmount_temporarily(rng, plan, *server, at),
                 1 if plan.exceeds_fault_tolerance() => {

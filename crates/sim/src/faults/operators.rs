@@ -34,7 +34,7 @@ impl Operators {
         Self { world, rng, copies: BTreeMap::new(), done: Vec::new() }
     }
 
-    /// Writes for this long if there is a quorum. Returns the number of acknowledged writes.
+    /// Keeps sending writes for `duration`. Returns the number of acknowledged writes.
     async fn write(&self, duration: Duration) -> usize {
         let before = self.world.inner().ledger.len();
         self.world.write_to_ledger(self.world.now() + duration).await;

@@ -62,7 +62,7 @@ pub enum FaultKind {
     TornWrite,
     /// A bit flips on a disk. Affects only the [victims](Plan::victims).
     BitFlip,
-    /// A bit flips in the memory of a server. All these flips of a plan affect the same server.
+    /// A bit flips in the memory of a server. All memory flips in one plan affect the same server.
     MemoryFlip,
     /// A disk is replaced by an empty one. Affects only the [victims](Plan::victims).
     WipeDisk,
@@ -122,7 +122,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Draws a plan with faults between `start` and `end`, of a random subset of the `allowed` kinds.
+    /// Draws a plan with faults between `start` and `end`. The plan uses a random subset of the `allowed` kinds.
     #[must_use]
     pub fn draw(
         rng: &mut SeededRng,
@@ -236,7 +236,7 @@ impl Drawing<'_> {
             FaultKind::Crash => self.stop_and_restart(at, healed, Fault::Crash(a), a),
             FaultKind::PowerLoss => self.stop_and_restart(at, healed, Fault::PowerLoss(a), a),
             FaultKind::PowerLossOfAll => {
-                // This must be rare. Otherwise no world would make progress.
+                // A power loss on all machines must be rare. Otherwise no world would make progress.
                 if self.rng.chance(1, 4) {
                     self.push(at, Fault::PowerLossOfAll);
                     for server in self.servers() {
@@ -299,9 +299,9 @@ impl Drawing<'_> {
                 }
             }
             FaultKind::MemoryFlip => {
-                // All flips hit one server; otherwise the corrupt servers could be a majority. A lone voter is a
-                // majority by itself: if it were corrupt, its intact observers would halt. So if a lone voter has
-                // observers, the flips hit one of them.
+                // All flips hit one server; otherwise the corrupt servers could be a majority. A lone voter is a majority
+                // by itself: if it were corrupt, its intact observers would halt. So if a lone voter has observers, the
+                // flips hit an observer.
                 let Topology { voters, observers, .. } = self.topology;
                 let lone_observed = voters.len() == 1 && !observers.is_empty();
                 let server = if lone_observed { observers } else { voters }.first().copied().unwrap_or(a);

@@ -86,7 +86,7 @@ impl ClientLinks {
         Self { timers: Some(Arc::new(timers)), ..self }
     }
 
-    /// Returns links of the same client that have no latency and are never broken or blocked.
+    /// Returns a second set of links for the same client. The new links have no latency and are never broken or blocked.
     #[cfg(feature = "tokio")]
     pub(super) fn perfect(&self) -> Self {
         let state =
@@ -103,7 +103,7 @@ impl ClientLinks {
         }
     }
 
-    /// Breaks all connections. Both ends notice it.
+    /// Breaks all connections. Both the client and the server see each connection close.
     pub(crate) fn disconnect(&self) {
         let connections = std::mem::take(&mut self.state.lock().connections);
         connections.iter().for_each(AbortHandle::abort);

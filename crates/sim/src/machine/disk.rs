@@ -128,8 +128,8 @@ impl SimDisk {
         state.faults_by_kind.clear();
     }
 
-    /// Returns whether the disk may fail, or has failed since the last [`kill`](Self::kill): a fault is planned or has happened, the disk
-    /// hangs, or its capacity is limited.
+    /// Returns whether storage errors are to be expected: a fault is planned, a fault has happened since the last
+    /// [`kill`](Self::kill), the disk hangs, or its capacity is limited.
     #[must_use]
     pub fn is_failing(&self) -> bool {
         let state = self.state.lock();
@@ -167,7 +167,7 @@ impl SimDisk {
         state.locked = false;
     }
 
-    /// Cuts the power: the process ends, and unsynced changes may be lost. `loss` and `rng` decide which.
+    /// Cuts the power: the process ends, and unsynced changes may be lost. `loss` and `rng` decide which changes survive.
     pub fn power_loss(&self, rng: &mut SeededRng, loss: DiskLoss) {
         self.kill();
         let mut state = self.state.lock();
@@ -292,7 +292,7 @@ impl SimDisk {
     }
 
     /// Runs an operation that changes the disk, with the fault that is planned for it. `work` performs the operation.
-    /// `tear` runs instead if the operation is interrupted midway, and `fail` on `DiskFault::Error`.
+    /// `tear` runs instead if the operation is interrupted midway, and `fail` runs instead on `DiskFault::Error`.
     fn operate<T>(
         &self,
         incarnation: Option<u64>,
@@ -393,7 +393,7 @@ impl FileSystem for SimDisk {
     }
 
     fn sync_dir(&self) -> io::Result<()> {
-        // After a failed sync, a power loss undoes the changes, unless a later sync succeeds.
+        // After a failed sync, a power loss undoes the pending name changes, unless a later sync succeeds.
         self.operate(
             None,
             OperationKind::Sync,

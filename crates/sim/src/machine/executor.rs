@@ -101,7 +101,7 @@ impl Executor {
     ) -> JoinHandle<T> {
         let (sender, receiver) = oneshot::channel();
         let future = async move {
-            // Fails if the handle was dropped.
+            // Sending fails only if the `JoinHandle` was dropped, and then the result is not needed.
             drop(sender.send(future.await));
         };
         let mut state = self.lock();
@@ -304,7 +304,7 @@ pub enum Step {
     Polled(Actor),
     /// A timer fired.
     Timer,
-    /// Nothing happens until the given time.
+    /// No task is ready, and no timer is due by the time that was passed to `step`.
     Idle,
 }
 

@@ -50,14 +50,14 @@ pub(crate) struct Machine {
 pub struct StorageConfig {
     /// Which unsynced data a power loss destroys.
     pub loss: DiskLoss,
-    /// What a server does if its data has damage that no power loss explains.
+    /// What a server does if its data has damage that a power loss cannot have caused.
     #[serde(with = "RecoveryPolicyText")]
     pub recovery: RecoveryPolicy,
     /// Maximum length of a log segment, in bytes.
     pub segment_len: u64,
     /// How many bytes of the log file are preallocated.
     pub preallocate: u64,
-    /// Disk space that is reserved for the log, in bytes. To reserve it, twice as much must be free.
+    /// Disk space that is reserved for the log, in bytes. The reservation is made only if twice this amount is free.
     pub reserve: u64,
     /// How many snapshots a purge keeps.
     pub snapshots_kept: usize,
@@ -164,7 +164,7 @@ impl Machine {
         self.disk.wipe();
     }
 
-    /// Copies the directory, and replaces the previous copy.
+    /// Saves a copy of the directory, replacing any earlier copy.
     pub(crate) fn copy_directory(&mut self) {
         let contents = |name: String| self.disk.contents(&name).map(|bytes| (name, bytes));
         self.copy = Some(self.disk.files().into_iter().filter_map(contents).collect());

@@ -14,7 +14,7 @@ use quorate::types::{Lane, SeededRng, ServerId, Time};
 
 use crate::{Actor, Executor, FrameFault, LinkFaults, Trace};
 
-/// The maximum number of frames that wait for a server to receive them. More are dropped.
+/// The maximum number of frames in a server's inbox. Further frames are dropped.
 const INBOX_FRAMES: usize = 100_000;
 
 /// The simulated network between the servers of a world. Random faults depend on the seed of the world. A clone is another handle to the

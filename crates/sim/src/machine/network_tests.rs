@@ -71,7 +71,7 @@ fn each_rate_has_only_its_own_effect() {
     lossy.send(0..200);
     let got = lossy.got();
     assert!((60..140).contains(&got.len()), "{}", got.len());
-    assert!(got.is_sorted(), "loss does not reorder");
+    assert!(got.is_sorted(), "dropping frames does not reorder the rest");
 
     let doubling = net(1, LinkFaults { duplicate: Rate::ALWAYS, ..LinkFaults::default() });
     doubling.send(0..10);
@@ -82,7 +82,7 @@ fn each_rate_has_only_its_own_effect() {
     let mut got = shuffling.got();
     assert!(!got.is_sorted());
     got.sort_unstable();
-    assert_eq!(got, (0..50).collect::<Vec<_>>(), "reordering does not lose");
+    assert_eq!(got, (0..50).collect::<Vec<_>>(), "reordering loses no frames");
 }
 
 #[test]

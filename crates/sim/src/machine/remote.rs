@@ -28,9 +28,9 @@ const WINDOW: usize = 64;
 /// How often an idle connection advances tokio's clock. A tokio timer may fire late by up to this duration.
 const TIMER_PERIOD: Duration = Duration::from_millis(100);
 
-/// A server, as clients in other processes reach it: requests and deliveries travel as bytes.
+/// A server as seen by a remote client: requests and deliveries travel as encoded bytes.
 pub(crate) struct RemoteServer {
-    /// The client's end of the connection. Requests and deliveries are checked here, where they are not encoded.
+    /// The client's end of the connection. Requests and deliveries are checked at this end, in their decoded form.
     client_end: ClientLinks,
     server: ServerId,
     connector: RemoteConnector,

@@ -12,7 +12,7 @@ use crate::checks::{Checker, Coverage, ServerEvent};
 use crate::machine::disk::SimDisk;
 use crate::{Actor, CoveragePoint, Executor, Latency, Trace};
 
-/// The real storage of a server, with latency in virtual time. It reports every operation to the checker.
+/// Wraps a server's production storage, and adds latency in virtual time. It reports every operation to the checker.
 pub(crate) struct SimStorage {
     pub(crate) server: ServerId,
     pub(crate) inner: Arc<dyn Storage>,

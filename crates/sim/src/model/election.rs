@@ -9,13 +9,14 @@ use super::voter::{ElectionFlaw, Input, Voters};
 
 /// Bounds for checking every behaviour of an election.
 ///
-/// The servers are the production [`Election`](quorate::election::Election). All of them start at once. Messages between two servers arrive in any
-/// order, early or late. Deadlines pass at any step, at each server independently of the others, so that clocks may differ by any amount.
+/// The servers are the production [`Election`](quorate::election::Election). All of them start at once. Messages between
+/// two servers arrive in any order, early or late. Any server's deadline may expire at any step, independently of the other
+/// servers. This models clocks that differ by any amount.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ElectionBounds {
     /// The history of each server, starting with server 1: its current epoch and the counter of its last zxid.
     pub histories: Vec<(u32, u32)>,
-    /// How many messages may be in flight from one server to another. If there is one more, the oldest is lost.
+    /// How many messages may be in flight from one server to another. Sending a message beyond this limit drops the oldest one.
     pub in_flight: usize,
     /// `None`: messages arrive in any order. `Some(n)`: the links take turns delivering their oldest message, and up to
     /// `n` turns may be skipped. (Delay-bounded scheduling: Emmi, Qadeer, Rakamarić, 2011.)
@@ -135,7 +136,7 @@ const CRASHES: usize = 4;
 const RESTARTS: usize = 5;
 const ENDS: usize = 6;
 const DELAYS: usize = 7;
-/// The link whose turn it is, if messages arrive in turn.
+/// The link that delivers next. Used only if `ElectionBounds::delays` is set.
 const TURN: usize = 8;
 const COUNTERS: usize = 9;
 

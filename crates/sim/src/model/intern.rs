@@ -30,7 +30,7 @@ impl<T: Hash> Interner<T> {
     /// Returns the value at this index.
     #[expect(
         clippy::indexing_slicing,
-        reason = "numbers come from this table and nothing is ever removed from it"
+        reason = "every index comes from `intern`, and values are never removed"
     )]
     pub(super) fn get(&self, number: u32) -> &T {
         &self.values[number as usize]
@@ -39,7 +39,7 @@ impl<T: Hash> Interner<T> {
     /// Like [`get`](Self::get), for callers that keep the value.
     #[expect(
         clippy::indexing_slicing,
-        reason = "numbers come from this table and nothing is ever removed from it"
+        reason = "every index comes from `intern`, and values are never removed"
     )]
     pub(super) fn get_arc(&self, number: u32) -> Arc<T> {
         Arc::clone(&self.values[number as usize])

@@ -2,9 +2,9 @@ use std::collections::BTreeMap;
 
 use quorate::zab::{Body, LinkId, Zab, ZabMessage, ZabRole};
 
-/// The links of one server, derived from the messages that its `Zab` sent and received. The `Zab` itself does not use
-/// this data. The search uses it to prove that the order of some events makes no difference. Without such a proof, the
-/// search skips nothing.
+/// The links of one server, derived from the messages that its `Zab` sent and received. The `Zab` itself does not use this
+/// data. The model checker uses the data to prove that the order of some events makes no difference, and skips an ordering
+/// only if it has such a proof.
 #[derive(Clone, Hash, Default)]
 pub(super) struct Links {
     /// The newest link of a follower, and the last sequence number that the follower sent on that link.

@@ -1,10 +1,11 @@
-//! Model checking: every behaviour of the production state machines within stated bounds, not a sample of them.
+//! Model checking: explores all behaviours of the production state machines within stated bounds, not just a random sample.
 //!
-//! [`ElectionBounds`], [`ZabBounds`] and [`PeerBounds`] limit how many servers, faults, deadlines and so on there are. [`check`](ZabBounds::check)
-//! visits every state that servers and network can reach within these limits, breadth first. The servers are the
-//! production [`Election`](quorate::election::Election), [`Zab`](quorate::zab::Zab) and [`Peer`](quorate::peer::Peer),
-//! which combines the first two with the tree and sessions. Only their surroundings are modelled: time is a deadline
-//! that may pass at any step, a disk is its content and its pending writes, a network is the messages in flight.
+//! [`ElectionBounds`], [`ZabBounds`] and [`PeerBounds`] limit how many servers, faults, deadlines and so on there are.
+//! [`check`](ZabBounds::check) visits every state that servers and network can reach within these limits, breadth first.
+//! The servers are the production [`Election`](quorate::election::Election), [`Zab`](quorate::zab::Zab) and
+//! [`Peer`](quorate::peer::Peer), which combines election and ZAB with the tree and sessions. Only their surroundings are
+//! modelled: time is a deadline that may pass at any step, a disk is its content and its pending writes, a network is the
+//! messages in flight.
 //!
 //! Two things keep the search small:
 //!

@@ -11,7 +11,7 @@ use super::voter_lists::VoterLists;
 /// The maximum number of `TimePasses` events since the last crash or restart. The servers must recover within this limit.
 const MAX_TIME_STEPS: u32 = 60;
 
-/// Bounds for checking every behaviour of whole peers: elections, ZAB, tree and session together.
+/// The bounds of an exhaustive model check of complete servers: elections, ZAB, tree and session together.
 ///
 /// The servers are the production [`Peer`](quorate::peer::Peer). All start and elect a leader. A client opens a session at a follower and creates a
 /// node. Links, disks and the client take turns: each lane of each link delivers its oldest message, each disk finishes its
@@ -19,7 +19,7 @@ const MAX_TIME_STEPS: u32 = 60;
 /// may happen at any step. The bounds limit the number of deviations. (Delay-bounded scheduling: Emmi, Qadeer, Rakamarić,
 /// 2011.)
 ///
-/// If `new_voters` is not empty, the client requests that membership change after it has created the node. Servers that
+/// If `new_voters` is not empty, the client first creates the node and then requests that those servers become the voters. Servers that
 /// do not vote are observers.
 ///
 /// A crashed server may restart whenever nothing else can happen. Time advances at most `downtime` times before it restarts.
@@ -27,7 +27,7 @@ const MAX_TIME_STEPS: u32 = 60;
 pub struct PeerBounds {
     /// The number of servers.
     pub servers: u64,
-    /// The servers that vote at the start. A majority of them decides.
+    /// The servers that vote at the start. Any majority of them is a quorum.
     pub voters: Vec<u64>,
     /// The servers that vote after the change that the client requests. Empty if there is no change.
     pub new_voters: Vec<u64>,
@@ -39,7 +39,7 @@ pub struct PeerBounds {
     pub crashes: u32,
     /// How many times the clocks may advance to the next deadline before a crashed server must restart.
     pub downtime: u32,
-    /// A planted flaw, which the check must find.
+    /// A deliberately injected bug, which the model check must find.
     pub flaw: Option<PeerFlaw>,
     /// The search stops, incomplete, after this many states.
     pub limit: u64,
@@ -66,15 +66,15 @@ impl PeerBounds {
     ///
     /// - *Agreement*: all servers have the same state after they have applied the same zxid;
     /// - *OneLeaderPerEpoch*: no two servers ever lead a quorum in one epoch;
-    /// - *CommittedIsDurable*: a write that was acknowledged to the client stays on the disks of a quorum, of the old
-    ///   or of the new voters;
+    /// - *CommittedIsDurable*: a write that was acknowledged to the client stays on the disks of a quorum of either the old or
+    ///   the new voters;
     /// - *WritesAreAnswered*: the client gets no unexpected error, and no reply that it is not waiting for;
     /// - *WritesAreValid*: no server requests a write that does not fit the content of its disk;
-    /// - *NobodyIsAccused*, *NoServerHalts*: no server reports that another misbehaves (all are correct), and no server
-    ///   halts;
+    /// - *NobodyIsAccused*, *NoServerHalts*: no server reports that another server misbehaves (all servers in the model are
+    ///   correct), and no server halts;
     /// - *DeadlinesAreInFuture*: after each step the next deadline has not passed yet;
-    /// - *PeersRecover*: after the last fault and deviation, all servers reach one leader and one state, the client's write is executed, and the
-    ///   change of the voters is complete or undone.
+    /// - *PeersRecover*: after the last fault and deviation, all servers agree on the leader and the state, the client's write is
+    ///   executed, and the change of the voters is complete or undone.
     pub fn check(&self) -> ModelReport {
         search(&mut PeerModel::new(self), self.limit)
     }
@@ -83,11 +83,11 @@ impl PeerBounds {
 /// An event of the model.
 #[derive(Clone, Copy, Debug)]
 enum Event {
-    /// The link, disk or client with this slot takes its turn.
+    /// The link, disk or client with this slot (its position in the order of turns) takes its turn.
     Turn(usize),
     /// The link, disk or client with this slot skips its turn.
     Delay(usize),
-    /// The same time passes for all servers, until the next deadline.
+    /// All clocks advance by the same amount, until the first server reaches a deadline.
     TimePasses,
     /// The next deadline of one server passes early.
     Deadline(usize),

@@ -18,7 +18,7 @@ use super::replica::{existing_ensemble, is_valid_write};
 use super::search::Violation;
 use super::voter_lists::VoterLists;
 
-/// A planted flaw of the servers, which the check must find.
+/// A bug that is deliberately injected into the servers. The model check must find it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PeerFlaw {
     /// Every disk reports writes as durable before they are.
@@ -29,8 +29,8 @@ pub enum PeerFlaw {
 
 /// One server: its disk, and its process if it runs.
 ///
-/// The production [`Peer`] cannot be copied, but the same inputs always give the same peer. So a state keeps the
-/// inputs, to rebuild the peer by replay. Peers are compared by a hash of their `Debug` output.
+/// The production [`Peer`] cannot be copied, but the same inputs always give the same peer. This type therefore stores the
+/// inputs, and the peer is rebuilt by replaying them. Peers are compared by a hash of their `Debug` output.
 #[derive(Clone)]
 pub(super) struct Process {
     server: u64,
@@ -65,7 +65,7 @@ pub(super) struct Running {
 struct PastInput {
     before: Option<Arc<PastInput>>,
     at: Time,
-    /// `None`: a deadline passed.
+    /// The input, or `None` if the peer was called because a deadline passed.
     input: Option<Input>,
 }
 
@@ -447,7 +447,7 @@ impl Process {
         }
         match self.writes.last_mut() {
             Some((last @ None, _)) => *last = Some(id),
-            // The batch has added no pending write. Add a placeholder, so that its completion is still reported.
+            // The batch has added no pending write. Add a placeholder, so that the batch's completion is still reported.
             _ => self.writes.push((Some(id), LogOp::Committed(Zxid::ZERO))),
         }
     }
@@ -501,7 +501,7 @@ fn feed(peer: &mut Peer, at: Time, input: Option<Input>) {
     }
 }
 
-/// Returns `time` with a wall clock that stands still, because no decision depends on it.
+/// Pairs `time` with a constant wall-clock time. No decision in the model depends on the wall clock.
 fn now(time: Time) -> Now {
     Now { time, wall: WallTime::from_millis(0) }
 }

@@ -56,10 +56,10 @@ impl ZabModel<'_> {
     }
 
     /// Returns whether only the disk of a server still matters. Assumes that no server can get a role any more. An inert
-    /// server has no pending writes. If it follows, its leader no longer leads, and no message from that leader to it is in
-    /// flight. If it leads, no server follows it, no message to it is in flight, and it neither proposes anything nor
-    /// changes the voters. All that it could still do is end its role, crash and start. None of that would affect a disk, a
-    /// history or a server that still matters.
+    /// server has no pending writes. A follower is inert only if its leader has stopped leading and no message from that leader
+    /// is on its way. A leader is inert only if it has no followers and no incoming messages, and can neither propose nor change
+    /// the voters. An inert server could still end its role, crash and restart. None of that would affect a disk, a history or a
+    /// server that still matters.
     fn is_inert(&self, state: &[u32], server: usize) -> bool {
         let replica = self.replica(state, server);
         let sid = server as u64 + 1;
@@ -88,8 +88,8 @@ impl ZabModel<'_> {
     }
 
     /// Removes messages that have no effect and get no answer, whatever happens before they arrive. These messages
-    /// belong to a link that the receiver does not use and never will again. A leader does answer some messages on such a
-    /// link, so these kinds are kept while the receiver leads or may still be elected.
+    /// belong to a link that the receiver does not use and never will again. A leader does answer some messages on such a link,
+    /// so messages that a leader might answer are kept while the receiver leads or may still be elected.
     fn remove_ignored_messages(&mut self, state: &mut [u32]) {
         for channel in 0..self.channels.len() {
             if self.is_empty(state, channel) {
@@ -132,13 +132,12 @@ impl ZabModel<'_> {
     /// This needs two conditions. First, the follower's next event is one of the returned events, whatever the other
     /// servers do. Second, no property can observe any of the returned events.
     ///
-    /// No faults remain, so the other servers cannot disable the follower's events. Its leader has begun its epoch and shares an
-    /// intact link with it, so the leader sends on one lane only, and that lane already holds a message. The leader keeps leading
-    /// while it has this follower: the two form a quorum, and the voters no longer change. No other server sends anything to the
-    /// follower. So the follower can only process the next message or finish the next write. These two events commute with all
-    /// events of other servers, because servers share only queues, and sender and receiver use opposite ends. No cycle
-    /// consists of such events only: each consumes a write or a message from a leader, and followers do not send to
-    /// each other.
+    /// No faults remain, so the other servers cannot disable the follower's events. The leader has begun its epoch and has an
+    /// intact link to the follower, so the leader sends on one lane only, and that lane already holds a message. The leader keeps
+    /// leading while it has this follower: the two form a quorum, and the voters no longer change. No other server sends anything
+    /// to the follower. So the follower can only process the next message or finish the next write. These two events commute with
+    /// all events of other servers, because servers share only queues, and sender and receiver use opposite ends of a queue. No cycle
+    /// consists of such events only: each consumes a write or a message from a leader, and followers do not send to each other.
     pub(super) fn persistent_set(&mut self, state: &[u32]) -> Option<Vec<Event>> {
         let spent = [CUT, CRASHES, PARTITIONS, SPURIOUS_TIMEOUTS, TICKS, LOSSES, REPEATS, CHANGES];
         if spent.into_iter().any(|counter| self.counter(state, counter) > 0) {

@@ -22,11 +22,11 @@ const NOW: Time = Time::from_millis(100_000_000);
 /// Longer than any timeout of a server.
 const LONGER_THAN_ANY_TIMEOUT: Duration = Duration::from_secs(10_000);
 
-/// A sentinel for `starts`: the server can no longer affect the run, so only its disk is kept. No server really starts
-/// this often.
+/// A sentinel for `Replica::starts`, the number of times that a server has started: the server can no longer affect the run, so
+/// only its disk is kept. No server really starts this often.
 const DISK_ONLY: u64 = 100;
 
-/// A planted flaw of the servers, which the check must find.
+/// A bug that is deliberately injected into the servers. The model check must find it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ZabFlaw {
     /// Every disk reports writes as durable before they are.
@@ -71,7 +71,7 @@ pub(super) enum Input {
     Persisted,
     /// The server receives nothing for so long that it gives up its role.
     TimeOut,
-    /// The next deadline passes: a heartbeat is due, or another attempt to join.
+    /// The next deadline passes: either a heartbeat or another attempt to join the leader is due.
     Tick,
     /// The server proposes a transaction. The number makes its payload unique.
     Propose(u32),
@@ -325,7 +325,7 @@ impl Replicas {
         Ok(())
     }
 
-    /// Adds a write to the pending ones.
+    /// Adds a write to the replica's pending writes.
     fn enqueue(&self, replica: &mut Replica, ticket: Ticket, op: LogOp) {
         let mut parts = match op {
             LogOp::Append(entries) => {
@@ -410,7 +410,7 @@ impl Replica {
         self.zab.is_none() && self.starts == DISK_ONLY
     }
 
-    /// Returns whether an election may give this server a role: it has none, and no write is pending.
+    /// Returns whether an election may give this server a role. The server must be idle and have no pending writes.
     pub(super) fn can_take_role(&self) -> bool {
         self.zab.as_ref().is_some_and(|zab| zab.role() == ZabRole::Idle && zab.is_settled())
     }
@@ -466,7 +466,7 @@ impl Replica {
         self.log.last().map_or(Zxid::ZERO, |entry| entry.zxid)
     }
 
-    /// Returns whether the next deadline is another attempt to join, and not the timeout of the role.
+    /// Returns whether the server will try again to join its leader at the next deadline, rather than time out.
     pub(super) fn will_retry(&self) -> bool {
         let deadline = self.zab.as_ref().and_then(Zab::poll_timeout);
         deadline.is_some_and(|deadline| deadline.since(NOW) < Duration::from_millis(100))

@@ -14,7 +14,8 @@ pub(super) trait Model {
     /// Returns the initial state.
     fn initial(&mut self) -> Result<Vec<u32>, Violation>;
 
-    /// Adds all events that are possible in a state. The bounds apply here: an event that they forbid is not listed.
+    /// Adds all events that are possible in a state. Omits events that would exceed the model's bounds, such as its maximum
+    /// number of crashes.
     fn events(&mut self, state: &[u32], into: &mut Vec<Self::Event>);
 
     /// Returns the state after an event, or the property that the event violates.
@@ -112,8 +113,8 @@ pub(super) fn search<M: Model>(model: &mut M, limit: u64) -> ModelReport {
     };
     let mut seen = Seen::new();
     seen.insert(fingerprint_of_numbers(&initial));
-    // For each state, in order of discovery: the index of its parent, and the index of the event that led to it in the
-    // parent's list of events.
+    // For each state, in order of discovery: the index of its parent, and the event that led from the parent to the state (as an
+    // index into the parent's list of events).
     let mut origins: Vec<(u32, u8)> = vec![(0, 0)];
     let mut frontier = VecDeque::from([(0_u32, 0_u32, Packed::new(&initial))]);
     let (mut state, mut events) = (Vec::new(), Vec::new());

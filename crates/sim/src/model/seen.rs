@@ -3,7 +3,7 @@ use hashbrown::HashTable;
 /// The number of shards. Each grows separately, so that growing never needs twice the memory of the whole set.
 const SHARDS: usize = 256;
 
-/// The set of visited states. Stores only 128 bits of hash for each.
+/// The set of visited states. Stores only a 128-bit hash (the fingerprint) of each state.
 pub(super) struct Seen {
     shards: Vec<HashTable<u128>>,
 }
@@ -29,7 +29,7 @@ impl Seen {
     }
 }
 
-/// Returns the shard of a fingerprint: its lowest byte, which the hash within a shard does not use.
+/// Returns the shard of a fingerprint: its lowest byte. `hash_of` uses different bits.
 const fn shard_of(fingerprint: u128) -> usize {
     (fingerprint & 0xff) as usize
 }

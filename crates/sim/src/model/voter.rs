@@ -10,7 +10,7 @@ use quorate::types::{Epoch, SeededRng, ServerId, Time, Zxid};
 use super::intern::Interner;
 use super::search::Violation;
 
-/// The time at which every step begins. After each step, the server's clock is shifted back to it.
+/// The time at which every step begins. After each step, the server's clock is shifted back to this time.
 const NOW: Time = Time::from_millis(1_000);
 
 /// The epoch of an established leader. It is larger than the epoch of any server's initial history.
@@ -34,7 +34,7 @@ pub(super) struct Voter {
     pub(super) machine: Election,
 }
 
-/// A planted flaw of the servers, which the check must find.
+/// A bug that is deliberately injected into the servers. The model check must find it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ElectionFlaw {
     /// Server 1 reports a more recent history than it has.
@@ -52,7 +52,7 @@ pub(super) enum Input {
     Crash,
     /// The role of the server has ended: it looks for a leader again.
     Start,
-    /// The leader that the server follows, or the server itself, is established.
+    /// The server's leader, which may be the server itself, becomes established.
     Settle,
     /// A notification arrives.
     Receive { from: u64, notification: u32 },
@@ -72,7 +72,7 @@ pub(super) struct VoterStep {
 }
 
 impl Voters {
-    /// Creates servers numbered from 1. A history is an epoch and a counter.
+    /// Creates servers numbered from 1. `histories` gives the last zxid of each server as an epoch and a counter.
     pub(super) fn new(histories: &[(u32, u32)], flaw: Option<ElectionFlaw>) -> Self {
         let votes = (1..).zip(histories).map(|(sid, (epoch, counter))| Vote {
             epoch: Epoch::new(*epoch),

@@ -16,7 +16,7 @@ impl VoterLists {
         Self { quorums: [&initial, &new].map(Quorum::from), initial, new }
     }
 
-    /// Returns whether the servers for which `has` is true contain a quorum of one of the lists.
+    /// Returns whether the servers for which `has` is true contain a quorum of either the initial or the new voters.
     pub(super) fn has_quorum(&self, has: impl Fn(u64) -> bool) -> bool {
         self.quorums.iter().any(|quorum| quorum.is_reached(|server| has(server.number())))
     }

@@ -11,12 +11,13 @@ use super::zab_bounds::ZabBounds;
 impl ZabBounds {
     /// Searches every behaviour within the bounds, and checks these properties in every state:
     ///
-    /// - *Agreement*: all servers apply the same transaction at one zxid, and it was proposed;
-    /// - *CommittedIsDurable*: a transaction that any server has applied stays on the disks of a quorum, of the old or of the new voters;
-    /// - *LogsAgree*: disks that both hold one zxid hold the same entries up to it;
-    /// - *OneLeaderPerEpoch*: no two servers are ever established in one epoch;
-    /// - *LeadersAreComplete*: an established leader has applied every transaction from earlier epochs that any server has applied;
-    /// - *EpochsFollowHistory*: a disk that records an epoch as its current one holds the history that the epoch began with;
+    /// - *Agreement*: all servers apply the same transaction at a given zxid, and a leader proposed that transaction;
+    /// - *CommittedIsDurable*: a transaction that any server has applied stays on the disks of a quorum of either the old or the
+    ///   new voters;
+    /// - *LogsAgree*: if two logs contain the same zxid, they are identical up to that zxid;
+    /// - *OneLeaderPerEpoch*: no two servers are ever established as leaders of the same epoch;
+    /// - *LeadersAreComplete*: if any server has applied a transaction, every established leader of a later epoch has applied it too;
+    /// - *EpochsFollowHistory*: every disk holds the initial history of its current epoch;
     /// - *AcknowledgedIsDurable*: a server reports epochs and entries only after they are on its disk;
     /// - *AppliedIsDurable*: a server applies only transactions that are on its own disk;
     /// - *VotesAreHonest*: the history that a server would report in an election is the same after a restart;
@@ -47,7 +48,7 @@ pub(super) enum Event {
     Heal,
 }
 
-/// The servers, the network and the history variables, within bounds.
+/// The model of ZAB: the servers, the network, and the history variables (`Ghost`), which exist only to check properties.
 pub(super) struct ZabModel<'a> {
     bounds: &'a ZabBounds,
     pub(super) replicas: Replicas,

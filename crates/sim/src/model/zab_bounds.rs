@@ -1,8 +1,8 @@
 use super::replica::ZabFlaw;
 
-/// Bounds for checking every behaviour of ZAB.
+/// The bounds of an exhaustive model check of ZAB.
 ///
-/// The servers are the production [`Zab`](quorate::zab::Zab), each over a disk that rejects invalid writes. Elections
+/// The servers are the production [`Zab`](quorate::zab::Zab), each with a disk that rejects invalid writes. Elections
 /// are not part of the model: any server without a role may be elected at any step, and any other may start to follow
 /// it. That covers whatever an election could do. Messages of one lane of a link arrive in order. Lanes, links, disks
 /// and servers run at any speed. After a crash the disk may hold any prefix of the pending writes.
@@ -15,7 +15,7 @@ use super::replica::ZabFlaw;
 pub struct ZabBounds {
     /// The number of servers.
     pub servers: u64,
-    /// The servers that vote at the start. A majority of them decides.
+    /// The servers that vote at the start. Any majority of them is a quorum.
     pub voters: Vec<u64>,
     /// The servers that vote after the membership change. The change starts at most once, at any step and under any leader.
     /// Empty if there is no change.
@@ -40,12 +40,12 @@ pub struct ZabBounds {
     /// How many messages may arrive twice.
     pub repeats: u32,
     /// Whether the search skips states and events that make no difference within the bounds. It drops messages that no
-    /// server processes. If only the disk of a server still matters, it ignores the rest of that server. Once the
+    /// server processes. If only the disk of a server still matters, the search ignores the rest of that server. Once the
     /// bounds allow no more faults, it skips equivalent orders of events (partial-order reduction). A full search
-    /// takes several times as long. Both find the same violations, except that the reduced search checks *RecoveryEnds*
+    /// takes several times as long. Both searches find the same violations, except that the reduced search checks *RecoveryEnds*
     /// only in the states that it visits.
     pub reduced: bool,
-    /// A planted flaw, which the check must find.
+    /// A deliberately injected bug, which the model check must find.
     pub flaw: Option<ZabFlaw>,
     /// The search stops, incomplete, after this many states.
     pub limit: u64,

@@ -15,13 +15,13 @@ use crate::{CoreShape, FinalFaults, Plan, Stress, Workload, WorldConfig};
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
-    /// Safety under faults, and that a healed quorum makes progress.
+    /// Safety under faults, and the progress of a quorum once its faults are healed.
     #[default]
     Safety,
     /// Liveness of a quorum while all servers outside it are permanently broken: the quorum elects a leader, commits writes,
     /// answers all clients, and becomes quiescent.
     Liveness,
-    /// That a healthy ensemble absorbs one [`Stress`]. No other faults happen.
+    /// The ability of a healthy ensemble to withstand one [`Stress`]. No other faults happen.
     Stress,
 }
 
@@ -55,8 +55,8 @@ pub struct Case {
     pub seed: u64,
     /// What the run is checked for.
     pub mode: Mode,
-    /// The configuration of the world. Two fields are set elsewhere: `keep` when the case runs, and `links` by the
-    /// plan.
+    /// The configuration of the world. Two of its fields are overridden: `keep` by the argument of [`run`](Self::run), and
+    /// `links` by `plan`.
     pub config: WorldConfig,
     /// The number of clients.
     pub clients: u64,

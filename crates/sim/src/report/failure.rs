@@ -50,7 +50,7 @@ pub enum Failure {
         /// What did not complete.
         what: String,
     },
-    /// Code in the world panicked: the test, for example with a failed assertion, or any other code.
+    /// The test or other code in the world panicked, for example because an assertion failed.
     #[error("at {at}: panic: {what}")]
     Panicked {
         /// Virtual time.

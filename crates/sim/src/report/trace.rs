@@ -29,7 +29,7 @@ pub enum KeptEvents {
     Last(usize),
     /// Keeps all events.
     All,
-    /// Keeps the events from the first to the second time, inclusive.
+    /// Keeps the events between these two points in time, inclusive.
     Between(Time, Time),
     /// Prints each event to standard error immediately.
     Print,
@@ -110,7 +110,7 @@ impl Trace {
             KeptEvents::Nothing => {}
             KeptEvents::Print => {
                 drop(state);
-                #[expect(clippy::print_stderr, reason = "printing is what this trace was asked for")]
+                #[expect(clippy::print_stderr, reason = "`KeptEvents::Print` prints events to stderr")]
                 {
                     eprintln!("{event}");
                 }

@@ -32,8 +32,8 @@ const REMAINING: Duration = Duration::from_secs(1);
 pub struct Shrink {
     /// The maximum number of worlds to run.
     pub attempts: u64,
-    /// How many seeds to try after servers or clients were removed. Such a world makes different random choices, and may miss the failure with
-    /// the original seed.
+    /// How many seeds to try after servers or clients were removed. The smaller world makes different random choices, and may no
+    /// longer fail with the original seed.
     pub seeds: u64,
 }
 
@@ -139,8 +139,8 @@ impl<R: FnMut(&Case) -> Option<Failure>, S: FnMut() -> bool> Search<R, S> {
         self.attempt(candidate)
     }
 
-    /// Removes everything that is planned after the failure, because none of that can be the cause. Candidates that
-    /// pass run to their end, so an earlier end saves time.
+    /// Removes everything that is planned after the failure, because none of that can be the cause. This also saves time, because
+    /// a candidate runs for its full duration unless it fails.
     fn cut_after_failure(&mut self) {
         if let Some(at) = failure_time(&self.smallest.failure) {
             self.change(|case| {
@@ -336,7 +336,7 @@ fn halfway(from: Time, to: Time) -> Time {
     from + to.since(from) / 2
 }
 
-/// Returns the case with this many voters and observers, without the faults that name other servers. Ids are
+/// Returns the case with this many voters and observers, without the faults that name removed servers. Ids are
 /// consecutive, so a former voter may become an observer.
 fn with_servers(case: &Case, voters: u64, observers: u64) -> Case {
     let mut smaller = case.clone();
@@ -346,12 +346,13 @@ fn with_servers(case: &Case, voters: u64, observers: u64) -> Case {
     smaller.plan.faults.retain(|(_, fault)| fault.servers().all(is_there));
     let minority = usize::try_from(voters.saturating_sub(1) / 2).unwrap_or(usize::MAX);
     smaller.plan.victims.retain(|server| server.number() <= voters);
-    // Damaged servers must stay fewer than a majority.
+    // The servers with damaged disks must remain a minority.
     for server in smaller.plan.victims.split_off(minority.min(smaller.plan.victims.len())) {
         smaller.plan.faults.retain(|(_, fault)| !damages(fault, server));
     }
     let victims = &smaller.plan.victims;
-    // A fully connected core needs only a majority of the voters. Any other shape needs all of them.
+    // If the core is fully connected (`CoreShape::Clique`), it consists of a majority of the voters. With any other `CoreShape`,
+    // the core must include every voter.
     let clique = case.final_faults.shape == CoreShape::Clique;
     let needed = if clique { voters / 2 + 1 } else { voters };
     let needed = usize::try_from(needed).unwrap_or(usize::MAX);

@@ -13,7 +13,7 @@ fn has(case: &Case, fault: Fault) -> bool {
 const ONE: ServerId = ServerId::new(1);
 const TWO: ServerId = ServerId::new(2);
 
-/// Returns a case with many faults and settings that the failure does not need.
+/// Returns a case with many faults and settings that are irrelevant to the failures in these tests.
 fn crowded() -> Case {
     let mut case = (0..)
         .map(|seed| Swarm::default().case(seed))
@@ -39,7 +39,7 @@ fn everything_that_the_failure_does_not_need_is_removed() {
     let mut case = crowded();
     case.config.limits.log_window = 3;
     let shrunk = Shrink::default().shrink(&case, &violated("Planted"), needed, || false);
-    assert!(shrunk.complete, "after {} attempts", shrunk.attempts);
+    assert!(shrunk.complete, "shrinking gave up after {} attempts", shrunk.attempts);
     let small = &shrunk.case;
     let mut config = WorldConfig { voters: 2, ..WorldConfig::default() };
     config.limits.log_window = 3;
@@ -112,7 +112,7 @@ fn final_faults_are_reduced_and_name_only_existing_servers() {
     assert_eq!(shrunk.case.mode, Mode::Liveness);
 }
 
-/// A false invariant: after server 2 was down, nothing may be committed.
+/// A deliberately false invariant: nothing may be committed once server 2 has been down.
 #[derive(Default)]
 struct Planted {
     was_down: bool,
@@ -165,10 +165,10 @@ fn violation_of_a_planted_invariant_shrinks_to_the_single_fault_that_causes_it()
         .find_map(|case| planted(&case).failure.map(|failure| (case, failure)))
         .unwrap();
     let shrunk = Shrink::default().shrink(&case, &failure, |case| planted(case).failure, || false);
-    assert!(shrunk.complete, "after {} attempts", shrunk.attempts);
+    assert!(shrunk.complete, "shrinking gave up after {} attempts", shrunk.attempts);
     let small = &shrunk.case;
     assert_eq!(small.config.voters, 2, "{small}");
-    assert_eq!(small.clients, 0, "the final write of the check is enough: {small}");
+    assert_eq!(small.clients, 0, "every run ends with a write, so no client is needed: {small}");
     let [(_, Fault::Crash(TWO) | Fault::Bounce(TWO) | Fault::Configure(TWO, _))] = small.plan.faults[..]
     else {
         panic!("{small}")

@@ -13,8 +13,8 @@ use crate::{
     WorldCounters,
 };
 
-/// How long a healed quorum may take to elect a leader and commit a write, in virtual time. To catch up, servers have up to five times as long;
-/// see [`World::demand_progress`].
+/// How long a healed quorum may take to elect a leader and commit a write, in virtual time. Servers may take up to five times as
+/// long to catch up; see [`World::demand_progress`].
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long clients continue to work after the last fault.
@@ -85,7 +85,7 @@ impl Swarm {
     pub fn new(mode: Mode) -> Self {
         let fault_duration = match mode {
             Mode::Safety => Duration::from_secs(8),
-            // Just long enough to build up some history. This mode is about the permanent faults that follow.
+            // Just long enough to build up some history. Liveness mode is about the permanent faults that follow.
             Mode::Liveness | Mode::Stress => Duration::from_secs(5),
         };
         Self {
@@ -130,7 +130,7 @@ impl Swarm {
         let intact =
             topology.voters.iter().copied().filter(|server| !plan.victims.contains(server)).collect();
         let longest = if rng.chance(1, 16) { 10 } else { 7 };
-        // A world whose clients never pause takes as long as ten others, so it is rare.
+        // A world whose clients never pause takes ten times as long to simulate, so very short pauses are chosen rarely.
         let shortest = if rng.chance(1, 16) { 5 } else { 40 };
         let workload = Workload {
             pause: Duration::from_millis(shortest << rng.below(5)),
@@ -193,7 +193,7 @@ impl Swarm {
 }
 
 impl Case {
-    /// Runs the world: first its faults while clients work, then the checks of its mode.
+    /// Runs the case: injects its faults while the clients work, and then runs the checks of its mode.
     #[must_use]
     pub fn run(&self, keep: KeptEvents) -> SwarmReport {
         self.run_watched(keep, |_| {})
@@ -262,7 +262,7 @@ impl Case {
         world.demand_progress(&self.final_faults.core, self.recovery_limit).await
     }
 
-    /// Checks that no acknowledged write disappears from all disks, although operators restore data directories from
+    /// Checks that every acknowledged write survives on at least one disk, even though operators restore data directories from
     /// stale backups.
     async fn check_disks_keep_writes(&self, world: &World) -> Result<(), Failure> {
         world.write_to_ledger(self.until).await;

@@ -25,7 +25,7 @@ const DISK_FAULTS: [disk::DiskFault; 7] = [
 /// How long a stopped process stays down.
 const RESTART_DELAY: Duration = Duration::from_millis(50);
 
-/// How long the ensemble may take to commit a write at the end, in virtual time. To catch up, servers have up to five times as long; see
+/// How long the ensemble may take to commit a write at the end, in virtual time. Servers may take up to five times as long to catch up; see
 /// [`World::demand_progress`].
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -34,7 +34,7 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 ///
 /// The test first runs without a fault, to count the operations. A server that stops because of the fault is restarted 50 ms later with a repaired
 /// disk; if the test itself stops a server, it must also restart it. At the end, all servers must commit one more write and reach the same state.
-/// All invariants are checked in every run. The test itself must accept errors of its client.
+/// All invariants are checked in every run. The test itself must tolerate failed client calls.
 ///
 /// The sweep does not cover disk reads, client connections, or the operations with which a server first opens an empty directory.
 ///
@@ -102,7 +102,7 @@ impl Sweep {
     ///
     /// # Errors
     ///
-    /// Returns the failure of the run without a fault.
+    /// Fails if the initial, fault-free run fails.
     pub fn run<F: Future<Output = ()>>(&self, test: impl Fn(World) -> F) -> Result<SweepReport, Failure> {
         let (operations, frames) = self.count(&test)?;
         let mut report = SweepReport {
@@ -182,7 +182,7 @@ impl Sweep {
             servers.map(|server| (server, count(server).unwrap_or_default())).collect()
         };
         let before = operations();
-        // The runs with a fault have this task too, and must be identical until the fault happens.
+        // The runs with a fault spawn the restart task. Spawn it here too, so that they match this run until their fault happens.
         restart_stopped_servers(&world, Arc::default());
         let outcome = world.run(test(world.clone()));
         let during =
@@ -221,9 +221,9 @@ pub async fn quorum_scenario(world: World) {
     let _ = client.close().await;
 }
 
-/// A test for a [`Sweep`] about servers that must catch up. The last server, an observer if there is one, is down while a
-/// client writes more entries than the logs retain. A follower restarts with an empty disk, and another one without its
-/// unsynced data. Finally the client reads.
+/// A test for a [`Sweep`] in which servers must catch up. The server with the highest id (an observer, if the world has any) is
+/// down while a client writes more entries than the logs retain. A follower restarts with an empty disk, and another one without
+/// its unsynced data. Finally the client reads.
 ///
 /// The client ignores errors and continues.
 pub async fn learner_scenario(world: World) {

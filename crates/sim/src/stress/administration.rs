@@ -102,8 +102,8 @@ impl Trial<'_> {
         self.world.accept_disk_contents();
         behind.iter().chain([restored]).for_each(SimServer::restart);
         self.write_to_ledger().await?;
-        // At the second start, a server remembers the conflict. It must stop again, although it is now cut off from all
-        // other servers.
+        // The servers in `complete` must stop when they find that their history conflicts with the ensemble's. In the second
+        // iteration they are cut off from all other servers, but must remember the conflict and stop again.
         for _ in 0..2 {
             complete.iter().for_each(SimServer::restart);
             let has_stopped =
@@ -211,7 +211,7 @@ impl Trial<'_> {
         self.with_timeout(START_TIME, "ten writes", write).await
     }
 
-    /// Stops a server, and replaces its data by a snapshot with these nodes in this epoch. Returns its open storage.
+    /// Stops a server, and replaces its data with a snapshot of `nodes` in `epoch`. Returns the server's open storage.
     async fn replace_data(
         &self,
         server: &SimServer,

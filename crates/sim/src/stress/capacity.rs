@@ -1,4 +1,4 @@
-//! The kinds of stress in which some clients try to use all capacity of the leader.
+//! The kinds of stress in which some clients try to use all of the leader's capacity.
 
 use std::future::IntoFuture as _;
 
@@ -106,7 +106,7 @@ impl Trial<'_> {
             number: Some(NumberedRequest { id, acknowledged_below: id }),
         };
         let first = match ask(&mut connection, once.clone()).await?.result {
-            // The random clients have already used up the leader's limit of outstanding proposals. Skip the check.
+            // The clients of the background workload have already used up the leader's limit of outstanding proposals. Skip the check.
             Err(refusal) if refusal.code == ErrorCode::Throttled => return Ok(()),
             first => first?,
         };
@@ -136,7 +136,7 @@ impl Trial<'_> {
             refused =
                 next_reply(&mut connection).await?.result.err().map(|refusal| (id, refusal)).or(refused);
         }
-        // The later write may be refused too, if the random clients use up the leader's limit of outstanding proposals.
+        // The later write may be refused too, if the background workload uses up the leader's limit of outstanding proposals.
         // Then the check is skipped.
         let is_passed = ask(&mut connection, numbered(count + 1)).await?.result.is_ok();
         let Some((id, first)) = refused.filter(|_| is_passed) else { return Ok(()) };

@@ -73,8 +73,8 @@ impl Trial<'_> {
                 .await?;
             client.delete("/guarded").await?;
         }
-        // To report a missed change, a server needs the ACL of the changed node. So `Compacted` shows that the server
-        // has dropped old ACLs.
+        // To report a missed change, a server needs the ACL of the changed node. The answer `Compacted` (the missed changes are
+        // no longer available) therefore shows that the server has dropped old ACLs.
         let resume = WatchRequest::Resume { path: "/guarded".into(), mode: WatchMode::Persistent, since };
         let answer = ask(&mut watcher, Request::Watch(resume)).await?.result?;
         demand(matches!(answer, Answer::Compacted { .. }), || {

@@ -1,7 +1,8 @@
 //! Heavy load and faults that an ensemble must absorb, each with a limit on how much other clients may be affected.
 //!
-//! The other modes inject so many faults at once that any election or delay may be justified. Here there is one cause,
-//! so the limits can be tight. The seed determines the size of the load or fault, its time, and the affected server.
+//! The simulator's other modes inject so many faults at once that any election or delay may be justified. Stress mode applies a
+//! single load or fault, so the limits can be tight. The seed determines the size of the load or fault, its time, and the
+//! affected server.
 
 mod administration;
 mod capacity;
@@ -37,13 +38,13 @@ use crate::{CoveragePoint, Failure, Latency, LinkFaults, SimServer, World, World
 pub enum Stress {
     /// One write takes seconds on slow links. Other writes wait only for its transfer.
     LargeWrite,
-    /// Clients send more than the links carry. They are slowed down, and none is refused.
+    /// Clients send more than the links can carry. The clients are slowed down, but no request is refused.
     Overload,
-    /// A client sends huge multis, and its session with many ephemerals ends. Other writes wait only briefly.
+    /// A client sends huge multis, and then its session ends while it owns many ephemeral nodes. Other writes wait only briefly.
     ExpensiveRequests,
     /// A client overwrites a large value again and again. The data directories stay small.
     LargeValues,
-    /// The connection of a client with many writes in flight breaks. The client still gets every answer.
+    /// A client's connection breaks while many writes are in flight. The client still gets every answer.
     BrokenConnection,
     /// A server restarts under a load that is too much for its link. It serves clients again and, if it is a follower,
     /// catches up with the leader.
@@ -70,11 +71,12 @@ pub enum Stress {
     CutOffLeader,
     /// A client holds a lock, and its server is cut off. The client notices the outage before the lock is released.
     CutOffHolder,
-    /// A second connection closes a session. The session's first connection is notified that the session has expired.
+    /// A session is resumed on a second connection and closed there. The session's first connection is notified that the session
+    /// has expired.
     SecondConnection,
     /// A disconnected watcher misses several identical events from one transaction. It receives all of them later.
     MissedEvents,
-    /// A client is idle after a burst of writes and dropped watches. The servers keep neither the answers nor the watches.
+    /// A client sends a burst of writes, drops many watches, and goes idle. The servers keep neither the answers nor the watches.
     IdleSession,
     /// The leader's wall clock jumps forward. TTL nodes and empty containers are not deleted at once.
     WallClockJump,
@@ -89,11 +91,12 @@ pub enum Stress {
     LargeCounters,
     /// The zxid counter runs out repeatedly, each time forcing a new epoch. Clients stay connected.
     ExhaustedEpochs,
-    /// Clients watch very long paths, request long lists, and never read. The server limits the memory for them.
+    /// Clients watch very long paths, request long lists, and never read the replies. The server limits the memory that it uses
+    /// for these clients.
     GreedyClients,
-    /// A client reads, and lists, nodes with very long paths. Other writes wait only briefly.
+    /// A client reads and lists nodes with very long paths. Other writes wait only briefly.
     LongPaths,
-    /// Clients list a few children with very long names. Their answers share one copy of the names.
+    /// Clients list a few children with very long names. The answers share one copy of the names.
     LongNames,
     /// A client creates and deletes nodes with long ACLs. The servers do not keep all of these ACLs in memory.
     LongAcls,

@@ -13,7 +13,7 @@ use quorate::types::CreateMode;
 use super::{ELECTION_TIME, Outcome, RETURN_TIME, Trial, connect, demand};
 use crate::{Fault, Process, SimServer};
 
-/// A session timeout that is shorter than the sync timeout of these worlds, as with a usual `zoo.cfg`.
+/// A session timeout that is shorter than the sync timeout of these worlds, as with a typical `zoo.cfg`.
 const SHORT_SESSION: Duration = Duration::from_secs(3);
 
 impl Trial<'_> {
@@ -21,7 +21,7 @@ impl Trial<'_> {
         let (process, holder) = self.lock_holder(&self.world.servers()).await?;
         self.leader.isolate();
         process.cut_off();
-        // The leader proposes to close the session, and cannot commit it.
+        // The leader proposes to close the session, but cannot commit the proposal.
         self.world.sleep(SHORT_SESSION + Duration::from_millis(300 + self.rng.below(500))).await;
         process.reconnect();
         let limit = self.world.inner().config.timing.sync_timeout() + ELECTION_TIME;
@@ -89,10 +89,10 @@ impl Trial<'_> {
             .await?;
         idle.create("/many", "").await?;
         try_join_all((0..count).map(|_| idle.create("/many/burst-", "").sequential().into_future())).await?;
-        // Now the names exist only in the answers that the servers cache for retries.
+        // After this delete, the names of the children exist only in the answers that the servers cache for retries.
         other.delete_tree("/many").await?;
         self.world.sleep(Duration::from_secs(15)).await;
-        // The random clients have a few watches too.
+        // The clients of the background workload have a few watches too.
         let watches = server.status().ok_or("the server is down")?.watches;
         demand(watches < count as u64 / 2, || {
             format!("{watches} watches are left after {count} were dropped")

@@ -11,7 +11,7 @@ use crate::checks::{Probe, ServerEvent};
 use crate::machine::SimStorage;
 use crate::{Actor, CoveragePoint, Failure, World};
 
-/// How long a disk may hang before its server stops. Well below the time in which a healed quorum must make progress.
+/// How long a disk may hang before its server stops. This is well below the time in which a healed quorum must make progress.
 pub(crate) const STORAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Starts and stops the processes of servers.

@@ -49,7 +49,7 @@ fn disk_repair_cancels_planned_power_loss_even_after_a_disk_fault() {
     let ran = world.run(async {
         world.leader().await;
         let disk = world.with_machine(server.id(), |machine| machine.disk.clone()).unwrap();
-        // Repeats until the power loss is planned for a later disk operation.
+        // `Fault::PowerLoss` cuts the power either now or during a later disk operation. Repeat until it does the latter.
         loop {
             server.restart();
             disk.limit(Some(0));

@@ -59,8 +59,8 @@ impl Process {
         let links = self.world.client_links(self.number);
         let connectors = servers.iter().filter_map(|server| Some(links.as_ref()?.connector(*server)));
         let created = Client::new(connectors, Arc::new(self.world.clock()), options);
-        #[expect(clippy::expect_used, reason = "documented: the panic fails the test")]
-        let (client, driver) = created.expect("there are servers, and the options are valid");
+        #[expect(clippy::expect_used, reason = "invalid arguments should fail the test; see `# Panics`")]
+        let (client, driver) = created.expect("a client needs at least one server and valid options");
         self.world.inner().executor().spawn(Actor::Client(self.number), "client", driver);
         client
     }
@@ -188,7 +188,7 @@ mod tests {
             let ended = holder.expire_session().await;
             let end = ended[&client.session_id().unwrap()];
             assert_eq!(ended.len(), 1);
-            assert_eq!(world.counters().last_committed, end, "nothing was committed since");
+            assert_eq!(world.counters().last_committed, end, "the expiry must be the last commit");
             assert!(futures::poll!(&mut lock.watch).is_pending(), "the event has not arrived yet");
             assert_eq!(client.state(), SessionState::Disconnected);
 

@@ -11,13 +11,13 @@ const SHOWN: usize = 60;
 /// How many events before a failure are kept for the HTML page.
 const RECORDED: usize = 200_000;
 
-/// The environment variable with the folder for pages.
+/// The environment variable that names the folder for the HTML pages of failed runs.
 const PAGES: &str = "QUORATE_PAGES";
 
-/// The environment variable with the only seed to run.
+/// The environment variable that selects a single seed to run.
 const SEED: &str = "QUORATE_SEED";
 
-/// The environment variable with the number of seeds.
+/// The environment variable that sets the number of seeds to run.
 const SEEDS: &str = "QUORATE_SEEDS";
 
 /// Runs a test once per seed, each time in a new [`World`] of three servers. Call it from a `#[test]` function to test
@@ -29,7 +29,7 @@ const SEEDS: &str = "QUORATE_SEEDS";
 ///
 /// * `QUORATE_SEEDS=n` runs the seeds `0..n` instead of `seeds`, to search for rare failures.
 /// * `QUORATE_SEED=n` runs only seed `n`.
-/// * `QUORATE_PAGES=folder` runs a failed test again, and writes a [`Page`] that shows what happened into that folder.
+/// * `QUORATE_PAGES=folder` runs a failed test again, and saves an HTML [`Page`] of the run in that folder.
 ///
 /// ```
 /// quorate_sim::check(0..3, async |world: quorate_sim::World| {
@@ -87,7 +87,7 @@ pub fn check_with<F: Future<Output = ()>>(
             }
             match ran {
                 Err(panic) => resume_unwind(panic),
-                #[expect(clippy::panic, reason = "documented: a failed check fails its test")]
+                #[expect(clippy::panic, reason = "a failed world must fail the calling test")]
                 _ => panic!("seed {seed}: {failure}"),
             }
         }
@@ -117,7 +117,7 @@ pub fn check_determinism<F: Future<Output = ()>>(
 }
 
 /// Runs a failed test again and writes its page.
-#[expect(clippy::print_stderr, reason = "a failed check prints where its page is")]
+#[expect(clippy::print_stderr, reason = "shows the user where the HTML page was written")]
 fn write_page<F: Future<Output = ()>>(
     folder: &Path,
     seed: u64,
@@ -137,7 +137,7 @@ fn write_page<F: Future<Output = ()>>(
     }
 }
 
-#[expect(clippy::print_stderr, reason = "a failed check prints how to see more")]
+#[expect(clippy::print_stderr, reason = "shows the user how to investigate the failure")]
 fn print_hint(seed: u64) {
     eprintln!(
         "to run only this seed, set {SEED}={seed}; to get a page that shows the run, set {PAGES} to a folder"
@@ -145,12 +145,12 @@ fn print_hint(seed: u64) {
 }
 
 /// Parses the value of the environment variable `name`.
-#[expect(clippy::panic, reason = "documented: running other seeds would be misleading")]
+#[expect(clippy::panic, reason = "ignoring an invalid value would silently run the wrong seeds")]
 fn parse_number(name: &str, text: &str) -> u64 {
     text.trim().parse().unwrap_or_else(|error| panic!("{name} must be a number, but is `{text}`: {error}"))
 }
 
-#[expect(clippy::print_stderr, reason = "a failed check prints its last events")]
+#[expect(clippy::print_stderr, reason = "shows the user the events that led to the failure")]
 fn print_failure(world: &World, failure: &str) {
     eprintln!("seed {} at {}: {failure}; last events:", world.seed(), world.now());
     for event in world.trace().events() {
@@ -201,7 +201,7 @@ mod tests {
         fs::remove_dir_all(&folder).unwrap();
         assert_eq!(files.len(), 1);
         assert!(files[0].to_string_lossy().ends_with("-seed-5.html"), "{files:?}");
-        assert!(page.contains("\"name\":\"Panicked\""), "the page has no panic");
+        assert!(page.contains("\"name\":\"Panicked\""), "the page does not report the panic");
         assert!(page.contains("no server has the id 0"));
     }
 }

@@ -25,7 +25,7 @@ impl SimServer {
         self.id
     }
 
-    /// Kills the process. All that it has written to its disk is kept.
+    /// Kills the process. Everything that it has written to its disk is kept.
     pub fn crash(&self) {
         self.world.apply(Fault::Crash(self.id));
     }
@@ -95,7 +95,7 @@ impl SimServer {
         self.world.apply(Fault::WipeDisk(self.id));
     }
 
-    /// Cuts both directions between this server and another one.
+    /// Cuts the link between this server and `other`, in both directions.
     pub fn partition(&self, other: &Self) {
         self.world.apply(Fault::Partition(self.id, other.id));
     }

@@ -7,7 +7,7 @@ use futures::future::join;
 
 use crate::{CoveragePoint, LinkFaults, SimServer, World, WorldConfig};
 
-/// Measures small writes at every server during a large write.
+/// Sends a write of `len` bytes over slow links, and checks the latency of concurrent small writes at every server.
 fn write_over(bytes_per_milli: u64, len: usize, seed: u64) {
     let links = LinkFaults { bytes_per_milli, ..LinkFaults::default() };
     let world = World::with(seed, WorldConfig { links, ..WorldConfig::default() });
@@ -31,7 +31,7 @@ fn write_over(bytes_per_milli: u64, len: usize, seed: u64) {
                     large.await.unwrap();
                     is_done.set(true);
                     let took = world.now().since(started);
-                    assert!(took <= longest, "{took:?} of {longest:?} at {bytes_per_milli} bytes/ms");
+                    assert!(took <= longest, "{took:?} > {longest:?} at {bytes_per_milli} bytes/ms");
                 };
                 let small = servers.iter().map(|server| {
                     let client = world.process().client_of(&[*server], world.client_options());
@@ -42,7 +42,7 @@ fn write_over(bytes_per_milli: u64, len: usize, seed: u64) {
                             let started = world.now();
                             client.create("/small-", "").sequential().await.unwrap();
                             let took = world.now().since(started);
-                            assert!(took <= longest, "{took:?} of {longest:?} at {bytes_per_milli} bytes/ms");
+                            assert!(took <= longest, "{took:?} > {longest:?} at {bytes_per_milli} bytes/ms");
                             assert_eq!(client.session_id(), Some(session));
                             world.sleep(Duration::from_millis(50)).await;
                         }
@@ -64,7 +64,7 @@ fn write_over(bytes_per_milli: u64, len: usize, seed: u64) {
 }
 
 #[test]
-fn large_write_over_a_slow_link_costs_no_leader_and_no_session() {
+fn large_write_over_a_slow_link_keeps_the_leader_and_all_sessions() {
     // 10, 6, 2.5 and 1 Mbit/s.
     for (bytes_per_milli, seed) in [(1_250, 1), (750, 2), (312, 3), (125, 4)] {
         write_over(bytes_per_milli, 1 << 20, seed);

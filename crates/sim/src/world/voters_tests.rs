@@ -1,4 +1,4 @@
-//! Membership changes by rolling restart, as ZooKeeper's users make them: they edit the configuration and
+//! Membership changes by rolling restart, as is common with ZooKeeper: operators edit the configuration and
 //! restart one server at a time, in any order, while clients write. The invariants of the world check that nothing is
 //! lost and no two leaders commit.
 

@@ -20,9 +20,9 @@ use crate::text::duration;
 use crate::world::world::WeakWorld;
 use crate::{Failure, JoinHandle, Process, RegisterCounters, World};
 
-/// Random clients that use all operations on a few shared paths. The oracle of the world checks their replies. The
+/// Random clients that use all operations on a few shared paths. The world's oracle compares their replies with the expected ones. The
 /// clients themselves check only two properties that the oracle cannot: that a conditional write is executed exactly
-/// once, and that a linearizable read is not older than anything that any client had already seen.
+/// once, and that a linearizable read is at least as recent as everything that any client has seen before.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Workload {
@@ -80,7 +80,7 @@ impl Workload {
                 seen: Arc::clone(&seen),
                 until,
             };
-            // The task holds a handle of the world, and so keeps it alive until `World::end`.
+            // The task holds a handle of the world, and so keeps the world alive until `World::end`.
             process.spawn(worker.work())
         });
         workers.collect()
@@ -112,7 +112,7 @@ struct ActiveClient {
 impl Drop for ActiveClient {
     fn drop(&mut self) {
         let client = self.active_clients.0.lock().remove(&self.process);
-        // Outside the lock: dropping the last handle wakes the client's driver.
+        // Drop the client outside the lock, because dropping the last handle wakes the client's driver.
         drop(client);
     }
 }
@@ -221,7 +221,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Creates `all` children under one node, in multis of 500, and lists them.
+    /// Creates many children under one node, in multis of 500, and lists them. `all` is the number of children.
     async fn crowd(&mut self, client: &Client, all: u64) -> Result<(), ClientError> {
         let create = |path: String| {
             let (acl, mode) = (Acl::open(), CreateMode::PERSISTENT);

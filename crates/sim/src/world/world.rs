@@ -306,7 +306,7 @@ impl World {
         );
         #[cfg(feature = "tokio")]
         let links = if self.inner.config.remote_clients {
-            #[expect(clippy::expect_used, reason = "nothing can be simulated without timers")]
+            #[expect(clippy::expect_used, reason = "remote clients cannot run without tokio's timers")]
             links.with_remote_clients(TokioTimers::new(self.inner.executor.clone()).expect("tokio starts"))
         } else {
             links
@@ -415,7 +415,7 @@ impl World {
         }
     }
 
-    /// Returns how often each fault has happened. Planned disk faults are counted only when they happen.
+    /// Returns how often each fault has happened. A scheduled disk fault counts only once it has hit an operation.
     fn faults(&self) -> BTreeMap<&'static str, u64> {
         let state = self.lock();
         let mut faults = state.faults.clone();

@@ -259,7 +259,7 @@ fn client_of_an_isolated_server_is_disconnected_before_its_lock_is_released() {
                 reads += u32::from(read.is_some());
             }
             assert_eq!(holder.state(), SessionState::Disconnected);
-            assert!(reads > 100, "its server answered {reads} reads");
+            assert!(reads > 100, "the isolated server answered only {reads} reads");
         })
         .unwrap();
     world.end();

@@ -55,7 +55,7 @@ fn any_flipped_bit_is_harmless_or_detected() {
                 }
                 Ok((_, found)) => {
                     let kept = whole.log.iter().zip(&found.log).take_while(|(a, b)| a == b).count();
-                    assert_eq!(kept, found.log.len(), "{name} at {offset}: a changed entry");
+                    assert_eq!(kept, found.log.len(), "{name} at {offset}: recovered an altered entry");
                     maybe_lost += 1;
                 }
                 Err(StorageError::Damaged { .. } | StorageError::WrongOwner { .. }) => damaged += 1,
@@ -89,7 +89,7 @@ fn resynchronise_starts_after_any_flipped_bit_and_reports_losses() {
             );
             drop(storage);
             let (_, again) = Driver::open_with(&copy, options).unwrap();
-            assert_eq!(again, found, "{name} at {offset}: the next start reports the same");
+            assert_eq!(again, found, "{name} at {offset}: a second recovery must give the same result");
         }
     }
 }

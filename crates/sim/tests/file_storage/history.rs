@@ -16,7 +16,7 @@ fn committed_entries_are_known_after_a_restart_and_cannot_be_removed() {
     storage.append(entries(1, 1..=4, 100)).unwrap();
     let writes = disk.operations();
     storage.write(vec![LogOp::Committed(zxid(1, 3)), LogOp::Append(entries(1, 5..=6, 100))]).unwrap();
-    assert_eq!(disk.operations() - writes, 2, "one write and one sync, as without `Committed`");
+    assert_eq!(disk.operations() - writes, 2, "`Committed` must not cost an extra write or sync");
     assert!(matches!(storage.write(vec![LogOp::TruncateAfter(zxid(1, 2))]), Err(StorageError::Refused(_))));
     drop(storage);
     let (storage, found) = Driver::open(&disk);
@@ -24,7 +24,7 @@ fn committed_entries_are_known_after_a_restart_and_cannot_be_removed() {
     assert!(matches!(storage.write(vec![LogOp::TruncateAfter(zxid(1, 2))]), Err(StorageError::Refused(_))));
     storage.write(vec![LogOp::TruncateAfter(zxid(1, 3)), LogOp::Committed(zxid(1, 3))]).unwrap();
     drop(storage);
-    assert_eq!(Driver::open(&disk).1.committed, zxid(1, 3), "the control record contains it too");
+    assert_eq!(Driver::open(&disk).1.committed, zxid(1, 3), "the commit point must survive a truncation");
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn large_batches_do_not_preallocate() {
     storage.append(entries(1, 1..=12, 100_000)).unwrap();
     assert!((1_200_000..1_210_000).contains(&len()), "{}", len());
     storage.append(entries(1, 13..=13, 100)).unwrap();
-    assert_eq!(len(), 2 << 20, "zeros are written after a small batch");
+    assert_eq!(len(), 2 << 20, "a small batch must trigger preallocation");
     storage.append(entries(1, 14..=30, 100_000)).unwrap();
     drop(storage);
     let (storage, found) = Driver::open_with(&disk, options()).unwrap();
@@ -56,15 +56,15 @@ fn removed_entries_are_kept_in_a_file() {
         let kept = disk.contents(&name).unwrap();
         for counter in [5, 17, 30] {
             let payload = entry(epoch, counter, 300).payload;
-            assert!(kept.windows(300).any(|bytes| bytes == payload), "{name} lacks {counter}");
+            assert!(kept.windows(300).any(|bytes| bytes == payload), "{name} lacks entry {counter}");
         }
     }
     let kept = disk.files().iter().filter(|name| name.starts_with("removed-")).count();
-    assert_eq!(kept, 8, "the oldest are removed");
+    assert_eq!(kept, 8, "only the eight newest `removed-` files are kept");
     storage.write(vec![LogOp::BackUpAfter(zxid(12, 3))]).unwrap();
     let before = disk.files();
     storage.write(vec![LogOp::BackUpAfter(zxid(12, 3))]).unwrap();
-    assert_eq!(disk.files(), before, "a second attempt replaces only its own file");
+    assert_eq!(disk.files(), before, "repeating a backup must not add or remove any file");
     drop(storage);
     assert_eq!(Driver::open(&disk).1.tip(), zxid(12, 4));
     assert_eq!(disk.files().iter().filter(|name| name.starts_with("removed-")).count(), 8);
@@ -202,7 +202,7 @@ fn snapshots_without_their_log_are_refused_with_the_likely_cause() {
         matches!(error, StorageError::LogMissing { .. }) && error.to_string().contains("dataLogDir"),
         "{error}"
     );
-    assert_eq!(disk.files(), ["snapshot-0000000100000005"], "nothing was changed");
+    assert_eq!(disk.files(), ["snapshot-0000000100000005"], "a failed recovery must not change the files");
 }
 
 #[test]

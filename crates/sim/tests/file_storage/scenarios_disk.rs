@@ -25,7 +25,7 @@ fn scn_45_failed_sync_is_not_retried_and_unsynced_data_is_not_trusted() {
         assert_eq!(disk.operations(), operations, "nothing is written after a failure");
         drop(storage);
         // The page cache still contains data that never reached the disk. The recovery may report this data or not,
-        // but every later recovery must report the same.
+        // but every later recovery must agree with the first.
         disk.kill();
         let (storage, found) = Driver::open(&disk);
         storage.append(entries(2, 1..=1, 100)).unwrap();
@@ -55,7 +55,7 @@ fn scn_47_full_disk_stops_the_storage_until_space_is_free() {
         disk.limit(None);
         let (storage, found) = Driver::open(&disk);
         let log = entries(1, 1..=written, 600);
-        assert!(found.log.starts_with(&log), "with {space} bytes: {} of {written}", found.log.len());
+        assert!(found.log.starts_with(&log), "space {space}: found {} of {written} entries", found.log.len());
         assert!(found.log.len() <= written as usize + 1);
         let next = found.log.len() as u32 + 1;
         storage.append(entries(1, next..=next, 600)).unwrap();
@@ -168,7 +168,7 @@ fn scn_51_damage_in_the_middle_is_reported_and_truncated_only_if_allowed() {
         assert_eq!(
             before.len(),
             after.iter().filter(|file| before.contains(file)).count(),
-            "nothing was changed"
+            "a failed recovery must not change any file"
         );
 
         let (storage, found) = Driver::open_with(
@@ -189,7 +189,7 @@ fn scn_51_damage_in_the_middle_is_reported_and_truncated_only_if_allowed() {
         let (storage, found) = Driver::open(&disk);
         assert!(
             matches!(found.disk_state, DiskState::MaybeLost(_)),
-            "data may be missing until an epoch is current"
+            "the state must stay `MaybeLost` until a current epoch is written"
         );
         storage.write(vec![LogOp::CurrentEpoch(Epoch::new(0))]).unwrap();
         drop(storage);
@@ -238,7 +238,7 @@ fn scn_51_record_torn_at_any_byte_is_removed_and_rarely_taken_for_damage() {
     }
     assert!(
         maybe_lost <= 6,
-        "only a record that was torn within a checksum or a mark looks damaged: {maybe_lost}"
+        "{maybe_lost} torn records looked damaged; only a tear inside a checksum or a marker should"
     );
 }
 
@@ -297,7 +297,7 @@ fn log_that_became_shorter_is_refused() {
     storage.append(entries(1, 1..=3, 100)).unwrap();
     storage.write(vec![LogOp::AcceptedEpoch(Epoch::new(1)), LogOp::CurrentEpoch(Epoch::new(1))]).unwrap();
     drop(storage);
-    // A disk that confirmed a sync without writing: the last record contains only zeros.
+    // Simulate a disk that confirmed a sync without writing the data: the last record contains only zeros.
     disk.overwrite("log-0000000000000001", 512 + 2 * 144, &[0; 144]);
     let error = Driver::open_with(&disk, options()).err().unwrap();
     assert!(matches!(&error, StorageError::Damaged { what, .. } if what.contains("1.3")), "{error}");
@@ -419,7 +419,7 @@ fn damaged_snapshot_is_not_found_and_can_be_saved_again() {
     }
     storage.append(entries(1, 4..=4, 40)).unwrap();
     storage.save(zxid(1, 2), b"state").unwrap();
-    assert_eq!(storage.read_snapshot(zxid(1, 2)).unwrap(), b"state", "a new snapshot replaces it");
+    assert_eq!(storage.read_snapshot(zxid(1, 2)).unwrap(), b"state", "saving again must repair the snapshot");
 }
 
 #[test]

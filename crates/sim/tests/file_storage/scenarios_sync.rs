@@ -48,7 +48,7 @@ fn scn_15_lost_snapshot_never_leaves_a_gap_before_the_log() {
         assert_eq!((found.snapshot, found.log), (Some(zxid(4, 9)), entries(4, 10..=12, 50)));
         assert_eq!(storage.read_snapshot(zxid(4, 9)).unwrap(), [9; 3000]);
     }
-    // If the disk loses the snapshot nevertheless, the rest of the log is not mistaken for the whole history.
+    // Even if the disk does lose the snapshot, the rest of the log is not mistaken for the whole history.
     let disk = after_a_reset();
     disk.lose_file("snapshot-0000000400000009");
     let error = Driver::open_with(&disk, options()).err().unwrap();
@@ -69,7 +69,7 @@ fn scn_16_log_without_its_snapshot_is_refused_or_discarded() {
         }
         let before = disk.files();
         assert!(matches!(Driver::open_with(&disk, options()), Err(StorageError::Damaged { .. })), "{harm}");
-        assert_eq!(disk.files(), before, "{harm}: a refusal changes nothing");
+        assert_eq!(disk.files(), before, "{harm}: a failed recovery must not change the files");
 
         let (storage, found) = Driver::open_with(&disk, resynchronising()).unwrap();
         assert_eq!((found.tip(), found.log_start), (Zxid::ZERO, Zxid::ZERO), "{harm}");
@@ -79,7 +79,7 @@ fn scn_16_log_without_its_snapshot_is_refused_or_discarded() {
         let (storage, found) = Driver::open(&disk);
         assert!(
             matches!(found.disk_state, DiskState::MaybeLost(_)),
-            "{harm}: a restart does not change that"
+            "{harm}: the state must still be `MaybeLost` after a restart"
         );
         storage.append(entries(1, 1..=2, 50)).unwrap();
         storage.write(vec![LogOp::CurrentEpoch(Epoch::new(6))]).unwrap();
@@ -88,7 +88,7 @@ fn scn_16_log_without_its_snapshot_is_refused_or_discarded() {
         assert_eq!(
             (found.tip(), found.disk_state),
             (zxid(1, 2), DiskState::Intact),
-            "{harm}: a leader has synchronised it"
+            "{harm}: the disk must count as intact once a leader has synchronised the server"
         );
     }
 }
@@ -104,7 +104,7 @@ fn scn_16_server_with_an_empty_directory_waits_for_a_leader() {
     let (storage, found) = Driver::open_with(&disk, awaiting()).unwrap();
     assert!(
         matches!(found.disk_state, DiskState::MaybeLost(_)),
-        "an accepted epoch and entries are not enough"
+        "the state must stay `MaybeLost` until a current epoch is written"
     );
     storage.write(vec![LogOp::CurrentEpoch(Epoch::new(4))]).unwrap();
     drop(storage);
@@ -118,8 +118,8 @@ fn scn_16_server_that_lost_its_disk_does_not_start_as_a_new_one() {
         block_on(storage.recover())
     };
     let disk = SimDisk::new();
-    assert!(matches!(open(&disk), Err(StorageError::Unformatted(_))), "it was never formatted");
-    assert_eq!(disk.files().iter().filter(|name| *name != "lock").count(), 0, "nothing was changed");
+    assert!(matches!(open(&disk), Err(StorageError::Unformatted(_))), "an unformatted disk must be refused");
+    assert_eq!(disk.files().iter().filter(|name| *name != "lock").count(), 0, "no file may be created");
     FileStorage::format_on(Arc::new(disk.clone()), &options()).unwrap();
     assert_eq!(open(&disk).unwrap().disk_state, DiskState::Intact);
     let (storage, _) = Driver::open(&disk);
@@ -127,9 +127,9 @@ fn scn_16_server_that_lost_its_disk_does_not_start_as_a_new_one() {
     drop(storage);
     let again = FileStorage::format_on(Arc::new(disk.clone()), &options());
     assert!(matches!(again, Err(StorageError::NotEmpty(_))), "{again:?}");
-    assert_eq!(open(&disk).unwrap().log, entries(1, 1..=3, 20), "nothing was lost");
+    assert_eq!(open(&disk).unwrap().log, entries(1, 1..=3, 20), "the refused format must keep the log");
 
-    assert!(matches!(open(&SimDisk::new()), Err(StorageError::Unformatted(_))), "the disk was replaced");
+    assert!(matches!(open(&SimDisk::new()), Err(StorageError::Unformatted(_))), "a new disk must be refused");
 }
 
 #[test]
@@ -206,7 +206,7 @@ fn scn_22_a_crash_at_any_point_of_an_epoch_change_leaves_a_legal_state() {
     let first = disk.operations();
     change(&storage).unwrap();
     let last = disk.operations();
-    assert!(last - first >= 8, "two epochs and an append are at least 8 operations");
+    assert!(last - first >= 8, "two epoch writes and an append need at least 8 disk operations");
     let mut seen = std::collections::BTreeSet::new();
     for at in first + 1..=last {
         for fault in [DiskFault::CrashBefore, DiskFault::CrashAfter, DiskFault::Torn] {

@@ -53,7 +53,7 @@ impl VisibleState {
     }
 }
 
-/// Two epochs, several segments, a snapshot, a truncation, a received snapshot, and a purge.
+/// Returns steps that cover several epochs and segments, a snapshot, a truncation, a received snapshot, and a purge.
 fn workload() -> Vec<Step> {
     vec![
         Step::Write(vec![LogOp::AcceptedEpoch(Epoch::new(1)), LogOp::CurrentEpoch(Epoch::new(1))]),

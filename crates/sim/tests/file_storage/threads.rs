@@ -245,13 +245,13 @@ fn log_and_snapshots_do_not_stay_in_the_page_cache() {
     let storage = disk.storage(FileStorageOptions { segment_len: 6 << 20, ..options() });
     let evicted_mib = || disk.evicted.swap(0, Ordering::Relaxed) >> 20;
     storage.append(entries(1, 1..=5, 1_000_000)).unwrap();
-    assert_eq!(evicted_mib(), 4, "a part of the active segment");
+    assert_eq!(evicted_mib(), 4, "part of the active segment must be evicted");
     storage.append(entries(1, 6..=7, 1_000_000)).unwrap();
-    assert_eq!(evicted_mib(), 5, "the rest of a full segment");
+    assert_eq!(evicted_mib(), 5, "the rest of a segment must be evicted once it is full");
     storage.save(zxid(1, 7), &vec![1; 4 << 20]).unwrap();
-    assert_eq!(evicted_mib(), 3, "a snapshot while it is written");
+    assert_eq!(evicted_mib(), 3, "a snapshot must be evicted while it is written");
     storage.write(vec![LogOp::PurgeUpTo(zxid(1, 7))]).unwrap();
-    assert_eq!(evicted_mib(), 3, "a snapshot while a purge reads it");
+    assert_eq!(evicted_mib(), 3, "a snapshot must be evicted while a purge reads it");
 }
 
 #[test]
@@ -310,7 +310,7 @@ fn large_snapshot_is_synced_before_its_end() {
     block_on(storage.recover()).unwrap();
     disk.fail_next(&[OperationKind::Sync], DiskFault::Error);
     let chunk = SnapshotChunk { zxid: zxid(1, 1), offset: 0, bytes: vec![7; 2 << 20].into(), last: false };
-    assert!(block_on(storage.save_snapshot(chunk)).is_err(), "the failure shows that there was a sync");
+    assert!(block_on(storage.save_snapshot(chunk)).is_err(), "the chunk must trigger the failing sync");
 }
 
 #[test]
@@ -326,7 +326,7 @@ fn dropping_the_storage_does_not_wait_for_a_disk_that_hangs() {
     drop(write);
     drop(storage);
     let locked = FileStorage::open_on(Arc::new(hanging.clone()), options());
-    assert!(matches!(locked, Err(StorageError::Locked(_))), "the write may still reach the disk");
+    assert!(matches!(locked, Err(StorageError::Locked(_))), "a hung write must keep the directory locked");
     hanging.barrier.wait();
 }
 

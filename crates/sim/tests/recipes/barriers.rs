@@ -113,7 +113,7 @@ fn rcp_36_surplus_clients_wait_for_the_next_group() {
                     let mut inside = inside.lock().unwrap();
                     inside.0 += 1;
                     inside.1 += 1;
-                    assert!(inside.0 <= 2, "{} are inside", inside.0);
+                    assert!(inside.0 <= 2, "{} clients are inside a barrier for two", inside.0);
                 }
                 world.sleep(Duration::from_millis(100)).await;
                 inside.lock().unwrap().0 -= 1;
@@ -162,7 +162,7 @@ fn double_barrier_reports_what_others_did_to_its_nodes() {
         let barrier = DoubleBarrier::new(&client, PATH, 2).unwrap();
         let delete = async {
             world.sleep(Duration::from_secs(1)).await;
-            assert!(contenders(&client, PATH).await.unwrap().is_empty(), "a member is no contender");
+            assert!(contenders(&client, PATH).await.unwrap().is_empty(), "barrier nodes must be ignored");
             world.client().delete_tree(PATH).await.unwrap();
         };
         let (removed, ()) = futures::join!(barrier.enter(), delete);

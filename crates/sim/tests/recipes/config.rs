@@ -28,7 +28,7 @@ fn last_good_configuration_stays_while_the_new_one_cannot_be_decoded() {
         assert!(error.to_string().contains("expected u32"), "{error}");
         assert_eq!(limits.get().connections, 2);
         let refused = Config::open(&client, "/limits", Limits { connections: 1 }).await;
-        assert_eq!(refused.map(drop), Err(error), "a program does not start with wrong configuration");
+        assert_eq!(refused.map(drop), Err(error), "`open` must fail if the data cannot be decoded");
 
         writer.set("/limits", r#"{"connections": 4}"#).await.unwrap();
         assert_eq!(changes.next().await.unwrap().unwrap().connections, 4);

@@ -95,12 +95,12 @@ fn rcp_11_release_while_disconnected_is_done_after_the_reconnect() {
             let held = recipe.block(&client).await;
             process.cut_off();
             drop(held);
-            // The request is on its way, and is lost with the connection.
+            // The release request is still in flight, and is lost with the connection.
             world.sleep(Duration::from_millis(100)).await;
             process.disconnect();
             process.reconnect();
             drop(recipe.acquire(&other, How::Wait).await.unwrap());
-            client.sync().await.expect("the lock was free before the session could expire");
+            client.sync().await.expect("the lock must be freed by the release, not by session expiry");
         }
         assert_nothing_left(&world, &world.client()).await;
     });

@@ -54,7 +54,7 @@ impl Terms {
 
     fn assert_no_overlap(&self) {
         for pair in self.all().windows(2) {
-            assert!(pair[0].end.is_some_and(|end| end <= pair[1].begin), "two lead: {pair:?}");
+            assert!(pair[0].end.is_some_and(|end| end <= pair[1].begin), "two terms overlap: {pair:?}");
             assert!(pair[0].token < pair[1].token, "{pair:?}");
         }
     }
@@ -121,7 +121,7 @@ fn leader_and_candidate_whose_nodes_are_deleted_become_candidates_again() {
         let ended = leadership(&client).lead(ready).await.unwrap();
         let runs = [(); 2].map(|()| candidate(&world, &process, &client, &terms, 2 * SECOND));
         world.sleep(SECOND).await;
-        // First the candidate, then the leader.
+        // Handle the waiting candidate before the leader, so that the candidate cannot take over in between.
         for contender in contenders(&other, PATH).await.unwrap().iter().rev() {
             other.delete(&contender.path).await.unwrap();
         }
@@ -292,7 +292,7 @@ fn rcp_26_candidacy_and_term_end_with_the_session_as_an_error() {
             terms.begun(&world, 1).await;
         }
         world.sleep(SECOND).await;
-        // First the candidate, then the leader.
+        // Handle the waiting candidate before the leader, so that the candidate cannot take over in between.
         for (process, run) in processes.iter().zip(runs).rev() {
             process.expire_session().await;
             process.reconnect();
@@ -352,7 +352,7 @@ fn rcp_29_next_term_begins_at_once_after_a_release() {
     });
 }
 
-/// Clients are cut off, lose their sessions, and lose their server or the leader, while they lead in turn.
+/// Clients take turns as leader. Meanwhile, they are cut off and lose their sessions, and the ensemble's leader is restarted.
 #[test]
 fn rcp_30_terms_of_many_candidates_never_overlap() {
     check(0..2, async |world: World| {

@@ -74,7 +74,7 @@ fn rcp_24_holder_is_notified_by_its_own_clock_before_another_can_hold_the_lock()
         assert_eq!(guard.lost().await, Loss::Session);
         assert!(
             contenders(&other, "/locks/a").await.unwrap()[0].joined == guard.token(),
-            "the other was faster"
+            "the lock passed to the next client before its holder noticed the loss"
         );
         drop(next.await.unwrap());
         process.reconnect();
@@ -238,7 +238,7 @@ fn rcp_09_guard_ends_with_its_session_though_another_client_of_the_process_lives
     });
 }
 
-/// The example of [`Guard::token`](quorate::recipes::Guard::token).
+/// A resource that checks fencing tokens, as in the example for [`Guard::token`](quorate::recipes::Guard::token).
 #[derive(Default)]
 struct Account {
     balance: u32,

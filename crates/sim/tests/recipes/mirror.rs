@@ -12,7 +12,7 @@ use quorate_sim::{Process, World, WorldConfig};
 
 use crate::support::{assert_nothing_left, check, check_with, dropped_after, options};
 
-/// Servers that remember few changes for clients that reconnect.
+/// Returns a configuration in which servers remember only a few changes for clients that reconnect.
 fn forgetful() -> WorldConfig {
     let limits = Limits { remembered_changes: 30, ..Limits::default() };
     WorldConfig { limits, ..WorldConfig::default() }
@@ -82,8 +82,8 @@ fn replay(Replay { copy, created }: &mut Replay, change: MirrorChange) {
         }
         MirrorChange::Changed(path, node) => {
             let (mzxid, czxid) = (node.stat.mzxid, node.stat.czxid);
-            let old = copy.insert(path.clone(), node).expect("only known nodes change").stat;
-            assert!(old.mzxid < mzxid && old.czxid == czxid, "{path} did not change");
+            let old = copy.insert(path.clone(), node).expect("`Changed` for an unknown node").stat;
+            assert!(old.mzxid < mzxid && old.czxid == czxid, "spurious `Changed` for {path}");
         }
         MirrorChange::Deleted(path, _) => assert!(copy.remove(&path).is_some(), "{path} was deleted twice"),
         MirrorChange::Synced => {}
@@ -132,7 +132,7 @@ fn rcp_42_each_change_is_reported_once_and_the_copy_ends_like_the_original() {
         world.sleep(Duration::from_secs(5)).await;
         let original = read_tree(&writer, "/app").await;
         assert_eq!(contents(&*mirror.nodes()), original);
-        assert_eq!(contents(&copy.lock().unwrap().copy), original, "the changes do not lead to this state");
+        assert_eq!(contents(&copy.lock().unwrap().copy), original, "the replayed copy differs from the tree");
         assert!(mirror.is_synced());
     });
 }
@@ -255,7 +255,7 @@ fn rcp_44_mirror_reads_again_if_it_missed_more_than_the_servers_remember() {
         while next(&mut changes).await != MirrorChange::Synced {
             count += 1;
         }
-        assert_eq!(count, 51, "no earlier state was reported as synced");
+        assert_eq!(count, 51, "all 51 changes must be reported before `Synced`");
         assert_eq!(contents(&*mirror.nodes()), read_tree(&writer, "/app").await);
     });
 }
@@ -269,7 +269,7 @@ fn mirror_ends_with_its_session_and_leaves_no_watch() {
             if let Some(Ok((mirror, changes))) = opened {
                 assert!(mirror.is_synced());
                 drop(changes);
-                assert!(!mirror.is_synced(), "nothing updates it any more");
+                assert!(!mirror.is_synced(), "a mirror is no longer synced once `changes` is dropped");
             }
         }
         assert_nothing_left(&world, &client).await;

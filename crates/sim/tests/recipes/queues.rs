@@ -169,7 +169,7 @@ fn results_are_written_with_the_end_of_the_item_and_not_if_it_was_lost() {
         item.done_with(|multi| multi.create("/result", "", CreateMode::PERSISTENT)).await.unwrap();
         let entries = other.exists("/jobs/entries").await.unwrap().unwrap();
         let result = other.exists("/result").await.unwrap().unwrap();
-        assert_eq!((entries.num_children, entries.pzxid), (0, result.czxid), "not one transaction");
+        assert_eq!((entries.num_children, entries.pzxid), (0, result.czxid), "`done_with` must be atomic");
     });
 }
 

@@ -73,7 +73,7 @@ fn rcp_07_restarted_process_replaces_its_old_registration_at_once_and_keeps_it()
         let started = world.now();
         let (registration, _driver) = register(&new, "new");
         registration.registered().await.unwrap();
-        assert!(world.now().since(started) < TIMEOUT / 4, "it waited for the end of the old session");
+        assert!(world.now().since(started) < TIMEOUT / 4, "must not wait for the old session to expire");
         // The old process returns before or after the end of its session.
         world.sleep(TIMEOUT.mul_f64(rng.below(30) as f64 / 10.0)).await;
         old.reconnect();

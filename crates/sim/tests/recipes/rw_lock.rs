@@ -43,8 +43,8 @@ fn rcp_32_reader_waits_only_for_writers_that_came_before_it() {
         let later = world.spawn(async move { later.write().await.unwrap() });
         world.sleep(SECOND).await;
         writer.release().await.unwrap();
-        let reader = world.timeout(SECOND, reader).await.expect("waits for a later writer").unwrap();
-        assert!(lock(&client).try_read().await.unwrap().is_none(), "has overtaken a writer");
+        let reader = world.timeout(SECOND, reader).await.expect("a later writer blocked the reader").unwrap();
+        assert!(lock(&client).try_read().await.unwrap().is_none(), "a new reader overtook a waiting writer");
         reader.release().await.unwrap();
         later.await.unwrap().release().await.unwrap();
     });
@@ -80,7 +80,7 @@ fn rcp_34_downgrade_lets_no_waiting_writer_in() {
         reader.write(|multi| multi).await.unwrap();
         assert!(world.timeout(SECOND, reader.lost()).await.is_none());
         let mut next = next;
-        assert!(world.timeout(SECOND, &mut next).await.is_none(), "a writer holds it beside a reader");
+        assert!(world.timeout(SECOND, &mut next).await.is_none(), "the writer must wait for the reader");
         reader.release().await.unwrap();
         let next = next.await.unwrap();
         assert!(next.token() > token && *next.path() == order[1].path);

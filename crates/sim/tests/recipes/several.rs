@@ -25,7 +25,7 @@ fn clients_that_list_the_locks_in_different_orders_do_not_deadlock() {
             })
         });
         for run in runs {
-            world.timeout(Duration::from_secs(60), run).await.expect("a deadlock").unwrap();
+            world.timeout(Duration::from_secs(60), run).await.expect("the clients have deadlocked").unwrap();
         }
         assert_nothing_left(&world, &world.client()).await;
     });

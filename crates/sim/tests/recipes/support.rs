@@ -17,7 +17,7 @@ use quorate_sim::{Process, World, WorldConfig};
 /// The session timeout of the clients in these tests.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Like [`quorate_sim::check`], with [both kinds of clients](check_with).
+/// Like [`quorate_sim::check`], with both embedded and remote clients; see [`check_with`].
 pub(crate) fn check<F: Future<Output = ()>>(seeds: Range<u64>, test: impl Fn(World) -> F) {
     check_with(seeds, &WorldConfig::default(), test);
 }
@@ -79,7 +79,7 @@ pub(crate) async fn watched_paths(world: &World) -> Vec<ZnodePath> {
 async fn inspect(world: &World) -> Vec<Inspection> {
     let mut inspections = Vec::new();
     for server in world.servers() {
-        inspections.push(server.node().expect("the server runs").inspect(Detail::Lists).await.unwrap());
+        inspections.push(server.node().expect("a server is down").inspect(Detail::Lists).await.unwrap());
     }
     inspections
 }
@@ -110,7 +110,7 @@ impl Referee {
     /// Records an exclusive holder. Panics if there is any other holder.
     pub(crate) fn enter(&self, holder: u64) {
         let mut holders = self.0.lock().unwrap();
-        assert!(holders.is_empty(), "{holder} holds it, but others do too: {holders:?}");
+        assert!(holders.is_empty(), "client {holder} conflicts with the current holders: {holders:?}");
         holders.insert(holder, Share::Alone);
     }
 
@@ -118,7 +118,7 @@ impl Referee {
     pub(crate) fn enter_shared(&self, holder: u64, limit: usize) {
         let mut holders = self.0.lock().unwrap();
         let can_share = holders.len() < limit && !holders.values().any(|share| *share == Share::Alone);
-        assert!(can_share, "{holder} holds it, but others do too: {holders:?}");
+        assert!(can_share, "client {holder} conflicts with the current holders: {holders:?}");
         holders.insert(holder, Share::Shared);
     }
 
@@ -127,7 +127,7 @@ impl Referee {
     }
 }
 
-/// Four clients take turns until their sessions end. Meanwhile they are disconnected and cut off, lose their sessions, and lose the leader.
+/// Runs four clients, each of which calls `turn` repeatedly until its session ends. Meanwhile, injects random faults with [`inject_fault`].
 ///
 /// `turn` receives the client's index, the client, and how long to work. An error ends the client's turns.
 pub(crate) async fn take_turns<F>(
@@ -153,7 +153,7 @@ pub(crate) async fn take_turns<F>(
     let mut rng = SeededRng::seed_from_u64(world.seed());
     for _ in 0..10 {
         world.sleep(Duration::from_micros(rng.below(1_000_000))).await;
-        let (process, _) = contenders.get(rng.below(4) as usize).expect("there are four");
+        let (process, _) = contenders.get(rng.below(4) as usize).expect("there are four contenders");
         inject_fault(world, process, &mut rng).await;
     }
     join_all(contenders.iter().map(|(process, _)| process.expire_session())).await;

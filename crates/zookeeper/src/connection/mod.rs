@@ -1,5 +1,5 @@
-//! The server's side of one client connection, as a pure state machine. Here, the node is the running server, and the
-//! host is the code that owns the socket.
+//! The server's side of one client connection, as a pure state machine. In this module, "the node" means the running server, and
+//! "the host" means the code that owns the socket.
 
 mod node_request;
 mod options;
@@ -54,7 +54,7 @@ pub enum ConnectionEvent {
     SessionRequest(SessionRequest),
     /// A request for the node. The host sends it on its connection to the node, in the order of these events.
     Request {
-        /// Identifies the request. The node's reply repeats it.
+        /// Identifies the request. The node's reply carries the same tag.
         tag: u64,
         /// The request.
         request: Request,
@@ -63,7 +63,7 @@ pub enum ConnectionEvent {
 
 /// The server's side of one connection of a ZooKeeper client: bytes and deliveries in, events and bytes out.
 ///
-/// It reads no clock, never blocks and does no I/O. The same bytes and deliveries always give the same events and output, however
+/// This type reads no clock, never blocks and does no I/O. The same bytes and deliveries always give the same events and output, however
 /// the bytes are split. Its memory is bounded: it holds the received part of one frame, at most
 /// [`ConnectionOptions::outstanding`] requests, and the output, which grows only when the host passes in deliveries.
 ///
@@ -227,7 +227,7 @@ impl ClientConnection {
         self.output.len()
     }
 
-    /// Returns the counters since the last call.
+    /// Returns the activity counters, and resets them.
     pub fn take_activity(&mut self) -> Activity {
         std::mem::take(&mut self.activity)
     }
@@ -293,7 +293,7 @@ impl ClientConnection {
         self.outstanding_len
     }
 
-    /// Returns the number of buffered bytes: received ones that are not processed yet, and unsent output.
+    /// Returns the number of buffered bytes: unprocessed input plus unsent output.
     #[must_use]
     pub fn buffered_len(&self) -> usize {
         self.frames.buffered_len() + self.output.len()

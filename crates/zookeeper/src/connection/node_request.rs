@@ -1,5 +1,5 @@
-//! Translates the requests of a client into requests to the node. Here, the node is the running server, and an entry of the tree is a
-//! znode.
+//! Translates the requests of a client into requests to the node. In this module, "the node" means the running server; an entry
+//! of the tree is called a znode.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,8 +22,8 @@ use super::reply::ReplyKind;
 
 /// A request to the node, and the kind of reply that the client gets for it.
 ///
-/// If a request is refused here, the node gets a ping in its place. So the refusal is sent in order with the other replies and has the
-/// node's zxid, and the request keeps the session alive.
+/// If a request is refused here, the node gets a ping in its place. The refusal is sent when the node answers that ping, so it
+/// stays in order with the other replies and carries the node's zxid. The ping also keeps the session alive.
 pub(super) struct NodeRequest {
     pub(super) request: Request,
     pub(super) reply_kind: ReplyKind,
@@ -187,7 +187,7 @@ fn create_write(request: CreateRequest, op: OpCode, options: &ConnectionOptions)
 }
 
 /// Returns the write for createTTL. Refuses a request whose create mode is not a TTL mode. ZooKeeper accepts such a
-/// request, and then every ZooKeeper server that reads the transaction from its log stops.
+/// request, but the resulting transaction stops every ZooKeeper server that reads it from the log.
 fn ttl_write(request: CreateTtlRequest, options: &ConnectionOptions) -> Result<Write, ErrorCode> {
     let CreateTtlRequest { path, data, acl, flags, ttl } = request;
     Ok(Write::Create { path, data, acl, mode: mode(flags, Some(ttl), options)? })

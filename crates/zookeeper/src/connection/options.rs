@@ -10,7 +10,7 @@ pub struct ConnectionOptions {
     pub max_frame: usize,
     /// How many requests may be outstanding before no more are read. Keep it below the node's limit for one client
     /// ([`Limits::requests_per_client`](quorate::peer::Limits::requests_per_client)), or the node disconnects busy clients as overloaded.
-    /// `serve` lowers it if necessary.
+    /// `serve` lowers this value if necessary.
     pub outstanding: usize,
     /// How many bytes of requests may be outstanding before no more are read. A single request is always accepted,
     /// whatever its length. The limit applies to the size of the decoded requests in memory. For a multi of small
@@ -21,7 +21,7 @@ pub struct ConnectionOptions {
     pub unsent_len: usize,
     /// Whether clients may create TTL znodes; ZooKeeper's `extendedTypesEnabled`.
     pub extended_types: bool,
-    /// Whether clients may change the members of the ensemble; ZooKeeper's `reconfigEnabled`. They also need WRITE permission for
+    /// Whether clients may change the members of the ensemble; ZooKeeper's `reconfigEnabled`. A client also needs WRITE permission for
     /// `/zookeeper/config`.
     pub reconfig: bool,
     /// The credentials of the superuser: `user:base64(sha1("user:password"))`, as in ZooKeeper's

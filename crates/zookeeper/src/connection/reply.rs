@@ -1,4 +1,5 @@
-//! Encodes the node's answers as replies to a client. Here, the node is the running server, and an entry of the tree is a znode.
+//! Encodes the node's answers as replies to a client. In this module, "the node" means the running server; an entry of the tree
+//! is called a znode.
 
 use bytes::BytesMut;
 
@@ -47,9 +48,9 @@ pub(super) enum ReplyKind {
     NoError,
     /// The header of the reply to an auth packet. If the node refuses, the connection closes.
     Auth,
-    /// No reply. The superuser's auth packet becomes two requests to the node, one per identity, but the client expects
-    /// one reply. So the first request uses `SilentAuth`, and the second uses `Auth`. If the node refuses, the
-    /// connection closes.
+    /// No reply. The superuser's auth packet becomes two requests to the node, one for each identity that it adds (`super` and
+    /// `digest`), but the client expects one reply. So the first request uses `SilentAuth`, and the second uses `Auth`. If the
+    /// node refuses, the connection closes.
     SilentAuth,
     /// The results of a multi with these opcodes.
     Multi(Box<[OpCode]>),
@@ -58,7 +59,7 @@ pub(super) enum ReplyKind {
     /// The error code for a request that the connection itself refused. The node receives a ping in place of the
     /// request, so that the replies stay in the order of the requests.
     Refusal(ErrorCode),
-    /// A failed multi of `count` operations, refused by the connection itself like `Refusal`. The operation at index
+    /// A failed multi of `count` operations, which the connection itself refused (see `Refusal`). The operation at index
     /// `failed` has the error `code`.
     FailedMulti { failed: usize, code: ErrorCode, count: usize },
 }

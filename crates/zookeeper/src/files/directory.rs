@@ -16,7 +16,7 @@ use super::source::Source;
 pub(super) struct Loaded {
     pub(super) database: Database,
     pub(super) last_zxid: Zxid,
-    /// Whether the state has the digest that ZooKeeper computed, or `None` if the files contain none.
+    /// Whether the state has the digest that ZooKeeper computed, or `None` if the files contain no digest.
     pub(super) digest_matches: Option<bool>,
     pub(super) damaged_snapshots: Vec<ReadError>,
 }
@@ -42,9 +42,9 @@ pub(super) fn load(data_dir: &Path, log_dir: &Path) -> Result<Loaded, ReadError>
             return Err(ReadError::missing(&logs, last_zxid, end.zxid));
         }
         let digest_matches = digest.map(|digest| digest == database.digest(last_zxid));
-        // A server that is far behind receives a snapshot instead of transactions. Its log then has a gap before that
-        // snapshot, which can span whole epochs. Only the digest reveals such a gap. So if a newer snapshot was
-        // unreadable, accept this older one only if the digest matches.
+        // A server that is far behind receives a snapshot instead of transactions. Its log then has a gap before that snapshot,
+        // and the gap can span whole epochs. Only the digest reveals such a gap. So if a newer snapshot was unreadable, accept
+        // this older one only if the digest matches.
         if !damaged_snapshots.is_empty() && digest_matches != Some(true) {
             break;
         }
@@ -94,7 +94,7 @@ fn replay(
     start: Zxid,
 ) -> Result<Option<(Zxid, Option<TreeDigest>)>, ReadError> {
     let mut logs = list(dir, "log")?;
-    // The last log that begins at or before the snapshot can contain later transactions.
+    // Start with the last log file that begins at or before `start`, because that file may also contain later transactions.
     let first = logs.partition_point(|(zxid, _)| *zxid <= start).saturating_sub(1);
     let (mut previous, mut last) = (start, None);
     for (_, file) in logs.split_off(first) {

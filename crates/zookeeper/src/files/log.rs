@@ -14,9 +14,10 @@ const HEADER_LEN: usize = 16;
 const PREFIX_LEN: usize = 12;
 /// The byte after a transaction.
 const END: u8 = b'B';
-/// How many bytes after a torn transaction are searched for intact ones. More than the usual `jute.maxbuffer`.
+/// How many bytes after a torn (partly written) transaction are searched for intact transactions. This is more than the usual
+/// `jute.maxbuffer`.
 const SEARCHED_LEN: usize = 4 << 20;
-/// How many checksums the search for intact transactions verifies at most. This bounds the search time if znode data
+/// The maximum number of checksums to verify while searching for intact transactions. This bounds the search time if znode data
 /// was crafted to look like transactions.
 const SEARCHED_PLACES: usize = 1_000;
 

@@ -26,7 +26,7 @@ const SIGNATURE: &str = "BenWasHere";
 /// The leader treats the mirror as an observer: it sends a snapshot, and then each committed transaction. The mirror has no
 /// vote and no clients, so the ensemble does not depend on it. The whole state must fit in memory.
 ///
-/// If the connection ends, discard the mirror and join the next leader with a new one.
+/// If the connection ends, discard the mirror and join the next leader with a new mirror.
 pub struct ZooKeeperMirror {
     input: Source<BufReader<Box<dyn Read>>>,
     output: Box<dyn Write>,
@@ -40,8 +40,8 @@ pub struct ZooKeeperMirror {
 }
 
 impl ZooKeeperMirror {
-    /// Joins a ZooKeeper leader as an observer and downloads its state. `input` and `output` are a connection to its
-    /// quorum port. Set a read timeout, because all calls wait for the leader.
+    /// Joins a ZooKeeper leader as an observer and downloads its state. `input` and `output` are a connection to the leader's
+    /// quorum port. Set a read timeout on the connection, because the mirror blocks while it waits for the leader.
     ///
     /// On success, the copy includes everything that was committed before the call.
     ///
@@ -80,7 +80,7 @@ impl ZooKeeperMirror {
         Ok(mirror)
     }
 
-    /// Returns the last transaction that the copy includes.
+    /// Returns the zxid of the last transaction that the copy includes.
     #[must_use]
     pub fn last_zxid(&self) -> Zxid {
         self.last_zxid
@@ -92,7 +92,8 @@ impl ZooKeeperMirror {
     /// # Errors
     ///
     /// Returns an error of the kind `InvalidData` if the leader sends damaged data or a changed list of servers.
-    /// Returns an error of a different kind if the connection ends. The copy includes everything that was received.
+    /// Returns an error of a different kind if the connection ends. After an error, the copy still includes the transactions
+    /// that were applied before the error.
     pub fn follow(&mut self, mut stop: impl FnMut() -> bool) -> io::Result<()> {
         while !stop() {
             self.receive()?;
@@ -109,12 +110,12 @@ impl ZooKeeperMirror {
         Ok(())
     }
 
-    /// Converts the copy for quorate. `now` is the current time: it starts the grace period after which empty
+    /// Converts the copy to quorate's snapshot format. `now` is the current time: it starts the grace period after which empty
     /// containers are deleted.
     ///
     /// # Errors
     ///
-    /// Returns an error if a node cannot exist in quorate.
+    /// Returns an error if a node cannot be represented in quorate, for example because its path is invalid.
     pub fn finish(self, now: WallTime) -> Result<Imported, ReadError> {
         let digest_matches = self.digest.map(|digest| digest == self.database.digest(self.last_zxid));
         Imported::new(self.database, self.last_zxid, digest_matches, now)

@@ -60,15 +60,15 @@ const CONFIG: &str = "/zookeeper/config";
 /// The state of a ZooKeeper server, converted for quorate.
 #[derive(Debug)]
 pub struct Imported {
-    /// The last transaction of the server.
+    /// The zxid of the server's last transaction.
     pub last_zxid: Zxid,
     /// The number of nodes, including ZooKeeper's own.
     pub nodes: usize,
     /// The number of sessions.
     pub sessions: usize,
-    /// Whether the state matches the digest that ZooKeeper computed, or `None` if there is no digest: before version 3.6, or if
-    /// `digest.enabled` is off. If it does not match, either ZooKeeper's servers had already diverged, or a file is missing. In
-    /// that case, compare the state with another server's before you use it.
+    /// Whether the state matches the digest that ZooKeeper computed, or `None` if there is no digest (before version 3.6, or
+    /// with `digest.enabled` off). If the state does not match, either ZooKeeper's servers had already diverged, or a file is
+    /// missing. In that case, compare the state with another server's before you use it.
     pub digest_matches: Option<bool>,
     /// An error for each damaged snapshot that was skipped. An older snapshot and the log were used instead, so no data is missing.
     pub damaged_snapshots: Vec<ReadError>,
@@ -79,8 +79,8 @@ pub struct Imported {
 /// Reads the state from `data_dir`, the `dataDir` of a ZooKeeper server that is stopped. `log_dir` is its `dataLogDir`, if it has
 /// one.
 ///
-/// Use the server with the largest zxid. The whole state must fit in memory, twice. `now` is the current time: it
-/// starts the grace period after which empty containers are deleted.
+/// Choose the ZooKeeper server with the largest zxid. Two copies of the whole state must fit in memory. `now` is the current
+/// time: it starts the grace period after which empty containers are deleted.
 ///
 /// # Errors
 ///

@@ -34,7 +34,7 @@ impl Packet {
 }
 
 impl Packet {
-    /// Reads the next packet. A packet has no total length, so after an error the rest of the stream is useless.
+    /// Reads the next packet. Packets have no length prefix, so after an error the start of the next packet cannot be found.
     pub(super) fn read(source: &mut Source<impl Read>) -> io::Result<Self> {
         let kind: i32 = source.fixed()?;
         // Check the kind before reading on: a service that is not ZooKeeper may never send enough bytes for a whole packet.

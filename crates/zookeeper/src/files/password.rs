@@ -3,7 +3,8 @@ use quorate::types::{Password, SessionId};
 /// Returns the password that ZooKeeper gives to the client of a session: 16 bytes of Java's `java.util.Random`, seeded with the id of
 /// the session and a constant.
 ///
-/// Anyone who knows the id can compute it. This affects only imported sessions: quorate gives new sessions random passwords.
+/// Anyone who knows the session id can compute the password. This affects only imported sessions: quorate gives new sessions
+/// random passwords.
 pub(super) fn password_of(session: SessionId) -> Password {
     const CONSTANT: u64 = 0xb341_5c00;
     const MULTIPLIER: u64 = 0x5_deec_e66d;

@@ -14,12 +14,12 @@ const MAGIC: i32 = 0x5a4b_534e;
 const VERSION: i32 = 2;
 /// The sentinel id of the open ACL (`OPEN_ACL_UNSAFE`), which is not in the snapshot's ACL table.
 const OPEN_ACL: i64 = -1;
-/// The length of the digest after the tree, with its checksum.
+/// The length in bytes of the digest record that follows the tree, including the record's checksum.
 const DIGEST_LEN: usize = 33;
 
 /// Reads a snapshot file: a header, sessions, ACLs, nodes, and a checksum. Newer versions of ZooKeeper add the digest of the tree.
 ///
-/// ZooKeeper writes a snapshot while the tree changes, so it is *fuzzy*: its nodes are saved at different moments. The
+/// ZooKeeper writes a snapshot while the tree changes, so the snapshot is *fuzzy*: its nodes are saved at different moments. The
 /// state is consistent only after replaying the log from the snapshot's zxid. The digest describes the tree at the
 /// moment when the snapshot was complete.
 pub(super) fn read(source: &mut Source<impl Read>) -> io::Result<(Database, Option<TreeDigest>)> {
@@ -62,7 +62,8 @@ pub(super) fn read_database(source: &mut Source<impl Read>) -> io::Result<Databa
             return Ok(database);
         }
         let data = source.buffer()?;
-        // The id is unknown if the ACL was first used after the snapshot's table of ACLs was written. The log then has the ACL.
+        // The id is unknown if the ACL was first used after the snapshot's table of ACLs was written. In that case, replaying
+        // the log supplies the ACL.
         let acl = acls.get(&source.fixed()?).cloned();
         let stat: Stat = source.fixed()?;
         if !database.has_parent(&path) {

@@ -71,7 +71,7 @@ impl<R: Read> Source<R> {
         }
     }
 
-    /// Reads a string. Null is read as an empty one.
+    /// Reads a string. Null is read as an empty string.
     pub(super) fn text(&mut self) -> io::Result<Box<str>> {
         let bytes = self.buffer()?.unwrap_or_default();
         std::str::from_utf8(&bytes).map(Box::from).map_err(invalid)

@@ -8,7 +8,7 @@ use crate::record::{DecodeError, Decoder, OpCode, Record};
 #[derive(Debug)]
 pub(super) struct Transaction {
     pub(super) zxid: Zxid,
-    /// The session that requested it.
+    /// The session that requested the transaction.
     pub(super) session: SessionId,
     pub(super) time: WallTime,
     pub(super) change: Change,

@@ -74,7 +74,7 @@ impl Acceptor {
             options.connections,
         );
         let Some(registration) = registration else {
-            // Only a debug message, because such a client tries again often. The registry counts the refused
+            // Log at debug level only, because a refused client retries often. The registry counts the refused
             // connections.
             tracing::debug!(%address, "refused a client: too many connections");
             return;

@@ -29,8 +29,8 @@ const READ_LEN: usize = 16 << 10;
 /// deliveries wait, the node disconnects the client.
 const FULL_OUTPUT: usize = 1 << 20;
 
-/// The length in bytes from which a request counts as long. If `has_costly_requests` is set, the rest of a long request
-/// is not read until the current pause has ended; see `LongRequests`.
+/// A request of at least this many bytes counts as long. Long requests can be costly to decode, so they are rate-limited: if
+/// `has_costly_requests` is set, the rest of a long request is read only when `LongRequests` allows it.
 const LONG_REQUEST: usize = 64 << 10;
 
 /// How many rounds (calls of `run_round`) one poll may run before the task yields.
@@ -111,7 +111,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<S> {
         }
     }
 
-    /// Handles everything that is ready, once. Returns whether anything was ready. An error ends the connection at once.
+    /// Makes one pass over the socket, the deliveries and the events. Returns whether anything was ready. An error ends the
+    /// connection at once.
     fn run_round(&mut self, context: &mut Context<'_>) -> io::Result<bool> {
         let mut any = self.read(context)?;
         any |= self.handle_text(context);
@@ -272,7 +273,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<S> {
             }
         }
         if any {
-            // An idle connection holds no buffer.
+            // Free the output buffer, so that an idle connection does not hold on to the memory.
             *self.connection.output() = bytes::BytesMut::new();
         }
         if self.needs_flush

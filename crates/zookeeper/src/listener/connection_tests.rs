@@ -21,7 +21,7 @@ use super::*;
 /// A session timeout in milliseconds that does not expire during a test.
 const LONG: u32 = 60 * 60 * 1_000;
 
-/// The task of a connection whose client has a session, with the client's end of the socket and the node's end of the connection.
+/// A `ConnectionTask` with an established session. The test acts as the client through `socket`, and as the node through `node`.
 struct TestConnection {
     task: ConnectionTask<DuplexStream>,
     socket: DuplexStream,
@@ -111,7 +111,7 @@ async fn client_that_reads_nothing_for_a_session_timeout_is_disconnected() {
     let mut test = TestConnection::new(ConnectionOptions::default(), 50);
     test.fill();
     let TestConnection { task, socket, node, registry } = test;
-    // The client never receives the end of its session, because it does not read the earlier output.
+    // The client never learns that its session has expired, because it does not read the earlier output.
     node.outbound.close(CloseReason::Expired);
     assert_eq!(registry.len(), 1);
     task.await;
@@ -160,7 +160,7 @@ async fn requests_that_wait_for_unsent_output_continue_when_it_is_sent() {
     let mut context = Context::from_waker(noop_waker_ref());
     assert!(task.as_mut().poll(&mut context).is_pending());
     assert_eq!(node.inbound.next().now_or_never().unwrap().unwrap().0, 0);
-    assert!(node.inbound.next().now_or_never().is_none(), "the second waits");
+    assert!(node.inbound.next().now_or_never().is_none(), "the second request must wait");
     let _task = tokio::spawn(task);
     socket.read_exact(&mut [0; 320]).await.unwrap();
     let second = node.inbound.next().await;
@@ -178,11 +178,11 @@ async fn at_the_limit_for_all_clients_only_those_without_outstanding_requests_ar
     assert!(test.task.read(&mut context).unwrap(), "the registry does not count the request yet");
     test.socket.write_all(&[0]).await.unwrap();
     test.task.registration.update(&mut test.task.connection);
-    assert!(!test.task.read(&mut context).unwrap(), "its own request exceeds the limit");
+    assert!(!test.task.read(&mut context).unwrap(), "the outstanding request exceeds the limit");
     test.reply(0, Answer::Done);
     assert!(test.task.run_round(&mut context).unwrap());
     test.task.registration.update(&mut test.task.connection);
-    assert!(test.task.read(&mut context).unwrap(), "it is not read again");
+    assert!(test.task.read(&mut context).unwrap(), "reading must resume after the reply");
 }
 
 #[tokio::test]
@@ -195,13 +195,13 @@ async fn socket_is_read_again_when_the_node_accepts_requests() {
         test.send(std::iter::once(sync()));
         sent += 1;
         test.task.handle_events(&mut context);
-        assert!(sent < 10, "the node accepts any number of requests");
+        assert!(sent < 10, "the node must stop accepting requests at some point");
     }
     test.socket.write_all(&[0]).await.unwrap();
-    assert!(!test.task.run_round(&mut context).unwrap(), "the socket is read while a request waits");
+    assert!(!test.task.run_round(&mut context).unwrap(), "reading must pause while a request waits");
     assert!(test.node.inbound.next().now_or_never().is_some());
     assert!(test.task.run_round(&mut context).unwrap(), "the waiting request was not sent");
-    assert!(test.task.run_round(&mut context).unwrap(), "the socket is not read again");
+    assert!(test.task.run_round(&mut context).unwrap(), "reading from the socket must resume");
     assert!(!test.task.run_round(&mut context).unwrap());
 }
 

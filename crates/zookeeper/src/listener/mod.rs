@@ -1,4 +1,4 @@
-//! Accepts ZooKeeper clients for a node, under tokio.
+//! Accepts ZooKeeper clients for a node, on the tokio runtime.
 
 mod accept;
 mod connection;
@@ -43,7 +43,7 @@ use accept::Acceptor;
 ///
 /// # Errors
 ///
-/// Returns an error if the listener has no local address. Nothing was started.
+/// Returns an error if the listener has no local address. In that case, nothing is started.
 pub fn serve(
     node: &Node,
     listener: TcpListener,

@@ -16,9 +16,9 @@ pub struct ServeOptions {
     pub connection: Arc<ConnectionOptions>,
     /// Maximum number of connections from one address; 0 for no limit. ZooKeeper's `maxClientCnxns`.
     pub connections_per_address: usize,
-    /// Maximum number of connections; 0 for no limit. ZooKeeper's `maxCnxns`. At the limit, a new connection replaces the one
-    /// that has been without a session for longest. If all have sessions, the new one is refused. Set the limit well below the
-    /// process's file descriptor limit: the storage and the connections to other servers need file descriptors too.
+    /// Maximum number of connections; 0 for no limit. ZooKeeper's `maxCnxns`. At the limit, a new connection replaces the
+    /// oldest connection that has no session. If all connections have sessions, the new one is refused. Set the limit well
+    /// below the process's file descriptor limit: the storage and the connections to other servers need file descriptors too.
     pub connections: usize,
     /// How many bytes of requests may be outstanding on all connections together. At the limit, the server reads only
     /// from clients that have no outstanding request. The size of a request is measured as for
@@ -33,9 +33,10 @@ pub struct ServeOptions {
     /// TLS, including the authentication of clients by certificate. `None` for unencrypted connections.
     pub tls: Option<Arc<ClientTls>>,
     /// The subject of the certificate that makes a client the superuser, as in ZooKeeper's
-    /// `X509AuthenticationProvider.superUser`. `None` if no certificate does.
+    /// `X509AuthenticationProvider.superUser`. `None` if no certificate grants superuser rights.
     pub super_subject: Option<Box<str>>,
-    /// Counts the connections. The limits apply to all listeners that share it.
+    /// The registry that counts the connections. If several listeners share a registry, the limits apply to their combined
+    /// connections.
     pub registry: Arc<ConnectionRegistry>,
     /// Supplies the four-letter words with data that only the embedding program knows, such as its configuration.
     pub host: Arc<dyn HostFacts>,

@@ -56,7 +56,7 @@ async fn stopped(stopping: &AtomicBool, registration: &Registration) {
     .await;
 }
 
-/// A stream whose first bytes were already read. Reading it returns them again.
+/// A stream wrapper that first replays the bytes consumed during protocol detection, and then reads from the inner stream.
 struct Replayed<S> {
     first: [u8; GREETING_START.len()],
     replayed: usize,

@@ -35,7 +35,8 @@ struct RegistryState {
     /// The tasks of the connections that have no session yet, oldest first.
     sessionless: BTreeMap<u64, AbortHandle>,
     activity: Activity,
-    /// Number of outstanding requests on all connections. Kept here so that reading it does not lock every connection.
+    /// Number of outstanding requests on all connections. The total is stored here so that a report need not lock every
+    /// connection.
     outstanding: usize,
     rejected: u64,
 }
@@ -149,7 +150,7 @@ impl ConnectionRegistry {
     }
 
     /// Registers a connection from `address`. Returns `None` if there are too many from this address. If there are too many in
-    /// total, closes the connection that has been without a session for longest, so that silent connections do not keep clients
+    /// total, closes the oldest connection that has no session, so that silent connections do not keep clients
     /// out. If there is no such connection to close, returns `None`.
     pub(super) fn register(
         self: &Arc<Self>,
@@ -222,7 +223,7 @@ impl ConnectionRegistry {
 }
 
 impl RegistryState {
-    /// Closes the connection that has been without a session for longest. Returns whether there was one.
+    /// Closes the oldest connection that has no session. Returns whether there was one.
     fn close_oldest_sessionless(&mut self) -> bool {
         let Some((number, task)) = self.sessionless.pop_first() else { return false };
         self.remove(number);
@@ -322,7 +323,7 @@ impl ConnectionEntry {
 }
 
 fn wall_millis() -> i64 {
-    #[expect(clippy::disallowed_methods, reason = "only shown to people, and nothing is decided by it")]
+    #[expect(clippy::disallowed_methods, reason = "the wall-clock time is used only in reports")]
     let wall = SystemTime::now();
     let since = wall.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)

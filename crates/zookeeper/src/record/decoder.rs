@@ -1,7 +1,7 @@
 use bytes::{Buf as _, Bytes};
 use thiserror::Error;
 
-/// Why bytes cannot be decoded as a record. Nothing was changed; drop the input.
+/// Why bytes cannot be decoded as a record. After this error, discard the input.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
 pub enum DecodeError {
@@ -19,7 +19,7 @@ pub enum DecodeError {
     /// A vector claims more items than fit in the remaining bytes.
     #[error("a vector of {count} items does not fit in the {left} bytes that are left")]
     Count {
-        /// Number of items that it claims.
+        /// Number of items that the vector claims to have.
         count: i32,
         /// Number of bytes that are left.
         left: usize,

@@ -118,7 +118,7 @@ impl Record for Option<Box<str>> {
     }
 }
 
-/// A string. Null is decoded as an empty one.
+/// A string. Null is decoded as an empty string.
 impl Record for Box<str> {
     const MIN_LEN: usize = 4;
 
@@ -131,7 +131,7 @@ impl Record for Box<str> {
     }
 }
 
-/// A path. Null is decoded as an empty one.
+/// A path. Null is decoded as an empty path.
 impl Record for RequestPath {
     const MIN_LEN: usize = 4;
 
@@ -144,7 +144,7 @@ impl Record for RequestPath {
     }
 }
 
-/// A vector. Null is decoded as an empty one.
+/// A vector. Null is decoded as an empty vector.
 impl<T: Record> Record for Vec<T> {
     const MIN_LEN: usize = 4;
 
@@ -271,7 +271,7 @@ impl Record for Acl {
     const MIN_LEN: usize = 4;
 
     fn decode(input: &mut Decoder) -> Result<Self, DecodeError> {
-        // Most nodes are created with this ACL. Recognising its bytes saves five allocations.
+        // Most nodes are created with the open ACL (`world:anyone`). Recognising its bytes saves five allocations.
         const OPEN: &[u8] = b"\0\0\0\x01\0\0\0\x1f\0\0\0\x05world\0\0\0\x06anyone";
         if input.skip_prefix(OPEN, 2) {
             return Ok(Self::open());

@@ -5,8 +5,8 @@
 //! or a vector starts with its 32-bit length, where -1 stands for null. On the wire, a header and its record form a frame,
 //! which starts with a 32-bit length too. [`Frames`] splits a stream into frames, and [`encode_frame`] writes one.
 //!
-//! Decoding allocates in proportion to the bytes that have arrived, whatever value a length field contains. Data is a
-//! slice of the frame ([`Bytes`]), not a copy. Bytes after a record are ignored, as in ZooKeeper.
+//! Decoding allocates in proportion to the bytes that have arrived, whatever value a length field contains. Decoded znode data
+//! is a slice of the frame ([`Bytes`]), not a copy. Bytes after a record are ignored, as in ZooKeeper.
 //!
 //! ```
 //! use quorate_zookeeper::record::{Decoder, OpCode, ReadRequest, Record, RequestBody, RequestHeader};
@@ -80,7 +80,7 @@ pub fn encode_frame(output: &mut BytesMut, fill: impl FnOnce(&mut BytesMut)) {
     output.put_i32(0);
     fill(output);
     let len = output.len() - start - 4;
-    // A frame that is too long for its prefix claims `i32::MAX` bytes, which no peer accepts.
+    // If the length does not fit in the prefix, write `i32::MAX`, so that the receiver rejects the frame.
     let len = i32::try_from(len).unwrap_or(i32::MAX);
     if let Some(prefix) = output.get_mut(start..start + 4) {
         prefix.copy_from_slice(&len.to_be_bytes());

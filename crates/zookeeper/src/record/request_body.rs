@@ -10,7 +10,7 @@ use super::{
 /// The body of a request that a client sends after the session handshake.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-#[expect(missing_docs, reason = "each is named as the operation in `OpCode`, which says what it is")]
+#[expect(missing_docs, reason = "each variant is documented at the `OpCode` constant of the same name")]
 pub enum RequestBody {
     Create(CreateRequest),
     Delete(VersionedRequest),
@@ -42,7 +42,7 @@ pub enum RequestBody {
     CloseSession,
 }
 
-/// Why a request cannot be decoded. Nothing was changed.
+/// Why a request cannot be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum RequestBodyError {
     /// Clients cannot send this operation.
@@ -69,7 +69,7 @@ impl From<RequestBodyError> for DecodeError {
 }
 
 impl RequestBody {
-    /// Decodes a request for the operation `op`, after its header.
+    /// Decodes the body of a request for the operation `op`. The header must already have been read from `input`.
     ///
     /// # Errors
     ///

@@ -31,7 +31,7 @@ pub struct ServerReport {
     pub rejected: u64,
     /// The time since the server began to accept connections.
     pub uptime: Duration,
-    /// The connections; empty unless the word lists them.
+    /// The connections; empty unless the response to the requested word lists them.
     pub connections: Vec<ConnectionReport>,
 }
 

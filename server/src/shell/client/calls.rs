@@ -157,13 +157,13 @@ impl Client {
             .map_err(|code| refused(path, code))
     }
 
-    /// Replaces the node's data, if `version` is the version of the data or -1.
+    /// Replaces the node's data if the data version equals `version`. Pass -1 to match any version.
     pub(crate) fn set_data(&self, path: &str, data: Option<Bytes>, version: i32) -> Result<Stat, CallError> {
         let request = SetDataRequest { path: self.to_server_path(path)?, data, version };
         self.submit(RequestBody::SetData(request)).record().map_err(|code| refused(path, code))
     }
 
-    /// Deletes the node, if `version` is the version of its data or -1.
+    /// Deletes the node if its data version equals `version`. Pass -1 to match any version.
     pub(crate) fn delete(&self, path: &str, version: i32) -> Result<(), CallError> {
         self.submit_delete(path, version)?.wait().map(drop).map_err(|code| refused(path, code))
     }
@@ -195,7 +195,7 @@ impl Client {
             .map_err(|code| refused(path, code))
     }
 
-    /// Replaces the node's ACL, if `version` is the version of the ACL or -1.
+    /// Replaces the node's ACL if the ACL version equals `version`. Pass -1 to match any version.
     pub(crate) fn set_acl(&self, path: &str, acl: Acl, version: i32) -> Result<Stat, CallError> {
         let request = SetAclRequest { path: self.to_server_path(path)?, acl, version };
         if request.acl.entries().is_empty() {

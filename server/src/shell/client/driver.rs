@@ -16,7 +16,8 @@ use super::status::{ClientState, Status};
 use super::watches::WatchTarget;
 use super::wire::{AnswerSender, ConnectOutcome, ProtocolError, Wire};
 
-/// The largest answer that the client accepts. A list of many children can be longer than the largest request.
+/// The largest answer that the client accepts, in bytes. An answer that lists many children can exceed the size limit for
+/// requests.
 const MAX_FRAME_LEN: usize = 64 << 20;
 /// How long to wait when no server could be reached: the first delay, and the longest. The delay doubles each time.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
@@ -189,7 +190,7 @@ impl Driver {
         }
     }
 
-    /// Waits for `future`, and queues the requests that arrive meanwhile. Breaks if the client is closed.
+    /// Waits for `future`, and queues the requests that arrive meanwhile. Returns `Break` if the client is closed.
     async fn queue_requests_during<T>(
         &mut self,
         future: impl Future<Output = T>,

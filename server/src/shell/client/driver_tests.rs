@@ -14,7 +14,7 @@ use super::code::KeeperCode;
 use super::event::{ConnectionState, Event};
 use super::{Client, ClientState};
 
-/// Ends a test that hangs. It is not a requirement on speed.
+/// The timeout that ends a hung test. It is not a performance requirement.
 const DEADLINE: Duration = Duration::from_secs(20 * 60);
 /// A session timeout in milliseconds that never expires during a test.
 const LONG: i32 = 60 * 60 * 1_000;
@@ -157,12 +157,12 @@ fn client_skips_a_server_that_closes_the_connection() {
     let (mut connection, _) = fixture.accept_session(1, LONG);
     fixture.expect_state(ConnectionState::SyncConnected);
     let (xid, call) = connection.request().unwrap();
-    assert_eq!(call, get("/a"), "a call from before the connection is sent on the first one");
+    assert_eq!(call, get("/a"), "the queued call must be sent once the client is connected");
     connection.reply(xid);
     assert_eq!(
         pending.record::<DataResponse>(),
         Err(KeeperCode::MARSHALLING_ERROR),
-        "the answer has no data"
+        "a reply without a body must fail to decode"
     );
 }
 

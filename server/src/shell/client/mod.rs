@@ -49,8 +49,8 @@ pub(crate) struct Client {
 pub(crate) struct PendingReply(mpsc::Receiver<Result<Bytes, KeeperCode>>);
 
 impl Client {
-    /// Creates a client and starts to connect, for a session with this `timeout`. Does not wait for the connection. Calls wait for it, and fail
-    /// once every server has been tried.
+    /// Creates a client that connects in the background. `timeout` is the session timeout. Calls on the client wait for the
+    /// connection, and fail once every server has been tried without success.
     ///
     /// # Errors
     ///

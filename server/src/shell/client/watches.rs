@@ -7,8 +7,8 @@ use quorate_zookeeper::record::{RequestBody, SetWatches, SetWatches2};
 use super::code::KeeperCode;
 use super::event::WatchKind;
 
-/// The maximum total length of the paths in one `SetWatches` request, in bytes. Servers refuse frames beyond
-/// their limit.
+/// The maximum total length of the paths in one `SetWatches` request, in bytes. The length is capped because servers refuse
+/// oversized frames.
 const MAX_RENEWAL_LEN: usize = 128 << 10;
 
 /// The kind of watches to remove from a path.

@@ -157,7 +157,7 @@ impl Wire {
         self.send_call(xid, RequestBody::CloseSession, None, None);
     }
 
-    /// Handles a frame after the connect response, and returns the events for the listener. Pass the events to the
+    /// Handles any frame other than the connect response, and returns the events for the listener. Pass the events to the
     /// listener first, and then call [`deliver_answers`](Self::deliver_answers). This way, a caller gets its answer
     /// only after all earlier events.
     pub(super) fn handle_frame(&mut self, frame: Bytes) -> Result<Vec<Event>, ProtocolError> {
@@ -200,7 +200,7 @@ impl Wire {
         Ok(events)
     }
 
-    /// Sends the answers that have arrived to the callers.
+    /// Passes each received answer to its caller.
     pub(super) fn deliver_answers(&mut self) {
         for (answer, result) in self.ready_answers.drain(..) {
             // This fails if the caller has stopped waiting.
@@ -208,7 +208,7 @@ impl Wire {
         }
     }
 
-    /// Sends the answers that have arrived, and makes all other pending calls fail with `code`. A write that fails in
+    /// Passes each received answer to its caller, and makes all other pending calls fail with `code`. A write that fails in
     /// this way may or may not have been executed.
     pub(super) fn fail(&mut self, code: KeeperCode) {
         self.deliver_answers();
@@ -247,7 +247,7 @@ impl Wire {
     }
 
     fn update_last_zxid(&mut self, zxid: Zxid) {
-        // Ignore the zxid -1. The server sends it with events for changes that the client missed while it was disconnected.
+        // Ignore the zxid -1. The server uses it in events for changes that happened while the client was disconnected.
         if zxid.as_u64() <= i64::MAX.unsigned_abs() {
             self.last_zxid = self.last_zxid.max(zxid);
         }

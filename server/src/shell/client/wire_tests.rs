@@ -106,7 +106,7 @@ fn answer_in_the_wrong_order_is_a_protocol_error() {
     let mut server = Scripted::connected();
     let _first = server.submit(get("/a", false));
     assert_eq!(server.reply(2, 5, 0), Err(ProtocolError));
-    assert_eq!(Scripted::connected().reply(1, 5, 0), Err(ProtocolError), "there is no pending call");
+    assert_eq!(Scripted::connected().reply(1, 5, 0), Err(ProtocolError), "a reply must match a call");
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn reconnect_sends_session_credentials_and_watches_again() {
     assert_eq!(watches.since, Zxid::from_u64(0x2a));
     assert_eq!(watches.data, ["/a".into()]);
 
-    // The event for a change that was missed while disconnected has the zxid -1, so it does not change the last zxid.
+    // The server reports a missed change with the zxid -1, which must not become the client's last zxid.
     server.reply(xid::AUTH, 0, 0).unwrap();
     assert_eq!(server.event(3, "/a"), [Event::Watch { kind: WatchKind::NodeDataChanged, path: "/a".into() }]);
     server.reply(xid::SET_WATCHES, 0x30, 0).unwrap();

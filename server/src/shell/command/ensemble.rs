@@ -62,7 +62,8 @@ fn request(call: &CommandCall<'_>) -> Result<ReconfigRequest, CommandError> {
     Ok(ReconfigRequest { joining: text("add"), leaving: text("remove"), members, current })
 }
 
-/// Reads the members from a dynamic configuration file, in the format of the request.
+/// Reads the members from a dynamic configuration file, and returns them as the comma-separated list that `ReconfigRequest`
+/// needs.
 fn read_members(file: &str) -> Result<String, CommandError> {
     let text = std::fs::read_to_string(file)
         .map_err(|error| CommandError::Malformed(format!("Error processing {file}: {error}")))?;
@@ -71,7 +72,7 @@ fn read_members(file: &str) -> Result<String, CommandError> {
     })
 }
 
-/// Joins the lines about servers, groups and weights with commas. Returns `None` if no line names a server.
+/// Returns the `server.`, `group.` and `weight.` lines, separated by commas. Returns `None` if no line names a server.
 fn member_lines(text: &str) -> Option<String> {
     let is_about_members =
         |line: &&str| ["server.", "group.", "weight."].iter().any(|key| line.starts_with(key));

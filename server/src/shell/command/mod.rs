@@ -22,7 +22,7 @@ pub(super) struct Command {
     pub(super) flags: &'static [Flag],
     /// Options of which at most one may be given.
     exclusive: &'static [&'static str],
-    /// How many positional arguments it needs.
+    /// The minimum number of positional arguments.
     min_args: usize,
     pub(super) action: Action,
 }
@@ -100,7 +100,7 @@ impl CommandCall<'_> {
         }
     }
 
-    /// Prints that the old syntax, a second argument after the path, is deprecated.
+    /// Prints a deprecation warning for the old syntax, in which a second argument follows the path.
     fn deprecated(&mut self, old: &str, new: &str) -> Result<(), CommandError> {
         Ok(writeln!(
             self.err,

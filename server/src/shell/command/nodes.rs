@@ -155,7 +155,7 @@ pub(super) fn visit(
     watch: bool,
     mut visitor: impl FnMut(&mut CommandCall<'_>, &str) -> CommandResult,
 ) -> CommandResult {
-    // Fails if the node does not exist, before anything is printed.
+    // List the children first, so that nothing is printed if `top` does not exist.
     let first = call.client.children(top, watch)?;
     visitor(call, top)?;
     let mut stack = vec![(top.to_owned(), Some(first))];

@@ -222,7 +222,7 @@ fn delete_if_exists(client: &Client, path: &str) -> CommandResult {
     }
 }
 
-/// Fails if the client has a chroot: it would change the paths of the quota nodes, and the server would not find them.
+/// Fails if the client has a chroot. A chroot would change the paths of the quota nodes, and the server would not find them.
 fn require_no_chroot(client: &Client) -> CommandResult {
     if client.connect_string().chroot.is_root() {
         return Ok(());

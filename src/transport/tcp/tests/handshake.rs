@@ -1,4 +1,4 @@
-//! Unexpected, malformed and silent connections change nothing.
+//! Tests that unexpected, malformed and silent connections do not disturb a server.
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -79,7 +79,7 @@ async fn newer_server_that_still_supports_this_version_is_accepted() {
     stream.write_all(&hello).await.unwrap();
     let mut answer = [0; ANSWER_LEN];
     stream.read_exact(&mut answer).await.unwrap();
-    assert_eq!(newer.decode_answer(&answer), Some((1, 0)), "the version that both support");
+    assert_eq!(newer.decode_answer(&answer), Some((1, 0)), "the answer must select the common version");
 }
 
 #[tokio::test]
@@ -182,15 +182,15 @@ async fn refused_server_waits_the_longest_pause_even_with_frames_to_send() {
     wait_until(|| one.refused() >= 2).await;
     two.send(ONE, Lane::Urgent, frame(1));
 
-    // Server 3 closes each connection without a refusal. So server 2 keeps retrying. Wait for 16 of these attempts
-    // instead of sleeping.
+    // Server 3 closes each connection without a refusal. So server 2 keeps reconnecting to server 3. To let time pass without
+    // sleeping, wait for 16 of these attempts.
     let three = ports.listener(THREE);
     three.set_nonblocking(true).unwrap();
     let three = TcpListener::from_std(three).unwrap();
     for _ in 0..16 {
         drop(three.accept().await.unwrap());
     }
-    assert_eq!(one.refused(), 2, "one attempt for each lane");
+    assert_eq!(one.refused(), 2, "server 2 must try server 1 only once per lane");
 }
 
 #[tokio::test]

@@ -58,7 +58,7 @@ impl Ports {
         TcpTransport::from_listener(self.listener(config.server), config).unwrap()
     }
 
-    /// Frees the ports, for servers that bind them themselves.
+    /// Frees the ports, so that the servers can bind them.
     fn release(&mut self) -> BTreeMap<ServerId, SocketAddr> {
         std::mem::take(&mut self.0).into_iter().map(|(server, (_, address))| (server, address)).collect()
     }
@@ -88,7 +88,7 @@ fn large_frame(len: usize) -> Bytes {
 }
 
 async fn next(transport: &TcpTransport) -> (ServerId, u64) {
-    let (from, frame) = transport.recv().await.expect("the transport is open");
+    let (from, frame) = transport.recv().await.expect("the transport should still be open");
     (from, codec::decode_frame(&frame).unwrap())
 }
 

@@ -97,7 +97,7 @@ async fn wrong_new_address_is_reported_and_the_old_connection_stays() {
         .await;
     one.send(TWO, Lane::Urgent, frame(1));
     assert_eq!(read_frame(&mut urgent).await, 1);
-    // That address refuses connections, but the server has not stopped.
+    // The new address refuses connections, but server 2 is still running and must not be reported as gone.
     assert_eq!(one.next_gone().now_or_never(), None);
 }
 

@@ -63,8 +63,8 @@ async fn certificate_of_another_authority_is_refused() {
     assert!(one.links().iter().all(|link| !link.connected));
 }
 
-/// Connects with the given certificate and returns the code of the answer. Uses a raw TLS connection, because a
-/// transport refuses to start with the certificate of another server.
+/// Connects with the given certificate and returns the status byte of the server's handshake answer. Uses a raw TLS connection,
+/// because a transport refuses to start with the certificate of another server.
 async fn answer_to(one: &TcpTransport, tls: &TlsConfig, hello: Hello) -> u8 {
     let impostor = Tls::unchecked(tls, CLUSTER);
     let stream = TcpStream::connect(one.local_addr()).await.unwrap();

@@ -34,7 +34,7 @@ impl Net {
                 if chunk.offset == 0 {
                     server.receiving = Some((chunk.zxid, Vec::new()));
                 }
-                let (zxid, bytes) = server.receiving.as_mut().expect("a snapshot starts at 0");
+                let (zxid, bytes) = server.receiving.as_mut().expect("the first chunk has offset 0");
                 assert_eq!((*zxid, bytes.len() as u64), (chunk.zxid, chunk.offset), "chunks come in order");
                 bytes.extend_from_slice(&chunk.bytes);
                 if chunk.last {
@@ -114,7 +114,7 @@ impl Net {
                 }
                 ZabOutput::SaveChunk(chunk) => {
                     let saving = |(_, answer): &(Time, Answer)| matches!(answer, Answer::Saved(_));
-                    assert!(!server.answers.iter().any(saving), "one at a time");
+                    assert!(!server.answers.iter().any(saving), "only one chunk is saved at a time");
                     server.answers.push_back((now + Duration::from_micros(300), Answer::Saved(chunk)));
                 }
                 ZabOutput::Forwarded { from, payload } => server.forwarded.push((from, payload)),
@@ -152,7 +152,7 @@ impl Net {
         let applied = server.applied.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         assert_eq!(zab.delivered(), applied);
         if let Some(candidate) = zab.candidate() {
-            assert_eq!(candidate, (server.disk.current, server.disk.tip()), "a vote reports what is durable");
+            assert_eq!(candidate, (server.disk.current, server.disk.tip()), "a vote must match the disk");
         }
     }
 

@@ -159,7 +159,7 @@ async fn acknowledged(store: &impl Store, ledger: &Mutex<Ledger>, write: Write) 
         match store.attempt(&write).await? {
             Tried::Done(written) => break Some(written),
             Tried::Already => {
-                hold!(in_doubt, "a write was executed twice: its first attempt found it already done");
+                hold!(in_doubt, "a write was executed twice: its first attempt was refused as a duplicate");
                 break None;
             }
             Tried::Unknown => {
@@ -198,7 +198,7 @@ pub async fn leader_killed(ensemble: &mut Ensemble, kills: u32) -> Outcome {
     })
     .await?;
     let alive = ephemerals(&setup).await?;
-    same!(alive.len(), workers.len(), "how many workers there are");
+    same!(alive.len(), workers.len(), "the number of the workers' ephemeral nodes");
 
     for round in 1..=kills {
         let victim = ensemble.all_serve().await?;
@@ -217,7 +217,7 @@ pub async fn leader_killed(ensemble: &mut Ensemble, kills: u32) -> Outcome {
         })
         .await?;
         let took = killed.elapsed();
-        hold!(took < SESSION, "{took:?} until all clients write again");
+        hold!(took < SESSION, "the clients needed {took:?} to resume writing");
         report(format_args!(
             "       server {}, the leader of epoch {epoch}, killed: all clients write again after {:.2} s",
             victim + 1,
@@ -227,7 +227,7 @@ pub async fn leader_killed(ensemble: &mut Ensemble, kills: u32) -> Outcome {
         ensemble.start(victim)?;
     }
     ensemble.all_serve().await?;
-    same!(ephemerals(&setup).await?, alive, "the sessions' nodes");
+    same!(ephemerals(&setup).await?, alive, "the workers' ephemeral nodes after the kills");
     report(format_args!(
         "       the watching client's connection broke {} times, and its watches survived",
         bystander.broke
@@ -267,7 +267,7 @@ impl Bystander {
         same!(
             again(async || self.holder.list_children("/held").await).await?.len(),
             1,
-            "the contender count"
+            "the number of lock nodes under /held"
         );
         let stat =
             again(async || self.holder.check_stat(&self.held).await).await?.ok_or("the lock is lost")?;
@@ -288,7 +288,7 @@ impl Bystander {
         });
         same!(always.await?.event_type, EventType::NodeDataChanged, "the event of a persistent watch");
         let (data, _, again_once) = again(async || self.watching.get_and_watch_data("/mark").await).await?;
-        same!(data, round.to_string().into_bytes(), "what is read after the event");
+        same!(data, round.to_string().into_bytes(), "the data after the event");
         let once = std::mem::replace(&mut self.once, again_once);
         same!(
             within("a watch fires", once.changed()).await?.event_type,
@@ -329,11 +329,11 @@ async fn accounts(ensemble: &Ensemble, workers: Vec<Worker>) -> Outcome {
         reader.sync("/").await?;
         let there: BTreeSet<_> = reader.list_children("/load").await?.into_iter().collect();
         let [missing, unknown] = [&names - &there, &there - &names];
-        hold!(missing.is_empty(), "server {}: acknowledged and not there: {missing:?}", n + 1);
-        hold!(unknown.is_empty(), "server {}: there and not acknowledged: {unknown:?}", n + 1);
+        hold!(missing.is_empty(), "server {} lacks acknowledged nodes: {missing:?}", n + 1);
+        hold!(unknown.is_empty(), "server {} has nodes that were never acknowledged: {unknown:?}", n + 1);
         for (path, created, sets) in &counters {
             let (data, stat) = reader.get_data(path).await?;
-            same!(String::from_utf8(data)?, created.to_string(), "server {}: what {path} counted", n + 1);
+            same!(String::from_utf8(data)?, created.to_string(), "server {}: the count in {path}", n + 1);
             same!(stat.version, *sets, "server {}: how often {path} was written", n + 1);
         }
     }

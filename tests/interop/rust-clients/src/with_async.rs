@@ -57,7 +57,7 @@ pub async fn kinds(ensemble: &Ensemble) -> Outcome {
         let (data, got) = one.get_data(&created, false).await?;
         same!((&data[..], flat(&got)), (name.as_bytes(), flat(&stat)), "{created}, read back");
     }
-    // Old clients use this request, whose answer has no Stat.
+    // Old clients use the original `create` request, whose answer has no Stat.
     same!(
         one.create("/async/kinds/plain", vec![], open(), CreateMode::Persistent).await?,
         "/async/kinds/plain",
@@ -93,7 +93,7 @@ pub async fn versions(ensemble: &Ensemble) -> Outcome {
         "{set:?}"
     );
     hold!(set.mzxid > created.mzxid, "zxids of {set:?}");
-    same!(one.set_data(&path, vec![], None).await?.version, 2, "after an unconditional set");
+    same!(one.set_data(&path, vec![], None).await?.version, 2, "the version after an unconditional set");
     let (_, child) = one.create2("/async/data/a/b", vec![], open(), CreateMode::Persistent).await?;
     same!(one.get_children(&path, false).await?, ["b"], "children");
     let stat = one.exists(&path, false).await?.ok_or("the node is gone")?;
@@ -111,7 +111,7 @@ pub async fn versions(ensemble: &Ensemble) -> Outcome {
             one.create(&path, vec![], open(), persistent).await.err(),
             ZkError::NodeExists,
         ),
-        ("with a child", one.delete(&path, None).await.err(), ZkError::NotEmpty),
+        ("deleting a node with a child", one.delete(&path, None).await.err(), ZkError::NotEmpty),
         ("no parent", one.create("/async/no/a", vec![], open(), persistent).await.err(), ZkError::NoNode),
         ("no node", one.get_data("/async/no", false).await.err(), ZkError::NoNode),
         ("no ACL", one.create("/async/data/c", vec![], vec![], persistent).await.err(), ZkError::InvalidACL),
@@ -120,7 +120,7 @@ pub async fn versions(ensemble: &Ensemble) -> Outcome {
     }
     one.create("/async/data/e", vec![], open(), CreateMode::Ephemeral).await?;
     let below = one.create("/async/data/e/x", vec![], open(), persistent).await;
-    same!(below.err(), Some(ZkError::NoChildrenForEphemerals), "below an ephemeral");
+    same!(below.err(), Some(ZkError::NoChildrenForEphemerals), "a create below an ephemeral node");
 
     // A client with a chroot.
     let rooted = connect(&format!("{}/async/data", ensemble.hosts(1))).await?;
@@ -185,7 +185,7 @@ pub async fn watches(ensemble: &Ensemble) -> Outcome {
         other.get_data_w(path, callback).await?;
         one.set_data(path, vec![n], None).await?;
         event(changed, WatchedEventType::NodeDataChanged, path).await?;
-        same!(other.get_data(path, false).await?.0, [n], "what is read after the event");
+        same!(other.get_data(path, false).await?.0, [n], "the data after the event");
     }
     let (gone, callback) = watcher();
     other.get_data_w(path, callback).await?;
@@ -196,7 +196,7 @@ pub async fn watches(ensemble: &Ensemble) -> Outcome {
     hold!(other.exists(parent, true).await?.is_some(), "the parent is missing");
     one.set_data(parent, vec![1], None).await?;
     let set = one.set_data(parent, vec![2], None).await?;
-    until("the second change is there", async || {
+    until("the second change is visible", async || {
         let stat = other.exists(parent, false).await?.ok_or("the parent is gone")?;
         Ok((stat.mzxid == set.mzxid).then_some(()))
     })
@@ -276,7 +276,7 @@ pub async fn recipes(ensemble: &Ensemble) -> Outcome {
         Ok((taken.len() == 9).then_some(()))
     })
     .await?;
-    same!(sorted(taken), (0..9).collect::<Vec<u8>>(), "what was in the queue");
+    same!(sorted(taken), (0..9).collect::<Vec<u8>>(), "the items taken from the queue");
     // The recipe first lists the queue, and then reads the first item. In between, the server can learn that another
     // client has taken the last item.
     until("the queue is empty on the first server", async || match queues[0].peek().await {
@@ -299,9 +299,9 @@ async fn latch(clients: &[Arc<ZooKeeper>]) -> Outcome {
         latches.push(latch);
     }
     for n in 0..latches.len() {
-        until("the next in line leads", async || Ok(latches[n].has_leadership().then_some(()))).await?;
+        until("the next client leads", async || Ok(latches[n].has_leadership().then_some(()))).await?;
         let leaders = latches.iter().filter(|latch| latch.has_leadership()).count();
-        same!(leaders, 1, "how many lead");
+        same!(leaders, 1, "the number of leaders");
         latches[n].stop().await?;
     }
     Ok(())
@@ -318,7 +318,7 @@ async fn exclusion(clients: &[Arc<ZooKeeper>]) -> Outcome {
             for _ in 0..4 {
                 let guard = lock(client.clone(), "/async/recipes/lock".into()).await?;
                 let others = inside.fetch_add(1, Ordering::SeqCst);
-                hold!(others == 0, "{others} others hold the lock");
+                hold!(others == 0, "{others} other clients hold the lock");
                 client.exists("/async/recipes", false).await?;
                 inside.fetch_sub(1, Ordering::SeqCst);
                 drop(guard);
@@ -327,7 +327,7 @@ async fn exclusion(clients: &[Arc<ZooKeeper>]) -> Outcome {
         }));
     }
     for each in running {
-        within("all have held the lock", each).await???;
+        within("all clients have held the lock", each).await???;
     }
     matched!(inside.load(Ordering::SeqCst), 0, "the final count of lock holders");
     Ok(())

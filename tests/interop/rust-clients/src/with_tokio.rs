@@ -61,16 +61,16 @@ async fn nodes(one: &ZooKeeper) -> Outcome {
     hold!(session.is_some_and(|owner| owner > 0), "the session id: {session:?}");
     let path = "/tokio/persistent";
     let set = one.set_data(path, Some(0), &b"more"[..]).await??;
-    same!((set.version, set.mzxid > set.czxid), (1, true), "after a change");
+    same!((set.version, set.mzxid > set.czxid), (1, true), "the Stat after a set");
     let old = SetData::BadVersion { expected: 0 };
     same!(one.set_data(path, Some(0), &b""[..]).await?, Err(old), "an old version");
     same!(one.set_data("/no", None, &b""[..]).await?, Err(SetData::NoNode), "no node");
-    same!(one.delete("/tokio", None).await?, Err(Delete::NotEmpty), "with children");
+    same!(one.delete("/tokio", None).await?, Err(Delete::NotEmpty), "deleting a node with children");
     same!(one.delete(path, Some(5)).await?, Err(Delete::BadVersion { expected: 5 }), "an old version");
     let again = one.create(path, &b""[..], open(), CreateMode::Persistent).await?;
     same!(again, Err(Create::NodeExists), "a duplicate create");
     let below = one.create("/tokio/ephemeral/x", &b""[..], open(), CreateMode::Persistent).await?;
-    same!(below, Err(Create::NoChildrenForEphemerals), "below an ephemeral");
+    same!(below, Err(Create::NoChildrenForEphemerals), "a create below an ephemeral node");
     let refused = one.create("/tokio/own", &b""[..], Acl::creator_all(), CreateMode::Persistent).await?;
     same!(refused, Err(Create::InvalidAcl), "a creator ACL from an unauthenticated client");
     let (acl, stat) = one.get_acl(path).await??;
@@ -114,7 +114,7 @@ async fn transactions(one: &ZooKeeper) -> Outcome {
 async fn watches(one: &ZooKeeper, other: &ZooKeeper) -> Outcome {
     let path = "/tokio/watched";
     let (created, none) = other.with_watcher().exists(path).await?;
-    same!(none, None, "before it is created");
+    same!(none, None, "the Stat of a node that does not exist yet");
     let (children, _) = other.with_watcher().get_children("/tokio").await?.ok_or("the parent is gone")?;
     one.create(path, &b""[..], open(), CreateMode::Persistent).await??;
     event(created, WatchedEventType::NodeCreated, path).await?;
@@ -123,7 +123,7 @@ async fn watches(one: &ZooKeeper, other: &ZooKeeper) -> Outcome {
         let (changed, ..) = other.with_watcher().get_data(path).await?.ok_or("the node is gone")?;
         let stat = one.set_data(path, None, vec![n]).await??;
         event(changed, WatchedEventType::NodeDataChanged, path).await?;
-        same!(other.get_data(path).await?, Some((vec![n], stat)), "what is read after the event");
+        same!(other.get_data(path).await?, Some((vec![n], stat)), "the data after the event");
     }
     let (gone, ..) = other.with_watcher().get_data(path).await?.ok_or("the node is gone")?;
     one.delete(path, None).await??;

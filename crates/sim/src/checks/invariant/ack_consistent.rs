@@ -19,11 +19,11 @@ pub(super) struct AckConsistent {
 /// The data that a leader has sent to a learner since their latest synchronisation began.
 struct Sent {
     link: LinkId,
-    /// Everything up to this zxid was acknowledged and compared.
+    /// Everything up to this zxid was acknowledged, and has been compared with the learner's durable history.
     acked: Zxid,
     /// The entries that were sent after `acked`.
     entries: VecDeque<LogEntry>,
-    /// The epoch that NEWLEADER announced, and the last entry before it.
+    /// The epoch that NEWLEADER announced, and the zxid of the last entry before that epoch.
     announced: Option<(Epoch, Zxid)>,
 }
 

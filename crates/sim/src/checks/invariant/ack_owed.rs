@@ -10,19 +10,19 @@ use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 /// reach the learner.
 const STEPS: u32 = 8;
 
-/// A learner that serves clients acknowledges everything that is durable on its disk within a few steps, because the
-/// leader waits for the acknowledgement. If none arrives, only a timeout ends the wait. Such a delay breaks neither
+/// A learner that serves clients acknowledges everything that is durable on its disk within a few steps, because the leader
+/// waits for the acknowledgement. If no acknowledgement arrives, only a timeout ends the wait. Such a delay breaks neither
 /// safety nor liveness, so no other check finds it. (ZAB paper, phase 3, step f2.)
 #[derive(Default)]
 pub(super) struct AckOwed {
-    /// By leader and learner: the zxid in the last NEWLEADER, after which the new epoch begins.
+    /// For each pair of leader and learner: the zxid in the last NEWLEADER, after which the new epoch begins.
     epoch_starts: BTreeMap<(ServerId, ServerId), Zxid>,
     /// The last zxid that each learner has acknowledged.
     acked: BTreeMap<ServerId, Zxid>,
-    /// Learners that a leader has asked to promise its next epoch. They owe no separate acknowledgement, because the
-    /// promise includes their last zxid. The promise may have to wait for the disk.
+    /// The learners that have been asked to promise a new epoch and have not answered yet. They owe no separate
+    /// acknowledgement, because the promise includes their last zxid. The promise may have to wait for the disk.
     promising: BTreeSet<ServerId>,
-    /// By learner: a zxid that is durable but not yet acknowledged, and the number of steps since it became durable.
+    /// For each learner: a zxid that is durable but not yet acknowledged, and the number of steps since it became durable.
     owed: BTreeMap<ServerId, (Zxid, u32)>,
 }
 

@@ -4,8 +4,8 @@ use quorate::zab::Body;
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// A leader reports a transaction as committed only when it is durable on a quorum. Servers with damaged disks count
-/// too, because they may have had the transaction. (ZAB paper, phase 3, step l2; SCN-24.)
+/// A leader reports a transaction as committed only when it is durable on a quorum. A server with a damaged disk counts
+/// towards the quorum, because it may have had the transaction before the damage. (ZAB paper, phase 3, step l2; SCN-24.)
 #[derive(Default)]
 pub(super) struct CommitLegal {
     /// The last zxid that was found to be durable on a quorum.

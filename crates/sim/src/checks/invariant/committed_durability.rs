@@ -2,13 +2,13 @@ use quorate::types::{ServerId, Zxid};
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// Once any server knows that a transaction is committed, the transaction is durable on a quorum, and stays so. New
-/// voters may lack it until the change of voters is complete. Servers with damaged disks count too, because they may
-/// have had the transaction. (ZAB paper, phase 3, step 2.)
+/// Once any server knows that a transaction is committed, the transaction is durable on a quorum, and stays so. New voters
+/// may lack it until the change of voters is complete. A server with a damaged disk counts towards the quorum, because it
+/// may have had the transaction before the damage. (ZAB paper, phase 3, step 2.)
 #[derive(Default)]
 pub(super) struct CommittedDurability {
     checked: Zxid,
-    /// The number of events since everything was last checked.
+    /// The number of events since the last call of `check_all`.
     events: usize,
 }
 

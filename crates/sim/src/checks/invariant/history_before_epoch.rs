@@ -5,8 +5,8 @@ use quorate::types::{Epoch, LogOp, ServerId, WriteBatch, Zxid};
 use super::super::history::History;
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// When a server writes its current epoch, the initial history of that epoch is already on its disk, not
-/// only being written. If one batch writes both, the history comes first. (ZOOKEEPER-4643; SCN-05.)
+/// When a server writes its current epoch, the initial history of that epoch is already durable on its disk. If one batch
+/// writes both, the history comes first. (ZOOKEEPER-4643; SCN-05.)
 #[derive(Default)]
 pub(super) struct HistoryBeforeEpoch {
     /// For each epoch, the last zxid of its initial history.
@@ -44,7 +44,7 @@ impl Invariant for HistoryBeforeEpoch {
 /// Returns `None` if that zxid is unknown, because the log starts at a later snapshot.
 fn last_before(history: &History, batch: &WriteBatch, steps: usize, epoch: Epoch) -> Option<Zxid> {
     let first = Zxid::new(epoch, 0);
-    // Search backwards for the last such entry that was appended, and that no later operation truncates.
+    // Search the batch backwards for the last appended entry of an earlier epoch. Skip entries that a later operation truncates.
     let mut upto = Zxid::MAX;
     for op in batch.ops.iter().take(steps).rev() {
         match op {

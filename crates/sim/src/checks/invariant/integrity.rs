@@ -8,8 +8,9 @@ use quorate::zab::Body;
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// All servers log and send the same transaction at one zxid, committed or not, and only the leader of an epoch creates
-/// new transactions in that epoch. (ZAB paper: integrity; a leader never proposes two transactions at one position.)
+/// A zxid identifies the same transaction in every log and message, whether or not the transaction is committed. Only the
+/// leader of an epoch creates new transactions in that epoch. (ZAB paper: integrity; a leader never proposes two
+/// transactions at one position.)
 #[derive(Default)]
 pub(super) struct Integrity {
     /// Everything that was ever logged or sent.

@@ -29,8 +29,7 @@ use quorate::types::ServerId;
 use super::cluster::ServerEventKind;
 use super::{Cluster, ServerEvent};
 
-/// A property that must always hold. It is checked incrementally: each event causes a check of only the state that it
-/// affects.
+/// A property that must always hold. It is checked incrementally: after each event, only the affected state is checked.
 pub(crate) trait Invariant: Send {
     /// Returns the name from the literature, or our own if there is none.
     fn name(&self) -> &'static str;

@@ -4,9 +4,9 @@ use quorate::types::ServerId;
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// A server's log has one writer: a running process that has recovered the log, and asks for one write at a time. So
-/// when the server changes its role, all writes of the old role come before the writes of the new role, and a
-/// truncation is a barrier. (ZOOKEEPER-4712, -4541, -4502; SCN-11. `AckConsistent` checks that the server does not
+/// A server's log has one writer: a running process that has recovered the log, and asks for one write at a time. So when
+/// the server changes its role, all writes of the old role come before the writes of the new role, and no write can
+/// overtake a truncation. (ZOOKEEPER-4712, -4541, -4502; SCN-11. `AckConsistent` checks that the server does not
 /// acknowledge entries that are left over from its old role.)
 #[derive(Default)]
 pub(super) struct NoGhostWriter {

@@ -4,8 +4,9 @@ use quorate::types::{Epoch, LogOp, ServerId, Zxid};
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// When a leader makes its first proposal, it has every transaction of earlier epochs that is ever committed. This
-/// holds even if the commit becomes known only after that proposal. (ZAB paper, section 3: primary integrity.)
+/// When a leader makes its first proposal, its history contains every transaction from earlier epochs that will ever be
+/// committed. This holds even if the commit becomes known only after that proposal. (ZAB paper, section 3: primary
+/// integrity.)
 #[derive(Default)]
 pub(super) struct PrimaryIntegrity {
     /// For each epoch with a proposal, the last entry before its first proposal.

@@ -11,7 +11,7 @@ use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 /// (TLA+ specification of ZooKeeper: consistency of proposal; SCN-12, SCN-13, SCN-19.)
 #[derive(Default)]
 pub(super) struct ProposalConsistent {
-    /// By leader and learner: the newest link on which the learner is synchronised.
+    /// For each pair of leader and learner: the newest link on which the learner is synchronised.
     links: BTreeMap<(ServerId, ServerId), Stream>,
 }
 

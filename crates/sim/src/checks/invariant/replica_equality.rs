@@ -4,8 +4,8 @@ use quorate::types::{ServerId, Zxid};
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// All servers have the same state at the same zxid. A server whose memory was corrupted is exempt until its next
-/// restart. (ZOOKEEPER-3512; the digest that every replica keeps.)
+/// All servers have the same state at the same zxid. A server whose memory was corrupted is exempt until its next restart.
+/// States are compared by their digests. (ZOOKEEPER-3512.)
 #[derive(Default)]
 pub(super) struct ReplicaEquality {
     digests: BTreeMap<Zxid, (u64, ServerId)>,

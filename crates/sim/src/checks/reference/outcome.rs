@@ -7,9 +7,9 @@ use super::tree::Violation;
 use super::{ReferenceHistory, just_before};
 
 impl ReferenceHistory {
-    /// Checks the transaction at `zxid` for a write of `session`, whose client currently has `identities`. The
-    /// transaction must execute the write as requested. If it is a refusal, the preceding state must justify it. The
-    /// last `later` identities may have been added too late for the write.
+    /// Checks the transaction at `zxid` for a write of `session`, whose client currently has `identities`. The transaction
+    /// must execute the write as requested. If the write was refused, the preceding state must justify the refusal. The
+    /// last `later` entries of `identities` were added after the write was sent, so the leader may not have used them.
     ///
     /// (ZooKeeper, programmer's guide; `PrepRequestProcessor` turns requests into transactions.)
     pub(in super::super) fn check_outcome(
@@ -20,7 +20,7 @@ impl ReferenceHistory {
         write: &Write,
         zxid: Zxid,
     ) -> Result<(), Violation> {
-        // A repeated answer was checked when the write was executed.
+        // Skip a resent write: it was checked when it was first executed.
         let Some(entry) = self.at(zxid).filter(|entry| entry.session == session && !entry.repeated) else {
             return Ok(());
         };

@@ -16,7 +16,7 @@ impl ReferenceHistory {
         write: &Write,
         zxid: Zxid,
     ) -> Result<(), Violation> {
-        // A repeated answer was checked when the write was executed.
+        // Skip a resent write: it was checked when it was first executed.
         if self.at(zxid).is_none_or(|entry| entry.repeated) {
             return Ok(());
         }

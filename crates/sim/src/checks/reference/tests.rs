@@ -119,7 +119,7 @@ fn end_of_a_session_deletes_all_its_ephemerals() {
     assert_eq!(violation(&mut reference, 5, &forgetful), "EphemeralsEnd");
     reference.add(zxid(5), &transaction(session(1), Txn::CloseSession { ephemerals: 1 })).unwrap();
     assert!(reference.lookup("/mine", zxid(5)).is_none());
-    assert!(reference.lookup("/mine", zxid(4)).is_some(), "the past does not change");
+    assert!(reference.lookup("/mine", zxid(4)).is_some(), "the node still exists in earlier states");
     assert!(reference.lookup("/other", zxid(5)).is_some());
 }
 
@@ -291,5 +291,5 @@ fn reference_tree_refuses_oversized_combined_reads_like_the_servers_tree() {
             assert!(reference.read(&caller, zxid(5), &many) == Some(found), "{count} of {read:?}");
         }
     }
-    assert_eq!(refused.len(), 5, "all kinds of reads but Exists and CountDescendants: {refused:?}");
+    assert_eq!(refused.len(), 5, "only Exists and CountDescendants are never refused: {refused:?}");
 }

@@ -55,7 +55,7 @@ pub(super) struct TxnHeader {
     pub(super) time: WallTime,
 }
 
-/// A rule that no correct leader breaks, and how it was broken.
+/// The name of a violated rule, and a description of the violation.
 pub(super) type Violation = (&'static str, String);
 
 impl ReferenceTree {
@@ -110,7 +110,7 @@ impl ReferenceTree {
         self.nodes.get(path)?.last()?.node.as_ref()
     }
 
-    /// Returns the node at `path` when `zxid` was the last transaction.
+    /// Returns the node at `path` as it was right after the transaction at `zxid`.
     pub(super) fn at(&self, path: &str, zxid: Zxid) -> Option<&Arc<ReferenceNode>> {
         let versions = self.nodes.get(path)?;
         let index = versions.partition_point(|version| version.since <= zxid).checked_sub(1)?;

@@ -4,7 +4,7 @@ use std::task::{Poll, Waker};
 
 use super::SimDisk;
 
-/// Hanging disks, as after losing the path to a storage network.
+/// Simulates a disk that stops responding, as when the connection to network storage is lost.
 ///
 /// Only operations that a [`World`](crate::World) waits for can hang. A call of the
 /// [`FileSystem`](quorate::storage::fs::FileSystem) cannot: it is synchronous, so it would block the simulator's only
@@ -14,7 +14,7 @@ impl SimDisk {
     pub(crate) fn set_hung(&self, hung: bool) {
         let mut state = self.state.lock();
         // Keep `faulted` set after the hang ends. A server may give up on its disk just as the disk recovers, and the
-        // simulator must still blame the disk for that.
+        // simulator must still blame the disk for the server's exit.
         state.faulted |= state.hung || hung;
         state.hung = hung;
         let waiting = if hung { Vec::new() } else { take(&mut state.waiting) };

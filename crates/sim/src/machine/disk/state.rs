@@ -13,7 +13,7 @@ pub(super) struct SimDiskState {
     pub(super) durable_names: BTreeMap<String, u64>,
     pub(super) pending_names: Vec<NameChange>,
     pub(super) next_file: u64,
-    /// Incremented by every kill. Handles of earlier incarnations are invalid.
+    /// Identifies the process that uses the disk. Every kill increments it, which invalidates the file handles opened so far.
     pub(super) incarnation: u64,
     pub(super) stopped: bool,
     pub(super) locked: bool,
@@ -22,7 +22,7 @@ pub(super) struct SimDiskState {
     pub(super) faults: BTreeMap<u64, DiskFault>,
     /// A planned fault that cannot be cancelled, and the value of `operations` at which it fires.
     pub(super) forced_fault: Option<(u64, DiskFault)>,
-    /// Planned faults for the next operation of one of these kinds.
+    /// Planned faults, each with a list of operation kinds. A fault fires at the next operation of a listed kind.
     pub(super) faults_by_kind: Vec<(&'static [OperationKind], DiskFault)>,
     /// Whether a fault has happened to the process that uses the disk.
     pub(super) faulted: bool,

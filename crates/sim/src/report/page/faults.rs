@@ -2,7 +2,7 @@ use quorate::types::{ServerId, Time};
 
 use crate::{Actor, Fault, Latency, LinkFaults};
 
-/// All faults, each with its end if it has one.
+/// All faults of a run, with the times at which they began and ended.
 #[derive(Default)]
 pub(super) struct Faults {
     pub(super) list: Vec<FaultPeriod>,
@@ -28,7 +28,7 @@ impl Faults {
                 is_end |= matches!(fault, Fault::SwapDisks(..));
             }
         }
-        // Plans draw random pairs. A fault between a server and itself has no effect.
+        // Fault plans pick servers at random, so a fault may name the same server twice. A fault between a server and itself has no effect.
         let mut servers = fault.servers();
         if matches!((servers.next(), servers.next()), (Some(a), Some(b)) if a == b) {
             return;

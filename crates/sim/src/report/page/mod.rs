@@ -151,7 +151,7 @@ impl Page {
 
     fn data(&self) -> Value {
         let (from, until, note) = self.window();
-        // Events before the window are needed for the state at its start.
+        // Read the events before the window too: they determine the state at the start of the window.
         let before = self.events.partition_point(|event| event.at <= until);
         let story = Story::read(self.events.get(..before).unwrap_or_default());
         let lanes = self.lanes(&story);

@@ -94,7 +94,7 @@ struct Pending {
     last_message: BTreeMap<(Actor, ServerId), String>,
     /// The messages in flight, by sender, receiver and hash, oldest first.
     in_flight: BTreeMap<(ServerId, ServerId, u64), Vec<usize>>,
-    /// The last message with each hash. If it arrives once more, the network has duplicated it.
+    /// The last message sent for each sender, receiver and hash. Used to show duplicates that the network creates.
     last: BTreeMap<(ServerId, ServerId, u64), usize>,
     states: BTreeMap<ServerId, ServerPeriod>,
     disk_writes: BTreeMap<ServerId, usize>,
@@ -331,7 +331,7 @@ impl Story {
     fn read_world(&mut self, event: &TraceEvent) {
         match event.kind {
             "fault" => {
-                // For some faults, the detail is free text that does not parse as a `Fault`. They are skipped. See
+                // For some faults, the detail is free text that does not parse as a `Fault`. Such faults are skipped. See
                 // `SimServer::power_loss` for an example.
                 let fault = toml::de::ValueDeserializer::parse(&event.detail).and_then(Fault::deserialize);
                 if let Ok(fault) = fault {

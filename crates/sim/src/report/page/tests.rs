@@ -11,7 +11,7 @@ use quorate::types::ServerId;
 fn data_of(page: &str) -> Value {
     let (_, rest) = page.split_once("<script type=\"application/json\" id=\"data\">").unwrap();
     let (data, _) = rest.split_once("</script>").unwrap();
-    assert!(!data.contains('<'), "a string could end the script element");
+    assert!(!data.contains('<'), "an unescaped `<` in the data could close the script element");
     serde_json::from_str(data).unwrap()
 }
 
@@ -62,7 +62,7 @@ fn page_has_all_lanes_and_no_dangling_references() {
     assert_eq!(data["until"], end);
     let messages: Vec<Vec<i64>> = list(&data, "messages");
     let sent = report.events.iter().filter(|event| event.kind == "send").count();
-    assert!(messages.len() > sent, "{} of {sent}", messages.len());
+    assert!(messages.len() > sent, "the page has {} messages for {sent} send events", messages.len());
     for message in &messages {
         let [from, to, sent, ended, fate, kind_index, summary, details, number] = message[..] else {
             panic!("{message:?}")
@@ -244,7 +244,7 @@ fn names_in(source: &str) -> BTreeSet<String> {
 }
 
 /// Returns the names of all invariants of the simulator. Every string literal in its code that looks like a name is
-/// included, except in the page, the message descriptions and the models.
+/// included, except those in `report/page`, `report/wording.rs` and `model`.
 fn invariants() -> BTreeSet<String> {
     let sim = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut folders = vec![sim.clone()];
@@ -278,10 +278,10 @@ fn page_explains_exactly_the_invariants() {
     let explained = explained.lines().map(|line| line.trim().split_once(": '").unwrap().0.to_owned());
     let (_, others) = words.split_once("const NO_INVARIANTS = new Set([").unwrap();
     let others: BTreeSet<_> = others.split('\'').skip(1).step_by(2).map(str::to_owned).collect();
-    assert_eq!(others, names_in(include_str!("mod.rs")), "the failures that are not invariants");
+    assert_eq!(others, names_in(include_str!("mod.rs")), "NO_INVARIANTS must match the names in mod.rs");
     let explained: BTreeSet<_> = explained.filter(|name| !others.contains(name)).collect();
     let differ: Vec<_> = explained.symmetric_difference(&invariants).collect();
-    assert!(differ.is_empty(), "not explained, or not an invariant: {differ:?}");
+    assert!(differ.is_empty(), "words.js and the code list different invariants: {differ:?}");
 }
 
 #[test]
@@ -300,7 +300,7 @@ fn page_explains_exactly_the_messages_in_groups_that_exist() {
     let clients = ["Attached", "Connect", "Detached", "Reply", "Request", "WatchEvent"];
     let between_servers = names_in(include_str!("../wording.rs"));
     let differ: Vec<_> = explained.symmetric_difference(&between_servers).collect();
-    assert_eq!(differ, clients, "not explained, or not a message");
+    assert_eq!(differ, clients, "words.js and wording.rs may differ only in client messages");
 }
 
 #[test]

@@ -63,19 +63,19 @@ fn bad_input_within_a_session_has_an_exact_answer() {
             stays,
         ),
         (
-            "a vector of -2",
+            "a vector of length -2",
             raw_frame(7, 101, &[[0; 8].to_vec(), prefix(-2)].concat()).to_vec(),
             vec![MARSHALLING],
             stays,
         ),
         (
-            "a vector of 2^31 - 1 in a short frame",
+            "a vector of length 2^31 - 1 in a short frame",
             raw_frame(7, 101, &[[0; 8].to_vec(), prefix(i32::MAX)].concat()).to_vec(),
             vec![MARSHALLING],
             stays,
         ),
         ("a multi of no operations", multi(&END), vec![0], stays),
-        ("a multi without end", multi(&[]), vec![MARSHALLING], stays),
+        ("a multi without an end marker", multi(&[]), vec![MARSHALLING], stays),
         (
             "a multi in a multi",
             multi(&[[0, 0, 0, 14, 0, 0, 0, 0, 0].to_vec(), END.to_vec()].concat()),
@@ -295,9 +295,9 @@ fn invalid_create_flags_and_times_to_live_are_refused() {
     let rows: Vec<(&str, i32, Vec<u8>, bool, i32)> = vec![
         ("flags of 7", 1, create(7), true, BAD_ARGUMENTS),
         ("negative flags", 15, create(-1), true, BAD_ARGUMENTS),
-        ("a container by op 19 with flags of 9", 19, create(9), true, BAD_ARGUMENTS),
-        ("a time to live by op 1", 1, create(5), true, BAD_ARGUMENTS),
-        ("no time to live by op 21", 21, [create(0), vec![0xff; 8]].concat(), true, BAD_ARGUMENTS),
+        ("createContainer with flags 9", 19, create(9), true, BAD_ARGUMENTS),
+        ("a TTL mode in a plain create", 1, create(5), true, BAD_ARGUMENTS),
+        ("createTTL without a TTL", 21, [create(0), vec![0xff; 8]].concat(), true, BAD_ARGUMENTS),
         (
             "a time to live on a persistent node",
             21,
@@ -322,7 +322,7 @@ fn invalid_create_flags_and_times_to_live_are_refused() {
             0,
         ),
         (
-            "times to live switched off",
+            "TTL nodes are disabled",
             21,
             [create(5), vec![0, 0, 0, 0, 0, 0, 0, 5]].concat(),
             false,

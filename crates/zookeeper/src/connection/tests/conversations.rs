@@ -149,7 +149,7 @@ fn refusals_are_sent_in_the_order_of_the_requests() {
     let members = ReconfigRequest { joining: None, leaving: None, members: None, current: -1 };
     host.call(2, &RequestBody::Reconfig(members));
     host.call(3, &RequestBody::WhoAmI);
-    assert!(host.sent.is_empty(), "the delete is not answered yet");
+    assert!(host.sent.is_empty(), "no reply may be sent before the delete is answered");
     host.reply(0, Ok(Answer::Written(quorate::types::WriteResult::Deleted)));
     host.reply(1, Ok(Answer::Done));
     host.reply(

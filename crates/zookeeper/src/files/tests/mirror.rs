@@ -32,7 +32,7 @@ impl Write for Received {
     }
 }
 
-/// Joins a leader that sends the bytes `sends`, and returns the resulting error.
+/// Returns the error that `ZooKeeperMirror::join` reports when it receives the given bytes from the leader.
 fn refusal(sends: &[u8]) -> io::Error {
     ZooKeeperMirror::join(Cursor::new(sends.to_vec()), io::sink()).unwrap_err()
 }

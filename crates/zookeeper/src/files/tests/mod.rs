@@ -15,8 +15,9 @@ use super::directory::{self, Loaded};
 use super::password::password_of;
 use super::{ReadError, read};
 
-/// The names of the fixtures. A real ZooKeeper 3.8 wrote both data directories, the second in the format of version 3.5, while
-/// several sessions were writing nodes of all kinds. They were generated with `import_zookeeper.py --fixture`.
+/// The names of the fixtures. A real ZooKeeper 3.8 wrote both data directories while several sessions were writing nodes of all
+/// kinds. The second directory uses the format of version 3.5. The fixtures were generated with `import_zookeeper.py
+/// --fixture`.
 const VERSIONS: [&str; 2] = ["3.8", "3.5"];
 
 fn fixture(version: &str) -> PathBuf {

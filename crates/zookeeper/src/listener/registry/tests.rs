@@ -39,7 +39,7 @@ fn open() -> ClientConnection {
     connection
 }
 
-/// Passes a request to the connection. Nothing answers it.
+/// Passes a request to the connection. The request is never answered, so it stays outstanding.
 fn send_request(connection: &mut ClientConnection) {
     let body = RequestBody::GetData(ReadRequest { path: "/".into(), watch: false });
     let mut frame = BytesMut::new();
@@ -106,7 +106,7 @@ async fn connections_without_a_session_are_closed_oldest_first() {
     let third = tasks.remove(2);
     assert!(third.await.unwrap_err().is_cancelled() && tasks.remove(0).await.unwrap_err().is_cancelled());
     assert_eq!(registry.len(), 2);
-    assert_eq!(registry.close_sessionless(2), 1, "one has a session");
+    assert_eq!(registry.close_sessionless(2), 1, "the connection with a session must stay open");
     assert_eq!(registry.len(), 1);
 }
 
@@ -121,5 +121,5 @@ fn reading_only_the_counters_locks_no_connection() {
     let count = receiver.recv();
     drop(locked);
     thread.join().unwrap().unwrap();
-    assert_eq!(count, Ok(1), "it waited for the connection");
+    assert_eq!(count, Ok(1), "the report must not wait for the connection's lock");
 }

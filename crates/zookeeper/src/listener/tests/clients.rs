@@ -75,7 +75,7 @@ async fn session_moves_to_another_server_only_with_its_password() {
     assert_eq!(
         third.error_of(&RequestBody::Exists(read("/e", false))).await,
         -101,
-        "the ephemeral went with its session"
+        "closing the session must delete its ephemeral node"
     );
 }
 
@@ -224,7 +224,7 @@ async fn four_letter_words_query_the_node_only_for_what_they_show() {
     // The runtime has one thread, so the node runs only while this task awaits. A response that is ready at once
     // therefore did not query the node.
     for word in [Word::Ruok, Word::Envi, Word::Gtmk, Word::Stmk] {
-        assert!(servers.services[0].word(word).now_or_never().is_some(), "{word} queries the node");
+        assert!(servers.services[0].word(word).now_or_never().is_some(), "{word} must not query the node");
     }
     for word in [
         Word::Isro,
@@ -238,10 +238,10 @@ async fn four_letter_words_query_the_node_only_for_what_they_show() {
         Word::Cons,
     ] {
         let mut text = Box::pin(servers.services[0].word(word));
-        assert!((&mut text).now_or_never().is_none(), "{word} does not check whether there is a quorum");
+        assert!((&mut text).now_or_never().is_none(), "{word} must check whether there is a quorum");
         // The node answers in order. So once it has answered this query, it has answered the word's first query too.
         servers.nodes[0].status().await.unwrap();
-        assert!((&mut text).now_or_never().is_some(), "{word} queries the node twice");
+        assert!((&mut text).now_or_never().is_some(), "{word} must query the node only once");
     }
 }
 

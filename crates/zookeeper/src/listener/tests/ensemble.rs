@@ -1,4 +1,5 @@
-//! Servers in one process, each with a listener, and a client that writes the protocol to a plain socket.
+//! Test helpers: in-process servers with one listener each, and a minimal client that writes ZooKeeper records directly to a
+//! socket.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -18,10 +18,10 @@ async fn number_of_connections_from_one_address_is_limited() {
     let first = servers.client(0).await;
     let mut second = servers.client(0).await;
     let mut third = Client::dial(servers.address(0)).await.stream;
-    assert_eq!(third.read(&mut [0; 1]).await.unwrap_or(0), 0, "the third is refused");
+    assert_eq!(third.read(&mut [0; 1]).await.unwrap_or(0), 0, "the third connection must be refused");
     assert_eq!(second.error_of(&RequestBody::Ping).await, 0);
     drop(first);
-    // A new client is accepted as soon as the server has noticed that the first is gone.
+    // A new client is accepted as soon as the server has noticed that the first client has disconnected.
     loop {
         let mut again = Client::dial(servers.address(0)).await;
         if again.stream.write_all(b"ruok").await.is_ok()
@@ -39,10 +39,10 @@ async fn silent_connections_give_way_to_clients_at_the_limit() {
     assert_eq!(first.error_of(&RequestBody::Ping).await, 0);
     let mut silent = Client::dial(servers.address(0)).await.stream;
     let mut second = servers.client(0).await;
-    assert_eq!(silent.read(&mut [0; 1]).await.unwrap_or(0), 0, "it is closed");
+    assert_eq!(silent.read(&mut [0; 1]).await.unwrap_or(0), 0, "the silent connection must be closed");
     assert_eq!(second.error_of(&RequestBody::Ping).await, 0);
     let mut third = Client::dial(servers.address(0)).await.stream;
-    assert_eq!(third.read(&mut [0; 1]).await.unwrap_or(0), 0, "it is refused: the others have sessions");
+    assert_eq!(third.read(&mut [0; 1]).await.unwrap_or(0), 0, "a third client must be refused");
     assert_eq!((first.error_of(&RequestBody::Ping).await, second.error_of(&RequestBody::Ping).await), (0, 0));
 }
 

@@ -26,7 +26,7 @@ impl Authority {
         Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
     }
 
-    /// Issues a certificate. Returns it and its key, in PEM.
+    /// Returns a newly issued certificate and its private key, both in PEM format.
     fn issue(&self, names: &[(DnType, &str)], host: &str) -> (String, String) {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(vec![host.to_owned()]).unwrap();
@@ -150,7 +150,7 @@ async fn secure_port_gives_no_session_without_tls() {
     let servers =
         Servers::start(1, || ServeOptions { tls: Some(Arc::clone(&tls)), ..ServeOptions::default() }).await;
     let mut plain = Client::dial(servers.address(0)).await;
-    // The server sends a TLS alert or nothing, but never a session.
+    // The server sends a TLS alert or nothing, but never grants a session.
     plain.stream.write_all(&crate::record::frame_of(&connect_request())).await.unwrap();
     let mut answer = Vec::new();
     let _closed_or_reset = plain.stream.read_to_end(&mut answer).await;

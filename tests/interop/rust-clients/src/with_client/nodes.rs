@@ -64,12 +64,12 @@ pub async fn versions(ensemble: &Ensemble) -> Outcome {
     same!(one.get_data("/client/data/a").await?, (b"first".to_vec(), created), "data and Stat");
 
     let set = one.set_data("/client/data/a", b"more", Some(0)).await?;
-    same!((set.version, set.data_length, set.czxid), (1, 4, created.czxid), "after a change");
+    same!((set.version, set.data_length, set.czxid), (1, 4, created.czxid), "the Stat after a set");
     hold!(set.mzxid > created.mzxid && set.pzxid == created.pzxid, "zxids of {set:?}");
     other.sync("/").await?;
-    same!(other.get_data("/client/data/a").await?, (b"more".to_vec(), set), "what another server has");
+    same!(other.get_data("/client/data/a").await?, (b"more".to_vec(), set), "the node on another server");
     let set = other.set_data("/client/data/a", b"", None).await?;
-    same!((set.version, set.data_length), (2, 0), "after an unconditional set");
+    same!((set.version, set.data_length), (2, 0), "the Stat after an unconditional set");
 
     let (child, _) = other.create("/client/data/a/b", b"", &persistent()).await?;
     let (names, parent) = other.get_children("/client/data/a").await?;
@@ -89,21 +89,21 @@ pub async fn versions(ensemble: &Ensemble) -> Outcome {
             one.create("/client/data/a", b"", &persistent()).await.err(),
             Error::NodeExists,
         ),
-        ("with a child", one.delete("/client/data/a", None).await.err(), Error::NotEmpty),
+        ("deleting a node with a child", one.delete("/client/data/a", None).await.err(), Error::NotEmpty),
         ("no parent", one.create("/client/no/a", b"", &persistent()).await.err(), Error::NoNode),
         ("no node", one.get_data("/client/no").await.err(), Error::NoNode),
-        ("no node, set", one.set_data("/client/no", b"", None).await.err(), Error::NoNode),
+        ("setting a missing node", one.set_data("/client/no", b"", None).await.err(), Error::NoNode),
     ] {
         same!(got, Some(wanted), "{what}");
     }
     one.create("/client/data/e", b"", &open(CreateMode::Ephemeral)).await?;
     let below = one.create("/client/data/e/x", b"", &persistent()).await;
-    same!(below.err(), Some(Error::NoChildrenForEphemerals), "below an ephemeral");
+    same!(below.err(), Some(Error::NoChildrenForEphemerals), "a create below an ephemeral node");
     same!(one.count_descendants_number("/client/data").await?, 3, "the descendant count");
     same!(one.list_ephemerals("/client/data").await?, ["/client/data/e"], "the session's ephemerals");
     one.delete("/client/data/a/b", Some(0)).await?;
     let parent = one.check_stat("/client/data/a").await?.ok_or("the parent is gone")?;
-    same!((parent.cversion, parent.num_children), (2, 0), "the parent, without its child");
+    same!((parent.cversion, parent.num_children), (2, 0), "the parent's Stat after the deletion");
     hold!(parent.pzxid > child.czxid, "the deletion did not advance pzxid: {parent:?}");
 
     // A client with a chroot.
@@ -175,7 +175,7 @@ pub async fn transactions(ensemble: &Ensemble) -> Outcome {
 
     let mut fenced = one.new_check_writer("/client/multi/a", Some(1))?;
     fenced.add_delete("/client/multi/a", None)?;
-    same!(fenced.commit().await?, [MultiWriteResult::Delete], "a fenced write");
+    same!(fenced.commit().await?, [MultiWriteResult::Delete], "a delete guarded by a version check");
     Ok(())
 }
 

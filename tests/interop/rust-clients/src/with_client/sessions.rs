@@ -40,7 +40,7 @@ pub async fn sessions(ensemble: &Ensemble) -> Outcome {
     resumed.sync("/").await?;
     same!(resumed.check_stat("/client/sessions/d").await?, Some(stat), "the ephemeral");
     let mut states = resumed.state_watcher();
-    same!(states.state(), SessionState::SyncConnected, "the state");
+    same!(states.state(), SessionState::SyncConnected, "the state of the resumed session");
     drop(resumed);
     let state = within("the session is closed", async {
         loop {
@@ -50,13 +50,13 @@ pub async fn sessions(ensemble: &Ensemble) -> Outcome {
             }
         }
     });
-    same!(state.await?, SessionState::Closed, "the state in the end");
-    until("its ephemeral is deleted", async || {
+    same!(state.await?, SessionState::Closed, "the final state of the session");
+    until("the session's ephemeral node is deleted", async || {
         Ok(watching.check_stat("/client/sessions/d").await?.is_none().then_some(()))
     })
     .await?;
     let late = Client::connector().with_session(session).connect(&ensemble.host(2)).await;
-    same!(late.err(), Some(Error::SessionExpired), "a session that has ended");
+    same!(late.err(), Some(Error::SessionExpired), "resuming a closed session");
     Ok(())
 }
 
@@ -68,7 +68,7 @@ pub async fn locks(ensemble: &Ensemble) -> Outcome {
     setup.sync("/").await?;
     let (count, stat) = setup.get_data("/client/recipes/count").await?;
     let wanted = CONTENDERS as u32 * ROUNDS;
-    same!(String::from_utf8(count)?, wanted.to_string(), "what was counted under the lock");
+    same!(String::from_utf8(count)?, wanted.to_string(), "the counter that the lock protects");
     same!(stat.version, wanted as i32, "the counter's version");
     election(ensemble, &setup).await
 }
@@ -86,7 +86,7 @@ async fn exclusion(ensemble: &Ensemble) -> Outcome {
                 let options = LockOptions::new(Acls::anyone_all()).with_ancestor_options(persistent())?;
                 let lock = client.lock(prefix, b"", options).await?;
                 let others = inside.fetch_add(1, Ordering::SeqCst);
-                hold!(others == 0, "{others} others hold the lock");
+                hold!(others == 0, "{others} other clients hold the lock");
                 client.sync("/").await?;
                 let (count, _) = client.get_data("/client/recipes/count").await?;
                 let count: u32 = String::from_utf8(count)?.parse()?;
@@ -98,7 +98,7 @@ async fn exclusion(ensemble: &Ensemble) -> Outcome {
         }));
     }
     for each in running {
-        within("all have held the lock", each).await???;
+        within("all clients have held the lock", each).await???;
     }
     Ok(())
 }
@@ -126,7 +126,7 @@ async fn election(ensemble: &Ensemble, setup: &Client) -> Outcome {
         let (leader, leads, client) =
             within("a candidate leads", leaders.recv()).await?.ok_or("no one leads")?;
         let lock = leads?;
-        same!(leader, n, "who leads");
+        same!(leader, n, "the index of the leader");
         hold!(leaders.try_recv().is_err(), "two candidates lead at once");
         hold!(lock.lock_path().ends_with(&format!("n-{n:010}")), "the leader's node: {}", lock.lock_path());
         drop((lock, client));

@@ -10,7 +10,7 @@ pub async fn one_shot(ensemble: &Ensemble) -> Outcome {
     other.sync("/").await?;
 
     let (none, created) = other.check_and_watch_stat("/client/watched/a").await?;
-    same!(none, None, "before it is created");
+    same!(none, None, "the Stat of a node that does not exist yet");
     let (_, children) = other.list_and_watch_children("/client/watched").await?;
     let (stat, _) = one.create("/client/watched/a", b"0", &node()).await?;
     event(created, EventType::NodeCreated, "/client/watched/a", stat.czxid).await?;
@@ -23,7 +23,7 @@ pub async fn one_shot(ensemble: &Ensemble) -> Outcome {
         let stat = one.set_data("/client/watched/a", &[n], None).await?;
         event(data, EventType::NodeDataChanged, "/client/watched/a", stat.mzxid).await?;
         event(exists, EventType::NodeDataChanged, "/client/watched/a", stat.mzxid).await?;
-        same!(other.get_data("/client/watched/a").await?, (vec![n], stat), "what is read after the event");
+        same!(other.get_data("/client/watched/a").await?, (vec![n], stat), "the data after the event");
     }
 
     let (_, _, data) = other.get_and_watch_data("/client/watched/a").await?;
