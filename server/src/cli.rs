@@ -140,7 +140,7 @@ enum Command {
     /// Prints the clients in order, with their names, the time at which they joined, and their fencing tokens. Works with
     /// the exclusive locks of quorate, Curator and kazoo.
     Lock(holders::HoldersOptions),
-    /// Show which client leads, and which ones are candidates
+    /// Show which client has won a leader election, and which ones are candidates
     ///
     /// Prints the clients in order, with their names, the time at which they joined, and their fencing tokens.
     Leader(holders::HoldersOptions),

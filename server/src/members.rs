@@ -77,7 +77,8 @@ pub async fn replace(options: ReplaceOptions) -> ExitCode {
         let (old, new) = (ServerId::new(options.old), parse(&options.new)?);
         if new.member(old).is_some() {
             return Err(format!(
-                "the new server has the id {old} too; give it a different id, because the old server {old} may have acknowledged writes that the new one lacks"
+                "the new server has the id {old} too; give it a different id, because the old server {old} may have acknowledged \
+                 writes that the new one lacks"
             )
             .into());
         }
@@ -108,7 +109,9 @@ fn change(config: &Path, change: &MemberChange) -> Result<String, Box<dyn Error>
         match (code, command::text(body)?) {
             (200, members) => return Ok(format!("The members are now:\n{members}")),
             (202, _) => {
-                eprintln!("waiting until the new servers have the data; to cancel, `quorate remove` them")
+                eprintln!(
+                    "waiting until the new servers have the data; to cancel, run `quorate remove` with their ids"
+                )
             }
             (_, reason) => return Err(reason.into()),
         }

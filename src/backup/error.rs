@@ -24,7 +24,7 @@ pub enum BackupError {
     )]
     Removed,
     /// The file is not a backup.
-    #[error("this is not a backup of quorate; nothing was changed")]
+    #[error("this is not a quorate backup; nothing was changed")]
     Foreign,
     /// The backup has a newer format.
     #[error(
@@ -36,10 +36,10 @@ pub enum BackupError {
     #[error(transparent)]
     FeatureLevel(#[from] UnsupportedLevel),
     /// The backup ends too early.
-    #[error("the backup is incomplete: it ends after {0} bytes; use another one. Nothing was changed")]
+    #[error("the backup is incomplete: it ends after {0} bytes; use another backup. Nothing was changed")]
     Truncated(u64),
     /// The backup is damaged.
-    #[error("the backup is damaged at byte {offset}: {what}; use another one. Nothing was changed")]
+    #[error("the backup is damaged at byte {offset}: {what}; use another backup. Nothing was changed")]
     Damaged {
         /// The offset of the damage in bytes.
         offset: u64,

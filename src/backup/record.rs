@@ -94,7 +94,7 @@ impl<R: Read> RecordReader<R> {
                 let (snapshot, tip, last) = (None, Zxid::ZERO, None);
                 Ok(Self { input, offset, facts, snapshot, tip, last, is_complete: false })
             }
-            _ => Err(damaged(magic.len() as u64, "the facts about the backup are missing")),
+            _ => Err(damaged(magic.len() as u64, "the backup's metadata is missing")),
         }
     }
 

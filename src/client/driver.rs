@@ -220,7 +220,7 @@ impl ClientDriver {
         if self.local_expiry().is_some_and(|local_expiry| local_expiry <= now) {
             tracing::warn!(
                 session = ?self.session.id(),
-                "no server was reached for too long; the client ends its session"
+                "the client has been disconnected for too long, so it ends its session"
             );
             return Err(self.session.ended().into());
         }

@@ -225,8 +225,8 @@ impl Driver {
                 let location = self.storage.location();
                 tracing::error!(
                     server = %self.server,
-                    "the disk is full: free space in {location}, or delete nodes; other writes are refused \
-                     unless a quorum has space"
+                    "the disk is full: free up space in {location}, or delete znodes. Writes that create or change znodes are \
+                     refused unless a quorum of servers still has disk space"
                 );
             } else {
                 tracing::info!(server = %self.server, "the disk has space again");
@@ -365,7 +365,7 @@ impl Driver {
     /// first handles the last messages of that server.
     fn process_gone_peers(&mut self, context: &mut Context<'_>, now: Now) -> bool {
         let Poll::Ready(Some(peer)) = self.gone.poll_next_unpin(context) else { return false };
-        tracing::info!(server = %self.server, %peer, "the process of a server has ended");
+        tracing::info!(server = %self.server, %peer, "a peer's process has ended");
         self.feed(now, Input::PeerGone(peer));
         true
     }

@@ -83,7 +83,7 @@ pub(super) fn trace(server: ServerId, event: &PeerEvent) {
             info!(%server, ?role, ?leader, %reason, "the server changed its role");
         }
         PeerEvent::DiskHangs => {
-            warn!(%server, "the disk hangs, so this server does not serve until it responds; check the disk");
+            warn!(%server, "the disk hangs, so this server does not serve until the disk responds; check the disk");
         }
         PeerEvent::Elected { leader, round } => info!(%server, %leader, round, "a leader was elected"),
         PeerEvent::Serving { epoch } => info!(%server, %epoch, "the server serves clients"),
@@ -105,13 +105,12 @@ pub(super) fn trace(server: ServerId, event: &PeerEvent) {
         PeerEvent::StatesDiffer { zxid, digests } => error!(
             %server, %zxid, ?digests,
             "the states of the servers differ, and no majority agrees; start the servers that are down, or \
-             restart the others one by one: each rebuilds its state from its disk",
+             restart the running servers one by one: each rebuilds its state from its disk",
         ),
         PeerEvent::TooManyEvents { limit, disconnected } => warn!(
             %server, limit, disconnected,
-            "writes caused too many watch events, so the clients with the most events were disconnected; write less \
-             at once, spread the watchers over more servers, or raise `maxWatchEvents` \
-             (`Limits::events_per_transaction`)",
+            "writes caused too many watch events, so the clients with the most events were disconnected; change fewer watched nodes \
+             at once, spread the watchers over more servers, or raise `maxWatchEvents` (`Limits::events_per_transaction`)",
         ),
         PeerEvent::ApplyFailed { zxid } => {
             warn!(
@@ -133,9 +132,9 @@ pub(super) fn trace(server: ServerId, event: &PeerEvent) {
         }
         PeerEvent::PeerLostWrites { peer, tip, acknowledged } => warn!(
             %server, %peer, %tip, %acknowledged,
-            "a peer lacks writes that it has acknowledged; was its disk restored from an older image? It counts \
-             towards a quorum again once it is synced. That needs a quorum of other servers, so start those \
-             that are down. If too few are left, see docs/lost-data.md"
+            "a peer lacks writes that it has acknowledged; was its disk restored from an older image? The peer counts towards a \
+             quorum again once it is synced. Syncing needs a quorum of other servers, so start those that are down. If too few are \
+             left, see docs/lost-data.md"
         ),
         PeerEvent::OtherEnsemble { peer, own, other } => error!(
             %server, %peer, %own, %other,

@@ -32,9 +32,8 @@ pub(super) async fn recover(
         if recovered.disk_state == DiskState::Intact {
             tracing::warn!(
                 %server,
-                "this server has no data, and votes: that is correct in a new ensemble. If it had data \
-                 before, stop it, because the ensemble could lose acknowledged writes, and check whether its \
-                 directory is mounted"
+                "this server has no data, and votes in elections. That is correct in a new ensemble. If the server had data before, \
+                 the ensemble could lose acknowledged writes: stop the server and check whether its directory is mounted"
             );
         } else {
             tracing::warn!(

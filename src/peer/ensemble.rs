@@ -182,7 +182,7 @@ pub enum EnsembleError {
     #[error("there is no voter of weight above 0; make at least one server a voter")]
     NoVoters,
     /// The text of the list is too long.
-    #[error("the list has {0} bytes, which is too much; remove some observers")]
+    #[error("the list of servers is too long ({0} bytes); remove some observers")]
     TooLong(usize),
     /// There are more voters than supported.
     #[error("there are {0} voters, but at most {max} are supported; make the others observers", max = VoterList::MAX_LEN)]

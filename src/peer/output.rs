@@ -121,7 +121,9 @@ pub enum Halt {
     #[error(transparent)]
     FeatureLevel(#[from] UnsupportedLevel),
     /// A committed transaction cannot be decoded. It was corrupted before it was written.
-    #[error("the transaction at {zxid} cannot be decoded ({cause}); check that this is the newest version")]
+    #[error(
+        "the transaction at {zxid} cannot be decoded ({cause}); check that this server runs the newest release"
+    )]
     Undecodable {
         /// The zxid of the transaction.
         zxid: Zxid,

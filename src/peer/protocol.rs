@@ -334,7 +334,7 @@ impl Peer {
     pub(super) fn update_role(&mut self) {
         let role = self.learner_role();
         if matches!(self.role, Role::Following | Role::Observing) && self.role != role {
-            self.set_role(role, self.core.zab.leader(), "it became a voter or an observer");
+            self.set_role(role, self.core.zab.leader(), "it gained or lost its right to vote");
         }
     }
 

@@ -125,8 +125,8 @@ fn server_config(config: &ClientTlsConfig) -> Result<ServerConfig, TlsError> {
     let builder = match &config.client_authorities {
         None if config.require_client_certificate => {
             return Err(TlsError {
-                part: "the requirement of client certificates",
-                cause: "no authorities are configured for them".to_owned(),
+                part: "mandatory client certificates",
+                cause: "no certificate authorities are configured to verify them".to_owned(),
             });
         }
         None => builder.with_no_client_auth(),

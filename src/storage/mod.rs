@@ -136,7 +136,7 @@ pub enum StorageError {
     /// Data is damaged, and a torn last write cannot be the cause. Nothing was changed.
     #[error(
         "{file} is damaged at byte {offset}: {what}. Nothing was changed. Restore an intact copy of the file, or move \
-         this server's data away: it then gets a new copy from the other servers"
+         this server's data away: the server then gets a new copy from the other servers"
     )]
     Damaged {
         /// The file.
@@ -171,7 +171,7 @@ pub enum StorageError {
     Conflict(String),
     /// There are snapshots, but no log. Nothing was changed.
     #[error(
-        "there is {snapshot}, but no log that belongs to it in {log}: is that the right directory (dataLogDir of the program), and \
+        "there is {snapshot}, but no log that belongs to it in {log}: is that the right directory (dataLogDir in zoo.cfg), and \
          is it mounted? Nothing was changed. If the log is lost, move the snapshots away: the server then gets its data from \
          the others"
     )]
@@ -184,9 +184,9 @@ pub enum StorageError {
     /// A snapshot is newer than the end of the log: the log is an older copy, or a part of it is missing. Nothing was
     /// changed.
     #[error(
-        "the log ends at {log_end}, but there is a snapshot of {snapshot} ({file}): the log was restored from an older copy \
-         than the snapshots. Restore the newer log. If it is lost, move log and snapshots away: the server then gets its \
-         data from the others"
+        "the log ends at {log_end}, but there is a snapshot of {snapshot} ({file}): the log was restored from a copy that is older \
+         than the snapshots. Restore the newer log. If it is lost, move the log and the snapshots away: the server then gets its data \
+         from the others"
     )]
     LogBehind {
         /// The zxid of the last log entry.

@@ -33,6 +33,7 @@ where
     D: Deserializer<'de>,
     T: Deserialize<'de>,
 {
-    let _guard = ListGuard::enter().ok_or_else(|| D::Error::custom("a list of operations within another"))?;
+    let _guard =
+        ListGuard::enter().ok_or_else(|| D::Error::custom("a list of operations is nested in another"))?;
     Vec::deserialize(deserializer)
 }

@@ -138,7 +138,7 @@ pub enum StepDownReason {
     #[error("this server must not lead")]
     MustNotLead,
     /// This server's disk hangs while the disks of other servers work.
-    #[error("the disk hangs; this server takes no part until it responds")]
+    #[error("the disk hangs; this server neither leads nor follows until the disk responds")]
     DiskHangs,
     /// The leader was silent for too long.
     #[error("the leader was silent for too long")]

@@ -28,7 +28,7 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
     ("leader", &["lead"], "the leader"),
     ("monitor", &["mntr"], "all metrics"),
     ("observers", &["obsr"], "the observers of this leader"),
-    ("ruok", &[], "no data; a reply shows that the server runs"),
+    ("ruok", &[], "an empty reply, which shows that the server is running"),
     ("server_stats", &["srvr"], "the statistics of this server"),
     ("stats", &["stat"], "the statistics of this server and its connections"),
     ("voting_view", &[], "the servers that vote"),

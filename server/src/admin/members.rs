@@ -81,7 +81,7 @@ pub(super) async fn change(
 fn describe(code: ErrorCode) -> String {
     match code {
         ErrorCode::NewConfigNoQuorum => {
-            format!("{code}. If they are running, check their addresses, and read their logs")
+            format!("{code}. If those servers are running, check their addresses and read their logs")
         }
         ErrorCode::Unimplemented => {
             "this server is standalone; write its own `server.` line and standaloneEnabled=false to its configuration, and restart it"

@@ -154,7 +154,11 @@ fn total_metrics(totals: &Totals) -> Vec<Metric> {
         counter("diff_count", "Learners synchronised with a part of the log", totals.diffs),
         counter("snap_count", "Learners synchronised with a snapshot", totals.snaps),
         counter("connection_request_count", "Requests for a session", totals.connects),
-        counter("stale_sessions_expired", "Sessions expired as leader", totals.expired),
+        counter(
+            "stale_sessions_expired",
+            "Sessions that this server expired while it was the leader",
+            totals.expired,
+        ),
         counter("node_created_watch_count", "Watch events for created nodes", totals.created_events),
         counter("node_deleted_watch_count", "Watch events for deleted nodes", totals.deleted_events),
         counter("node_changed_watch_count", "Watch events for changed data", totals.changed_events),

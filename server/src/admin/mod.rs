@@ -171,7 +171,7 @@ fn key(data_dir: &Path) -> Option<Key> {
     let key = Key::create(data_dir);
     if let Err(error) = &key {
         tracing::warn!(
-            "the key for `quorate backup`, `join` and others could not be written to {}: {error}",
+            "the key for `quorate backup`, `join` and other commands could not be written to {}: {error}",
             data_dir.display()
         );
     }

@@ -33,7 +33,7 @@ pub async fn main(options: BackupOptions) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(error) => {
-            eprintln!("quorate: there is no new backup: {error}");
+            eprintln!("quorate: no backup was saved: {error}");
             ExitCode::FAILURE
         }
     }

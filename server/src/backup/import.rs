@@ -33,7 +33,7 @@ pub async fn import(options: &ImportOptions) -> ExitCode {
     let _ports = match hold_client_ports(&options.config).await {
         Ok(ports) => ports,
         Err(failure) => {
-            eprintln!("quorate: {failure}\nNothing was changed. If ZooKeeper runs, stop it first");
+            eprintln!("quorate: {failure}\nNothing was changed. If ZooKeeper is running, stop it first");
             return failure.exit_code();
         }
     };

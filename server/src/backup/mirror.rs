@@ -137,7 +137,7 @@ impl ZooKeeper {
                     Err(error) if error.to_string() == last_error => {}
                     Err(error) => {
                         eprintln!(
-                            "Lost the leader at {leader}: {error}. Waiting until there is another, or all servers have stopped."
+                            "Lost the leader at {leader}: {error}. Waiting for a new leader, or for all ZooKeeper servers to stop."
                         );
                         last_error = error.to_string();
                     }

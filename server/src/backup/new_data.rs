@@ -68,9 +68,9 @@ fn describe_survivor(config: &Path) -> Result<String, RunError> {
     let plan = load(config)?.plan;
     let survivor = Survivor::open(file_system(&plan.directories)?, &plan.storage)?;
     Ok(format!(
-        "{}Nothing was changed. To start a new ensemble with this data, add --accept-loss. Writes that only the other servers had are then lost, \
-         and they cannot join with their old data. Do this only if a majority of the servers can never be started again. If several are \
-         left, choose the one with the largest epoch and, among those, the largest zxid.\n",
+        "{}Nothing was changed. To start a new ensemble with this data, add --accept-loss. Writes that only the other servers had are \
+         then lost, and those servers cannot join with their old data. Do this only if a majority of the servers can never be started \
+         again. If several servers are left, choose the one with the largest epoch and, among those, the largest zxid.\n",
         found(&survivor)
     ))
 }

@@ -96,7 +96,7 @@ fn set_weights(
                 settings.problem(Problem::at(
                     &entry,
                     "not a weight",
-                    "write a whole number from 0, such as 1",
+                    "write a whole number, 0 or larger, such as 1",
                 ));
             }
         }
@@ -160,10 +160,12 @@ fn check_size(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>) 
         settings.warn_file("there is only one server, so it runs standalone");
         return true;
     } else if voters == 2 {
-        settings.warn_file("two voting servers stop when either fails; three tolerate the failure of one");
+        settings.warn_file(
+            "with two voting servers, the ensemble stops if either fails; use three to tolerate one failure",
+        );
     } else if voters > 2 && voters.is_multiple_of(2) {
         settings.warn_file(format!(
-            "{voters} voting servers tolerate no more failures than {}; use an odd number",
+            "{voters} voting servers tolerate the same number of failures as {} voting servers; use an odd number",
             voters - 1
         ));
     }

@@ -98,16 +98,13 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("authProvider.", "the schemes are world, auth, digest, ip and, over TLS, x509; others cannot be added"),
     ("clientTcpKeepAlive", "the heartbeats of a session show whether its client is alive"),
     ("closeSessionTxn.enabled", "every server knows the ephemeral nodes of each session"),
-    ("cnxTimeout", "a server tries again until its peers answer"),
+    ("cnxTimeout", "a server keeps trying to connect until its peers answer"),
     ("commitProcessor.", "quorate does not have these threads"),
     ("connectToLearnerMasterLimit", "`initLimit` is used"),
     ("connection_throttle_", "connections are limited by maxClientCnxns and maxCnxns"),
     ("digest.enabled", "the digest is always kept and compared"),
-    (
-        "electionPortBindRetry",
-        "elections use the quorum port; if it is in use, the server reports that at once",
-    ),
-    ("flushDelay", "writes that arrive while the disk is busy form the next batch"),
+    ("electionPortBindRetry", "quorate opens no election port, because elections use the quorum port"),
+    ("flushDelay", "writes are batched automatically while the disk is busy"),
     ("forceSync", "writes are always on the disk before they are acknowledged"),
     ("enforceQuota", "hard quotas are always enforced"),
     ("fsync.warningthresholdms", "the metric `fsynctime` shows how long syncs take"),
@@ -121,10 +118,10 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("learner.", "quorate has no such settings for learners"),
     ("localSessionsEnabled", "all sessions are global"),
     ("localSessionsUpgradingEnabled", "all sessions are global"),
-    ("maxBatchSize", "writes that arrive while the disk is busy form the next batch"),
+    ("maxBatchSize", "writes are batched automatically while the disk is busy"),
     ("maxGetChildrenResponseCacheSize", "there is no cache of responses"),
     ("maxResponseCacheSize", "there is no cache of responses"),
-    ("maxWriteQueuePollTime", "writes that arrive while the disk is busy form the next batch"),
+    ("maxWriteQueuePollTime", "writes are batched automatically while the disk is busy"),
     ("multiAddress.", "the first address of each server is used"),
     ("netty.", "quorate does not use Netty"),
     ("nio.", "quorate does not have these threads"),
@@ -140,17 +137,20 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("ssl.ciphersuites", "the cipher suites of rustls are used"),
     ("ssl.enabledProtocols", "TLS 1.2 and 1.3 are used"),
     ("ssl.handshakeDetectionTimeoutMillis", "the handshake has a fixed timeout"),
-    ("ssl.hostnameVerification", "the certificate of a client may name any host"),
+    ("ssl.hostnameVerification", "host names in client certificates are never checked"),
     ("ssl.protocol", "TLS 1.2 and 1.3 are used"),
     ("ssl.quorum.ciphersuites", "the cipher suites of rustls are used"),
     ("ssl.quorum.enabledProtocols", "TLS 1.3 is used"),
-    ("ssl.quorum.hostnameVerification", "the certificate of a peer must name its server"),
+    (
+        "ssl.quorum.hostnameVerification",
+        "a peer's certificate is checked for server-<id>.<cluster>.quorate, not for its host name",
+    ),
     ("ssl.quorum.protocol", "TLS 1.3 is used"),
-    ("sslQuorumReloadCertFiles", "SIGHUP makes the server read its certificates again"),
+    ("sslQuorumReloadCertFiles", "to reload the certificates, send SIGHUP to the server"),
     ("syncEnabled", "observers keep a log like all servers"),
     ("tcpKeepAlive", "servers send each other heartbeats"),
     ("throttledOpWaitTime", "requests are limited for each connection, and at the leader by number and size"),
-    ("txnLogSizeLimitInKb", "a segment of the log always has 64 MiB"),
+    ("txnLogSizeLimitInKb", "the size of a log segment is fixed at 64 MiB"),
     ("watchManagerName", "there is only one kind of watch manager"),
     ("znode.container.", "an empty container is removed after znode.container.checkIntervalMs"),
 ];
@@ -202,7 +202,7 @@ pub(super) fn check_unused(key: &str, value: &str) -> KeyCheck {
     }
     if let Some(name) = key.strip_prefix("zookeeper.") {
         return KeyCheck::Warn(format!(
-            "`{key}` has no effect, as in ZooKeeper: in this file, write `{name}`"
+            "`{key}` has no effect: keys in this file have no `zookeeper.` prefix; write `{name}`"
         ));
     }
     KeyCheck::Warn(match nearest(key) {

@@ -264,7 +264,7 @@ fn peers(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>, stand
             }
             _ => {
                 let fix = "write ssl.quorum.keyStore.location=/path/peer.pem (private key and certificates) and \
-                           ssl.quorum.trustStore.location=/path/ca.pem (the ensemble's own authority)";
+                           ssl.quorum.trustStore.location=/path/ca.pem (the ensemble's own CA certificate)";
                 settings.problem(Problem::at(tls, "the key store or the trust store is not set", fix));
                 PeerSecurity::Unspecified
             }
@@ -302,7 +302,7 @@ fn peer_type(settings: &mut Settings) -> Option<bool> {
 fn storage(settings: &mut Settings) -> StorageSettings {
     let kept = settings.number("autopurge.snapRetainCount", "a number of snapshots", 0..=100_000);
     if let Some((0..3, entry)) = &kept {
-        settings.warn(entry, "at least 3 snapshots are kept, as in ZooKeeper");
+        settings.warn(entry, "the value is raised to 3: at least 3 snapshots are kept, as in ZooKeeper");
     }
     if let Some((0, entry)) = settings.number("autopurge.purgeInterval", "hours", 0..=i64::from(i32::MAX)) {
         settings.warn(

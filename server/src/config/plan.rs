@@ -111,7 +111,9 @@ impl ServerPlan {
         if let (Some(observer), Some(own)) = (cfg.peer_type, own)
             && observer != own.line.observer
         {
-            let text = "peerType contradicts the role in the server's own line; the line is used".to_owned();
+            let text =
+                "peerType contradicts the role in this server's `server.<id>` line, so peerType is ignored"
+                    .to_owned();
             warnings.push(Warning { place: None, text });
         }
         let cluster = ClusterId::new(cfg.cluster);
@@ -159,7 +161,7 @@ fn own_id(cfg: &ZooCfg, data_dir: &DataDirState) -> Result<ServerId, InvalidConf
         return refuse(
             "the file does not exist".to_owned(),
             format!(
-                "create it with only the number A of this server's line server.A ({})",
+                "create it with only this server's id, such as 1 for server.1 ({})",
                 configured_servers(cfg)
             ),
         );
@@ -167,7 +169,7 @@ fn own_id(cfg: &ZooCfg, data_dir: &DataDirState) -> Result<ServerId, InvalidConf
     let Ok(id) = text.trim().parse::<u64>() else {
         return refuse(
             format!("`{}` is not a server id", text.trim().chars().take(40).collect::<String>()),
-            "write only the number A of this server's line server.A".to_owned(),
+            "write only this server's id, such as 1 for server.1".to_owned(),
         );
     };
     if !cfg.servers.is_empty() && !cfg.servers.contains_key(&id) {

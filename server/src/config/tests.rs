@@ -140,7 +140,7 @@ fn setting_without_effect_is_accepted_with_a_warning() {
             "`forceSync` has no effect: writes are always on the disk before they are acknowledged",
         ),
         ("skipACL=yes", "`skipACL` has no effect: ACLs are always checked"),
-        ("zookeeper.skipACL=yes", "in this file, write `skipACL`"),
+        ("zookeeper.skipACL=yes", "no `zookeeper.` prefix; write `skipACL`"),
         (
             "znode.container.maxPerMinute=9",
             "an empty container is removed after znode.container.checkIntervalMs",
@@ -151,7 +151,7 @@ fn setting_without_effect_is_accepted_with_a_warning() {
         ("autopurge.purgeInterval=0", "old snapshots are always purged"),
         ("audit.enable=false", "`audit.enable` is off"),
         ("clientPort=2182", "`clientPort` is set twice; this line overrides line 5"),
-        ("server.4=127.0.0.1:2884:3884", "4 voting servers tolerate no more failures than 3"),
+        ("server.4=127.0.0.1:2884:3884", "4 voting servers tolerate the same number of failures as 3"),
         ("server.4=127.0.0.1:2884:3884|127.0.0.2:2884:3884:observer", "only the first address is used"),
     ] {
         let (_, warnings) = read(&format!("{THREE}{line}\n")).unwrap_or_else(|e| panic!("{line}: {e:?}"));
@@ -216,7 +216,7 @@ fn myid_selects_the_server() {
     let number = |my_id| plan(THREE, my_id).map(|plan| plan.server());
     assert_eq!(number(Some("2\n")), Ok(ServerId::new(2)));
     for (my_id, message) in [
-        (None, "/data/myid: the file does not exist; create it with only the number A"),
+        (None, "/data/myid: the file does not exist; create it with only this server's id"),
         (Some("two"), "/data/myid: `two` is not a server id"),
         (Some("4"), "/data/myid: there is no line server.4 in zoo.cfg"),
         (Some(""), "is not a server id"),

@@ -35,7 +35,7 @@ pub async fn start(file: &Path) -> ExitCode {
             return ExitCode::FAILURE;
         }
         Holder::Invisible => {
-            println!("already running, in a process that is not visible from here.");
+            println!("already running, in another container, on another machine, or as another user.");
             return ExitCode::FAILURE;
         }
         Holder::None => flush(),

@@ -123,7 +123,7 @@ pub enum RunError {
     )]
     ClientTls(#[from] TlsError),
     /// The operating system did not provide something that every server needs: entropy, a clock, a thread or a socket.
-    #[error("the operating system provided no {what}: {source}")]
+    #[error("could not get the {what} from the operating system: {source}")]
     System {
         /// What is missing.
         what: &'static str,
@@ -144,7 +144,7 @@ pub enum RunError {
         log: String,
     },
     /// The server's task ended without an error, which is a defect of the program.
-    #[error("the server ended without a reason; please report this with the log lines above")]
+    #[error("the server stopped for an unknown reason; please report this with the log lines above")]
     EndedUnexpectedly,
 }
 
@@ -153,7 +153,7 @@ fn certificate_advice(error: &TransportError) -> &'static str {
     match error {
         TransportError::Tls { .. } | TransportError::OwnCertificate { .. } => {
             "; correct the files: ssl.quorum.keyStore.location must contain the private key and the certificate, \
-             and ssl.quorum.trustStore.location the certificate of the authority"
+             and ssl.quorum.trustStore.location must contain the CA certificate"
         }
         _ => "",
     }

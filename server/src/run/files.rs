@@ -43,7 +43,7 @@ pub(crate) fn file_system(directories: &Directories) -> Result<Arc<dyn FileSyste
     let old_control = directories.snapshots.join("control");
     if old_control.exists() {
         let conflict = std::io::Error::other(format!(
-            "there is a log in {} from before dataLogDir was set: stop the server, and move the file control and all log-* files \
+            "{} has a transaction log from before dataLogDir was set: stop the server, and move the file `control` and all log-* files \
              to {}",
             directories.snapshots.display(),
             log.display()
@@ -74,7 +74,10 @@ fn remove_initialize(data_dir: &Path, is_new: bool) -> Result<(), RunError> {
     match std::fs::remove_file(&marker) {
         Ok(()) => {
             if !is_new {
-                tracing::warn!("{} had no effect and was removed: the server has data", marker.display());
+                tracing::warn!(
+                    "{} had no effect and was removed: the server already has data",
+                    marker.display()
+                );
             }
             Ok(())
         }

@@ -42,8 +42,8 @@ pub fn load(file: &Path) -> Result<LoadedConfig, RunError> {
     warnings.extend(plan.warnings.iter().cloned());
     if zookeeper_data.exists() && !plan.directories.snapshots.exists() {
         let text = format!(
-            "{} has the data of a ZooKeeper server, which is not used: run `quorate import` on one of the servers, and the others get it \
-             from that one",
+            "{} has the data of a ZooKeeper server, but it has not been imported: run `quorate import` on one of the servers; the others \
+             then get the data from that server",
             zookeeper_data.display()
         );
         warnings.push(Warning { place: None, text });

@@ -10,7 +10,9 @@ pub(crate) fn stop() -> impl Future<Output = &'static str> + Send {
         match signal(kind) {
             Ok(signal) => signals.push((name, signal)),
             Err(error) => {
-                tracing::error!("cannot handle {name}, so it ends the process without a clean stop: {error}")
+                tracing::error!(
+                    "cannot handle {name}, so that signal will end the process without a clean stop: {error}"
+                )
             }
         }
     }

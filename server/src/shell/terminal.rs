@@ -45,7 +45,7 @@ pub(super) fn run(options: ShellOptions) -> io::Result<bool> {
         && let Err(error) = editor.load_history(file)
         && !matches!(&error, ReadlineError::Io(cause) if cause.kind() == io::ErrorKind::NotFound)
     {
-        eprintln!("the history {} cannot be read: {error}", file.display());
+        eprintln!("the history file {} cannot be read: {error}", file.display());
     }
 
     // Events can arrive while the user types a line. The editor prints them above it.
@@ -84,7 +84,7 @@ pub(super) fn run(options: ShellOptions) -> io::Result<bool> {
     if let Some(file) = &history
         && let Err(error) = editor.save_history(file)
     {
-        eprintln!("the history {} cannot be written: {error}", file.display());
+        eprintln!("the history file {} cannot be written: {error}", file.display());
     }
     Ok(shell.succeeded())
 }

@@ -23,7 +23,7 @@ use crate::run::{LogFormat, RunError, logging, signals};
 /// The options of `quorate up`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct UpOptions {
-    /// How many servers
+    /// The number of servers
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     pub servers: u16,
     /// Keep the data and the zoo.cfg files in this directory; by default they are deleted at the end

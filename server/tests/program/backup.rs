@@ -123,5 +123,5 @@ async fn server_continues_with_the_data_of_zookeeper() {
     server.run();
     assert_eq!(Client::connect(server.client).await.get("/shared").await, Some(Ok(Vec::new())));
     let (code, text) = run(&[import, &server.file]).await;
-    assert!(code == Some(1) && text.contains("If ZooKeeper runs, stop it first"), "{text}");
+    assert!(code == Some(1) && text.contains("If ZooKeeper is running, stop it first"), "{text}");
 }

@@ -54,8 +54,8 @@ impl Leader {
             let prepared = check_write_size(&write, &caller.identities)
                 .and_then(|_| check_protected(core, &caller, &write))
                 .and_then(|()| tree.prepare(&mut self.outstanding, &caller, zxid, core.now.wall, &write));
-            // A write that bypasses the queue of expensive writes must not use up that queue's capacity. Otherwise the
-            // writes in the queue could wait forever.
+            // Count the cost only if the write was estimated as expensive. All other writes bypass the queue of expensive
+            // writes. If their cost counted too, the queued writes could wait forever.
             if estimate >= MIN_EXPENSIVE {
                 self.expensive.proposed(core.now.time, zxid, &write, cost.max(tree.visits() - visits));
             }

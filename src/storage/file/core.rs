@@ -138,7 +138,10 @@ impl Core {
         let synced = self.fs.sync_dir().map_err(io_error(|| format!("syncing {}", self.location())));
         self.poison_on_read_error(synced)?;
         if let Err(error) = pace.release(removed) {
-            tracing::warn!(directory = %self.location(), %error, "purged files cannot be shrunk, so their space is freed at once");
+            tracing::warn!(
+                directory = %self.location(), %error,
+                "purged files cannot be shrunk gradually, so their space is freed in one step"
+            );
         }
         Ok(())
     }

@@ -328,7 +328,8 @@ impl Recovery<'_> {
         } else if let Some(what) = survey.last_record_damage.take() {
             control.maybe_lost = Some(what);
         } else if survey.tip() < control.floor {
-            let what = format!("the log ends at {}, but it reached {} once", survey.tip(), control.floor);
+            let what =
+                format!("the log ends at {}, but it previously reached {}", survey.tip(), control.floor);
             control.maybe_lost = Some(self.tolerate_damage(survey.problem_at_end(what))?);
         } else {
             is_damaged = false;

@@ -194,10 +194,10 @@ impl TcpLimits {
             return Err(TransportError::ZeroLimit("handshakes"));
         }
         if self.ping >= self.idle_timeout {
-            return Err(TransportError::Reversed("`ping` is not shorter than `idle_timeout`"));
+            return Err(TransportError::Reversed("`ping` must be shorter than `idle_timeout`"));
         }
         if self.retry_min > self.retry_max {
-            return Err(TransportError::Reversed("`retry_min` is longer than `retry_max`"));
+            return Err(TransportError::Reversed("`retry_min` must not be longer than `retry_max`"));
         }
         Ok(())
     }

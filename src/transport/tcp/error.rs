@@ -123,9 +123,9 @@ pub enum ConnectionRefusal {
     #[error("it does not know this server; add this server to its list of peers")]
     Unknown,
     /// The certificate belongs to another server.
-    #[error("the certificate belongs to another server; use the one made for this server id")]
+    #[error("the certificate belongs to another server; give each server the certificate issued for its id")]
     WrongCertificate,
     /// The handshake could not be decoded.
-    #[error("it could not decode the handshake")]
+    #[error("the handshake could not be decoded")]
     Malformed,
 }

@@ -22,7 +22,7 @@ impl Leader {
         let Some(learner) = self.learners.get_mut(&from) else { return };
         let committed_to = committed.tip();
         if core.history.lineage().common_with(committed) == Some(committed_to) {
-            let what = format!("it reports that {committed_to} is missing, but this server has it");
+            let what = format!("it wrongly reports that this server lacks {committed_to}");
             return self.expel(core, from, what);
         }
         let conflict = core.conflict(from, epoch, common);

@@ -233,7 +233,7 @@ impl Cluster {
         }
         let voters: Vec<_> = quorum.voters().collect();
         let holders: Vec<_> = voters.iter().copied().filter(|server| holds(*server)).collect();
-        Err(format!("durable on {holders:?} of {voters:?} only"))
+        Err(format!("durable only on {holders:?} of the voters {voters:?}"))
     }
 }
 

@@ -298,7 +298,7 @@ impl Replica {
             .filter(|min_zxid| reply.zxid < *min_zxid && !is_server_refusal);
         if let Some(min_zxid) = min_zxid {
             let what =
-                format!("{request:?} shows {}, but {min_zxid} was committed when it arrived", reply.zxid);
+                format!("{request:?} shows {}, but {min_zxid} was committed before the request", reply.zxid);
             return Err(("LatestShown", what));
         }
         // The client may have added identities after it sent the request. The server may or may not have used these

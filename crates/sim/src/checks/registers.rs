@@ -101,7 +101,7 @@ impl Registers {
                 Verdict::Undecided => counters.undecided += 1,
                 Verdict::NotLinearizable => {
                     return Err(format!(
-                        "no order explains what happened to /register-{register}: {calls:?}"
+                        "non-linearizable history of calls on /register-{register}: {calls:?}"
                     ));
                 }
             }

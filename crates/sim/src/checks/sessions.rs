@@ -202,7 +202,7 @@ impl SessionCheckState {
             }
             Delivery::Reply(reply) => {
                 let Some(attached) = self.attached.get_mut(&connection) else {
-                    return Err(("ConnectedFirst", format!("{reply:?} arrives before the session")));
+                    return Err(("ConnectedFirst", format!("{reply:?} arrives before `Connected`")));
                 };
                 let place = attached.pending.iter().position(|pending| pending.tag == reply.tag);
                 let due = attached
@@ -244,14 +244,14 @@ impl SessionCheckState {
             }
             Delivery::Watch(event) => {
                 let Some(attached) = self.attached.get_mut(&connection) else {
-                    return Err(("ConnectedFirst", format!("{event:?} arrives before the session")));
+                    return Err(("ConnectedFirst", format!("{event:?} arrives before `Connected`")));
                 };
                 // If a one-shot watch missed a change during a reconnect, the event has no zxid, so its order cannot be checked.
                 if event.zxid == Zxid::ZERO {
                     return Ok(());
                 }
                 if event.zxid < attached.last_event {
-                    let what = format!("{event:?} arrives after an event of {}", attached.last_event);
+                    let what = format!("{event:?} arrives after a newer event at {}", attached.last_event);
                     return Err(("WatchOrder", what));
                 }
                 attached.last_event = event.zxid;

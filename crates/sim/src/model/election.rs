@@ -266,7 +266,7 @@ impl<'a> ElectionModel<'a> {
         };
         if !quorum.is_reached(backs) {
             let what =
-                format!("S{server} leads in round {round}; all votes that were sent: {:?}", ghost.votes_sent);
+                format!("S{server} leads in round {round} without a quorum; votes: {:?}", ghost.votes_sent);
             return Err(Violation::new("LeadersAreBacked", what));
         }
         let own = self.voters.history(server);

@@ -503,7 +503,7 @@ impl Model for PeerModel<'_> {
                 if passed > MAX_TIME_STEPS {
                     return Err(Violation::new(
                         Self::RECOVERY_PROPERTY,
-                        format!("not recovered after time has passed {MAX_TIME_STEPS} times"),
+                        format!("not recovered after {MAX_TIME_STEPS} advances of the clock"),
                     ));
                 }
                 self.set_counter(&mut next, PASSED, passed);

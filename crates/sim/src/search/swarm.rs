@@ -239,7 +239,7 @@ impl Case {
             Mode::Safety => world.run(self.check_safety(world)),
             Mode::Liveness => world.run(self.check_liveness(world, working)),
             Mode::Stress => {
-                let missing = || Failure::Misused("a case in stress mode needs a `stress`".to_owned());
+                let missing = || Failure::Misused("a case in stress mode needs the key `stress`".to_owned());
                 world.run(self.stress.ok_or_else(missing)?.check(world))
             }
         }??;

@@ -33,7 +33,7 @@ impl Trial<'_> {
             self.world.sleep(self.world.inner().config.timing.tick).await;
             trial.run_bystanders_for(SMALL_WRITE_TIME, Duration::from_millis(300)).await?;
             let again = self.world.hits(CoveragePoint::SyncDiff) - joined;
-            demand(again == 0, || format!("learners had to join their leader again, {again} times"))?;
+            demand(again == 0, || format!("learners had to rejoin their leader {again} times"))?;
         }
         Ok(())
     }
@@ -109,7 +109,7 @@ impl Trial<'_> {
             let has_stopped =
                 |server: &SimServer| server.exit_reason().is_some_and(|why| why.contains("two histories"));
             let all_have_stopped = || complete.iter().all(has_stopped);
-            wait_until(self.world, "the servers with the lost writes to stop", START_TIME, all_have_stopped)
+            wait_until(self.world, "servers with a divergent history to stop", START_TIME, all_have_stopped)
                 .await?;
             complete.iter().for_each(SimServer::isolate);
         }
@@ -145,7 +145,7 @@ impl Trial<'_> {
         self.with_timeout(START_TIME, "a write", self.world.client().set("/own", "").into_future()).await??;
         self.world.sleep(RETURN_TIME).await;
         demand(self.world.servers().iter().all(SimServer::is_running), || "a server has stopped".to_owned())?;
-        let members = stranger.node().ok_or("the stranger has stopped")?.members().await?;
+        let members = stranger.node().ok_or("the foreign server stopped")?.members().await?;
         demand(members.voters() == self.world.inner().ensemble.voters(), || {
             "a server has adopted the members of another ensemble".to_owned()
         })?;
@@ -181,7 +181,7 @@ impl Trial<'_> {
             for _ in 0..left + 2 {
                 let child = client.create("/old/child-", "").sequential().await?.path;
                 demand(child.as_str() > previous.as_str(), || {
-                    format!("{child} was created after {previous}")
+                    format!("{child} was created after {previous}, but does not sort after it")
                 })?;
                 previous = child;
                 let version = client.set("/old", "").await?.version;

@@ -75,7 +75,7 @@ impl Trial<'_> {
             result?;
             sent += 1;
             demand(sent <= MAX_UNREAD, || {
-                format!("a server took {sent} requests of a client that never reads")
+                format!("a server accepted {sent} requests from a client that never reads")
             })?;
         }
         for _ in 0..sent {

@@ -122,7 +122,7 @@ impl Trial<'_> {
         self.run_bystanders_for(SMALL_WRITE_TIME, Duration::from_secs(20)).await?;
         let (own, other) = (self.snapshots_of(&self.leader)?, self.snapshots_of(&self.learner)?);
         demand(own.iter().zip(&other).any(|(own, other)| own != other), || {
-            format!("two servers did not take snapshots at different times: {own:?} and {other:?}")
+            format!("two servers did not stagger their snapshots: {own:?} and {other:?}")
         })
     }
 

@@ -119,7 +119,7 @@ impl Trial<'_> {
         self.world.sleep(Duration::from_secs(1 + self.rng.below(20))).await;
         demand(client.exists("/ttl").await?.is_some(), || "a TTL node was deleted too early".to_owned())?;
         let second = child().await?.path;
-        demand(second.as_str() > first.as_str(), || format!("{second} was created after {first}"))
+        demand(second.as_str() > first.as_str(), || format!("{second} does not sort after {first}"))
     }
 
     /// Returns a new process and its client, which uses only `servers`, has a short session timeout and owns `/lock`.

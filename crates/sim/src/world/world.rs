@@ -51,7 +51,7 @@ pub struct WorldConfig {
     pub remote_clients: bool,
     /// The latency of disk operations.
     pub disk_latency: Latency,
-    /// The simulated CPU time of a server's step, per visited znode and per output. A real server needs about 0.1 µs. A
+    /// The simulated CPU time for visiting one znode or producing one output. A real server needs about 0.1 µs. A
     /// busy server neither sends nor receives, so a step that does too much work has the same effect as a server that
     /// is silent for that time.
     #[serde(with = "duration")]

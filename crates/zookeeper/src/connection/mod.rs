@@ -49,8 +49,8 @@ pub enum ConnectionEvent {
     /// The client has sent a four-letter word instead of requesting a session. The host passes the response to
     /// [`handle_text`](ClientConnection::handle_text).
     Word(Word),
-    /// The client requests a session. The host opens a connection to its node and passes on the deliveries, or calls
-    /// [`close`](ClientConnection::close).
+    /// The client requests a session. The host passes this request to `Node::open`, and then passes the node's deliveries to
+    /// [`handle_delivery`](ClientConnection::handle_delivery). If `open` fails, the host calls [`close`](ClientConnection::close).
     SessionRequest(SessionRequest),
     /// A request for the node. The host sends it on its connection to the node, in the order of these events.
     Request {

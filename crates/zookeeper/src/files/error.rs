@@ -41,7 +41,7 @@ pub enum ReadError {
     /// Transactions are missing, because a log file is missing or truncated.
     #[error(
         "the transactions after {after:#x} and up to {before:#x} are missing from {log_dir}. If zoo.cfg has a dataLogDir, specify it \
-         too. Otherwise start ZooKeeper once with this directory, so that it writes a new snapshot, or use the directory of \
+         too. Otherwise start ZooKeeper once with the same dataDir, so that it writes a new snapshot, or use the directory of \
          another server"
     )]
     Missing {

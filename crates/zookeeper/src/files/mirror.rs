@@ -59,7 +59,7 @@ impl ZooKeeperMirror {
         send(&mut output, Packet::OBSERVER_INFO, Zxid::ZERO, info.freeze())?;
         let answer = Packet::read(&mut input).map_err(explain_end)?;
         if answer.kind != Packet::LEADER_INFO || *answer.data != PROTOCOL.to_be_bytes() {
-            return Err(invalid("its version of ZooKeeper is unknown"));
+            return Err(invalid("it uses an unknown version of ZooKeeper's protocol"));
         }
         // Send -1 (unknown) for both the epoch and the zxid. The unknown epoch keeps the leader from counting this
         // acknowledgement towards its quorum. The unknown zxid makes the leader send a snapshot.
@@ -67,7 +67,7 @@ impl ZooKeeperMirror {
         send(&mut output, Packet::ACK_EPOCH, Zxid::from_u64(u64::MAX), unknown)?;
         let start = Packet::read(&mut input)?;
         if start.kind != Packet::SNAP {
-            return Err(invalid(format!("it sent no snapshot, but a packet of kind {}", start.kind)));
+            return Err(invalid(format!("it sent a packet of kind {}, not a snapshot", start.kind)));
         }
         let database = snapshot::read_database(&mut input)?;
         if &*input.text()? != SIGNATURE {
@@ -155,7 +155,7 @@ impl ZooKeeperMirror {
             return Ok(());
         }
         if !zxid.follows(last) {
-            return Err(invalid(format!("it sent the transaction {zxid} after {last}")));
+            return Err(invalid(format!("it skipped transactions between {last} and {zxid}")));
         }
         (self.last_zxid, self.digest) = (zxid, transaction.digest);
         self.database.apply(transaction);

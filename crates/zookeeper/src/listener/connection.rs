@@ -29,8 +29,9 @@ const READ_LEN: usize = 16 << 10;
 /// deliveries wait, the node disconnects the client.
 const FULL_OUTPUT: usize = 1 << 20;
 
-/// A request of at least this many bytes counts as long. Long requests can be costly to decode, so they are rate-limited: if
-/// `has_costly_requests` is set, the rest of a long request is read only when `LongRequests` allows it.
+/// A request of at least this many bytes counts as long. Long requests can be costly to decode, so they are rate-limited.
+/// Once this many bytes have arrived, the task waits for `LongRequests` before it reads more. It does not wait if the client's
+/// previous long request was cheap to decode.
 const LONG_REQUEST: usize = 64 << 10;
 
 /// How many rounds (calls of `run_round`) one poll may run before the task yields.

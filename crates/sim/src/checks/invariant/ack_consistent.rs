@@ -82,7 +82,7 @@ impl Sent {
     /// Checks an acknowledgement of everything up to `upto` against the learner's durable history.
     fn check(&mut self, upto: Zxid, durable: &History) -> Result<(), String> {
         if !durable.covers(self.acked) {
-            return Err(format!("acknowledges {upto}, but lacks {} before it", self.acked));
+            return Err(format!("acknowledges {upto}, but lacks the earlier {}", self.acked));
         }
         let mut held = durable.between(self.acked, upto);
         while self.entries.front().is_some_and(|entry| entry.zxid <= upto)

@@ -35,7 +35,7 @@ impl Invariant for AckDurable {
             return Ok(());
         }
         Err(format!(
-            "sends {:?}, but its disk has only accepted epoch {}, current epoch {} and a history up to {}",
+            "sends {:?}, but its disk is only at accepted epoch {}, current epoch {} and a history up to {}",
             message.body,
             durable.accepted,
             durable.current,

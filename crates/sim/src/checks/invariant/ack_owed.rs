@@ -66,7 +66,7 @@ impl Invariant for AckOwed {
                 }
                 *steps += 1;
                 if *steps > STEPS {
-                    return Err(format!("has {owed} durably, but has acknowledged only up to {acked}"));
+                    return Err(format!("has {owed} on disk, but has acknowledged only up to {acked}"));
                 }
             }
             ServerEvent::Status(_) | ServerEvent::Down => {

@@ -38,7 +38,7 @@ impl Invariant for PrimaryIntegrity {
                             let earlier = cluster.ghost.last_up_to(Zxid::new(epoch, 0));
                             if let Some((zxid, _)) = earlier.filter(|(zxid, _)| *zxid > tip) {
                                 return Err(format!(
-                                    "{} is proposed after {tip}, but {zxid} is committed",
+                                    "{} is proposed right after {tip}, skipping {zxid}, which is committed",
                                     entry.zxid
                                 ));
                             }
@@ -62,7 +62,9 @@ impl Invariant for PrimaryIntegrity {
         let later = self.epoch_starts.iter().rev().take_while(|(epoch, _)| **epoch > last.epoch());
         for (epoch, start) in later {
             if last > *start {
-                return Err(format!("delivers {last}, but epoch {epoch} began after {start}"));
+                return Err(format!(
+                    "delivers {last}, but epoch {epoch} began with a history only up to {start}"
+                ));
             }
         }
         Ok(())

@@ -32,7 +32,7 @@ impl Invariant for QuorumsOverlap {
         };
         match (cluster.quorum(), next) {
             (Some(before), Some(next)) if !overlap(before, &next) => Err(format!(
-                "leads with quorums of {:?}, but quorums of {:?} decided before, and they do not overlap",
+                "leads with quorums of {:?}, which do not all overlap with the earlier quorums of {:?}",
                 next.voters().collect::<Vec<_>>(),
                 before.voters().collect::<Vec<_>>()
             )),

@@ -51,7 +51,7 @@ impl ReferenceHistory {
         match write {
             Some(write) if !self.has_reason(identities, write, refusal.code, before) => {
                 let what = format!(
-                    "{write:?} of {identities:?} was refused after {before} without a reason: {}",
+                    "{write:?} of {identities:?} was refused after {before} with an error that does not apply: {}",
                     refusal.code
                 );
                 Err(("RefusedForReason", what))

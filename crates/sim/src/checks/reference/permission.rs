@@ -96,7 +96,7 @@ impl ReferenceHistory {
                 if i64::try_from(count).is_ok_and(|count| count > max) {
                     return Err((
                         "QuotaHolds",
-                        format!("{write:?} at {zxid} makes {count} nodes, but the limit is {max}"),
+                        format!("{write:?} at {zxid} raises usage to {count} nodes, but the limit is {max}"),
                     ));
                 }
             }
@@ -106,7 +106,7 @@ impl ReferenceHistory {
                 if is > was && is > max {
                     return Err((
                         "QuotaHolds",
-                        format!("{write:?} at {zxid} makes {is} bytes, but the limit is {max}"),
+                        format!("{write:?} at {zxid} raises usage to {is} bytes, but the limit is {max}"),
                     ));
                 }
             }

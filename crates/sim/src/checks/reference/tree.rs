@@ -228,7 +228,7 @@ impl ReferenceTree {
                     owned.into_iter().flat_map(BTreeMap::keys).filter_map(|path| path.parse().ok()).collect();
                 if paths.len() as u64 != *ephemerals {
                     let what = format!(
-                        "session {} ends with {ephemerals} ephemerals, but has {paths:?}",
+                        "the transaction that closes session {} counts {ephemerals} ephemerals, but the session owns {paths:?}",
                         header.session
                     );
                     return Err(("EphemeralsEnd", what));

@@ -341,7 +341,7 @@ impl Story {
             "heal" => {
                 self.faults.heal(event.at, &event.detail);
                 let core = event.detail.trim_matches(['[', ']']);
-                let text = format!("the faults end; {core} are healed and must recover");
+                let text = format!("the faults end; servers {core} are healed and must recover");
                 self.mark(event, "Healed", &text);
             }
             _ => {}
