@@ -22,7 +22,7 @@ const IMMEDIATE_CLEANUPS: usize = 1_000;
 
 #[derive(Debug)]
 pub(super) struct Backlog {
-    /// How much work answers may cost, in visited nodes. The budget is renewed whenever the time advances. Work is
+    /// The work limit for answering requests, in visited nodes. The budget is renewed whenever the time advances. Work is
     /// counted rather than timed, so that the same inputs give the same outputs.
     budget: u64,
     /// When the budget was last renewed.

@@ -9,8 +9,8 @@ use super::super::core::{Core, PAUSE};
 /// transaction, so the last transaction of a step may go over the limit.
 const MAX_APPLY_WORK: u64 = 10_000;
 
-/// Holds committed transactions that cannot be applied yet, because watch events or the answers to their client's
-/// earlier requests must be sent first. Also limits the work of applying transactions in one step.
+/// Holds committed transactions that cannot be applied yet. A transaction waits until pending watch events are sent, and until
+/// its client's earlier requests are answered. The queue also limits the work of applying transactions in one step.
 #[derive(Debug, Default)]
 pub(in super::super) struct ApplyQueue {
     /// The first committed transaction that has to wait, and all later transactions.

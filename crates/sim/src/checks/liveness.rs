@@ -32,8 +32,8 @@ fn next_write_timeout(timing: &Timing, session_timeout: Duration) -> Duration {
 }
 
 /// Returns the extra time that the next write may take in a world with tiny limits. Such limits allow only about one
-/// write or log entry per disk access. The write may have to wait for a full window of earlier requests from the same
-/// client, or for a learner that must catch up by the same number of entries.
+/// write or log entry per disk access. Up to 256 earlier requests of the same client (its default window) may be ahead of the
+/// write. Or the write may have to wait for a learner that is 256 entries behind.
 fn backlog_time(config: &WorldConfig) -> Duration {
     let is_tiny = config.limits.outstanding <= 8 || config.limits.snapshot_chunk <= 64;
     let access = config.disk_latency.min + config.disk_latency.spread / 2;
@@ -126,9 +126,9 @@ impl World {
         })
     }
 
-    /// Returns whether `servers` serve and have applied everything that is committed. Skips servers that are not
-    /// connected to the leader in both directions: the leader may be outside of the core, and reach only enough servers
-    /// for a quorum.
+    /// Returns whether `servers` serve and have applied everything that is committed. Skips servers that are not connected to the
+    /// leader in both directions. This is needed because a leader outside the core may still have broken links: it can have a
+    /// quorum without reaching every server of the core.
     fn is_synced(&self, servers: &[ServerId]) -> bool {
         let Some(leader) = self.current_leader().map(|leader| leader.id()) else { return false };
         let reachable = |server: ServerId| {

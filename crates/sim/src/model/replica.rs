@@ -22,8 +22,8 @@ const NOW: Time = Time::from_millis(100_000_000);
 /// Longer than any timeout of a server.
 const LONGER_THAN_ANY_TIMEOUT: Duration = Duration::from_secs(10_000);
 
-/// A sentinel for `Replica::starts`, the number of times that a server has started: the server can no longer affect the run, so
-/// only its disk is kept. No server really starts this often.
+/// A special value of `Replica::starts` that marks a server that can no longer affect the run. Only the disk of such a server is
+/// kept. Normally `starts` counts how often the server has started, and never gets this high.
 const DISK_ONLY: u64 = 100;
 
 /// A bug that is deliberately injected into the servers. The model check must find it.

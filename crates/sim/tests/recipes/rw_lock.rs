@@ -73,7 +73,7 @@ fn rcp_34_downgrade_lets_no_waiting_writer_in() {
         let next = world.spawn(async move { next.write().await.unwrap() });
         world.sleep(SECOND).await;
         let reader = writer.downgrade().await.unwrap();
-        assert_eq!(reader.token(), token, "the next writer's token must be larger");
+        assert_eq!(reader.token(), token, "a downgrade must keep the token");
         world.sleep(SECOND).await;
         let order = contenders(&client, "/locks/rw").await.unwrap();
         assert!(order[0].path == *reader.path() && order[0].name == "ann" && order.len() == 2);

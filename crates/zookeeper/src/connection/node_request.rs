@@ -280,8 +280,8 @@ fn member_change(request: &ReconfigRequest) -> Option<MemberChange> {
     Some(change)
 }
 
-/// Parses a complete list of members. If it has groups, each voter must be in exactly one group, as in ZooKeeper. Otherwise a
-/// forgotten voter would form a group by itself, which every quorum might need.
+/// Parses a complete list of members. If it has groups, each voter must be in exactly one group, as in ZooKeeper. Without this
+/// rule, a voter that no group lists would form its own group. A quorum might then be impossible without that one voter.
 fn parse_members(text: &str) -> Option<Ensemble> {
     let members: Ensemble = text.parse().ok()?;
     let groups =

@@ -30,8 +30,8 @@ const READ_LEN: usize = 16 << 10;
 const FULL_OUTPUT: usize = 1 << 20;
 
 /// A request of at least this many bytes counts as long. Long requests can be costly to decode, so they are rate-limited.
-/// Once this many bytes have arrived, the task waits for `LongRequests` before it reads more. It does not wait if the client's
-/// previous long request was cheap to decode.
+/// Once this many bytes have arrived, the task stops reading until the rate limiter (`LongRequests`) lets it continue. It does
+/// not wait if the client's previous long request was cheap to decode.
 const LONG_REQUEST: usize = 64 << 10;
 
 /// How many rounds (calls of `run_round`) one poll may run before the task yields.

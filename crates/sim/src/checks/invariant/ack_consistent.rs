@@ -92,7 +92,7 @@ impl Sent {
                 Some((zxid, payload)) if zxid == entry.zxid && *payload == entry.payload => self.acked = zxid,
                 Some((zxid, _)) => {
                     let what =
-                        format!("acknowledges {upto}, but has {zxid} where it was sent {}", entry.zxid);
+                        format!("acknowledges {upto}, but has {zxid} where the leader sent {}", entry.zxid);
                     return Err(if zxid == entry.zxid { format!("{what} with other bytes") } else { what });
                 }
                 None => return Err(format!("acknowledges {upto}, but lacks {}", entry.zxid)),

@@ -38,7 +38,8 @@ impl Invariant for ProposalConsistent {
         let entries: &[LogEntry] = match &message.body {
             Body::Sync(mode) => {
                 let (SyncMode::Diff(from) | SyncMode::Truncate(from) | SyncMode::Snapshot(from)) = *mode;
-                // `from` may be beyond `requested`, because the leader's latest proposals may still be waiting to be written.
+                // `view.requested` is the history that the leader has asked its disk to write. It may still lack the latest
+                // proposals, so a `from` beyond its end is not an error.
                 if view().is_some_and(|view| from <= view.requested.tip() && !view.requested.covers(from)) {
                     return Err(format!(
                         "synchronises S{to} with {mode:?}, but does not have this position itself"
