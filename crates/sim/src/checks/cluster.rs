@@ -5,7 +5,7 @@ use strum::{EnumDiscriminants, VariantArray};
 
 use quorate::peer::{Message, Role, Status};
 use quorate::quorum::Quorum;
-use quorate::types::{Epoch, LogOp, Membership, Recovered, ServerId, WriteBatch, Zxid};
+use quorate::types::{DiskState, Epoch, LogOp, Membership, Recovered, ServerId, WriteBatch, Zxid};
 
 use super::history::History;
 
@@ -87,6 +87,11 @@ impl Cluster {
         match event {
             ServerEvent::Recovered(recovered) => {
                 let pending = view.pending.take();
+                // The write that completes a sync can survive a crash without being confirmed. The server then votes with
+                // its replacement directory.
+                if view.unmounted.is_some() && recovered.disk_state == DiskState::Intact {
+                    view.damaged &= !pending.as_ref().is_some_and(completes_sync);
+                }
                 if pending.is_none() && view.durable.matches(recovered) {
                     view.durable.update_snapshots(recovered);
                     view.requested.update_snapshots(recovered);
@@ -115,9 +120,7 @@ impl Cluster {
             ServerEvent::Written => {
                 if let Some(batch) = view.pending.take() {
                     view.durable.apply(&batch);
-                    // A server writes its current epoch once it is synced with a leader. The sync has restored any lost
-                    // data.
-                    view.damaged &= !batch.ops.iter().any(|op| matches!(op, LogOp::CurrentEpoch(_)));
+                    view.damaged &= !completes_sync(&batch);
                 }
             }
             ServerEvent::SnapshotSaved(zxid) => {
@@ -237,6 +240,11 @@ impl Cluster {
     }
 }
 
+/// Returns whether the batch stores the current epoch. A server does so once a leader has restored any lost data.
+fn completes_sync(batch: &WriteBatch) -> bool {
+    batch.ops.iter().any(|op| matches!(op, LogOp::CurrentEpoch(_)))
+}
+
 /// Returns the quorums of `membership`, or `None` if it names no voters.
 fn deciding_quorum(membership: &Membership) -> Option<Quorum> {
     (!membership.voters.is_empty()).then(|| Quorum::of(membership))
@@ -297,5 +305,29 @@ impl Ghost {
             done = zxid;
         }
         Ok(done)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::executor::block_on;
+    use quorate::storage::{MemoryStorage, Storage as _};
+
+    use super::*;
+
+    #[test]
+    fn replacement_directory_counts_if_its_unconfirmed_sync_survived_a_crash() {
+        for (disk_state, damaged) in
+            [(DiskState::Intact, false), (DiskState::MaybeLost("empty".into()), true)]
+        {
+            let (mut cluster, server) = (Cluster::default(), ServerId::new(1));
+            let empty = block_on(MemoryStorage::default().recover()).unwrap();
+            let batch = WriteBatch { ops: vec![LogOp::CurrentEpoch(Epoch::new(1))] };
+            cluster.update(server, &ServerEvent::Unmounted);
+            cluster.update(server, &ServerEvent::Writing(&batch));
+            cluster.update(server, &ServerEvent::Down);
+            cluster.update(server, &ServerEvent::Recovered(&Recovered { disk_state, ..empty }));
+            assert_eq!(cluster.servers[&server].damaged, damaged);
+        }
     }
 }
