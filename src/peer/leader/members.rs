@@ -209,7 +209,9 @@ impl Leader {
         let edited = self.edited_lists(core);
         let own = edited.get_key_value(&core.config.server);
         let mut lists = own.into_iter().chain(&edited);
-        let Some((server, list)) = lists.find(|(_, list)| is_agreed(core, &edited, list)) else { return };
+        let agreed = lists.find(|(_, list)| is_agreed(core, &edited, list));
+        // The leader's own list is reported as outdated also without agreement: the other servers may not be members.
+        let Some((server, list)) = agreed.or(own) else { return };
         let members = self.with_reachable_address(*server, (*list).clone());
         let is_new = match &core.members.current {
             Some(current) if current.is_outdated(&members) => {
@@ -218,6 +220,7 @@ impl Leader {
                 }
                 false
             }
+            _ if agreed.is_none() => false,
             Some(current) => members != *current.members,
             // A list without addresses is first written to `/zookeeper/config` when the voters change. An earlier write
             // would record the hashes of lists that are already edited, and those lists would then count as unedited
@@ -270,15 +273,16 @@ impl Leader {
 
     /// Returns the fingerprints of the lists that are outdated once `members` take effect.
     ///
-    /// None are needed if a quorum runs with the current or the new list. The configurations of these servers were read
-    /// after all earlier lists were replaced, so no earlier list can reach a quorum. An operator can then return to
-    /// any list by editing the configurations.
+    /// None are needed if, since the last change, a quorum was restarted with the current or the new list. These
+    /// servers have no earlier list in their configurations, so no earlier list can reach a quorum. An operator can
+    /// then return to any list by editing the configurations.
     fn outdated_lists(&self, core: &Core, members: &Ensemble) -> Vec<u64> {
         let Some(current) = &core.members.current else { return Vec::new() };
         let (old, new) = (fingerprint(&current.members), fingerprint(members));
+        let edited = self.edited_lists(core);
         let is_recent = |server| {
-            self.members.lists.get(&server).is_some_and(|(list, _)| {
-                [old, new].contains(&fingerprint(&self.with_reachable_address(server, list.clone())))
+            edited.get(&server).is_some_and(|list| {
+                [old, new].contains(&fingerprint(&self.with_reachable_address(server, (*list).clone())))
             })
         };
         if Quorum::from(&members.voters()).is_reached(is_recent) {

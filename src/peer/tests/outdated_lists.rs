@@ -63,3 +63,31 @@ fn editing_the_lists_can_return_to_earlier_members() {
         cluster.run_until("the list takes effect", |c| voters(c, 1) == configured.voters());
     }
 }
+
+#[test]
+fn list_that_was_edited_before_a_change_was_reversed_does_not_repeat_that_change() {
+    let at = |host| format!("server.1=a:1:2,server.2={host}:1:2,server.3=c:1:2").parse::<Ensemble>().unwrap();
+    let mut cluster = Cluster::of(at("first")).run();
+    let admin = cluster.connect_admin(sid(1));
+    for host in ["second", "first"] {
+        change(&mut cluster, admin, MemberChange::add(at(host))).unwrap();
+    }
+    restart_with(&mut cluster, &[1, 2, 3], &at("second"));
+    assert_eq!(*cluster.status(sid(1)).members, at("first"));
+}
+
+#[test]
+fn single_voter_reports_that_its_list_is_outdated() {
+    let mut cluster = Cluster::running(3);
+    for removed in [3, 2].map(sid) {
+        let admin = cluster.connect_admin(sid(1));
+        change(&mut cluster, admin, MemberChange::remove([removed])).unwrap();
+        cluster.run_for(Duration::from_secs(1));
+        cluster.stop(removed);
+        cluster.await_serving_of(&[1]);
+    }
+    cluster.events.clear();
+    restart_with(&mut cluster, &[1], &Ensemble::majority([1, 2].map(sid)));
+    let warning = PeerEvent::OutdatedList { voters: list(&[1, 2]) };
+    assert!(cluster.events.iter().any(|(_, event)| *event == warning));
+}
