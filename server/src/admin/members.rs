@@ -54,12 +54,21 @@ pub(super) async fn change(
         );
         return (StatusCode::BAD_REQUEST, text).into_response();
     }
-    // A replacement with the id of another member would leave one server fewer, and give that member a wrong address.
-    if let Some((taken, _)) = change.add.members().find(|(server, _)| is_member(*server))
+    // A replacement with the id of another voter would leave one voter fewer, and give that voter a wrong address. A retry
+    // finds its own new servers in the pending change.
+    let is_retry = status
+        .next_members
+        .as_ref()
+        .is_some_and(|next| change.apply(next).is_ok_and(|members| members == **next));
+    let is_taken =
+        |server: &ServerId| change.add.member(*server).is_some() && !change.remove.contains(server);
+    let taken = status.members.voters().iter().map(|voter| voter.server).find(is_taken);
+    if let Some(taken) = taken
         && change.remove.iter().any(|server| is_member(*server))
+        && !is_retry
     {
         let text = format!(
-            "server {taken} is already a member, so nothing was changed; give the new server an id that was never used"
+            "server {taken} is already a voter, so nothing was changed; give the new server an id that was never used"
         );
         return (StatusCode::BAD_REQUEST, text).into_response();
     }

@@ -80,7 +80,7 @@ async fn only_valid_changes_by_the_servers_user_are_accepted() {
     assert!(code == Some(1) && text.contains("server 9 is not a member"), "{text}");
     let taken = Path::new("server.2=zk9:1:2");
     let (code, text) = run(&[Path::new("replace"), &servers[0].file, Path::new("3"), taken]).await;
-    assert!(code == Some(1) && text.contains("server 2 is already a member"), "{text}");
+    assert!(code == Some(1) && text.contains("server 2 is already a voter"), "{text}");
     let remove = Path::new("remove");
     let (code, text) = run(&[remove, &servers[0].file, Path::new("1"), Path::new("2"), Path::new("3")]).await;
     assert!(code == Some(1) && text.contains("there is no voter"), "{text}");
