@@ -34,9 +34,9 @@ pub enum MirrorError {
     },
     /// ZooKeeper or this command was stopped at a moment when ZooKeeper could have had newer data than the copy.
     #[error(
-        "there is no complete copy, because ZooKeeper may have newer data. Start ZooKeeper and this command again. \
-         Then stop ZooKeeper's other servers before its leader. Alternatively, run quorate import for ZooKeeper's most \
-         recent leader"
+        "there is no complete copy, because ZooKeeper may have newer data: its leader stopped first, or this command \
+         received nothing for five seconds. Start ZooKeeper and this command again. Then stop ZooKeeper's other servers \
+         before its leader. Alternatively, run quorate import for ZooKeeper's most recent leader"
     )]
     Incomplete,
     /// The copy does not match ZooKeeper's own digest.
