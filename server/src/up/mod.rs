@@ -72,7 +72,7 @@ async fn run(options: &UpOptions, dir: &std::path::Path) -> Result<(), RunError>
         servers.spawn(supervise(program.clone(), file, rows.clone(), up.clone()));
     }
     let mut screen = Screen::new(heading(options), io::stdout().is_terminal());
-    let result = loop {
+    let mut result = loop {
         tokio::select! {
             _ = &mut stop => break Ok(()),
             Some(ended) = servers.join_next() => break ended.unwrap_or(Err(RunError::EndedUnexpectedly)),
@@ -82,10 +82,8 @@ async fn run(options: &UpOptions, dir: &std::path::Path) -> Result<(), RunError>
     print(&screen.close());
     drop(running);
     while let Some(ended) = servers.join_next().await {
-        // The result is the first failure. Later ones are only logged.
-        if let Ok(Err(failure)) = ended {
-            tracing::warn!("{failure}");
-        }
+        // Only the first failure is reported, because the others usually have the same cause.
+        result = result.and(ended.unwrap_or(Err(RunError::EndedUnexpectedly)));
     }
     result
 }
