@@ -23,8 +23,9 @@ const ALL: NameMarkers = &["-__WRIT__", "__lock__", "-__READ__", "__rlock__"];
 /// [`downgrade`](WriteGuard::downgrade). A reader cannot become a writer, because two readers that both tried would
 /// wait for each other.
 ///
-/// It can be shared with processes that use Curator's `InterProcessReadWriteLock` at the same path, kazoo's `ReadLock`
-/// with `extra_lock_patterns=["__WRIT__"]`, or its `WriteLock` with `["__READ__", "__WRIT__"]`.
+/// Curator and kazoo clients can share the lock if they use the same path. With Curator, use
+/// `InterProcessReadWriteLock`. With kazoo, set `extra_lock_patterns` to `["__WRIT__"]` for a `ReadLock`, and to
+/// `["__READ__", "__WRIT__"]` for a `WriteLock`.
 ///
 /// ```
 /// # use quorate::client::Client;
@@ -60,8 +61,8 @@ impl RwLock {
 
     /// Waits until this client can read. Dropping the future cancels the attempt, and leaves no ephemeral node or watch behind.
     ///
-    /// Readers do not exclude each other. So a protected resource that checks [tokens](Guard::token) should compare a
-    /// reader's token only with the tokens of writers.
+    /// Several readers can hold the lock at once, with different [tokens](Guard::token). So a resource that checks
+    /// tokens should refuse a reader only if it has seen a larger token from a writer.
     ///
     /// # Errors
     ///

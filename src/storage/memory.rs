@@ -11,8 +11,9 @@ use crate::types::{DiskState, LogEntry, LogOp, Membership, Recovered, SnapshotCh
 
 /// A [`Storage`] in memory, for tests and for ensembles that may lose their state.
 ///
-/// Clones share their data: a server that is restarted with a clone finds the data that it wrote before the restart. The
-/// storage never fails, and it keeps no entry or snapshot longer than necessary. Only one server may use it at a time.
+/// Clones share their data: a server that is restarted with a clone finds the data that it wrote before the restart.
+/// The storage has no I/O errors, and it keeps no entry or snapshot longer than necessary. Only one server may use it
+/// at a time.
 #[derive(Clone, Debug)]
 pub struct MemoryStorage {
     store: Arc<Mutex<Store>>,

@@ -29,7 +29,8 @@ pub(super) fn decide(history: &History, learner: &Lineage, needs_snapshot: bool)
             }
         }
         // The snapshot must lie at or after the last common entry. An older snapshot would remove acknowledged entries
-        // from the learner's disk, and they would be missing until the leader has sent them again.
+        // from the learner's disk, and they would be missing until the leader has sent them again. If the leader's log
+        // does not contain a common entry, the smaller of the two tips is a safe limit.
         common => {
             let at_least = common.unwrap_or_else(|| tip.min(history.tip()));
             match history.snapshot() {

@@ -58,7 +58,7 @@ impl Line {
     /// Returns the ACL, or the reason why it is invalid.
     pub(super) fn acl(&self) -> Result<Acl, String> {
         if self.is_redacted() {
-            return Err("the ACL has `x` instead of a password hash, so its owner would lose access; dump again with --auth".to_owned());
+            return Err("the ACL has `x` instead of a password hash, so that user would lose access; dump again with --auth".to_owned());
         }
         let Some(entries) = &self.acl else { return Ok(Acl::open()) };
         let mut errors = Vec::new();

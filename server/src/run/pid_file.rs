@@ -71,7 +71,8 @@ pub enum Holder {
 
 /// Finds the process that uses `data_dir`. The directory is in use if the pid file or the storage's lock file is
 /// locked. The id in the pid file is trusted only if the process with that id has the file open. This check is needed
-/// because the id may come from a container that shares the directory but has its own process ids.
+/// because the id may come from a container that shares the directory but has its own process ids. On a system without
+/// `/proc`, the id cannot be checked and is always trusted.
 ///
 /// # Errors
 ///

@@ -24,8 +24,9 @@ fn an_idle_client_sends_a_heartbeat_every_third_of_the_timeout() {
     }
 }
 
-/// Keeps reading until the client is disconnected. The server answers every read at once. It answers only the
-/// first `answered` heartbeats, shortly before the session times out. Returns how long the client was connected.
+/// Keeps reading until the client is disconnected. The server answers every read at once. It holds back the answers to
+/// heartbeats until shortly before the session times out. Then it answers the oldest ones; `answered` is their number.
+/// Returns how long the client was connected.
 fn connected_while_reading(answered: usize) -> Duration {
     let mut world = World::new();
     let mut link = world.attach();
@@ -75,7 +76,8 @@ fn with_forty_writes() -> (World, ServerLink) {
     (world, link)
 }
 
-/// Answers the heartbeats. Returns the tag of the request that acknowledges all answers, if there is one.
+/// Returns the tag of the client's acknowledgement, if it has sent one. That is an empty multi with the request id
+/// `id`, which acknowledges the answers to all earlier writes. Also answers any heartbeats.
 fn acknowledgement(world: &mut World, link: &mut ServerLink, id: u64) -> Option<u64> {
     let expected = Request::Write { write: Write::Multi(vec![]), number: Some(number(id, id)) };
     let mut found = None;

@@ -22,8 +22,9 @@ const IMMEDIATE_CLEANUPS: usize = 1_000;
 
 #[derive(Debug)]
 pub(super) struct Backlog {
-    /// The work limit for answering requests, in visited nodes. The budget is renewed whenever the time advances. Work is
-    /// counted rather than timed, so that the same inputs give the same outputs.
+    /// How much work may be spent on answers and on removing watches. One unit is the cost of visiting one znode. The
+    /// budget is renewed whenever the time advances. Work is counted rather than timed, so that the same inputs give
+    /// the same outputs.
     budget: u64,
     /// When the budget was last renewed.
     budget_time: Time,
@@ -69,7 +70,8 @@ impl Backlog {
 }
 
 impl Clients {
-    /// Answers the client's requests in order, until one is not ready or the budget is spent.
+    /// Answers the client's requests in order, until one is not ready. Defers the client if watch events are pending,
+    /// or if the next answer costs work and the budget is spent.
     pub(super) fn answer_ready_requests(&mut self, core: &mut Core, id: ClientId) {
         self.backlog.renew_budget(core.now.time);
         while let Some(client) = self.table.get_mut(id).filter(|client| !client.is_deferred) {
@@ -110,7 +112,8 @@ impl Clients {
         self.backlog.cleanups_left = self.clean_up_watches(core, self.backlog.cleanups_left);
     }
 
-    /// Removes the watches of disconnected clients, from at most `paths` paths. Returns the unused part of that allowance.
+    /// Removes watches of disconnected clients. `paths` limits how many paths are cleaned up. Returns the unused part
+    /// of the limit.
     fn clean_up_watches(&mut self, core: &mut Core, paths: usize) -> usize {
         let left = self.watches.clean_up(paths);
         core.work_done += (paths - left) as u64;

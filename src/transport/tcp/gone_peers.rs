@@ -8,10 +8,10 @@ use crate::types::ServerId;
 
 /// Detects that a peer's process has ended, based on the state of the connections to and from the peer.
 ///
-/// When a process ends, the operating system closes all its connections and refuses new ones. Neither sign alone proves that
-/// the process has ended: the network can break a connection, and a starting server refuses connections until it listens. A
-/// peer therefore counts as gone only if three conditions hold: it was connected before, all its connections to this server
-/// have ended, and it refused this server's latest connection attempt.
+/// When a process ends, the operating system closes all its connections and refuses new ones. Neither sign alone proves
+/// that the process has ended: the network can break a connection, and a starting server refuses connections until it
+/// listens. A peer therefore counts as gone only if three conditions hold: it was connected before, all its connections
+/// to this server have ended, and it has refused a connection since the last one was established.
 #[derive(Default, Debug)]
 pub(super) struct GonePeers {
     peers: Mutex<BTreeMap<ServerId, Presence>>,
@@ -25,7 +25,7 @@ struct Presence {
     inbound: usize,
     /// Whether the peer has been connected since it was last detected as gone.
     was_connected: bool,
-    /// Whether the peer refused the latest connection from this server.
+    /// Whether the peer has refused a connection since the last one was established, in either direction.
     refused: bool,
     /// Whether the peer is gone and [`GonePeers::next`] has not returned it yet.
     unreported: bool,

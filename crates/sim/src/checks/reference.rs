@@ -23,7 +23,7 @@ pub(crate) struct ReferenceHistory {
     entries: Vec<Entry>,
     tree: ReferenceTree,
     sessions: BTreeMap<SessionId, Session>,
-    /// The connections for which a session was created.
+    /// The requests that have created a session: server, connection and `Origin::number`.
     opened: BTreeSet<(ServerId, ClientId, u64)>,
     /// The number of sessions, excluding sessions that have ended or are being closed.
     live_sessions: u64,
@@ -121,7 +121,8 @@ impl ReferenceHistory {
             return Ok(());
         }
         let what = format!(
-            "at {zxid} it has {znodes} nodes and {sessions} sessions, but expected (nodes, sessions) {counts:?}"
+            "at {zxid} the server has {znodes} nodes and {sessions} sessions, but should have {} and {}",
+            counts.0, counts.1
         );
         Err(("ReplicaEquality", what))
     }
@@ -243,8 +244,11 @@ impl ReferenceHistory {
         let Some(request) = request else { return Ok(()) };
         let repeated = known.last.is_some_and(|last| request.id <= last);
         if repeated != matches!(txn, Txn::Repeated) {
-            let what =
-                format!("{zxid} is request {:?} of session {session} after {:?}", request.id, known.last);
+            let what = format!(
+                "{zxid} has request id {:?}, and the highest earlier id of session {session} is {:?}; \
+                 a transaction must be `Repeated` if and only if its id is not higher",
+                request.id, known.last
+            );
             return Err(("SessionOrder", what));
         }
         known.last = known.last.max(Some(request.id));
@@ -260,7 +264,7 @@ impl ReferenceHistory {
         let path = match &transaction.txn {
             Txn::Delete { path } => path,
             Txn::FeatureLevel(_) => return Ok(()),
-            txn => return Err(("LeaderWrites", format!("the leader itself executes {txn:?} at {zxid}"))),
+            txn => return Err(("LeaderWrites", format!("{txn:?} at {zxid} needs a session, but has none"))),
         };
         let Some(node) = self.tree.latest(path.as_str()) else { return Ok(()) };
         let due = match node.lifetime {

@@ -1,7 +1,7 @@
-//! Tests in which operators mishandle the directories of servers: they leave them unmounted, empty them or restore older copies, on any number
-//! of servers and in any order. This can lose more data than a quorum tolerates. The tests check that the servers never
-//! delete the last copy of an acknowledged write. Each surviving write must be served, or kept where the operator can
-//! find it.
+//! Tests in which operators mishandle the directories of servers: they empty them, restore older copies in full or in
+//! part, or delete the file `conflict`. They do so on any number of servers and in any order. This can lose more data
+//! than a quorum tolerates. The tests check that the servers never delete the last copy of an acknowledged write. Each
+//! surviving write must be served, or kept where the operator can find it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -78,7 +78,7 @@ impl Operators {
             }
             (2, Some(copy)) => {
                 self.put(server, &copy, |name| !name.starts_with("snapshot"));
-                "an older log beside its snapshots"
+                "restored from an older copy, except for its snapshots"
             }
             (3, _) => {
                 self.world.apply(Fault::WipeDisk(number));

@@ -122,7 +122,7 @@ impl Case {
             self.final_faults.outages.iter().flat_map(|(server, outage)| [Some(*server), outage.server()]);
         let hub = if let CoreShape::Hub(hub) = self.final_faults.shape { Some(hub) } else { None };
         if let Some(server) = outages.flatten().chain(hub).find(|server| !exists(server)) {
-            return Err(format!("an outage or the core shape has server {server}, which does not exist"));
+            return Err(format!("`final_faults` names server {server}, which does not exist"));
         }
         let unknown =
             self.plan.faults.iter().find(|(_, fault)| !fault.servers().all(|server| exists(&server)));

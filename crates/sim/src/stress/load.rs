@@ -39,7 +39,8 @@ impl Trial<'_> {
         // Few large values, or many small ones.
         let len = 100 << self.between(0, 10);
         let concurrency = (1_000_000 / len).clamp(10, 100);
-        // A leader receives the requests of a learner in batches, which must fit into `Limits::outstanding`.
+        // The learner gets at most three clients. Their requests reach the leader in batches, and a batch must fit into
+        // `Limits::outstanding`.
         let mut servers = vec![self.learner.id(); self.between(1, 3)];
         servers.extend(vec![self.leader.id(); self.between(0, 7)]);
         let clients: Vec<_> = servers.into_iter().map(|server| self.client_of(server)).collect();
@@ -95,8 +96,8 @@ impl Trial<'_> {
         let (server, len) = (self.any_server().id(), self.between(5_000, 20_000));
         let client = self.client_of(server);
         let config = &self.world.inner().config;
-        // The disk space for one snapshot and the log before it. A server needs this much for each snapshot that it
-        // keeps, and for the next one.
+        // `interval` is the disk space for one snapshot and the log before it. A directory contains up to
+        // `snapshots_kept + 1` snapshots, and needs space for the next one.
         let interval = config.limits.snapshot_len + config.files.segment_len + 4 * len as u64;
         let limit = (config.files.snapshots_kept as u64 + 2) * interval + config.files.reserve;
         let writes = async {
@@ -174,12 +175,13 @@ impl Trial<'_> {
     pub(super) async fn returning_server(&mut self) -> Outcome {
         let (leader, learner) = (self.leader.clone(), self.learner.clone());
         let is_follower = has_role(&learner, Role::Following);
-        // The load is up to 640 writes (4 MB) per second, and the server misses more than 300 writes while it is down.
+        // `overwrite` below sends up to 4 MB per second, but the slow link carries only 2.4 to 2.8 MB. The learner also
+        // misses more than 300 writes while it is down.
         let slow = LinkFaults { bytes_per_milli: self.between(2_400, 2_800) as u64, ..LinkFaults::default() };
         let (client, down) = (self.client_of(leader.id()), Duration::from_millis(650 + self.rng.below(100)));
-        // The leader throttles writes for a lagging follower (not for an observer), but only until the last 1 MiB of
-        // the log is in flight to that follower. So the follower may stay behind by 160 writes of this load, plus the
-        // small writes of the other clients.
+        // While a follower (not an observer) is behind, the leader accepts fewer writes. This ends once all entries are
+        // sent, when up to 1 MiB may still be in flight. That is about 160 writes of 6,400 bytes. The limit of 260
+        // allows 100 more for the small writes of other clients.
         let is_close = || {
             let both = leader.status().zip(learner.status());
             !is_follower

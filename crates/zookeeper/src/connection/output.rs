@@ -7,12 +7,12 @@ use quorate::types::ChildNames;
 
 use crate::record::put_length;
 
-/// How many bytes of a long body are encoded at once.
+/// How many bytes of a [`LongBody`] are encoded at once.
 const PIECE_LEN: usize = 64 << 10;
 
-/// A connection's unsent output, or the content of one frame under construction. A body longer than `PIECE_LEN` is not
-/// copied until it is sent. Until then, it shares its memory with the tree. Encoding a million names or megabytes of
-/// data at once would take milliseconds and use a lot of memory.
+/// A connection's unsent output, or the content of one frame under construction. Znode data or a list of children that
+/// is longer than `PIECE_LEN` is copied piece by piece while it is sent. Until then, it shares its memory with the
+/// tree. Encoding a million names or megabytes of data at once would take milliseconds and use a lot of memory.
 #[derive(Debug, Default)]
 pub(super) struct Output {
     /// The next bytes to send.

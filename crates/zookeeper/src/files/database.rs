@@ -29,7 +29,8 @@ pub(super) struct Database {
 #[derive(Clone, Debug)]
 pub(super) struct Node {
     pub(super) data: Option<Bytes>,
-    /// `None` if the node refers to an ACL that is missing from the snapshot. In that case, replaying the log sets the ACL.
+    /// `None` if the ACL is missing from the snapshot. This happens if the ACL was first used while the snapshot was
+    /// being written. Replaying the log then sets it.
     pub(super) acl: Option<Acl>,
     pub(super) stat: Stat,
 }
@@ -194,8 +195,8 @@ impl Database {
 
     fn delete(&mut self, zxid: Zxid, path: &str) {
         let Some(parent) = self.parent_mut(path) else { return };
-        // Update the parent even if the node is missing: a fuzzy snapshot may have saved the parent before the deletion, but
-        // reached the node only after the deletion.
+        // Update the parent even if the node is missing. The node may have been deleted just after a fuzzy snapshot
+        // saved its parent. The snapshot then lacks the node, but still has the parent's old `pzxid`.
         parent.pzxid = parent.pzxid.max(zxid);
         if let Some(node) = self.nodes.remove(path) {
             self.disown(node.stat.owner, path);

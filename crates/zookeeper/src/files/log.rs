@@ -14,8 +14,8 @@ const HEADER_LEN: usize = 16;
 const PREFIX_LEN: usize = 12;
 /// The byte after a transaction.
 const END: u8 = b'B';
-/// How many bytes after a torn (partly written) transaction are searched for intact transactions. This is more than the usual
-/// `jute.maxbuffer`.
+/// How far to search for intact transactions after a torn (partly written) one, in bytes. This exceeds the usual limit
+/// for one transaction (`jute.maxbuffer`), so the search reaches the next one.
 const SEARCHED_LEN: usize = 4 << 20;
 /// The maximum number of checksums to verify while searching for intact transactions. This bounds the search time if znode data
 /// was crafted to look like transactions.
@@ -24,7 +24,7 @@ const SEARCHED_PLACES: usize = 1_000;
 /// Reads the transactions of a log file, in order.
 pub(super) struct LogReader<R> {
     source: Source<R>,
-    /// The file offset of the most recently read transaction.
+    /// The file offset at which the latest call of `next` began to read.
     at: u64,
 }
 
@@ -46,7 +46,7 @@ impl<R: Read> LogReader<R> {
         Ok(Some(Self { source, at: 0 }))
     }
 
-    /// Returns the file offset of the most recently read transaction.
+    /// Returns the file offset at which the latest call of `next` began to read.
     pub(super) fn offset(&self) -> u64 {
         self.at
     }

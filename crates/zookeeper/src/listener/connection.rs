@@ -29,15 +29,16 @@ const READ_LEN: usize = 16 << 10;
 /// deliveries wait, the node disconnects the client.
 const FULL_OUTPUT: usize = 1 << 20;
 
-/// A request of at least this many bytes counts as long. Long requests can be costly to decode, so they are rate-limited.
-/// Once this many bytes have arrived, the task stops reading until the rate limiter (`LongRequests`) lets it continue. It does
-/// not wait if the client's previous long request was cheap to decode.
+/// A request of at least this many bytes counts as long. Long requests can be costly to decode, so they are
+/// rate-limited. While at least this many unprocessed bytes are buffered, the task reads more only when `LongRequests`
+/// allows it. A client is exempt if its previous long request was cheap to decode.
 const LONG_REQUEST: usize = 64 << 10;
 
 /// How many rounds (calls of `run_round`) one poll may run before the task yields.
 const ROUNDS_PER_POLL: usize = 32;
 
-/// How many bytes of deliveries are encoded before output is sent. One transaction may cause megabytes of events.
+/// How many bytes of deliveries one round may encode before it writes to the socket. One transaction may cause
+/// megabytes of events.
 const BYTES_PER_ROUND: usize = 32 << 10;
 
 /// How many bytes one poll may read, encode and write before the task yields. A reply with many children can be
@@ -67,11 +68,12 @@ pub(super) struct ConnectionTask<S> {
     /// stay open even after its session has ended: the node reports the end of the session in a delivery, and the task
     /// receives no deliveries while the output is full.
     stalled: Option<Pin<Box<Sleep>>>,
-    /// Whether the last long request had many strings. Initially `true`, so that the first long request counts as costly.
+    /// Whether the client's last long request was costly to decode, because it had many strings. Initially `true`, so
+    /// that the first long request is rate-limited.
     has_costly_requests: bool,
     /// The timer for the pause that follows a costly request of any client; see `LongRequests`.
     pause: Option<Pin<Box<Sleep>>>,
-    /// How many bytes the current poll has read and written.
+    /// How many bytes the current poll has read, encoded and written.
     transferred: usize,
     needs_flush: bool,
     has_begun_closing: bool,
@@ -124,8 +126,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<S> {
     }
 
     fn read(&mut self, context: &mut Context<'_>) -> io::Result<bool> {
-        // If all connections together have reached `ServeOptions::outstanding_len`, stop reading from a client that has
-        // outstanding requests. No waker is needed: the next reply wakes the task, which then checks the limit again.
+        // If the outstanding requests of all connections add up to `ServeOptions::outstanding_len` bytes, read only
+        // from clients that have no outstanding request. No waker is needed: the next reply wakes the task, which then
+        // checks the limit again.
         let must_wait = self.connection.outstanding() > 0
             && self.server.options.registry.outstanding_len() >= self.server.options.outstanding_len;
         if !self.connection.wants_bytes() || self.delayed.is_some() || must_wait {
@@ -296,7 +299,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<S> {
         self.stalled.get_or_insert_with(|| Box::pin(tokio::time::sleep(timeout))).poll_unpin(context)
     }
 
-    /// Completes when all output is sent and the client has closed its side too. Does not wait for a client that keeps sending.
+    /// Shuts down the socket once all output is sent, and then discards input. Completes when the client closes its
+    /// side, or when `MAX_DISCARDED` bytes have been discarded.
     fn poll_close(&mut self, context: &mut Context<'_>) -> Poll<()> {
         if !self.connection.output().is_empty() || self.needs_flush {
             return Poll::Pending;

@@ -158,8 +158,8 @@ pub enum MultiResult {
     },
     /// A node's children.
     Children(ChildNames),
-    /// The error code of an operation without a result. In a failed multi, it is 0 for the operations before the one that failed, and -2
-    /// for those after it, which were not tried.
+    /// The error code of a failed read, or of any operation in a failed multi. In a failed multi, the operations before
+    /// the failing one have code 0. Those after it were not tried, and have code -2.
     Failed(i32),
 }
 

@@ -43,7 +43,7 @@ fn with_two_sessions() -> ReferenceHistory {
     reference
 }
 
-/// Creates a history in which session 1.1 committed `txns`, in this order. The first transaction is at 1.2.
+/// Returns a history that creates `session(1)` at `zxid(1)`. The `txns` follow in that session, in order.
 pub(super) fn history(txns: Vec<Txn>) -> ReferenceHistory {
     let mut reference = ReferenceHistory::new(Coverage::new());
     for (txn, counter) in [create_session()].into_iter().chain(txns).zip(1..) {

@@ -20,7 +20,7 @@ pub(super) struct Host {
     pub(super) connection: ClientConnection,
     pub(super) events: Vec<ConnectionEvent>,
     pub(super) sent: Vec<u8>,
-    /// The error with which the node refuses all requests except [`Request::Ping`].
+    /// If set, the host refuses every request except [`Request::Ping`] with this error.
     pub(super) refusal: Option<Refusal>,
     /// Whether events are only recorded, and not answered.
     pub(super) is_silent: bool,
