@@ -155,11 +155,10 @@ impl Application<'_> {
         let tree = &mut *self.tree;
         let revision = Revision { mzxid: self.zxid, mtime: self.time, version };
         tree.replace_data(id, data.map(Bytes::as_ref), revision);
-        let node = tree.slab.get(id);
-        let (stat, acl) = (node.stat(), tree.acls.get(node.acl).clone());
         tree.set_limits(path.as_str(), Some(data));
+        let acl = tree.acls.get(tree.slab.get(id).acl).clone();
         self.push_change(path.clone(), ChangeKind::DataChanged, acl);
-        Ok(WriteResult::DataSet(stat))
+        Ok(WriteResult::DataSet(self.tree.slab.get(id).stat()))
     }
 
     /// Deletes every ephemeral that the session has in this tree, even if the leader counted fewer when it made the

@@ -16,6 +16,7 @@ use super::slab::Slab;
 const ROOT_KEY: u64 = 0x7175_6f72_6174_6531;
 
 /// Returns the key of a node, which is a hash of its path. The node must already be in its parent's list of children.
+#[inline]
 pub(super) fn key(slab: &Slab, node: &Node) -> u64 {
     match slab.parent_of(node).and_then(Node::children) {
         Some(siblings) => words(&[siblings.parent_key, xxh3_64(node.name_bytes())]),
@@ -24,11 +25,13 @@ pub(super) fn key(slab: &Slab, node: &Node) -> u64 {
 }
 
 /// Returns a node's contribution to the digest.
+#[inline]
 pub(super) fn node_hash(node: &Node, key: u64, acl_hash: u64) -> u64 {
     content_hash(node, key).wrapping_add(stat_hash(node, key, acl_hash))
 }
 
 /// Returns the term for a node's data.
+#[inline]
 fn content_hash(node: &Node, key: u64) -> u64 {
     if node.below_quota {
         return 0;
@@ -38,6 +41,7 @@ fn content_hash(node: &Node, key: u64) -> u64 {
 }
 
 /// Returns the term for everything except the data.
+#[inline]
 pub(super) fn stat_hash(node: &Node, key: u64, acl_hash: u64) -> u64 {
     if node.below_quota {
         return 0;

@@ -162,6 +162,7 @@ impl Node {
         node
     }
 
+    #[inline]
     pub(super) fn set_data(&mut self, data: Option<&[u8]>, revision: Revision) {
         let (short, long) = short_or_long(data);
         let (revision, name_len) = (revision.to_bytes(), self.name_len());
@@ -296,6 +297,7 @@ impl Node {
     }
 
     /// Returns the eleven fields that a client sees. Counters wrap at 32 bits.
+    #[inline]
     pub(super) fn stat(&self) -> Stat {
         let children = self.child_count();
         let Revision { mzxid, mtime, version } = self.revision();

@@ -32,7 +32,7 @@ pub(crate) fn decode_sharing<R>(source: Bytes, min_shared_len: usize, decode: im
         // A nested call copies its payloads, because the outer call still needs its source.
         return decode(&source);
     }
-    SOURCE.set(Source { bytes: source, min_shared_len });
+    SOURCE.with_borrow_mut(|current| *current = Source { bytes: source, min_shared_len });
     // Clearing `SOURCE` in a guard lets the record be decoded directly into the return value, which saves a move.
     let _guard = ClearSource;
     SOURCE.with_borrow(|source| decode(&source.bytes))
@@ -43,7 +43,7 @@ struct ClearSource;
 
 impl Drop for ClearSource {
     fn drop(&mut self) {
-        SOURCE.set(Source { bytes: Bytes::new(), min_shared_len: 0 });
+        SOURCE.with_borrow_mut(|current| *current = Source { bytes: Bytes::new(), min_shared_len: 0 });
     }
 }
 
