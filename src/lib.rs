@@ -19,7 +19,8 @@
 //! * *Writes* are linearizable, and durable on a quorum before they are acknowledged. Each is executed once, no matter
 //!   how often the connection breaks.
 //! * *Reads* are answered by the server that the client is connected to, in the session's order: a session sees its
-//!   own writes and never goes back in time, even when it moves to another server.
+//!   own writes and never goes back in time, even when it moves to another server. (A `local` read does not wait for
+//!   the session's own writes.)
 //!   [`linearizable`](client::ReadCall::linearizable) reads cost a round trip to a quorum and no log write.
 //! * *Watches* report a change before any read shows it. A one-shot watch fires once. A persistent watch continues
 //!   after a reconnect where it left off, or reports that events were lost.

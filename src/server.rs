@@ -18,7 +18,8 @@ use crate::types::{ClusterId, ServerId};
 
 /// A running server of the ensemble. It stores its data in a directory and connects to the other servers over TCP.
 ///
-/// Each of your processes starts one. Dropping it stops the server. For another storage, transport or executor, use [`Node`].
+/// Each of your processes starts one. Dropping it stops the server, unless you keep a clone of its `Node`. For another
+/// storage, transport or executor, use [`Node`].
 ///
 /// ```no_run
 /// use quorate::{Server, ServerOptions};

@@ -31,8 +31,11 @@
 //! # Sessions
 //!
 //! The new ensemble has the sessions of the old one. A client that reconnects keeps its session, with its watches and
-//! ephemeral nodes. All other sessions expire. New zxids are larger than any zxid that a client could have seen, so fencing
-//! tokens keep growing.
+//! ephemeral nodes. But a client is refused if it has seen a transaction that the restored data lacks. Sessions whose
+//! clients do not return expire.
+//!
+//! New zxids are larger than any zxid of the old ensemble, so fencing tokens keep growing. `docs/guide/backup.md`
+//! describes an exception for repeated restores.
 
 mod error;
 mod file;

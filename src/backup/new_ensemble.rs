@@ -156,7 +156,8 @@ impl NewEnsemble {
 /// Returns the first epoch of a new ensemble, whose data ends in the epoch `last`.
 ///
 /// The epoch is at least the number of seconds since 2026 began. Otherwise two restores of one backup would start in the
-/// same epoch, and the second would repeat the zxids of the first, and so its fencing tokens.
+/// same epoch, and the second would repeat the zxids of the first, and so its fencing tokens. That can still happen if
+/// the clock is wrong, or while `last + SKIPPED_EPOCHS` is ahead of the clock: 2²⁰ seconds are about twelve days.
 fn first_epoch(last: Epoch, now: SystemTime) -> Epoch {
     let seconds = now.duration_since(UNIX_EPOCH + YEAR_2026).unwrap_or_default().as_secs();
     let seconds = u32::try_from(seconds).ok().filter(|seconds| *seconds < MAX_SECONDS).unwrap_or(0);

@@ -16,9 +16,13 @@ use crate::node::{Clock, Sleep};
 /// A call to the quorum, as a future. It is issued when it is polled for the first time, and resolves with the
 /// quorum's answer. For a write, an answer means that the write was executed and is durable on a quorum.
 ///
-/// Calls of one client are executed and answered in the order in which they were issued. An issued call continues
-/// whether it is polled or not. Dropping a call that was sent does not cancel it. A call might not be sent at all if it
-/// is dropped while waiting for the first session, or for space in the client's [window](super::ClientOptions::window).
+/// Calls of one client are executed and answered in the order in which they were issued, except that a `local` read may
+/// overtake earlier calls. An issued call continues whether it is polled or not. Dropping a call that was sent does not
+/// cancel it. A call might not be sent at all if it is dropped while waiting for the first session, or for space in the
+/// client's [window](super::ClientOptions::window).
+///
+/// Some calls need several requests, such as a create `with_parents`. Such a call issues its next request only when it
+/// is polled, so later calls may be executed in between.
 #[must_use = "a call does nothing unless it is awaited"]
 pub struct Call<T> {
     state: CallState,

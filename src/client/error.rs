@@ -19,6 +19,9 @@ pub enum ClientError {
     InvalidMembers(EnsembleError),
     /// The session has ended; its ephemeral nodes and watches are gone. A write that was under way may have been
     /// executed before the end, and will never be executed after it. Open another client.
+    ///
+    /// With `ClientOptions::expire_locally`, the client may report this error before the quorum has ended the session.
+    /// Until the quorum does, the ephemeral nodes remain and the write may still be executed.
     #[error("the session has ended, and its ephemeral nodes and watches are gone; open another client")]
     SessionExpired,
     /// Each of the client's servers either lacks transactions that the client has seen, or belongs to another ensemble.

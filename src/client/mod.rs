@@ -2,8 +2,9 @@
 //!
 //! A client keeps one session with the quorum, through whichever of its servers it can reach. It guarantees:
 //!
-//! - Calls are executed and answered in the order in which they were issued. One exception: if a write is refused with
-//!   `Throttled` because too many requests are waiting, the writes issued after it may still be executed.
+//! - Calls are executed and answered in the order in which they were issued. But a `local` read may overtake earlier
+//!   calls, and later calls may run between the requests of a call that needs several, such as `with_parents`. If a
+//!   write is refused with `Throttled` because too many requests are waiting, later writes may still be executed.
 //! - A broken connection never fails a call. Every write has a request id, unique in its session. After a reconnect the
 //!   client resends unanswered writes with the same ids, and the quorum executes each write once.
 //! - Watches survive reconnects. A one-shot watch also reports a change that happened while the client was
@@ -194,7 +195,7 @@ impl Client {
 
     /// Returns the time, on the client's clock, until which the quorum certainly keeps the session. This is the send
     /// time of the last confirmed heartbeat or connect request, plus the session timeout. Returns `None` before there
-    /// is a session.
+    /// is a session, and `Time::ZERO` once the session is being closed or has ended.
     ///
     /// The session exists until this time, even if no server can be reached. After this time, the quorum may have ended the
     /// session, and other clients may hold its locks.
@@ -356,7 +357,9 @@ impl Client {
     /// Closes the session, which deletes its ephemeral nodes. Calls issued earlier are executed first. Calls
     /// issued later fail.
     ///
-    /// If no server can be reached, this waits until one can, or until the session has expired.
+    /// If no server can be reached, this waits until one can. If no earlier call waits for an answer, it gives up four
+    /// thirds of the session timeout after the last message from a server. It then returns `Ok`, and leaves the session
+    /// to expire.
     ///
     /// # Errors
     ///

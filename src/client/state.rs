@@ -22,7 +22,8 @@ pub enum SessionState {
     /// stop working until the client is connected again.
     Disconnected,
     /// The quorum has ended the session, or the client has ended it
-    /// [by itself](super::ClientOptions::expire_locally). Every call fails. This state is final.
+    /// [by itself](super::ClientOptions::expire_locally), or all servers have refused the client with
+    /// `ClientError::OtherHistory`. Every call fails. This state is final.
     Expired,
     /// The client was closed, its driver was dropped, or all of its servers have stopped permanently. Every call fails.
     /// This state is final.

@@ -156,8 +156,8 @@ impl Looking {
     }
 
     /// Returns the candidate to vote for at `now`: the candidate with the largest `Vote`. This server is itself a
-    /// candidate. A peer is considered if it has links to this server in both directions, and its history is at least
-    /// as new as this server's.
+    /// candidate if its weight is above 0. A peer is considered if it has links to this server in both directions, and
+    /// its history is at least as new as this server's. Returns `None` if this server votes for nobody.
     ///
     /// A candidate is passed over if it still reaches no quorum after its grace period, provided that another candidate
     /// does reach a quorum.

@@ -46,7 +46,7 @@ pub enum ElectionOutput {
         notification: Notification,
     },
     /// The election is over for this server. If `leader` is this server, it leads. Otherwise it follows the leader, or
-    /// observes if it has no vote. The leader is not established yet: that is the task of ZAB.
+    /// observes if it is not a voter. The leader is not established yet: that is the task of ZAB.
     Decided {
         /// The leader.
         leader: ServerId,
@@ -349,7 +349,8 @@ impl Election {
         joins
     }
 
-    /// Leads if all voters vote for this server, or if a quorum has done so for the whole finalise wait.
+    /// Leads if a quorum has voted for this server for the whole finalise wait. Skips the wait if all voters vote for
+    /// this server, except those that are gone or have weight 0.
     fn try_lead(&mut self, now: Time) {
         let Some(looking) = &mut self.looking else { return };
         let Some(vote) = self.vote.filter(|vote| vote.sid == self.config.server) else {

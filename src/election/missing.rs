@@ -7,7 +7,7 @@ use crate::types::ServerId;
 /// The `Display` text explains what an operator can do.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct MissingVoters {
-    /// Voters from which no notification has arrived.
+    /// Voters from which no notification has arrived recently.
     pub silent: Vec<ServerId>,
     /// Voters that have no data or may have lost some. They wait for a leader to send them the data, and their votes do not
     /// count.

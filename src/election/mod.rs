@@ -40,11 +40,12 @@
 //! Safety never depends on the election. Two servers may believe for a while that they were elected, even in the same
 //! round, and ZAB's discovery phase lets at most one of them serve clients.
 //!
-//! The election guarantees the following, even if messages are lost, duplicated, delayed or reordered:
+//! The election guarantees the following, even if messages are lost, duplicated, delayed or reordered. (A hand-over
+//! with `Election::appoint` is not an election, and is not covered.)
 //!
 //! - A server that decides to lead has a history at least as fresh as those of a quorum.
 //! - A server that decides to follow has received a notification from the leader itself.
-//! - A settled server stays settled until [`Election::start`].
+//! - A settled server stays settled until [`Election::start`] or `Election::stop`.
 //! - While a quorum of servers is stable and they all hear each other, they elect one leader within a few notification
 //!   intervals.
 

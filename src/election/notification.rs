@@ -33,8 +33,8 @@ pub struct Notification {
     /// The sender as a candidate, while it is looking. `None` if it must not be elected and its vote must not count.
     pub candidate: Option<Vote>,
     /// Whether the sender hears the receiver: a notification from the receiver has arrived recently, during the
-    /// sender's current election. Always true for a settled server, which sends notifications only to servers that it
-    /// hears.
+    /// sender's current election. Always true for a settled server: except for `Election::send_vote`, it sends
+    /// notifications only to servers that it hears.
     pub hears_you: bool,
     /// Whether the sender has links in both directions to a quorum of looking voters that could vote for it. The sender
     /// counts towards that quorum. Always false for a settled server.

@@ -26,7 +26,7 @@ use crate::types::{Epoch, ServerId, Zxid};
 pub struct Vote {
     /// The candidate's current epoch, as it is on disk.
     pub epoch: Epoch,
-    /// The last entry of the candidate's log.
+    /// The last entry of the candidate's log. In the vote for an established or appointed leader, the counter is 0.
     pub zxid: Zxid,
     /// The candidate.
     pub sid: ServerId,

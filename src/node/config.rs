@@ -15,18 +15,18 @@ pub struct NodeConfig {
     pub connections: usize,
     /// How many requests of one connection may wait until the server processes them.
     pub inbound: usize,
-    /// How many deliveries may wait for one client. If the queue overflows, the client is disconnected as
-    /// [`Overloaded`](crate::peer::CloseReason::Overloaded).
+    /// How many deliveries may wait for one client. The watch events of one transaction count as one. If the queue
+    /// overflows, the client is disconnected as [`Overloaded`](crate::peer::CloseReason::Overloaded).
     ///
-    /// All deliveries of one step are queued before the client can take the first. A multi, the end of a session with
-    /// many ephemerals, or restoring watches can each cause a large burst of events. So the default is large enough for
-    /// the bursts that the peer's limits allow. Unused capacity costs no memory.
+    /// All deliveries of one step are queued before the client can take the first. One step can apply many transactions
+    /// and answer many requests. So the default is large enough for the bursts that the peer's limits allow. Unused
+    /// capacity costs no memory.
     pub outbound: usize,
     /// The memory limit for one client's queued deliveries, in bytes. If a further delivery exceeds this limit, the
     /// client is disconnected as well. An empty queue accepts a delivery of any length.
     ///
-    /// Names, paths, lists and the queue's own entries are counted. Znode data is not counted, because it is shared
-    /// with the tree.
+    /// Names, paths, lists and the queue's own entries are counted. Znode data is not counted while it is queued,
+    /// because it is shared with the tree. Bytes that a listener has encoded but not sent yet count in full.
     pub outbound_len: usize,
     /// The limit on unsent bytes, summed over all clients. The sum includes the queued deliveries (see
     /// [`outbound_len`](Self::outbound_len)) and the bytes that listeners have encoded but not sent yet. Above this
@@ -35,9 +35,10 @@ pub struct NodeConfig {
     pub unsent_len: usize,
     /// How many events may wait for one reader of [`events`](super::Node::events).
     pub events: usize,
-    /// How long one storage call may take. The recovery at start-up has no time limit. If a call takes longer, the
-    /// disk is considered hung, and the server stops with [`StorageError::Hung`](crate::storage::StorageError::Hung).
-    /// The default is long enough for networked storage to fail over.
+    /// How long one storage call may take. The recovery at start-up, and freeing space on a full disk, have no time
+    /// limit. If a call takes longer, the disk is considered hung, and the server stops with
+    /// [`StorageError::Hung`](crate::storage::StorageError::Hung). The default is long enough for networked storage to
+    /// fail over.
     pub storage_timeout: Duration,
 }
 

@@ -13,7 +13,8 @@ use super::channel::{Receiver, SendError, Sender, channel};
 use super::delivery::{Delivery, delivery_size, event_size};
 use super::unsent::{Budget, Unsent};
 
-/// When this many bytes wait to be sent to a client, the server stops reading its requests.
+/// When this many bytes wait to be sent to a client, the server stops reading its requests. It stops earlier if a
+/// quarter of `NodeConfig::outbound_len` is less than this.
 const PAUSE_REQUESTS_AT: usize = 1 << 20;
 
 /// How many heartbeats of a client may wait for the server. If the server stops processing them, the client disconnects
@@ -54,8 +55,9 @@ pub enum OpenError {
 
 /// The client's end of a connection to a node. The queues in both directions are bounded.
 ///
-/// Requests are answered in order. The first delivery is [`Delivery::Connected`], then replies and watch events follow, and
-/// [`Delivery::Closed`] is the last.
+/// Requests are answered in order, except that local reads and heartbeats can overtake others. The first delivery is
+/// [`Delivery::Connected`], then replies and watch events follow, and [`Delivery::Closed`] is the last. A refused
+/// client receives only `Closed`.
 ///
 /// While too many bytes of deliveries wait for a client, the server does not read its requests. If the queue of
 /// deliveries still becomes full, the connection is closed as [`Overloaded`](CloseReason::Overloaded). That can also
@@ -115,7 +117,8 @@ impl Connection {
         (connection, ServerEnd { inbound, outbound })
     }
 
-    /// Sets how many requests may be unanswered. If the client exceeds this limit, the server closes the connection as
+    /// Records the server's limit on unanswered requests, so that the client can read it with `Requests::limit`. The
+    /// connection does not enforce the limit; the server closes a client that exceeds it as
     /// [`Overloaded`](CloseReason::Overloaded).
     #[must_use]
     pub fn with_limit(mut self, unanswered: usize) -> Self {
@@ -314,7 +317,7 @@ pub struct ServerEnd {
 }
 
 /// The requests of a client, as a `Stream` that ends when the client is gone. While the client's backlog of unsent
-/// bytes is too large, the stream yields only heartbeats.
+/// bytes is too large, or the server holds back its last request, the stream yields only heartbeats.
 #[derive(Debug)]
 pub struct Inbound {
     client: ClientId,

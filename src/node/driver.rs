@@ -77,9 +77,9 @@ pub(super) enum Command {
 
 /// The main loop of a server, as a future.
 ///
-/// One iteration of the loop is called a *turn*. Each turn passes all ready inputs to the peer, in a fixed order of
-/// sources, and then carries out the peer's outputs. So everything that arrives while the storage is writing goes into
-/// the next batch.
+/// One iteration of the loop is called a *turn*. Each turn passes the ready inputs to the peer, in a fixed order of
+/// sources and up to a limit for each source, and then carries out the peer's outputs. So everything that arrives while
+/// the storage is writing goes into the next batch.
 pub(super) struct Driver {
     server: ServerId,
     peer: Peer,
@@ -473,7 +473,8 @@ impl Driver {
         }
     }
 
-    /// Closes the storage once none of its calls is running. Returns whether it is closed.
+    /// Continues the shutdown once no storage call is running: first writes the commit position, then stops the peer
+    /// and closes the storage. Returns whether the storage is closed.
     fn close_storage(&mut self, now: Now) -> bool {
         if !self.io.is_empty() || !self.completed.is_empty() {
             return false;
@@ -503,7 +504,8 @@ impl Driver {
         true
     }
 
-    /// Sets the alarm to the next deadline of the peer or of the storage calls. Returns whether that deadline has already passed.
+    /// Sets the alarm to the next deadline of the peer, the storage calls, the held reads or the delayed wake-ups.
+    /// Returns whether that deadline has already passed.
     fn set_alarm(&mut self, context: &mut Context<'_>) -> bool {
         let peer = self.peer.poll_timeout().filter(|_| !self.stopping);
         let read = self.held.next_read_at().filter(|_| !self.stopping);

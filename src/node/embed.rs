@@ -17,8 +17,8 @@ impl Node {
     /// system clock. For any other setup, call [`start`](Self::start) directly.
     ///
     /// `options` contains the ids of the ensemble and of this server. The server listens at its own address in `peers`
-    /// or, if that is a host name, on all interfaces. Unless the directory is already [formatted](FileStorage::format),
-    /// `options` must specify how to treat an empty directory.
+    /// or, if that is a host name other than `localhost`, on all IPv4 interfaces. Unless the directory is already
+    /// [formatted](FileStorage::format), `options` must specify how to treat an empty directory.
     ///
     /// Call this within a tokio runtime that has I/O and time enabled. The connections run on that runtime, so it must
     /// live as long as the server. When that runtime ends, the server ends with

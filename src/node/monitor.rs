@@ -5,7 +5,7 @@ use crate::types::Now;
 ///
 /// It cannot change anything. The node's own future calls these methods, so a slow monitor slows the server down.
 ///
-/// A *turn* is one iteration of the node's main loop: it passes all ready inputs to the peer, and then carries out the
+/// A *turn* is one iteration of the node's main loop: it passes the ready inputs to the peer, and then carries out the
 /// peer's outputs.
 pub trait Monitor: Send + Sync {
     /// Called before the peer handles an input.

@@ -24,9 +24,10 @@ const HIGHEST_INTRODUCED: u16 = 1;
 /// The timeouts and intervals of elections, heartbeats and sessions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Timing {
-    /// The unit of `init_limit` and `sync_limit`, as in ZooKeeper. Heartbeats are sent every half tick.
+    /// The unit of `init_limit` and `sync_limit`, as in ZooKeeper. Servers send heartbeats to each other every half
+    /// tick.
     pub tick: Duration,
-    /// How many ticks the synchronisation of a learner may take without progress.
+    /// How many ticks the synchronisation of a learner may take without progress. A slow disk extends this time.
     pub init_limit: u32,
     /// How many ticks a peer may be silent before its link is closed.
     pub sync_limit: u32,
@@ -34,7 +35,7 @@ pub struct Timing {
     pub finalize_wait: Duration,
     /// The first interval after which an unanswered vote is sent again. It doubles up to `notification_max`.
     pub notification_min: Duration,
-    /// The longest interval after which an unanswered vote is sent again.
+    /// The longest interval after which an unanswered vote is sent again. Random jitter adds up to half of an interval.
     pub notification_max: Duration,
     /// The shortest session timeout that a client can get.
     pub session_min: Duration,
@@ -82,7 +83,8 @@ pub struct Limits {
     /// How much work one request may cost, in units of about half a microsecond; see
     /// [`TreeLimits::request_work`](crate::tree::TreeLimits::request_work). The default allows a multi of 3,000
     /// operations, or deleting a subtree of 3,000 nodes. A more expensive request is refused with
-    /// [`TooExpensive`](crate::ErrorCode::TooExpensive). Only the leader's setting takes effect.
+    /// [`TooExpensive`](crate::ErrorCode::TooExpensive). The leader's setting decides this for a write, and the setting
+    /// of the client's server for a read.
     pub request_work: u64,
     /// How many unanswered requests one client may have, not counting heartbeats. At most 1,024.
     pub requests_per_client: usize,

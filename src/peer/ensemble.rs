@@ -12,7 +12,7 @@ use crate::types::{ServerId, ServerLine, Voter, VoterList};
 pub struct Member {
     /// Whether the server votes. If not, it is an observer.
     pub voting: bool,
-    /// The weight of its vote. A voter of weight 0 votes, but does not count towards a quorum.
+    /// The weight of its vote. A voter of weight 0 does not count towards a quorum, and does not vote in elections.
     pub weight: u32,
     /// The group of the server, if the ensemble uses hierarchical quorums.
     pub group: u32,
@@ -119,7 +119,8 @@ impl Ensemble {
         }
     }
 
-    /// Checks that the voters can form a quorum, and that no two servers have the same address.
+    /// Checks that the voters can form a quorum, that there are not too many of them, and that no two servers have the
+    /// same address.
     pub(super) fn check(&self) -> Result<(), EnsembleError> {
         if !self.members.values().any(|member| member.voting && member.weight > 0) {
             return Err(EnsembleError::NoVoters);

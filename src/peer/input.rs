@@ -56,14 +56,14 @@ pub enum Input {
     /// reserved disk space. As long as no quorum has disk space, writes that add data are refused with
     /// [`DiskFull`](crate::types::ErrorCode::DiskFull).
     DiskFull(bool),
-    /// A client wants to open or resume a session. The host never uses a `ClientId` twice.
+    /// A client wants to open or resume a session. The host never passes the same `ClientId` to one peer twice.
     Connect(ClientId, SessionRequest),
     /// An attached client sends a request. A client is attached after [`Output::Connected`](super::Output::Connected),
     /// until it is closed or disconnected.
     Request(ClientRequest),
-    /// The host has paused reading from this client, because the server
-    /// [does not accept writes](super::Peer::accepts_writes) now. This input keeps the client's session alive. Repeat
-    /// it several times within a session timeout.
+    /// The host has paused reading from this client, for example because the server [does not accept
+    /// writes](super::Peer::accepts_writes) now. This input keeps the client's session alive. Repeat it several times
+    /// within a session timeout.
     KeepAlive(ClientId),
     /// The host is about to stop this server. The server gives up its role and notifies the others, so that they need
     /// not wait for a timeout. It disconnects its clients, and does nothing more.
@@ -111,7 +111,7 @@ pub enum Request {
         /// The change.
         write: Write,
         /// The write's request id within its session. A numbered write is executed at most once, no matter how often it
-        /// is sent. Every retry gets the same answer.
+        /// is sent. Every retry gets the same answer, until the client has acknowledged that answer.
         number: Option<NumberedRequest>,
     },
     /// Reads from the tree.
@@ -136,6 +136,7 @@ pub enum Request {
     Ping,
     /// Keeps the session alive. Answered as soon as the leader has acknowledged it, independently of other requests.
     /// The answer guarantees that the session lives for at least its timeout, counted from when the heartbeat was sent.
+    /// A read-only session has no such guarantee: its server answers without a leader.
     Heartbeat,
     /// Adds an identity that the connection has proved. Only the host may send this, after it has authenticated the
     /// client.

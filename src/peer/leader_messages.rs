@@ -11,7 +11,8 @@ use crate::types::{Caller, ClientId, ErrorCode, NumberedRequest, Password, Sessi
 use super::MemberChange;
 use super::replica::Digest;
 
-/// A request from a server to its leader. Sent in the order of the clients' requests.
+/// A request from a server to its leader. Sent in the order of the clients' requests, except that `Touch` and
+/// `Heartbeats` can overtake others.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) enum LeaderRequest {
     /// Opens a new session for a client.
@@ -91,13 +92,13 @@ pub(super) struct HeartbeatAck {
 pub(super) enum LeaderReply {
     /// The client has resumed its session, with this timeout.
     Resumed { client: ClientId, session: SessionId, password: Password, timeout_millis: u32 },
-    /// The session does not exist, or the password is wrong.
+    /// The session does not exist or is closing, or the password is wrong.
     NotResumed { client: ClientId },
     /// The leader cannot open or resume the session now.
     NotOpened { client: ClientId },
     /// Another connection has taken over the session.
     Moved { client: ClientId },
-    /// The request was not proposed.
+    /// The request was not proposed, or the membership change that it began was undone.
     Denied { client: ClientId, number: u64, code: ErrorCode },
     /// The members were changed as the client requested.
     MembersChanged { client: ClientId, number: u64 },

@@ -9,7 +9,7 @@ use super::Ensemble;
 /// A message between the servers of an ensemble.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Message {
-    /// A vote, sent to servers that look for a leader.
+    /// A vote. A server that looks for a leader sends it to the voters, and other servers answer with their own.
     Election {
         /// The ensemble that the sender's history belongs to. Servers of other ensembles ignore the vote.
         ensemble: Option<EnsembleId>,

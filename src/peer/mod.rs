@@ -101,11 +101,11 @@ pub struct Peer {
     /// Whether to start an election as soon as no write or read of the log is in progress.
     wants_election: bool,
     halted: bool,
-    /// When the next tick is due. `None` while this server does not serve clients.
+    /// When `tick` runs next, which it does twice per `Timing::tick`. `None` while this server does not serve clients.
     next_tick: Option<Time>,
     replica: Replica,
     clients: Clients,
-    /// Present while this server leads.
+    /// Present while this server leads, from when its first epoch is established.
     leader: Option<Leader>,
     /// Replies of the leader that take effect once their zxid is applied.
     leader_replies: VecDeque<DeferredReply>,

@@ -60,8 +60,9 @@ pub enum Output {
     /// [`Input::SnapshotNotSaved`](super::Input::SnapshotNotSaved). Only one chunk is in flight at a time, possibly in
     /// parallel with a `Persist`.
     SaveSnapshot(SnapshotChunk),
-    /// These are the members of the ensemble from now on, and their addresses. This server may be among them. Exchange
-    /// messages only with members. Members without a configured address are not listed.
+    /// From now on, exchange messages only with these servers, at these addresses. They are the members of the
+    /// ensemble, including servers that are joining or were just removed. This server may be among them. Servers
+    /// without a configured address are not listed.
     SetPeers(BTreeMap<ServerId, String>),
     /// A client has opened or resumed its session, and is now *attached* to this server.
     Connected(Connected),
@@ -120,7 +121,8 @@ pub enum Halt {
     /// This server is too old or too new for its ensemble. Its data is intact.
     #[error(transparent)]
     FeatureLevel(#[from] UnsupportedLevel),
-    /// A committed transaction cannot be decoded. It was corrupted before it was written.
+    /// A committed transaction cannot be decoded. Either a newer release wrote it, or it was corrupted before it was
+    /// written.
     #[error(
         "the transaction at {zxid} cannot be decoded ({cause}); check that this server runs the newest release"
     )]
@@ -175,7 +177,7 @@ pub struct Reply {
     /// The tag of the request, as chosen by the client.
     pub tag: u64,
     /// For a write, the zxid of its transaction; a retried write gets a new zxid. For a read, the zxid of the state
-    /// that was read.
+    /// that was read. For a write that was refused without a transaction, the last applied zxid.
     pub zxid: Zxid,
     /// The answer, or why the request was refused.
     pub result: Result<Answer, Refusal>,
@@ -268,10 +270,10 @@ pub enum PeerEvent {
         epoch: Epoch,
         /// The candidate's last zxid.
         zxid: Zxid,
-        /// The server that proposed this candidate. At the start of an election, each server proposes itself.
+        /// The server whose notification caused the change, or the candidate itself if no notification caused it.
         proposed_by: ServerId,
     },
-    /// A quorum voted for this leader.
+    /// A quorum voted for this leader, or the previous leader named it as its successor.
     Elected {
         /// The leader.
         leader: ServerId,
@@ -332,7 +334,7 @@ pub enum PeerEvent {
         /// The zxid of the snapshot.
         zxid: Zxid,
     },
-    /// A session expired.
+    /// Leader only: a session has timed out, and the leader has begun to close it.
     SessionExpired {
         /// The session.
         session: SessionId,
@@ -360,8 +362,8 @@ pub enum PeerEvent {
         /// The digest of each server at that zxid.
         digests: Vec<(ServerId, u64)>,
     },
-    /// All servers support this feature level, and the ensemble uses it from now on. Servers that do not support it can
-    /// no longer join.
+    /// All voters and all connected observers support this feature level, and the ensemble uses it from now on. Servers
+    /// that do not support it can no longer join.
     FeatureLevelRaised {
         /// The new level.
         level: u16,
@@ -371,7 +373,8 @@ pub enum PeerEvent {
         /// The new voters.
         voters: VoterList,
     },
-    /// A quorum of servers is configured with a member list that a later change has replaced. The leader ignores it.
+    /// The leader, or a quorum of servers, is configured with a member list that a later change has replaced. The
+    /// leader ignores it.
     OutdatedList {
         /// The voters of that list.
         voters: VoterList,

@@ -124,7 +124,8 @@ impl Peer {
         successor.is_some()
     }
 
-    /// Follows the successor that the previous leader has named, or leads if this server is the successor.
+    /// Follows the successor that the previous leader has named, or leads if this server is the successor. Asks for an
+    /// election instead if the successor is unknown, or if this server was removed.
     fn appoint(&mut self, leader: ServerId) {
         if self.core.members.known.member(leader).is_none()
             || self.core.members.is_removed(self.core.config.server)

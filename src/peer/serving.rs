@@ -1,4 +1,5 @@
-//! Starts and stops serving clients. A server serves while it is the leader or is connected to the leader.
+//! Starts and stops serving clients. A leader serves once its epoch is established. A learner serves while it is synced
+//! and connected to the leader.
 
 use crate::types::{ClientId, Epoch, VoterList};
 

@@ -85,7 +85,8 @@ impl Mirror {
 
     /// Returns the copy of a node; `None` if the node does not exist.
     ///
-    /// The data is up to date. In the stat, the fields about the children and the ACL may be out of date.
+    /// Only changes of the data refresh the copy of a node. So the stat fields about the children and the ACL may
+    /// be out of date.
     #[must_use]
     pub fn get(&self, path: &str) -> Option<NodeData> {
         self.copy.lock().nodes.get(path).cloned()

@@ -55,7 +55,7 @@ impl Contender {
 }
 
 /// Returns the contenders for the lock or leadership at `path`, in the order of their arrival. The first contender is
-/// the holder or leader.
+/// the holder or leader. Contenders whose nodes this client may not read are left out.
 ///
 /// For a [`RwLock`](super::RwLock), the names of the nodes contain `__READ__` or `__WRIT__`, and all readers before the
 /// first writer hold the lock. For a [`Semaphore`](super::Semaphore), pass the path of its node `leases`: with `n`
@@ -77,8 +77,7 @@ pub async fn contenders(client: &Client, path: &str) -> Result<Vec<Contender>, R
 }
 
 /// A list of the node kinds that contend with each other. A kind is identified by the marker in a node's name just
-/// before the sequence number, such as `-lock-`. This library creates nodes of the first kind in the list; other
-/// libraries create the rest.
+/// before the sequence number, such as `-lock-`. `Place::join` names its node with the first marker of the list.
 pub(super) type NameMarkers = &'static [&'static str];
 
 /// The markers in the node names of Curator's and kazoo's locks.
@@ -286,7 +285,7 @@ pub(super) async fn names(client: &Client, path: &ZnodePath) -> Result<Vec<Box<s
     Ok(if_exists(names)?.unwrap_or_default())
 }
 
-/// Like [`if_exists`], but also returns `None` if this client may not read the node. A recipe ignores such nodes.
+/// Like [`if_exists`], but also returns `None` if this client may not read the node.
 pub(super) fn if_readable<T>(found: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
     match found {
         Err(error) if error.is(ErrorCode::NoAuth) => Ok(None),

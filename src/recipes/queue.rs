@@ -275,7 +275,8 @@ impl Consumer {
         }
     }
 
-    /// Takes this item. Returns `None` if another consumer holds it or has already processed it.
+    /// Takes this item. Returns `None` if another consumer holds it or has already processed it, or if this client may
+    /// not read it.
     async fn claim(&mut self, name: Box<str>) -> Result<Option<Item>, RecipeError> {
         let Queue { client, entries, taken, .. } = &self.queue;
         let place = Place::claim(client, taken, &name).await?;

@@ -47,7 +47,7 @@ pub enum ConnectError {
     /// The client could not be created.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// Getting entropy or spawning a thread failed, or there is no tokio runtime with I/O and time enabled.
+    /// Getting entropy or spawning a thread failed, or the call was made outside a tokio runtime.
     #[error("the client could not be started: {0}")]
     System(String),
 }

@@ -33,7 +33,7 @@ const MAX_OPEN_LEN: usize = 4 << 10;
 /// How long a client may take to greet the server and to request a session.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How many clients are served at once by default. Processes can often open only 1,024 files.
+/// How many clients are served at once by default. Each needs a file descriptor, and a process often has only 1,024.
 pub(crate) const CONNECTIONS: usize = 500;
 
 /// How many KiB of a client's requests may wait for the node.
@@ -77,9 +77,9 @@ pub struct RemoteClients {
     node: Node,
     connections: usize,
     tls: Option<Arc<ClientTls>>,
-    /// Throttles requests that are slow to decode. Held while such a request is decoded, and during the pause that
-    /// follows. The pause is three times the decoding time, so the server spends at most a quarter of its time decoding
-    /// such requests.
+    /// Throttles requests that are slow to decode. After one such request, a client holds this lock while its next long
+    /// request is decoded, and during the pause that follows. The pause is three times the decoding time, up to
+    /// `LONGEST_PAUSE`. So these clients together use about a quarter of one thread for decoding.
     long_requests: tokio::sync::Mutex<()>,
 }
 
@@ -92,7 +92,7 @@ impl RemoteClients {
     }
 
     /// Sets how many clients [`accept`](Self::accept) serves at once; 500 by default. Each client needs a file
-    /// descriptor, so leave enough for the storage. A server whose storage cannot open a file stops.
+    /// descriptor, so leave enough for the storage. A server stops if its storage cannot create a file for the log.
     #[must_use]
     pub fn with_limit(self, connections: usize) -> Self {
         Self { connections, ..self }

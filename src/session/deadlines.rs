@@ -25,8 +25,8 @@ pub fn negotiate_timeout(requested_millis: u32, min: Duration, max: Duration) ->
 /// *The stall guard.* A leader receives nothing while its process is suspended, or while its host does not call it. Its
 /// clients must not lose their sessions because of such a stall. So every method with a `now` argument compares `now`
 /// with the time of the previous call. If the gap is longer than the stall guard, all deadlines move by the whole gap.
-/// The guard must be longer than the longest pause between two calls of an idle leader, so call
-/// [`advance_clock`](Self::advance_clock) with every heartbeat.
+/// The guard must be longer than the longest pause between two calls of an idle leader, so call `poll_expired` or
+/// [`advance_clock`](Self::advance_clock) regularly.
 ///
 /// *Limit.* On an overloaded machine, a leader may stall all the time. It still receives messages from its clients, and
 /// must still expire dead sessions. A stall that moves the deadlines is called *excused*. The lengths of excused stalls
@@ -98,7 +98,8 @@ impl SessionDeadlines {
     }
 
     /// Restarts the timeout of a session that the leader has heard from. A deadline never becomes earlier. Returns
-    /// `false` if the session has expired, was removed or was never inserted.
+    /// `false` if the session was removed, was never inserted, or was already returned by `poll_expired`. Until then,
+    /// even a session whose deadline has passed is renewed.
     pub fn touch(&mut self, now: Time, id: SessionId) -> bool {
         self.advance_clock(now);
         let running_time = self.running_time(now);

@@ -2,8 +2,8 @@
 //! the leader only. They track when each session expires, and which connection owns it.
 //!
 //! This module only reports which sessions have expired. The leader then closes them, and deletes their ephemerals,
-//! with a transaction. [`Sessions`] depends on the history alone and is equal on all replicas at the same zxid. A new
-//! leader gives every session a full timeout, and starts with an empty table of owners.
+//! with one or more transactions. [`Sessions`] depends on the history alone and is equal on all replicas at the same
+//! zxid. A new leader gives every session a full timeout, and starts with an empty table of owners.
 
 mod answers;
 mod deadlines;

@@ -49,7 +49,7 @@ impl SessionOwners {
         self.owners.remove(&session);
     }
 
-    /// Removes all owners, when the leadership ends.
+    /// Removes all owners.
     pub fn clear(&mut self) {
         self.owners.clear();
     }

@@ -43,7 +43,7 @@ impl Sessions {
         }
     }
 
-    /// Adds a session. `id` is the zxid of the transaction that creates it.
+    /// Adds a session. `id` is the zxid of the transaction that creates it, unless the session is imported.
     pub fn create(&mut self, id: SessionId, timeout_millis: u32, password: Password) {
         self.replace(id, Some(Session::new(timeout_millis, password)));
     }
@@ -109,7 +109,8 @@ impl Sessions {
         self.sessions.get(&id)
     }
 
-    /// Returns the sessions in the order of their ids, which is the order of their creation.
+    /// Returns the sessions in the order of their ids. Except for imported sessions, this is the order of their
+    /// creation.
     pub fn iter(&self) -> impl Iterator<Item = (SessionId, &Session)> {
         self.sessions.iter().map(|(id, session)| (*id, session))
     }

@@ -14,7 +14,7 @@ pub(crate) struct FaultyStorage {
     pub(crate) store: MemoryStorage,
     /// Every write fails while this is set.
     pub(crate) broken: Arc<AtomicBool>,
-    /// No write finishes while this is set.
+    /// A write that starts while this is set never finishes.
     pub(crate) hung: Arc<AtomicBool>,
     /// No snapshot can be saved while this is set.
     pub(crate) lacks_descriptors: Arc<AtomicBool>,

@@ -46,9 +46,10 @@ use crate::types::{LogEntry, Recovered, SnapshotChunk, VersionRange, WriteBatch,
 ///    its zxid, and [`LogOp::ResetTo`](crate::types::LogOp::ResetTo) removes all snapshots except its target. These rules also
 ///    apply to an unfinished snapshot: once it is removed, its next chunk is refused.
 /// 6. `recover` reports the zxid of the last [`Committed`](crate::types::LogOp::Committed) step. If a power cut lost the
-///    entry with that zxid, `recover` reports the last surviving entry before it. A truncation or a reset to an earlier
-///    zxid is refused. After a [`Conflict`](crate::types::LogOp::Conflict) step, `recover` fails with [`StorageError::Conflict`],
-///    until a person has chosen between the histories.
+///    entry with that zxid, `recover` reports the last surviving entry before it. If the reported snapshot is newer,
+///    `recover` reports the snapshot's zxid instead. A truncation or a reset to a zxid before the last committed one is
+///    refused. After a [`Conflict`](crate::types::LogOp::Conflict) step, `recover` fails with
+///    [`StorageError::Conflict`], until a person has chosen between the histories.
 /// 7. A storage that [may have lost data](crate::types::DiskState::MaybeLost) reports the possible loss after every
 ///    restart, until a [`LogOp::CurrentEpoch`](crate::types::LogOp::CurrentEpoch) is durable. That step means that a leader
 ///    has synchronised the server.

@@ -93,7 +93,8 @@ impl Outline {
         self.newest_snapshot().unwrap_or_default().max(self.last_committed_entry())
     }
 
-    /// Returns the last log entry that is known to be committed. Only entries after it may be truncated.
+    /// Returns the last log entry that is known to be committed, or zero if the log has no such entry. Only entries
+    /// after it may be truncated.
     ///
     /// A power cut may have lost the entry at the recorded commit point. Then the result is the last entry before that
     /// point that is still in the log.

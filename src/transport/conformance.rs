@@ -219,7 +219,7 @@ async fn absent_servers_do_not_delay_others(
         }
     }
     one.deliver(network, two, (Lane::Bulk, 100, 10), "while absent servers were flooded").await?;
-    // A server may receive the frames that it sent to itself. `poll` checks that nothing else arrives.
+    // A server may receive the frames that it sent to itself. `poll` fails on a frame for another server.
     while one.poll()?.is_some() {}
     Ok(())
 }

@@ -16,8 +16,8 @@ const BULK: QueueLimit = QueueLimit { frames: 65_536, bytes: 64 << 20 };
 
 /// An in-memory network for servers in one process: for tests, examples, and services that run a single-server ensemble.
 ///
-/// Frames arrive at once, in order and exactly once. A receiver queues up to 1,024 urgent frames (4 MiB) and 65,536 bulk frames
-/// (64 MiB) of each sender; further frames are dropped. Clones share the same network.
+/// Frames arrive at once, in order within each lane, and never twice. A receiver queues up to 1,024 urgent frames
+/// (4 MiB) and 65,536 bulk frames (64 MiB) of each sender; further frames are dropped. Clones share the same network.
 #[derive(Clone)]
 pub struct Hub {
     shared: Arc<HubShared>,

@@ -15,8 +15,9 @@ use super::quota::{self, QuotaLimits, Usage};
 use super::tree::Tree;
 
 impl Tree {
-    /// Applies one transaction atomically. Appends one [`Change`] for each changed node to `changes`, in the order of
-    /// the changes. If a subtree is deleted, children come before their parents.
+    /// Applies one transaction atomically. Appends one [`Change`] to `changes` for each node that is created, is
+    /// deleted or gets new data, in the order of these changes. Setting an ACL appends none. If a subtree is deleted,
+    /// children come before their parents.
     ///
     /// Returns [`WriteResult::Checked`] for transactions that do not change the tree ([`Txn::Check`],
     /// [`Txn::CreateSession`], [`Txn::Repeated`], [`Txn::FeatureLevel`]) and for those that end a session ([`Txn::DeleteEphemerals`],

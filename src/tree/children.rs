@@ -35,7 +35,7 @@ pub(super) struct Children {
     len: usize,
     /// The parent's key in the digest: a hash of its path. The children's keys are computed from it.
     pub(super) parent_key: u64,
-    /// The number and the data size of all nodes below the parent.
+    /// The number and the data size of all nodes below the parent. For the root, the `/zookeeper` subtree is left out.
     pub(super) below: Usage,
     /// The length of all names together, in bytes.
     names_len: usize,

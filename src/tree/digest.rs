@@ -1,5 +1,6 @@
 //! The digest of the tree: a wrapping sum of two terms for each node, one for its data and one for its metadata. So when a
-//! child is created or deleted, only the parent's metadata is hashed again, not its data.
+//! child is created or deleted, only the parent's metadata is hashed again, not its data. The nodes below
+//! `/zookeeper/quota` are left out.
 //!
 //! Replicas compare the digest, and snapshots contain it. Changing how the digest is computed therefore changes the wire
 //! and snapshot formats.
@@ -30,7 +31,7 @@ pub(super) fn node_hash(node: &Node, key: u64, acl_hash: u64) -> u64 {
     content_hash(node, key).wrapping_add(stat_hash(node, key, acl_hash))
 }
 
-/// Returns the term for a node's data.
+/// Returns the term for a node's data and its `mzxid`.
 #[inline]
 fn content_hash(node: &Node, key: u64) -> u64 {
     if node.below_quota {
@@ -40,7 +41,7 @@ fn content_hash(node: &Node, key: u64) -> u64 {
     words(&[key, node.revision().mzxid.as_u64(), u64::from(data.is_some()), data.unwrap_or(u64::MAX)])
 }
 
-/// Returns the term for everything except the data.
+/// Returns the term for everything except the data and `mzxid`.
 #[inline]
 pub(super) fn stat_hash(node: &Node, key: u64, acl_hash: u64) -> u64 {
     if node.below_quota {

@@ -52,7 +52,8 @@ impl Tree {
         self.count(node.parent, Usage::default().minus(node.usage()));
     }
 
-    /// Adds `change` to the total quota usage of the descendants of `parent`, and does the same for each ancestor of `parent`.
+    /// Adds `change` to the total quota usage of the descendants of `parent`, and does the same for each ancestor of
+    /// `parent`. Stops at `/zookeeper`, whose subtree does not count toward the root.
     pub(super) fn count(&mut self, parent: NodeId, change: Usage) {
         let mut at = parent;
         while at != NodeId::NONE {

@@ -13,10 +13,12 @@ pub struct TreeLimits {
     pub multi_ops: usize,
     /// The largest cost of one write or of one [`Read::Multi`](crate::types::Read::Multi), in units of work called steps. More
     /// expensive requests are refused with [`TooExpensive`](crate::ErrorCode::TooExpensive), so that no request keeps a server
-    /// busy for long. An operation costs five steps, plus two for each element of its path. Each node that a recursive delete
-    /// removes is charged in the same way. Long paths cost more. In a multi, each recursive delete after the first also costs
-    /// steps for scanning all outstanding changes: those of the multi itself and those of other writes. So a busy leader
-    /// accepts fewer recursive deletes in one multi. A thousand steps take half a millisecond to one millisecond.
+    /// busy for long. An operation of a write costs five steps, plus two for each element of its path. Each node that a
+    /// recursive delete removes is charged in the same way. Long paths cost more. In a multi, each recursive delete
+    /// after the first also costs steps for scanning all outstanding changes: those of the multi itself and those of
+    /// other writes. So a busy leader accepts fewer recursive deletes in one multi. A read costs about one step for
+    /// each node that it visits. The limit also applies to listing a session's ephemerals. A thousand steps take half a
+    /// millisecond to one millisecond.
     pub request_work: u64,
     /// The largest number of reads in a [`Read::Multi`](crate::types::Read::Multi).
     pub multi_reads: usize,

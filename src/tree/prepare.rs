@@ -48,7 +48,7 @@ impl Tree {
     /// Checks `write` on the leader, and returns the transaction to propose as `zxid` at `time`. The check assumes that
     /// all outstanding transactions are applied. The new transaction is added to `outstanding`.
     ///
-    /// The caller must have checked that the session exists.
+    /// Does not check that the session of `caller` exists; check that first.
     ///
     /// # Errors
     ///
@@ -395,7 +395,8 @@ impl Validator<'_> {
 
 /// Estimates the cost of a write from the request alone, in steps of
 /// [`TreeLimits::request_work`](super::TreeLimits::request_work). The actual cost also depends on the state of the
-/// tree, and may be higher.
+/// tree, and may be higher. Unlike `prepare`, the estimate also charges for the size of the data, and charges more
+/// for long ACLs.
 pub(crate) fn cost_of(write: &Write) -> u64 {
     let writes = if let Write::Multi(writes) = write { writes } else { std::slice::from_ref(write) };
     let of_data = |data: &Option<Bytes>| data.as_ref().map_or(0, |data| data.len() / DATA_PER_STEP) as u64;

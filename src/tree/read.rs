@@ -11,7 +11,8 @@ use super::slab::TEXT_PER_VISIT;
 use super::tree::Tree;
 
 impl Tree {
-    /// Answers a read from the current state. The cost is proportional to the size of the result.
+    /// Answers a read from the current state. The cost is proportional to the size of the result, except that listing
+    /// ephemerals visits all ephemerals of the session, whatever the prefix.
     ///
     /// # Errors
     ///

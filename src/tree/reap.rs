@@ -58,8 +58,8 @@ impl Tree {
     }
 
     /// Prepares the deletion of a node from [`nodes_to_reap`](Self::nodes_to_reap): returns the transaction and records
-    /// its effect. Returns `None` if an outstanding transaction has deleted the node, created a child of it or set its
-    /// data in the meantime.
+    /// its effect. Returns `None` if the node is no longer due: for example, an outstanding transaction has deleted it,
+    /// created a child of it, or set the data of a TTL node.
     pub fn prepare_reap(
         &self,
         outstanding: &mut OutstandingChanges,

@@ -179,6 +179,7 @@ impl TreeRestore {
 
 impl Tree {
     /// Adds `usage`, which belongs to the subtree of `id`, to the total of `parent`. Does not update other ancestors.
+    /// Does nothing if `id` is the root, or is `/zookeeper`, which does not count toward the root.
     fn count_in_parent(&mut self, id: NodeId, parent: NodeId, usage: Usage) {
         if id != self.root
             && id != self.zookeeper

@@ -150,7 +150,8 @@ impl Tree {
         Some((node.stat(), self.acls.get(node.acl).clone()))
     }
 
-    /// Returns the data of the node at `path`, without checking permissions.
+    /// Returns the data of the node at `path`, without checking permissions. `None` if the node does not exist or has
+    /// no data.
     #[must_use]
     pub fn data(&self, path: &str) -> Option<Bytes> {
         self.slab.get(self.find(path)?).read_data()

@@ -1,10 +1,11 @@
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// Why the quorum refused a request. The codes are ZooKeeper's, with a few additions.
+/// Why a request was refused. The codes are ZooKeeper's, with a few additions.
 ///
-/// A refused request changed nothing, except with [`AnswerForgotten`](Self::AnswerForgotten). Every server gives the
-/// same answer, and for a write the answer is part of the log.
+/// A refused request changed nothing, except with [`AnswerForgotten`](Self::AnswerForgotten). If the tree refuses a
+/// write, the refusal is part of the log. Other refusals, such as `NotReadOnly` or `TooManyWatches`, depend on the
+/// server and are not logged.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Error, Serialize, Deserialize)]
 #[repr(i32)]
 #[non_exhaustive]

@@ -117,8 +117,8 @@ impl Lineage {
         of_epoch.is_some_and(|end| end.leadership == entry.leadership && entry.zxid <= end.zxid)
     }
 
-    /// Returns whether an entry of the history has this zxid. A zxid older than all epochs kept in this lineage counts as
-    /// included. Does not tell apart two histories that used the same epoch.
+    /// Returns whether an entry of the history has this zxid. A zxid counts as included if its counter is 0, or if it
+    /// is older than all epochs kept in this lineage. Does not tell apart two histories that used the same epoch.
     #[must_use]
     pub fn includes(&self, zxid: Zxid) -> bool {
         let of_epoch = self.ends.iter().rev().find(|end| end.zxid.epoch() <= zxid.epoch());

@@ -44,7 +44,8 @@ pub enum LogOp {
     Committed(Zxid),
     /// Remove every entry after this zxid. The zxid must belong to a log entry or to the newest snapshot.
     TruncateAfter(Zxid),
-    /// Copy all entries after this zxid to a place where an operator can find them. The next step removes these entries.
+    /// Copy all entries after this zxid to a place where an operator can find them. A later `ResetTo` removes these
+    /// entries.
     BackUpAfter(Zxid),
     /// Make the saved snapshot with this zxid the start of the history. Removes all entries and all other snapshots.
     ResetTo(Zxid),
@@ -160,7 +161,7 @@ pub enum DiskState {
 /// A transport keeps the order within a lane on a best-effort basis, and never lets an urgent message wait for a bulk one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Lane {
-    /// Votes and heartbeats.
+    /// Votes, heartbeats and other messages that must not wait behind entries.
     Urgent,
     /// Proposals, snapshots and everything else.
     Bulk,

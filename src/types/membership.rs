@@ -143,8 +143,8 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// Returns whether, as far as this server knows, the ensemble is still being founded. Nothing is committed while an
-    /// ensemble is being founded.
+    /// Returns whether, as far as this server knows, the ensemble is still being founded. If so, and if its history is
+    /// empty, the server may still join another ensemble.
     #[must_use]
     pub(crate) fn is_founding(&self) -> bool {
         self.previous.as_ref().is_some_and(VoterList::is_empty)

@@ -1,5 +1,5 @@
-//! Layer 0: the basic data types. Ids, positions and paths have types of their own, so that no bare number or string
-//! crosses a module boundary.
+//! Layer 0: the basic data types. Ids, positions and paths have types of their own, so that one cannot be mistaken for
+//! another.
 
 mod acl;
 mod acl_index;

@@ -116,7 +116,7 @@ pub enum WriteResult {
     Multi(#[serde(deserialize_with = "super::flat::flat")] Vec<WriteResult>),
 }
 
-/// Why a write was not executed. Nothing changed.
+/// Why a request was refused. Nothing changed, unless the code is `AnswerForgotten`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Error, Serialize, Deserialize)]
 #[error("{code}")]
 pub struct Refusal {
@@ -141,7 +141,7 @@ pub enum Read {
         /// The node.
         path: RequestPath,
     },
-    /// The stat of a node, if the node exists.
+    /// The stat of a node. Fails with `NoNode` if the node does not exist.
     Exists {
         /// The node.
         path: RequestPath,
@@ -177,8 +177,9 @@ pub enum Read {
     },
     /// Several reads that see the tree at the same point in time.
     ///
-    /// Each one succeeds or fails independently. But if there are too many, or their combined results are too large, the
-    /// whole request is refused with `BadArguments`.
+    /// Each one succeeds or fails independently. But if there are too many, or their combined results are too large,
+    /// the whole request is refused with `BadArguments`. If they visit too many nodes, it is refused with
+    /// `TooExpensive`.
     Multi(#[serde(deserialize_with = "super::flat::flat")] Vec<Read>),
 }
 

@@ -57,7 +57,7 @@ pub struct ServerLine {
     pub observer: bool,
     /// Where clients connect, if the line has a client address.
     pub client: Option<ClientAddress>,
-    /// Whether the line has more than one address. Only the first is used.
+    /// Whether the line lists more than one address for the other servers, separated by `|`. Only the first is used.
     pub more_addresses: bool,
 }
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// A monotonic instant, in microseconds since an origin chosen by the host. Only this clock decides deadlines,
-/// heartbeats and timeouts.
+/// A monotonic instant, in microseconds since an origin chosen by the host. This clock decides heartbeats, timeouts and
+/// all deadlines, except those of TTL nodes and empty containers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct Time(u64);
 

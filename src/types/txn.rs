@@ -29,8 +29,8 @@ pub enum LoggedTransaction<T = Transaction> {
     V1(T),
 }
 
-/// The connection that waits for the answer to a transaction. All servers ignore it, except the server that the client is
-/// connected to.
+/// The connection that waits for the answer to a transaction. Only the server that the client is connected to sends the
+/// answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Origin {
     /// The server that the client is connected to.

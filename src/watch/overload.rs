@@ -90,8 +90,9 @@ impl EventLimiter {
 impl Watches {
     /// Forgets clients, with all their watches, until these changes cause at most `limit` events. The client with the
     /// most events is forgotten first; in a tie, the newest client is chosen. Keeps the client `spared` and all clients
-    /// with only a few events, even above the limit. Returns the forgotten clients. The caller must disconnect them, and
-    /// [clean up](Self::clean_up) their watches.
+    /// with only a few events, even above the limit. Returns the forgotten clients; already disconnected clients that
+    /// still have watches are chosen before all others. The caller must disconnect them, and [clean up](Self::clean_up)
+    /// their watches.
     ///
     /// An event counts once for each watch that it matches, even if the client may not read the node. The cost is
     /// proportional to the number of matching watches, however often each one matches.

@@ -169,9 +169,9 @@ impl Watches {
         !self.gone.is_empty()
     }
 
-    /// Calls `notify` for each event that `changes` trigger, in order. `notify` gets the event's
-    /// recipients, sorted. One-shot watches that match are removed. Returns the number of watchers, summed over all
-    /// events.
+    /// Calls `notify` for each event that `changes` trigger, in order. `notify` gets the event's recipients, sorted.
+    /// One-shot watches that match are removed. Returns the number of watchers, summed over all events, including those
+    /// without permission.
     ///
     /// `permits` returns whether a client may READ a node with this ACL. Without that permission, a client receives no
     /// event, but its one-shot watch is removed all the same, as in ZooKeeper.

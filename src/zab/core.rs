@@ -64,7 +64,7 @@ pub(super) struct Core {
     pub(super) generation: u64,
     /// The last leadership confirmation that was requested.
     pub(super) confirmation: Confirmation,
-    /// A conflict that ends this server's role once the write with this ticket is durable.
+    /// The conflict that ended this server's role. `SteppedDown` reports it once the write with this ticket is durable.
     pending_conflict: Option<(Ticket, Conflict)>,
     incarnation: u64,
     link_count: u64,
@@ -266,9 +266,9 @@ impl Core {
         is_new
     }
 
-    /// Founds a new ensemble if this server is configured to run alone but belongs to a larger ensemble. That lets it
-    /// continue when the other servers are permanently lost. If they return after all, their histories never mix with
-    /// this server's.
+    /// Founds a new ensemble if this server is configured to run alone but belongs to an ensemble with other voters.
+    /// That lets it continue when the other servers are permanently lost. If they return after all, their histories
+    /// never mix with this server's.
     pub(super) fn become_standalone(&mut self) {
         let own = VoterList::equal([self.config.server]);
         let known = &self.membership.voters;
@@ -319,8 +319,8 @@ impl Core {
         }
     }
 
-    /// Makes `conflict` durable and then ends this server's role permanently: an operator must choose between two
-    /// histories.
+    /// Makes `conflict` durable, and then reports it with `SteppedDown`. The role has already ended. An operator must
+    /// choose between the two histories.
     pub(super) fn persist_conflict(&mut self, conflict: Conflict) {
         self.pending_conflict =
             Some((self.persist(LogOp::Conflict(format!("{conflict}. {CONFLICT_HELP}"))), conflict));

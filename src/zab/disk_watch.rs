@@ -5,7 +5,7 @@ use crate::types::Time;
 /// A detector that distinguishes a slow disk from a hung one.
 ///
 /// A disk that always takes a second is slow, and the server waits for it. A disk counts as hung if its writes used to
-/// take milliseconds and the current write takes more than a second.
+/// take milliseconds and the current write takes longer than a timeout that the caller chooses.
 #[derive(Clone, Hash, Debug, Default)]
 pub(super) struct DiskWatch {
     /// When the write in progress started.

@@ -286,8 +286,9 @@ impl History {
         self.forget_runs();
     }
 
-    /// Returns entries from the range `(after, limit]`, and their total size. Takes as many entries as fit into `bytes`,
-    /// but at least one unless the range is empty. `None` if `after` or `limit` is not in the window.
+    /// Returns entries from the range `(after, limit]`, and their total size. Takes as many entries as fit into
+    /// `bytes`, but at least one unless the range is empty. `None` if `after` or `limit` is neither `base` nor in the
+    /// window, except that `limit` may lie beyond the tip.
     pub(super) fn entries(&self, after: Zxid, limit: Zxid, bytes: usize) -> Option<(Vec<LogEntry>, usize)> {
         let from = self.offset(after)?;
         let to = if limit >= self.tip() { self.window.len() } else { self.offset(limit)? };

@@ -25,9 +25,10 @@ pub struct LinkId {
 
 /// A message between a leader and a learner.
 ///
-/// Messages that change anything are numbered from 1 in each direction of a link. A duplicate is dropped; a missing
-/// message makes the receiver reset the link. So the transport may lose, duplicate, delay and reorder messages. A
-/// message still in transmission does not count as lost, however slow the link is.
+/// Messages are numbered from 1 in each direction of a link, unless their `Body` is marked "Not numbered". A duplicate
+/// of a numbered message is dropped; a missing one makes the receiver reset the link. So the transport may lose,
+/// duplicate, delay and reorder messages. A message still in transmission does not count as lost, however slow the link
+/// is.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct ZabMessage {
     /// The link that the message belongs to.
@@ -40,7 +41,7 @@ pub struct ZabMessage {
 
 impl ZabMessage {
     /// Returns the lane. Heartbeats, urgent requests and replies, and messages that close a link never wait for
-    /// entries.
+    /// entries. `HandOver` is the exception: it must arrive after the entries.
     #[must_use]
     pub const fn lane(&self) -> Lane {
         match self.body {
@@ -80,8 +81,8 @@ pub enum Body {
     /// Learner: reports its promise and its history, both durable (ACKEPOCH; ACK-E of the paper).
     AckEpoch(AckEpoch),
     /// Leader: announces the ensemble, and the voters that form quorums from this epoch on. Sent before any entries,
-    /// unless the learner already knows the voters. A voter sends the message back once it has durably recorded that a
-    /// change of the voters is complete.
+    /// unless the learner already knows the voters, and again when a change of the voters is complete. A voter sends
+    /// the message back once it has durably recorded that a change of the voters is complete.
     Membership(Box<Membership>),
     /// Leader: states how the learner's history becomes a prefix of the leader's (DIFF, TRUNC, SNAP).
     Sync(SyncMode),
@@ -176,7 +177,8 @@ pub enum Body {
     },
     /// Leader: sends a heartbeat (PING). Not numbered.
     Ping {
-        /// The heartbeat round, which increases with each heartbeat.
+        /// The heartbeat round, which increases with each heartbeat to all learners. An extra `Ping` that only reports
+        /// `processed` repeats the last round.
         round: u64,
         /// How many numbered messages of the learner have arrived on the link.
         received: u64,

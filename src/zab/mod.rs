@@ -67,8 +67,9 @@ enum RoleState {
 }
 
 impl Zab {
-    /// Creates a server without a role, with the `recovered` history. Entries after the snapshot are delivered once
-    /// they are known to be committed. `lineage` was stored with the newest snapshot; it is empty without a snapshot.
+    /// Creates a server without a role, with the `recovered` history. The entries in `recovered.log` are delivered once
+    /// they are known to be committed. The caller must itself apply any entries between the snapshot and
+    /// `recovered.log`. `lineage` was stored with the newest snapshot; it is empty without a snapshot.
     #[must_use]
     pub fn new(config: ZabConfig, recovered: Recovered, lineage: Lineage, rng: SeededRng) -> Self {
         let mut core = Core::new(config, recovered, lineage, rng);
@@ -78,7 +79,8 @@ impl Zab {
 
     /// Ends the current role and bids for leadership: a bid is one attempt to establish a new epoch with a quorum.
     ///
-    /// The bid starts once the server [is settled](Self::is_settled).
+    /// The bid starts once the server [is settled](Self::is_settled). A server that has no vote, or may have lost
+    /// acknowledged data, steps down at once.
     pub fn lead(&mut self, now: Time) {
         self.end_role(now);
         if self.core.may_have_lost_data || self.core.quorum.weight(self.core.config.server) == 0 {
@@ -114,8 +116,8 @@ impl Zab {
 
     /// Starts the next epoch to change the voters. The epoch has the new voters if a quorum of the current voters and a
     /// quorum of the new voters take part. If too few new voters take part, the epoch keeps the current voters.
-    /// [`membership`](Self::membership) shows the result. Has no effect unless this server is an established leader and
-    /// any earlier change is complete.
+    /// [`membership`](Self::membership) shows the result. Has no effect unless this server is an established leader,
+    /// any earlier change is complete, and `voters` differs from the current voters.
     pub fn change_voters(&mut self, now: Time, voters: VoterList) {
         self.core.advance(now);
         if let RoleState::Leader(leader) = &mut self.role {
@@ -474,7 +476,7 @@ impl Zab {
     }
 
     /// Pauses the processing of requests from learners while `hold` is true. Paused requests wait, and flow control
-    /// limits how many more the learners send. Leader only.
+    /// limits how many more the learners send. Urgent requests are not paused. Leader only.
     pub fn hold_requests(&mut self, hold: bool) {
         if let RoleState::Leader(leader) = &mut self.role {
             leader.hold_requests(hold);
@@ -606,8 +608,8 @@ impl Zab {
         self.core.history.committed()
     }
 
-    /// Returns the zxid of the last entry that was delivered with [`ZabOutput::Deliver`], or the zxid of the snapshot if
-    /// no later entry was delivered.
+    /// Returns the zxid of the last entry that was delivered with [`ZabOutput::Deliver`]. Entries in an installed
+    /// snapshot, and entries before the recovered `log`, count as delivered.
     #[must_use]
     pub fn delivered(&self) -> Zxid {
         self.core.history.delivered()

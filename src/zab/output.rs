@@ -73,7 +73,8 @@ pub enum ZabOutput {
     /// [`handle_chunk_saved`](super::Zab::handle_chunk_saved). There is one chunk at a time. A chunk at offset 0 starts a
     /// new snapshot.
     SaveChunk(SnapshotChunk),
-    /// Leader: process a request that a synced learner forwarded. Requests of one learner come in order.
+    /// Leader: process a request that a synced learner forwarded. Requests of one learner come in order, except for
+    /// urgent ones.
     Forwarded {
         /// The learner.
         from: ServerId,
@@ -202,7 +203,8 @@ pub enum ZabEvent {
         /// The reason.
         reason: &'static str,
     },
-    /// A peer sent an invalid message. The message was dropped, and its link was reset if there was one.
+    /// A peer sent an invalid message, or its request to join was refused. The message was dropped, and its link was
+    /// reset if there was one.
     Misbehaved {
         /// The sender.
         peer: ServerId,

@@ -17,11 +17,11 @@ const READ_TIMEOUT: Duration = Duration::from_secs(3);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum number of children that are shown.
 const MAX_CHILDREN: usize = 500;
-/// The maximum length of data that is shown, in bytes.
+/// The maximum length of text data that is shown, in bytes. Other data is cut after 1,024 bytes.
 const MAX_DATA_LEN: usize = 16 << 10;
 
-/// Reads the tree as an unauthenticated client, so it can show only world-readable nodes. It has a session only while the admin
-/// page is in use.
+/// Reads the tree as an unauthenticated client, so it can show only world-readable nodes. It opens a session on demand,
+/// for the admin page or for a backup, and closes the session when it is idle.
 pub(super) struct Browser {
     node: Node,
     clock: Arc<dyn Clock>,
@@ -32,7 +32,7 @@ pub(super) struct Browser {
 /// Why a node cannot be shown.
 #[derive(Debug)]
 pub(super) enum BrowseError {
-    /// The node does not exist, or is not world-readable.
+    /// The request was refused, for example because the node does not exist or is not world-readable.
     Refused(ErrorCode),
     /// The server did not answer, for example because it has no quorum.
     Unavailable(String),

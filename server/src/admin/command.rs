@@ -8,7 +8,7 @@ use crate::config::{HostPort, ZooCfg};
 
 /// The read timeout for the admin server's response.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
-/// The maximum length in bytes of a response's headers, and of an error message.
+/// The maximum length in bytes of a response's headers, and of a body that is read as text.
 const MAX_TEXT: u64 = 64 << 10;
 
 /// Sends a request from a `quorate` subcommand to the admin server that `cfg` describes. `request` is a method and a path.

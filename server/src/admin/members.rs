@@ -31,8 +31,8 @@ pub(super) async fn show(State(admin): State<Arc<Admin>>) -> Response {
     text.into_response()
 }
 
-/// Changes the members. Responds with 202 Accepted if the change takes longer than `ANSWER_TIMEOUT`. The caller then repeats the
-/// request to keep waiting.
+/// Changes the members. Responds with 202 Accepted if the change takes longer than `ANSWER_TIMEOUT`. The caller then
+/// repeats the request to keep waiting. If this server has no leader by then, the response is 503 instead.
 pub(super) async fn change(
     State(admin): State<Arc<Admin>>,
     headers: HeaderMap,
@@ -54,8 +54,8 @@ pub(super) async fn change(
         );
         return (StatusCode::BAD_REQUEST, text).into_response();
     }
-    // A replacement with the id of another voter would leave one voter fewer, and give that voter a wrong address. A retry
-    // finds its own new servers in the pending change.
+    // Refuse a replacement whose new server has the id of a remaining voter. The ensemble would have one voter fewer,
+    // and the remaining voter would get the new server's address. The exception is a retry of the pending change.
     let is_retry = status
         .next_members
         .as_ref()

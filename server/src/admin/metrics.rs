@@ -10,7 +10,7 @@ use super::facts::Facts;
 use super::{Admin, disk};
 use crate::observe::{Summary, Totals};
 
-/// A metric, with the name that ZooKeeper uses.
+/// A metric, with ZooKeeper's name for it if ZooKeeper has this metric too.
 pub(super) struct Metric {
     name: &'static str,
     help: &'static str,

@@ -18,7 +18,8 @@
 //! * On a loopback address it refuses requests whose `Host` is not a loopback host. Otherwise any web page could query
 //!   the admin server through the browser of a user on this machine.
 //!
-//! Each port accepts 64 connections at a time, and closes those that are idle for 30 seconds.
+//! The admin port and the optional port for metrics each accept 64 connections at a time, and close those that are idle
+//! for 30 seconds.
 
 mod api;
 mod backup;

@@ -66,7 +66,8 @@ impl OtherServers {
         addresses.collect()
     }
 
-    /// Returns the reply of each server, or `None` for a server that does not reply. Servers with an unknown client port are left out.
+    /// Returns the reply of each server, or `None` for a server that does not reply, serves no clients, or does not
+    /// allow `srvr`. Servers with an unknown client port are left out.
     pub(super) async fn replies(
         &self,
         now: Time,

@@ -29,7 +29,8 @@ pub struct ImportOptions {
 
 /// Imports the data of a stopped ZooKeeper server into a quorate server, which must be stopped and have no data.
 pub async fn import(options: &ImportOptions) -> ExitCode {
-    // While this process keeps the client ports bound, ZooKeeper cannot run and change its data.
+    // While this process keeps the client ports bound, a ZooKeeper server with the same ports cannot run and change its
+    // data.
     let _ports = match hold_client_ports(&options.config).await {
         Ok(ports) => ports,
         Err(failure) => {

@@ -29,8 +29,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait before the next search for a leader.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
-/// The longest time for which the mirror may lose sight of ZooKeeper. With the usual settings, a leader sends a ping every
-/// second, and drops a silent observer after ten.
+/// A longer period without a packet or a search for a leader counts as a gap; see `Gaps`. With the usual settings, a
+/// leader sends a ping every second, and drops a silent observer after ten.
 const MAX_GAP: Duration = Duration::from_secs(5);
 
 /// The options of `quorate mirror`.
@@ -113,7 +113,8 @@ impl ZooKeeper {
         Ok(Self { voters, quorum })
     }
 
-    /// Keeps a copy of the ensemble's data until all servers have stopped, or `signal` is disconnected. Then returns the copy.
+    /// Keeps a copy of the ensemble's data until all voters have stopped, or `signal` is disconnected. Then returns the
+    /// copy.
     ///
     /// A leader does not wait until its observers have received all commits. If a quorum is still running after the leader is
     /// lost, that quorum could have newer data, so the copy is discarded. It is also discarded if the servers have stopped
@@ -194,11 +195,12 @@ impl ZooKeeper {
     }
 }
 
-/// Detects times in which the mirror has neither received packets nor searched for a leader. Meanwhile the leader may
-/// have dropped the mirror, and continued without it.
+/// Detects gaps: periods in which the mirror has neither received packets nor searched for a leader, for example
+/// because it was suspended. During a gap, the leader may have dropped the mirror, and continued without it.
 struct Gaps {
     last_seen: Time,
-    /// When the last gap ended. `None` if the connection is known to have survived it.
+    /// When the last gap ended. `None` if there was no gap, or if the connection is known to have survived the last
+    /// one.
     gap_ended: Option<Time>,
 }
 

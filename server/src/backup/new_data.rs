@@ -44,7 +44,8 @@ pub fn restore(options: &RestoreOptions) -> ExitCode {
     report(replace_data(&options.config, create))
 }
 
-/// Creates a new ensemble from the data of a stopped server.
+/// Creates a new ensemble from the data of a stopped server. Without `--accept-loss`, only describes the data, and
+/// fails.
 pub fn recover(options: &RecoverOptions) -> ExitCode {
     if !options.accept_loss {
         report(describe_survivor(&options.config));

@@ -76,8 +76,9 @@ impl BackupFiles {
     /// Returns the files with this extension and the times in their names, oldest first. The list is empty if the
     /// directory cannot be read.
     ///
-    /// Leaves out files that the schedule has not named. Also leaves out those with a time after `now`, which were
-    /// saved while the clock was wrong: they would count as the newest backups until that time.
+    /// Leaves out files whose names do not have the format of this server's scheduled backups. Also leaves out those
+    /// with a time after `now`, which were saved while the clock was wrong: they would count as the newest backups
+    /// until that time.
     fn list(&self, extension: &str, now: Timestamp) -> Vec<(Timestamp, PathBuf)> {
         let with_time = |path: PathBuf| {
             let (time, _) = path.file_name()?.to_str()?.strip_prefix(&self.prefix)?.split_once(".backup")?;

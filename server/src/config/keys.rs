@@ -4,7 +4,7 @@ use strsim::levenshtein;
 
 use super::properties::parse_flag;
 
-/// The keys that have an effect in quorate, each with an example value. A name that ends with a dot is a prefix: `server.`
+/// The keys that the parser reads, each with an example value. A name that ends with a dot is a prefix: `server.`
 /// covers `server.1`.
 const IMPLEMENTED: &[(&str, &str)] = &[
     ("DigestAuthenticationProvider.superDigest", "super:xQJmxLMiHGwaqBvst5y6rkB6HQs="),

@@ -148,8 +148,8 @@ impl ServerPlan {
     }
 }
 
-/// Returns the server id in `myid`. The configuration must have a `server.` line for that id. A standalone server needs
-/// no `myid`.
+/// Returns the server id in `myid`. If the configuration has `server.` lines, one of them must have that id. A
+/// standalone server needs no `myid`.
 fn own_id(cfg: &ZooCfg, data_dir: &DataDirState) -> Result<ServerId, InvalidConfig> {
     let file: Arc<str> = cfg.data_dir.join("myid").display().to_string().into();
     let refuse = |error: String, fix: String| Err(InvalidConfig(vec![Problem::missing(&file, error, fix)]));

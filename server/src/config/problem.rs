@@ -10,9 +10,9 @@ use super::{Entry, Place};
 pub struct Problem {
     /// The path of the file, as the user wrote it.
     pub file: Arc<str>,
-    /// The line, or `None` if a setting is missing.
+    /// The line, or `None` if a setting is missing or the problem is about the file as a whole.
     pub line: Option<usize>,
-    /// The setting as it is written, or `None` if it is missing.
+    /// The setting as `key=value`, with a secret value hidden. `None` if there is no line.
     pub setting: Option<String>,
     /// What is wrong.
     pub error: String,

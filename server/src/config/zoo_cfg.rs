@@ -11,7 +11,8 @@ use quorate_zookeeper::words::WordSet;
 pub struct ZooCfg {
     /// The path of the file, as the user wrote it.
     pub file: Arc<str>,
-    /// `dataDir`: contains `myid` and the subdirectory `quorate`, which holds the snapshots and the log.
+    /// `dataDir`: contains `myid` and the subdirectory `quorate`, which holds the snapshots, and also the log unless
+    /// `dataLogDir` names another directory.
     pub data_dir: PathBuf,
     /// `dataLogDir`: the directory of the log, if it is a separate one.
     pub data_log_dir: Option<PathBuf>,
@@ -48,11 +49,13 @@ pub struct ZooCfg {
     pub storage: StorageSettings,
     /// `4lw.commands.whitelist`: the four-letter words that are allowed.
     pub words: WordSet,
-    /// `extendedTypesEnabled`: whether clients can create nodes with a time to live.
+    /// `extendedTypesEnabled`: whether ZooKeeper clients can create nodes with a time to live. It does not restrict
+    /// quorate's own clients.
     pub extended_types: bool,
-    /// `reconfigEnabled`: whether clients can change the members of the ensemble, if they have permission.
+    /// `reconfigEnabled`: whether ZooKeeper clients can change the members of the ensemble, if they have permission.
+    /// quorate's own clients need only the permission.
     pub reconfig: bool,
-    /// `DigestAuthenticationProvider.superDigest`: the identity of the super user.
+    /// `DigestAuthenticationProvider.superDigest`: the identity of the super user. Only ZooKeeper clients can use it.
     pub super_digest: Option<String>,
     /// `X509AuthenticationProvider.superUser`: the subject of the certificate that makes a client the super user.
     pub super_subject: Option<String>,
@@ -104,7 +107,8 @@ pub struct Clients {
     pub secure: Option<SecureListen>,
     /// `maxClientCnxns`: the maximum number of connections from one address; 0 for no limit.
     pub per_address: u32,
-    /// `maxCnxns`: the maximum number of connections in total; 0 for no limit.
+    /// `maxCnxns`: the maximum number of connections in total. With 0, only the limit of open files and a fixed limit
+    /// of 100,000 apply.
     pub total: u32,
     /// `clientPortListenBacklog`: how many connections may wait to be accepted. The system may have a lower limit.
     pub backlog: u32,
@@ -113,12 +117,13 @@ pub struct Clients {
     /// `maxRequestWork`: the work budget of one request, in steps of about half a microsecond, if set. Only quorate has
     /// this key.
     pub request_work: Option<u32>,
-    /// `maxWatchEvents`, if set: the limit for the watch events of one write. It also applies to a series of writes
-    /// that keeps the server busy. Only quorate has this key.
+    /// `maxWatchEvents`, if set: how many watch events one write, or a backlog of writes, may cause on this server.
+    /// Above this limit, the clients with the most events are disconnected. Only quorate has this key.
     pub watch_events: Option<u32>,
     /// `maxClientWatches`: how many watches one client may have, if set. Only quorate has this key.
     pub watches: Option<u32>,
-    /// `maxWatchedPathsInKb`: the maximum total size of all watched paths in KiB, if set. Only quorate has this key.
+    /// `maxWatchedPathsInKb`: the limit for the total size of all watched paths in KiB, if set. Above it, only clients
+    /// that watch little can add watches. Only quorate has this key.
     pub watched_kib: Option<u32>,
     /// `maxClientIdentities`: how many identities one client may have, if set. Only quorate has this key.
     pub identities: Option<u32>,
@@ -158,10 +163,11 @@ pub enum ClientAuth {
 /// The settings of the storage.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StorageSettings {
-    /// `snapCount`: the maximum number of transactions between two snapshots. From 800,000 nodes on, this limit is
-    /// multiplied by `nodes / 400_000` (integer division).
+    /// `snapCount`: the number of transactions after which a snapshot is due. A large tree is saved less often; see
+    /// `Limits::snapshot_every`.
     pub snapshot_every: u32,
-    /// `snapSizeLimitInKb`: how many KiB of transactions may be logged between two snapshots, if set; 0 for no limit.
+    /// `snapSizeLimitInKb`: after how many KiB of transactions a snapshot is due, if set; 0 for no limit. A large tree
+    /// is saved less often; see `Limits::snapshot_len`.
     pub snapshot_kib: Option<u32>,
     /// `autopurge.snapRetainCount`: how many snapshots are kept.
     pub snapshots_kept: u32,

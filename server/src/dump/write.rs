@@ -79,7 +79,7 @@ async fn write(options: &DumpOptions) -> Result<String, Box<dyn Error>> {
 ///
 /// # Errors
 ///
-/// Returns an error if a read fails for a reason other than an ACL, or if `out` fails.
+/// Returns an error if a read fails for a reason other than an ACL or a missing node, or if `out` fails.
 pub async fn dump_to(
     client: &Client,
     top: &ZnodePath,

@@ -16,9 +16,10 @@ pub struct Counters(Mutex<CounterState>);
 /// The totals since a server started. The names in the fields' docs are those of ZooKeeper's metrics; durations are in milliseconds.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Totals {
-    /// `readlatency`: from the arrival of a read at the node until its reply.
+    /// `readlatency`: from the arrival of a read at the node until its reply. Pings, heartbeats, `WhoAmI` and changes
+    /// of watches count as reads.
     pub reads: Summary,
-    /// `updatelatency`: the same for writes and all other requests that need the quorum.
+    /// `updatelatency`: the same for all other requests, such as writes, syncs and authentication.
     pub updates: Summary,
     /// `fsynctime`: from when a batch of the log was given to the disk until it was durable.
     pub fsync: Summary,
@@ -54,7 +55,7 @@ pub struct Totals {
     pub children_events: u64,
     /// `connection_request_count`: requests for a session.
     pub connects: u64,
-    /// `request_commit_queued` and similar metrics: requests that are not answered yet.
+    /// Requests that the node has received and not answered yet. No metric shows this number.
     pub outstanding: u64,
     /// When this server became the leader, if it is the leader now.
     pub leading_since: Option<Time>,

@@ -45,7 +45,7 @@ struct HistoryState {
 }
 
 impl History {
-    /// Adds a sample. Call this about once per second.
+    /// Adds a sample. Call this about once per second. The first call only records the starting point.
     pub fn record(&self, now: Now, totals: Totals, status: &Status) {
         let mut state = self.0.lock();
         let Some((time, previous)) = state.last.replace((now.time, totals.clone())) else { return };

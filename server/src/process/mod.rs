@@ -1,6 +1,6 @@
 //! Controls servers in the background, like `zkServer.sh`: `start`, `stop`, `restart`, `status`.
 //!
-//! The output and the exit codes are those of `zkServer.sh`, so that existing scripts work.
+//! The output and the exit codes are modelled on those of `zkServer.sh`, so that existing scripts work.
 
 mod control;
 mod words;

@@ -6,10 +6,10 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// How many bytes of the answer to a four-letter word are read at most. Real answers are at most a page of text.
+/// How many bytes of the answer to a four-letter word are read at most. The rest of a longer answer is dropped.
 const MAX_ANSWER_LEN: u64 = 1 << 20;
 
-/// Why a four-letter word got no answer. The server's state did not change.
+/// Why a four-letter word got no answer.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum WordError {

@@ -14,7 +14,8 @@ use thiserror::Error;
 use crate::backup::MirrorError;
 use crate::config::InvalidConfig;
 
-/// Why a server failed to start, or why it stopped. Every write that the server acknowledged is on its disk.
+/// Why a server failed to start or stopped, or why a command such as `quorate restore` failed. Every write that the
+/// server acknowledged is on its disk.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum RunError {
@@ -152,7 +153,7 @@ pub enum RunError {
         /// The last lines of its log.
         log: String,
     },
-    /// The server's task ended without an error, which is a defect of the program.
+    /// The server's task panicked, or ended without an error. Both are defects of the program.
     #[error("the server stopped for an unknown reason; please report this with the log lines above")]
     EndedUnexpectedly,
 }

@@ -31,7 +31,7 @@ pub struct RunningServer {
     /// The tasks of `services`.
     service_tasks: JoinSet<()>,
     admin: Arc<Admin>,
-    /// The tasks of the admin server and of the metrics. They end with the server.
+    /// Background tasks, such as the admin server, the metrics and the scheduled backups. They end with the server.
     tasks: JoinSet<()>,
     _quorum: QuorumThread,
     _pid: PidFile,

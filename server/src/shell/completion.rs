@@ -30,8 +30,8 @@ pub(super) fn complete(line: &str) -> Completion {
     Completion::Word { start, candidates: candidates.filter(|option| option.starts_with(word)).collect() }
 }
 
-/// Returns the paths that complete the word. `names` are the names of all children of `parent`. A path with white space gets quotes, since it
-/// would be several words without them.
+/// Returns the paths that complete the word. `names` are the names of all children of `parent`. A path with white space
+/// gets an opening quote, since it would be several words without quotes. The user must type the closing quote.
 pub(super) fn paths<'a>(
     parent: &str,
     prefix: &str,

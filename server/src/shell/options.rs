@@ -50,7 +50,8 @@ impl ShellOptions {
                 "-quiet" | "--quiet" if style == Style::ZkCli => style = Style::Quiet,
                 "-quiet" | "--quiet" => {}
                 "-json" | "--json" => style = Style::Json,
-                // Accepted for compatibility, but without effect: commands always wait for the connection.
+                // Accepted for compatibility, but without effect: a command always waits until the client is
+                // connected, or has failed to reach any of its servers.
                 "-waitforconnection" => {}
                 option if option.starts_with('-') => return Err(BadOption::Unknown(option.to_owned())),
                 _ => {

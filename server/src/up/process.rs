@@ -21,8 +21,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// How many lines of the log are shown if a server fails.
 const SHOWN_LOG_LINES: usize = 5;
 
-/// Runs the server configured by `file` in a child process, and restarts the server if the process was killed
-/// or stopped. Sends its status to `rows`. Stops the server when the channel `shutdown` is closed.
+/// Runs the server configured by `file` in a child process, and restarts the server if the process was killed or
+/// exited without an error. Sends its status to `rows`. Stops the server when the channel `shutdown` is closed.
 ///
 /// # Errors
 ///

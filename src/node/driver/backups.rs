@@ -17,7 +17,8 @@ const MAX_AGE: Duration = Duration::from_secs(60 * 60);
 /// would take a processor and the disk away from the clients' writes.
 const PAUSE_AFTER_READ: u32 = 50;
 
-/// The upper limit for that pause. With pauses this long, a backup reads about 10 MB per second.
+/// The upper limit for that pause. A backup reads 128 KiB at a time, so with pauses this long it reads about 10 MB per
+/// second.
 const LONGEST_PAUSE: Duration = Duration::from_millis(10);
 
 /// After this time a backup no longer pauses, so that a very large one ends before [`MAX_AGE`].

@@ -128,7 +128,7 @@ impl Driver {
         self.check_delivered(now, client, delivered);
     }
 
-    /// Disconnects the client if a delivery failed.
+    /// Disconnects the client if a delivery failed. Otherwise enforces the limit on the unsent bytes of all clients.
     fn check_delivered(&mut self, now: Now, client: ClientId, delivered: Result<(), Undeliverable>) {
         let Err(error) = delivered else { return self.free_memory(now) };
         if let (Some(outbound), Undeliverable::Full) = (self.clients.remove(&client), error) {

@@ -6,7 +6,8 @@ use super::Driver;
 use crate::peer::Status;
 use crate::types::Now;
 
-/// How long a server may be unable to serve before it logs the reason. It repeats the warning every `WARNING_INTERVAL`.
+/// How often the driver checks whether the server is looking for a leader. If two checks in a row find it looking, the
+/// driver logs the reason, and repeats that warning every `WARNING_INTERVAL`.
 const FIRST_WARNING_AFTER: Duration = Duration::from_secs(10);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 

@@ -1,8 +1,9 @@
 //! Limits the expensive writes that this server's clients have in flight to the leader.
 //!
 //! All servers execute all writes, one after the other, so a small write waits for any expensive write ahead of it. To
-//! keep that wait short, each server has only about one expensive write of its clients in flight at a time. Further
-//! expensive writes wait at their server, where other requests overtake them.
+//! keep that wait short, each server limits the total cost of the expensive writes in flight: it sends another one only
+//! while that total is below half of `Limits::request_work`. Further expensive writes wait at their server, where other
+//! requests overtake them.
 
 use std::collections::BTreeMap;
 

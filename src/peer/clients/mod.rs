@@ -117,9 +117,9 @@ impl Clients {
         self.table.take_active()
     }
 
-    /// Returns whether the transaction comes from a client of this server whose earlier requests are not answered yet.
-    /// If the transaction were applied now, the answers to those requests would show the effect of a later write, and
-    /// zxids would go backwards.
+    /// Returns whether the transaction comes from a client of this server whose answers to earlier requests are
+    /// deferred to a later step. If the transaction were applied now, those answers would show the effect of a later
+    /// write, and zxids would go backwards.
     pub(super) fn must_wait(&self, core: &Core, transaction: &Transaction) -> bool {
         let origin = local_origin(core, transaction);
         origin.and_then(|origin| self.table.get(origin.client)).is_some_and(|client| client.is_deferred)

@@ -33,7 +33,8 @@ impl Comparison {
 }
 
 impl Leader {
-    /// Starts the next comparison, unless one is running or nothing has changed since the last one.
+    /// Starts the next comparison, unless one is running, or the last one covered the same zxid and all synced servers.
+    /// A running comparison is abandoned after the sync timeout.
     pub(in super::super) fn compare_states(&mut self, core: &Core) {
         let (now, zxid) = (core.now.time, core.zab.tip());
         let synced = core.zab.learners().filter(|learner| learner.synced).map(|learner| learner.server);

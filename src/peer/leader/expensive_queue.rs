@@ -1,9 +1,9 @@
 //! The leader's queue of expensive writes.
 //!
 //! All servers execute all writes, one after the other, so a small write waits for an expensive one before it. Each
-//! server keeps only about one expensive write of its clients [in flight](super::super::clients::expensive_in_flight).
-//! The leader receives the expensive writes of all servers, and proposes one or two at a time. Meanwhile, small
-//! writes of other clients overtake the expensive ones that wait.
+//! server limits the total cost of its expensive writes [in flight](super::super::clients::expensive_in_flight). The
+//! leader receives the expensive writes of all servers, and limits the total cost of those that it has proposed but not
+//! applied. Meanwhile, small writes of other clients overtake the expensive ones that wait.
 //!
 //! A multi can take longer on a follower than on the leader, because it may fire many watches there. Several multis
 //! could then pile up at a follower that the quorum does not need. To prevent this, the next expensive write also waits
@@ -25,9 +25,9 @@ use super::proposals::Load;
 /// until the first heartbeat after this time has passed.
 const FOLLOWER_WAIT: Duration = Duration::from_millis(100);
 
-/// As long as expensive writes are applied within this time of being proposed, twice as many may be in flight. That keeps
-/// disks and links busy, and other writes still wait only briefly. Proposing a multi restores the normal limit, because
-/// a multi keeps the processors busy.
+/// As long as expensive writes are applied within this time of being proposed, the limit on their total cost is
+/// doubled. That keeps disks and links busy, and other writes still wait only briefly. Proposing a multi restores the
+/// normal limit, because a multi keeps the processors busy.
 const QUICK_COMMIT: Duration = Duration::from_millis(30);
 
 #[derive(Debug, Default)]

@@ -4,8 +4,9 @@ use super::super::core::Core;
 use super::Leader;
 
 impl Leader {
-    /// Raises the feature level if all members support a higher one. The new level is at least the lowest level that this
-    /// server supports. Every member that can join this leader supports that lowest level, so it needs no check.
+    /// Raises the feature level, up to `highest_introduced`, if all voters and all connected observers support a higher
+    /// one. The new level is at least the lowest level that this server supports. Every member that can join this
+    /// leader supports that lowest level, so it needs no check.
     pub(in super::super) fn raise_feature_level(&mut self, core: &mut Core) {
         let known = self.proposed_level.max(core.state.feature_level);
         if core.config.highest_introduced <= known {

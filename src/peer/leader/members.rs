@@ -3,7 +3,7 @@
 //! 1. The leader creates the node `/zookeeper/config/next` with the new members. From then on, all servers know the
 //!    addresses of the new members, which can join and receive the data.
 //! 2. Once the new voters are synced, ZAB switches its quorum to them; see `zab/leader/voters`. A change of observers
-//!    or addresses skips this step.
+//!    or addresses skips this step, and normally step 1 too.
 //! 3. One transaction writes the new members to `/zookeeper/config` and deletes `next`.
 //!
 //! If step 2 is not possible, the leader deletes `next`, and everything is as before.
@@ -360,9 +360,9 @@ impl Leader {
     }
 }
 
-/// Refuses a client's write to `/zookeeper/config` or a node below it. Only the leader may change these nodes. The ACL only
-/// selects the error code. It must not decide whether the write is refused, because an outstanding transaction may
-/// already have replaced the ACL.
+/// Refuses a client's write to `/zookeeper/config` or a node below it. Only the leader may change these nodes, except
+/// that a client may set their ACLs. The ACL only selects the error code. It must not decide whether the write is
+/// refused, because an outstanding transaction may already have replaced the ACL.
 pub(super) fn check_protected(core: &Core, caller: &Caller, write: &Write) -> Result<(), Refusal> {
     let (writes, is_multi) = if let Write::Multi(writes) = write {
         (&writes[..], true)
@@ -402,7 +402,8 @@ fn is_synced(core: &Core, server: ServerId) -> bool {
         || core.zab.learners().any(|learner| learner.server == server && learner.synced)
 }
 
-/// Returns how long new voters may take to connect. A running server looks for a leader at least this often.
+/// Returns how long new voters may take to connect. A server that looks for a leader repeats its notification at least
+/// twice in this time, even with jitter.
 fn joining_timeout(core: &Core) -> Duration {
     core.config.timing.notification_max.saturating_mul(3)
 }

@@ -70,7 +70,8 @@ impl SessionTracker {
         state.sessions.len() + self.opening.len()
     }
 
-    /// Returns when the next sessions are to be closed: at the first deadline, but not before `expire_from`.
+    /// Returns when the next sessions are to be closed: at the first deadline, or at once if a half-closed session can
+    /// continue. The result is never before `expire_from`.
     pub(super) fn next_expiry(&self) -> Option<Time> {
         let rest = (!self.half_closed.is_empty() && !self.has_part_in_flight()).then_some(self.expire_from);
         let due = self.deadlines.next_deadline().map(|due| due.max(self.expire_from));

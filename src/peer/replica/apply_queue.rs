@@ -19,7 +19,7 @@ pub(in super::super) struct ApplyQueue {
     held_len: usize,
     /// The work that the server had done before this step applied its first transaction.
     work_before_step: Option<u64>,
-    /// The time at which the step reached its work limit with transactions left to apply.
+    /// The time at which the step reached its work limit, if it has.
     step_full_at: Option<Time>,
 }
 

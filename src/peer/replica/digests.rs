@@ -6,8 +6,9 @@
 //! which servers are right, and all of them continue.
 //!
 //! Digests are not written to the log, where a wrong digest would outlive the state it was computed from. A server takes
-//! its snapshots at the compared zxids, and writes each snapshot only once its digest is verified. So a wrong state does not
-//! become durable either.
+//! its snapshots at the compared zxids, and writes each snapshot only once its digest is verified. So a wrong state
+//! does not become durable either. The exception is a new leader that has not synchronised a quorum yet: it cannot
+//! compare states, and writes its snapshot unverified.
 
 use std::collections::VecDeque;
 

@@ -1,7 +1,8 @@
 //! The server's own snapshots, and those that it receives from a leader.
 //!
 //! A server starts its own snapshot at a zxid at which the servers [compare their states](super::digests). It writes
-//! the snapshot once a quorum is known to have the same state at that zxid.
+//! the snapshot once a quorum is known to have the same state at that zxid. Only a new leader that has not synchronised
+//! a quorum yet skips the comparison.
 
 use crate::types::{SeededRng, SnapshotChunk, Zxid};
 

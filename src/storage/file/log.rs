@@ -61,8 +61,9 @@ pub(super) struct ActiveSegment {
 
 impl Log {
     /// Applies operations in order; the caller has validated them. Consecutive operations that change the same file are
-    /// written together. Apart from that, each operation is durable before the next one starts. Returns the zxid up to
-    /// which the log should be purged, if `ops` contains a purge.
+    /// written together. A commit point is saved with the next record that is written. A purge is left to the caller.
+    /// Apart from that, each operation is durable before the next one starts. Returns the zxid up to which the log
+    /// should be purged, if `ops` contains a purge.
     pub(super) fn apply(&mut self, ops: Vec<LogOp>) -> Result<Option<Zxid>, StorageError> {
         let mut purge = None;
         let mut entries: Vec<LogEntry> = Vec::new();

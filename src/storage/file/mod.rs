@@ -12,10 +12,11 @@
 //! | `reserve` | takes up space that the log can use when the disk is full |
 //! | `lock` | locked while the storage is open |
 //!
-//! Updates of `control` alternate between two slots, and each slot is stored twice. A `WriteBatch` costs one write and one sync
-//! of the log. If the batch changes an epoch, `control` is written and synced too. Every read verifies checksums. Files are not
-//! mapped into memory, and the storage does not cache their contents. On Linux, logs and snapshots are evicted from the page
-//! cache soon after they are written.
+//! Updates of `control` alternate between two slots, and each slot is stored twice. Appending a batch of entries
+//! usually costs one write and one sync of the log. `control` is written and synced if a batch changes an epoch or the
+//! voters, or commits without appending. Every read verifies checksums. Files are not mapped into memory, and the
+//! storage does not cache their contents. On Linux, logs and snapshots are evicted from the page cache soon after they
+//! are written.
 
 mod control;
 mod core;
@@ -53,9 +54,10 @@ pub(crate) use scan::complete_records;
 
 /// A [`Storage`] in a directory of files.
 ///
-/// Writes, snapshots, reads and purges each have a dedicated thread, so no call blocks the executor, and no write waits for a
-/// snapshot. A storage opened with [`open_inline`](Self::open_inline) has no threads and does the work on the caller's
-/// thread, as a simulator requires. An operation is completed even if its future is dropped.
+/// Writes, snapshots, reads and purges each have a dedicated thread, so no call blocks the executor, and no append
+/// waits for a snapshot. A storage opened with [`open_inline`](Self::open_inline) has no threads and does the work on
+/// the caller's thread, as a simulator requires. An operation that has started is completed even if its future is
+/// dropped. Closing or dropping the storage cancels purges.
 ///
 /// Dropping the storage never blocks, even if the disk hangs. The directory is unlocked when the last operation has
 /// finished. If [`close`](Storage::close) has already completed, dropping the storage unlocks the directory at once.

@@ -13,8 +13,9 @@ pub struct FileStorageOptions {
     pub recovery: RecoveryPolicy,
     /// The maximum length of a log segment, in bytes. From 4 KiB to 1 GiB; other values are clamped.
     pub segment_len: u64,
-    /// How far ahead the log file is filled with zeros, in bytes. Preallocation lets most writes leave the file length
-    /// unchanged. A write that extends the file waits until the zeros are written.
+    /// How far ahead the log file is filled with zeros, in bytes; clamped to the range from 512 to `segment_len`.
+    /// Preallocation lets most writes leave the file length unchanged. A write that extends the file waits until the
+    /// zeros are written.
     pub preallocate: u64,
     /// How much disk space is reserved for the log, in bytes. When the disk is full, the server continues with this
     /// reserve: the ensemble refuses writes that add data, and deleting nodes frees space. With 0, a server stops
@@ -25,6 +26,7 @@ pub struct FileStorageOptions {
     /// checksums of the newest counted snapshot; the older snapshots are verified only once.
     ///
     /// A server purges up to its second newest snapshot, so its directory contains one snapshot more than this number.
+    /// While the disk is full, only the newest intact snapshot is kept.
     pub snapshots_kept: usize,
 }
 
@@ -71,7 +73,8 @@ pub enum IfEmpty {
     SyncBeforeVoting,
 }
 
-/// What to do if recovery finds damage that a power cut cannot have caused.
+/// What to do if recovery finds damage that a power cut cannot have caused. If only the last record of the log is
+/// damaged, the server starts under either policy, and its data counts as possibly lost.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub enum RecoveryPolicy {
     /// Fail with [`Damaged`](crate::storage::StorageError::Damaged) and change nothing, so that an operator can

@@ -158,7 +158,8 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// Returns the control record, or `None` if the directory is empty.
+    /// Returns the control record, or `None` if the directory is empty. If the record is lost and the recovery policy
+    /// allows it, writes a replacement.
     fn load_control(&self, files: &Files) -> Result<Option<(ControlFile, Control)>, StorageError> {
         let to_error = io_error(|| format!("reading {}", self.fs.display(CONTROL)));
         let loaded = match self.fs.open(CONTROL) {
@@ -207,7 +208,7 @@ impl Recovery<'_> {
     }
 
     /// Returns a replacement for a lost control record. The accepted epoch is derived from the log later; the current
-    /// epoch is lost.
+    /// epoch and the voters are lost.
     fn rebuild_control(&self, files: &Files) -> Control {
         Control {
             first_segment: files.segments.first().copied().unwrap_or_default(),

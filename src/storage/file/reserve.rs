@@ -16,7 +16,8 @@ const PIECE_LEN: usize = 256 << 10;
 
 /// A file system on which the log can use reserved space when the disk is full.
 ///
-/// Snapshots cannot use the reserve: a single snapshot could use it up, and the server can do without a new snapshot.
+/// A snapshot that does not fit never frees the reserve: a single snapshot could use it up, and the server can do
+/// without a new snapshot.
 #[derive(Clone)]
 pub(super) struct ReserveFileSystem {
     reserve: Arc<Reserve>,

@@ -43,7 +43,7 @@ pub(super) enum Tail {
     Torn,
     /// A record that was written completely and damaged later. It may have been acknowledged.
     DamagedLastRecord,
-    /// A damaged or missing record with later records after it. A torn write cannot cause such damage.
+    /// A damaged or missing record that has later records after it, and that a torn write cannot explain.
     DamagedInMiddle,
 }
 
@@ -109,8 +109,9 @@ impl SegmentReader {
     /// record was never acknowledged. A record that ends in zeros also counts as torn, in case a disk writes only part of a
     /// sector.
     ///
-    /// There is one exception. Each record stores how much of the segment was durable when it was written. If a later
-    /// record shows that the damaged bytes were durable, the damage is not a torn write.
+    /// There are two exceptions. First, if the header shows that the payload itself has a sector of zeros, only the
+    /// record's first and last sectors are checked. Second, each record stores how much of the segment was durable when
+    /// it was written. If a later record shows that the damaged bytes were durable, the damage is not a torn write.
     pub(super) fn classify_tail(&mut self, seed: u32, at: u64, head: Option<Head>) -> io::Result<Tail> {
         let (len, any_sector) =
             head.map_or((HEAD_LEN as u64, true), |head| (head.record_len(), !head.has_zero_sector()));

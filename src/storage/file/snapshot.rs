@@ -24,7 +24,8 @@ const SUM_LEN: usize = 4;
 /// The offset, within the trailer, of the checksum that covers all blocks.
 const SUM_AT: u64 = 44;
 
-/// The server and the zxid of a snapshot. Every checksum in the file is seeded with these values.
+/// The server and the zxid of a snapshot. The checksums of the header, the blocks and the trailer depend on these
+/// values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct SnapshotIdentity {
     pub(super) cluster: ClusterId,

@@ -92,8 +92,8 @@ pub(super) fn survey(
             Some(_) => None,
         };
         if let Some(what) = refusal {
-            // A power cut during the creation of a segment leaves a file with no valid header and no records. Such a file
-            // is ignored.
+            // A power cut during the creation of a segment leaves a last file with no valid header and no records. An
+            // interrupted reset leaves a last segment of the kind `Begins`, also without records. Both are ignored.
             let is_unfinished =
                 !is_first && index + 1 == numbers.len() && !holds_records(&file, options, *number)?;
             if !is_unfinished {

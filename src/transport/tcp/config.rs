@@ -18,8 +18,8 @@ pub struct TcpConfig {
     pub server: ServerId,
     /// The address to listen at for the peers. Port 0 selects any free port.
     pub listen: SocketAddr,
-    /// The other servers, each as `host:port`. A name is resolved again for every connection. An entry for this server itself is
-    /// ignored, so that all servers can share one list.
+    /// The other servers, each as `host:port`. A name is resolved again for every connection. An entry for this server
+    /// itself is validated but otherwise ignored, so that all servers can share one list.
     pub peers: BTreeMap<ServerId, String>,
     /// How peers prove who they are.
     pub security: Security,
@@ -169,7 +169,8 @@ pub struct TcpLimits {
     /// The initial backoff between attempts to connect. It applies from the second retry; the first retry is immediate.
     /// The backoff doubles with each further failure, up to `retry_max`.
     pub retry_min: Duration,
-    /// The longest backoff between two attempts to connect.
+    /// The longest backoff between two attempts to connect. It applies at once if the peer refuses this server in the
+    /// handshake.
     pub retry_max: Duration,
     /// How many accepted connections may be in the handshake at once. When a new connection exceeds this limit, the oldest
     /// handshake is aborted.

@@ -99,10 +99,10 @@ impl Dialler {
         }
     }
 
-    /// Waits before the next attempt, for at most `pause`. The wait ends early when a frame is queued, the address changes, or
-    /// the peer connects to this server. These events take effect only after `retry_min` has passed. If the peer has refused
-    /// the connection, new frames do not end the wait: the peer keeps refusing until its configuration or its list of servers
-    /// changes.
+    /// Waits before the next attempt, for at most `pause`. The wait ends early when a frame is added to the empty
+    /// queue, the address changes, or the peer connects to this server. These events take effect only after `retry_min`
+    /// has passed. If the peer has refused the connection, new frames do not end the wait: the peer keeps refusing
+    /// until its configuration or its list of servers changes.
     async fn wait_to_retry(&mut self, pause: Duration, is_refused: bool, rng: &mut SeededRng) {
         let micros = u64::try_from(pause.as_micros()).unwrap_or(u64::MAX);
         let jittered = Duration::from_micros(micros - rng.below(micros / 2 + 1));

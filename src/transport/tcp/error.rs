@@ -25,7 +25,7 @@ pub enum TransportError {
         /// The configured address.
         address: String,
     },
-    /// A limit is zero, or a duration is shorter than a millisecond.
+    /// The limit `handshakes` is zero, or a duration is shorter than a millisecond.
     #[error("the limit `{0}` is too small; it must be at least 1, or 1 ms")]
     ZeroLimit(&'static str),
     /// Two limits contradict each other.
@@ -86,7 +86,7 @@ pub enum LinkError {
     /// TLS failed, or the certificate is not that of the expected server.
     #[error("TLS with the peer failed: {0}; check the authorities, names and dates of the certificates")]
     Tls(String),
-    /// The other side does not use this protocol.
+    /// The other side does not use this protocol, or the connection broke during the handshake.
     #[error("the other side is not a quorate server, or the connection broke during the handshake: {0}")]
     Handshake(String),
     /// The peer refused the connection.
@@ -107,7 +107,7 @@ pub enum LinkError {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Error)]
 #[non_exhaustive]
 pub enum ConnectionRefusal {
-    /// The two servers use different versions of the protocol.
+    /// The two servers have no version of the protocol in common.
     #[error("it uses another version of the protocol; upgrade the older side")]
     Version,
     /// The two servers belong to different ensembles.

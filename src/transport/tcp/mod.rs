@@ -53,9 +53,10 @@ const BACKLOG: u32 = 1024;
 /// and the servers can start in any order.
 ///
 /// A connection begins with a handshake that names the ensemble, the two servers and the lane. An unexpected server is refused
-/// without affecting other connections. A second connection for the same peer and lane replaces the first, after the remaining
-/// frames of the first were received. Both sides send pings, so a dead connection is detected and reopened. The first retry is
-/// immediate; later retries back off exponentially, by default up to a second.
+/// without affecting other connections. A second connection for the same peer and lane replaces the first. The
+/// remaining frames of the first are received before that, for at most one ping interval. Both sides send pings, so a
+/// dead connection is detected and reopened. The first retry is immediate; later retries back off exponentially, by
+/// default up to a second.
 ///
 /// The queue for each peer is bounded. When it is full, the urgent lane drops its oldest frame, and the bulk lane drops the new
 /// one. Frames that are in transit when a connection breaks are lost.
@@ -89,8 +90,8 @@ pub struct LinkStatus {
     pub waiting_frames: usize,
     /// The total length of these frames, in bytes.
     pub waiting_bytes: usize,
-    /// How many frames were dropped so far, because the queue was full or the peer was unreachable for a long time. Frames that
-    /// were in transit when a connection broke are not counted.
+    /// How many frames were dropped so far, because the queue was full, the peer was unreachable for a long time, or
+    /// the data was not exactly one frame. Frames that were in transit when a connection broke are not counted.
     pub dropped: u64,
     /// Why there is no connection. If `connected` is true, this is instead the error from reconnecting after a change of
     /// address or certificate.
@@ -169,7 +170,7 @@ impl TcpTransport {
 
     /// Replaces the certificates and the key of this server, and the authorities. If they have changed, opens the outgoing connections again.
     /// Until a new connection is open, the old one stays in use, as when [`set_peers`](Transport::set_peers) changes an
-    /// address.
+    /// address. Incoming connections stay open, and are not checked against the new authorities.
     ///
     /// # Errors
     ///
@@ -233,7 +234,8 @@ impl Transport for TcpTransport {
         self.shared.inbox.recv().await
     }
 
-    /// Connects to new peers at once, and closes the connections of removed ones after their last frames were sent. An invalid address is
+    /// Connects to new peers at once, and stops receiving from removed ones at once. An open connection to a removed
+    /// peer is closed only after `retry_max`, so that the queued frames can still be sent. An invalid address is
     /// reported by [`links`](TcpTransport::links) and in the log.
     fn set_peers(&self, peers: &BTreeMap<ServerId, String>) {
         self.shared.peers.set(&self.shared, &self.runtime, peers);

@@ -228,7 +228,7 @@ impl Leader {
     }
 
     /// Returns whether this server's disk has been hung for the init timeout, while a follower has acknowledged entries
-    /// that are not durable here.
+    /// that are not durable here. Returns `false` if the other voters could never form a quorum without this server.
     ///
     /// If the leader and its followers form a quorum with no server to spare, nothing is committed without this disk. If
     /// the leader steps down, the followers may form a quorum with voters that the leader cannot reach. But that is not

@@ -59,8 +59,9 @@ pub(super) struct LearnerLink {
     pub(super) progress: Time,
     /// The last entry that the learner acknowledged as durable.
     pub(super) acked: Zxid,
-    /// NEWLEADER is sent after this entry, which was the newest when the synchronisation started. The target is fixed: if it
-    /// moved with new proposals, a learner would never be synchronised under load.
+    /// NEWLEADER is sent after this entry, which was the newest when the synchronisation started (for an observer, the
+    /// newest committed one). The target is fixed: if it moved with new proposals, a learner would never be
+    /// synchronised under load.
     pub(super) target: Zxid,
     /// The last entry sent before NEWLEADER, or `None` until NEWLEADER is sent.
     pub(super) new_leader: Option<Zxid>,

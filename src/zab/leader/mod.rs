@@ -257,9 +257,9 @@ impl Leader {
         Ok(())
     }
 
-    /// Starts the next epoch, with new voters if `change` names any. Learners keep their links, even if they gain or lose
-    /// their votes, so their clients do not notice. Entries that were already proposed become part of the history that
-    /// the epoch starts with.
+    /// Starts the next epoch, with new voters if `change` names any. Synced learners keep their links, even if they
+    /// gain or lose their votes, so their clients do not notice. All other learners are dropped. Entries that were
+    /// already proposed become part of the history that the epoch starts with.
     fn start_next_epoch(&mut self, core: &mut Core, change: Option<VoterList>) {
         self.change = change;
         self.leadership = LeadershipId::new(core.rng.next_u64());
@@ -290,7 +290,7 @@ impl Leader {
     }
 
     /// Ends the leadership in favour of the most up-to-date voter, and notifies all learners. Returns the successor.
-    /// Returns `None`, and does nothing, if no voter has been sent the whole history.
+    /// Returns `None`, and keeps leading, if no synced voter has been sent the whole history.
     pub(super) fn hand_over(&mut self, core: &mut Core) -> Option<ServerId> {
         // Flush first, so that the latest proposals are sent.
         if !self.is_established() || self.flush(core).is_err() {

@@ -477,7 +477,8 @@ fn deliver_replies_before(replies: &mut VecDeque<(Zxid, Bytes)>, core: &mut Core
     }
 }
 
-/// Answers a message on an unknown link, so that its sender learns that this server does not have that link.
+/// Answers a `Join` or a `Ping` on an unknown link, so that its sender learns that this server does not have that link.
+/// Other messages are ignored, and only members get an answer.
 pub(super) fn answer_unknown_link(core: &mut Core, from: ServerId, message: &ZabMessage) {
     let body = match message.body {
         Body::Join(_) => Body::NotLeading,

@@ -21,7 +21,7 @@ pub(crate) enum ServerEvent<'a> {
     Written,
     /// The storage saved the last chunk of a snapshot.
     SnapshotSaved(Zxid),
-    /// The server finished a step, and has this status now.
+    /// The server finished a turn of its event loop, and has this status now.
     Status(&'a Status),
     /// The server sends a message to another server.
     Sends {
@@ -87,8 +87,8 @@ impl Cluster {
         match event {
             ServerEvent::Recovered(recovered) => {
                 let pending = view.pending.take();
-                // The write that completes a sync can survive a crash without being confirmed. The server then votes with
-                // its replacement directory.
+                // The write that completes a synchronisation with a leader can survive a crash without being confirmed.
+                // The server then votes with its replacement directory.
                 if view.unmounted.is_some() && recovered.disk_state == DiskState::Intact {
                     view.damaged &= !pending.as_ref().is_some_and(completes_sync);
                 }
@@ -280,7 +280,8 @@ impl Ghost {
     }
 
     /// Compares the entries of `history` in the range `(after, upto]` with the ghost sequence, and appends the new ones
-    /// to the sequence. All entries in the range must be committed. Returns the zxid of the last entry.
+    /// to the sequence. All entries in the range must be committed. Returns the zxid up to which `history` is now
+    /// compared.
     ///
     /// # Errors
     ///

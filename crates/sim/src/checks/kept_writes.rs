@@ -62,7 +62,8 @@ impl World {
     }
 
     /// Checks that the disks still hold all acknowledged writes that they held at the last call of this function or of
-    /// [`accept_disk_contents`](Self::accept_disk_contents).
+    /// [`accept_disk_contents`](Self::accept_disk_contents). A write that was only ever in an unfinished snapshot may
+    /// disappear.
     ///
     /// # Errors
     ///
@@ -99,7 +100,7 @@ impl World {
     ///
     /// # Errors
     ///
-    /// Returns [`Failure::Violated`] if a write is neither served nor kept.
+    /// Returns [`Failure::Violated`] if a write has disappeared from the disks, or is neither served nor kept.
     pub(crate) async fn check_writes_served_or_kept(&self) -> Result<(), Failure> {
         self.check_disks_keep_writes()?;
         let Some(leader) = self.current_leader() else { return Ok(()) };
@@ -135,7 +136,8 @@ fn is_unfinished(file: &str) -> bool {
     file.starts_with("snapshot") && file.contains('.')
 }
 
-/// Returns the contents of a snapshot file without its checksums. A checksum follows every 64 KiB, so it can split a node name.
+/// Returns the contents of a snapshot file without its header and its checksums. A checksum follows every 64 KiB, so it
+/// can split a node name.
 fn without_checksums(file: &[u8]) -> Vec<u8> {
     const HEADER: usize = 40;
     const BLOCK: usize = 64 << 10;

@@ -12,12 +12,12 @@ use quorate::zab::{Body, ZabMessage};
 use crate::Failure;
 use crate::checks::Checker;
 
-/// Checks that the leader expires no session too early. The leader must wait for the session's timeout after it last heard
-/// from the client, directly or through another server, and also after its own term began. Time is measured with the
-/// leader's own clock. A stalled leader cannot receive anything, so its stalls are *excused*: they do not count towards the
-/// timeout. Once the excused stalls exceed `max_excused` in total, further stalls do count, because a leader that keeps
-/// stalling must still expire sessions. (ZooKeeper: a new leader gives every session a full timeout again, and only the
-/// leader expires sessions.)
+/// Checks that the leader expires no session too early. The leader must wait for the session's timeout after it last
+/// heard from the client, through a connection that is still open or through another server, and also after its own
+/// term began. Time is measured with the leader's own clock. A stalled leader cannot receive anything, so its stalls
+/// are *excused*: they do not count towards the timeout. Once the excused stalls exceed `max_excused` in total, further
+/// stalls do count, because a leader that keeps stalling must still expire sessions. (ZooKeeper: a new leader gives
+/// every session a full timeout again, and only the leader expires sessions.)
 #[derive(Clone)]
 pub(crate) struct Leases {
     /// If a leader does not run for longer than this duration, the gap is a stall.

@@ -72,15 +72,17 @@ impl World {
         }
     }
 
-    /// Checks that the servers of `core`, a healed quorum, make progress. Within `limit` of virtual time, one of them must lead and commit a
-    /// write of a new client. Then all of them must reach the same state.
+    /// Checks that the servers of `core`, a healed quorum, make progress. Within `limit` of virtual time, a new client
+    /// must complete a write through one of them. The leader may be outside the core. Then all servers of the core that
+    /// are connected to the leader must reach the same state.
     ///
     /// How long a server needs to catch up depends on its disk and on how much it has missed. The check therefore waits
     /// for up to five periods of length `limit`, provided that the server furthest behind advances in each period.
     ///
     /// # Errors
     ///
-    /// Returns [`Failure::TooSlow`] if the write fails or times out, or if the servers do not reach the same state in time.
+    /// Returns [`Failure::TooSlow`] if the write times out or fails other than by a refusal, or if the servers do not
+    /// reach the same state in time.
     pub async fn demand_progress(&self, core: &[ServerId], limit: Duration) -> Result<(), Failure> {
         let mut deadline = self.now() + limit;
         let process = self.process();
@@ -285,7 +287,7 @@ impl World {
             self.sleep(QUIET_TIME).await;
             after = sample();
             // Sessions of former clients still expire, which may use up the last zxids of an epoch and so start a new
-            // one. Only a period without commits is checked.
+            // one. The first period without commits is checked, or the last period if all have commits.
             if before.committed == after.committed {
                 break;
             }

@@ -130,7 +130,7 @@ impl Checker {
         self.state.lock().waiting.push(waker.clone());
     }
 
-    /// Checks all invariants completely, at the end of a run. During the run, some of them check only the state that changed.
+    /// Runs the final check of each invariant that has one. Called at the end of a run.
     pub(crate) fn finish(&self, at: Time) {
         let mut state = self.state.lock();
         let CheckerState { cluster, invariants, failure, is_disabled, .. } = &mut *state;

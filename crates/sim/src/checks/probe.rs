@@ -28,7 +28,7 @@ pub(crate) struct Probe {
     pub(crate) coverage: Coverage,
     pub(crate) leases: Leases,
     pub(crate) ledger: Ledger,
-    /// Whether the server was an established leader after its last step.
+    /// Whether the server was an established leader after the last turn of its event loop.
     pub(crate) led: Mutex<bool>,
     /// Virtual time for one unit of work.
     pub(crate) work_time: Duration,

@@ -40,7 +40,8 @@ pub struct RegisterCounters {
 }
 
 impl Registers {
-    /// Executes and records a random operation of a client on one of the registers.
+    /// Executes and records a random operation of a client on one of the registers. Does nothing if the chosen register
+    /// already has `MAX_CALLS` calls.
     pub(crate) async fn operate(&self, client: &Client, rng: &mut SeededRng) -> Result<(), ClientError> {
         let register = rng.below(REGISTERS);
         let path = format!("/register-{register}");

@@ -235,8 +235,9 @@ impl World {
         a != b
     }
 
-    /// Mounts a server's directory again. Does nothing if the server already votes with the data in the replacement directory, because
-    /// discarding that data is like losing a disk.
+    /// Mounts a server's directory again. Does nothing if the server already votes with the data in the replacement
+    /// directory, because discarding that data is like losing a disk. If the invariant checks are off, it mounts the
+    /// directory even then. Returns whether it mounted the directory.
     pub(crate) fn mount(&self, server: ServerId) -> bool {
         let checker = self.inner().checker();
         let votes =

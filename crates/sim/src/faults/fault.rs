@@ -77,11 +77,11 @@ pub enum Fault {
     TornWrite(ServerId),
     /// Flips a random bit of a file on the server's disk.
     BitFlip(ServerId),
-    /// Flips a bit in the memory of the server's process.
+    /// Flips a bit in the server's memory: in the digest of its tree, not in the data of a node.
     MemoryFlip(ServerId),
     /// Stops the server and replaces its disk by an empty one.
     WipeDisk(ServerId),
-    /// Stops two servers and swaps their disks.
+    /// Stops two servers and swaps their disks. Has no effect if either disk is unused, damaged or a replacement.
     SwapDisks(ServerId, ServerId),
     /// Saves a copy of the server's directory, replacing any earlier copy.
     CopyDirectory(ServerId),

@@ -18,7 +18,7 @@ pub enum CoreShape {
     /// Each server is connected only to the given server, the hub. (The "quorum loss" scenario, SCN-34; "bridge" in the
     /// tests of ClickHouse Keeper.)
     Hub(ServerId),
-    /// Each server reaches only its neighbours in the order of their ids. (The "chained" scenario, SCN-36.)
+    /// Each server reaches only its neighbours in the list `FinalFaults::core`. (The "chained" scenario, SCN-36.)
     Chain,
 }
 
@@ -27,7 +27,7 @@ pub enum CoreShape {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Outage {
-    /// Nothing is wrong.
+    /// The server runs and gets no new fault. Earlier faults, such as partitions, are not repaired.
     None,
     /// The process does not run.
     Down,

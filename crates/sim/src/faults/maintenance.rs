@@ -32,8 +32,8 @@ pub(crate) fn draw(rng: &mut SeededRng, topology: &Topology, case: &mut Case) {
     }
 }
 
-/// Changes the voters a few times. Operators either request the change, or restart one server after the other with a new configuration, in any
-/// order.
+/// Changes the voters a few times. Operators either request the change, or restart one server after the other with a
+/// new configuration, starting with a random server.
 fn change_voters(rng: &mut SeededRng, topology: &Topology, plan: &mut Plan, until: Time) {
     let mut servers = servers(topology);
     let mut at = Time::from_millis(1_000 + rng.below(2_000));

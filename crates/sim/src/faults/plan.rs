@@ -32,7 +32,7 @@ pub enum FaultKind {
     StaleFrames,
     /// The network is slow, sometimes very slow.
     SlowNetwork,
-    /// One server has slow links.
+    /// The links from one server to all others are slow, in that direction only.
     SlowServer,
     /// A process is killed and restarted later.
     Crash,

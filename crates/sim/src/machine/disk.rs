@@ -79,7 +79,7 @@ pub struct FaultCounters {
     pub io_errors: u64,
     /// Syncs that failed with an I/O error.
     pub fsync_errors: u64,
-    /// Writes that failed because the disk was full.
+    /// Operations that failed because the disk was full.
     pub full: u64,
     /// Writes that were torn because the machine stopped.
     pub torn: u64,
@@ -229,7 +229,8 @@ impl SimDisk {
         state.pending_names.clear();
     }
 
-    /// Swaps the contents of two disks, whose servers must be stopped.
+    /// Swaps the contents of two disks, whose servers must be stopped. Planned faults, space limits, hangs and counters
+    /// move with the contents.
     pub fn swap(&self, other: &Self) {
         if Arc::ptr_eq(&self.state, &other.state) {
             return;
@@ -258,7 +259,7 @@ impl SimDisk {
         self.state.lock().data_named(name).map(|data| data.cached.clone())
     }
 
-    /// Returns the names and contents of the files that survive any power loss.
+    /// Returns the synced names and contents of the files. A file whose removal is not synced yet is included.
     pub(crate) fn durable_files(&self) -> Vec<(String, Vec<u8>)> {
         let state = self.state.lock();
         let file =

@@ -99,7 +99,7 @@ pub struct LinkFaults {
     pub reorder: Rate,
     /// How often a frame still arrives after its receiver has restarted. Normally a restart loses the frames in flight, as with TCP.
     pub stale: Rate,
-    /// Bandwidth in bytes per millisecond; 0 for no limit.
+    /// The bandwidth of each lane, in bytes per millisecond; 0 for no limit.
     pub bytes_per_milli: u64,
 }
 

@@ -53,7 +53,8 @@ impl Network {
         SimTransport { network: self.clone(), server, incarnation }
     }
 
-    /// Closes the transport of a server. Frames in flight to it are lost.
+    /// Closes the transport of a server. Frames in flight to it are lost, unless the server restarts before they arrive
+    /// and `LinkFaults::stale` lets them through.
     pub fn close(&self, server: ServerId) {
         let inbox = self.state.lock().inboxes.remove(&server);
         if let Some(waker) = inbox.and_then(|inbox| inbox.waker) {
@@ -107,7 +108,7 @@ impl Network {
         state.link(b, a).generation += 1;
     }
 
-    /// Sets the faults of one direction.
+    /// Sets the faults of one direction. If the bandwidth changes, the frames in flight are lost.
     pub fn set_faults(&self, from: ServerId, to: ServerId, faults: LinkFaults) {
         self.state.lock().link(from, to).set_faults(faults);
     }
@@ -137,8 +138,8 @@ impl Network {
 
     /// Plans a fault for the frame with this number, counted from 1 since the network was created.
     ///
-    /// If the fault is a crash, `crash` is called with the sender. It is called when the current step of the process is done; everything
-    /// that the process still sends in that step is lost.
+    /// If the fault is a crash, `crash` is called with the sender. It is called at the same virtual time, as soon as no
+    /// task is ready. Everything that the process still sends until then is lost.
     pub(crate) fn plan_fault(
         &self,
         frame: u64,
@@ -374,7 +375,7 @@ struct Link {
     generation: u64,
     /// For each lane, the arrival time of the last frame that was not reordered.
     last_arrival: BTreeMap<Lane, Time>,
-    /// When the link can transmit the next frame.
+    /// For each lane, when it can transmit the next frame.
     free_at: BTreeMap<Lane, Time>,
 }
 
@@ -410,8 +411,8 @@ struct NetworkState {
     defaults: LinkFaults,
     counters: NetworkCounters,
     planned_fault: Option<PlannedFault>,
-    /// The server id and incarnation of a process that crashes after its current step. Any further frames that it sends
-    /// are dropped.
+    /// The server id and incarnation of a process that a planned fault is about to crash. Any further frames that it
+    /// sends are dropped.
     muted: Option<(ServerId, u64)>,
 }
 

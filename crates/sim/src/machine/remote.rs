@@ -25,7 +25,7 @@ const BUFFER_LEN: usize = 64 << 10;
 /// How many pieces of a stream are in transit at the same time.
 const WINDOW: usize = 64;
 
-/// How often an idle connection advances tokio's clock. A tokio timer may fire late by up to this duration.
+/// How often each open connection advances tokio's clock. A tokio timer may fire late by up to this duration.
 const TIMER_PERIOD: Duration = Duration::from_millis(100);
 
 /// A server as seen by a remote client: requests and deliveries travel as encoded bytes.

@@ -12,7 +12,8 @@ use crate::checks::{Checker, Coverage, ServerEvent};
 use crate::machine::disk::SimDisk;
 use crate::{Actor, CoveragePoint, Executor, Latency, Trace};
 
-/// Wraps a server's production storage, and adds latency in virtual time. It reports every operation to the checker.
+/// Wraps a server's production storage, and adds latency in virtual time. It reports recoveries, writes and saved
+/// snapshots to the checker.
 pub(crate) struct SimStorage {
     pub(crate) server: ServerId,
     pub(crate) inner: Arc<dyn Storage>,

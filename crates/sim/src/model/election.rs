@@ -27,7 +27,7 @@ pub struct ElectionBounds {
     pub losses: u32,
     /// How many messages may arrive twice.
     pub repeats: u32,
-    /// How many processes may crash.
+    /// How many processes may crash. A majority must keep running, or *ElectionsEnd* fails.
     pub crashes: u32,
     /// How many crashed processes may restart.
     pub restarts: u32,

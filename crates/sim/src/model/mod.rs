@@ -10,13 +10,13 @@
 //! Two things keep the search small:
 //!
 //! * After each step, the clock of an `Election` or a `Zab` is reset to one fixed instant, so states that differ only in time are
-//!   equal. The clock of a `Peer` is not reset, so time may advance only a few times in that model.
+//!   equal. The clock of a `Peer` is not reset, so that model limits how often time advances.
 //! * Each distinct state of a single server is interned. A state of the world is then a short list of indices, and each
 //!   step of a server is computed once and cached.
 //!
 //! From every state, the search also continues without faults and checks that the servers recover: they must reach one
-//! leader and one history. (The peer model needs no such extra run: its normal search continues until the servers have
-//! recovered.)
+//! leader and, in the ZAB model, one history. (The peer model needs no such extra run: its normal search continues
+//! until the servers have recovered.)
 //!
 //! ```
 //! use quorate_sim::model::ZabBounds;

@@ -13,16 +13,17 @@ const MAX_TIME_STEPS: u32 = 60;
 
 /// The bounds of an exhaustive model check of complete servers: elections, ZAB, tree and session together.
 ///
-/// The servers are the production [`Peer`](quorate::peer::Peer). All start and elect a leader. A client opens a session at a follower and creates a
-/// node. Links, disks and the client take turns: each lane of each link delivers its oldest message, each disk finishes its
-/// oldest batch, and the client takes its next action. Time passes when nothing else can happen. A deviation from that order
-/// may happen at any step. The bounds limit the number of deviations. (Delay-bounded scheduling: Emmi, Qadeer, Rakamarić,
-/// 2011.)
+/// The servers are the production [`Peer`](quorate::peer::Peer). All start and elect a leader. A client opens a session
+/// at a follower (at the leader if no follower serves yet) and creates a node. Links, disks and the client take turns:
+/// each lane of each link delivers its oldest message, each disk finishes its oldest batch, and the client takes its
+/// next action. Time passes when nothing else can happen. A deviation from that order may happen at any step. The
+/// bounds limit the number of deviations. (Delay-bounded scheduling: Emmi, Qadeer, Rakamarić, 2011.)
 ///
 /// If `new_voters` is not empty, the client first creates the node and then requests that those servers become the voters. Servers that
 /// do not vote are observers.
 ///
-/// A crashed server may restart whenever nothing else can happen. Time advances at most `downtime` times before it restarts.
+/// A crashed server may restart whenever nothing else can happen. Time advances at most `downtime` times before the
+/// server restarts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerBounds {
     /// The number of servers.

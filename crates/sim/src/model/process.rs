@@ -124,7 +124,7 @@ pub(super) struct ProcessStep {
 
 /// All servers, and every per-server state that the search has reached.
 ///
-/// Steps are cached: the production `Peer` runs only once for each pair of server state and action.
+/// Steps are cached: each pair of server state and action is computed only once.
 pub(super) struct Processes {
     count: u64,
     pub(super) voters: VoterLists,

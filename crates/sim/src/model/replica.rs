@@ -31,7 +31,7 @@ const DISK_ONLY: u64 = 100;
 pub enum ZabFlaw {
     /// Every disk reports writes as durable before they are.
     PersistedTooEarly,
-    /// Every disk writes epochs ahead of entries that were queued earlier.
+    /// Every disk writes a new current epoch ahead of entries that were queued earlier.
     EpochBeforeHistory,
     /// Every server treats itself alone as a quorum.
     SingleQuorum,

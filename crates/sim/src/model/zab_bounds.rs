@@ -1,16 +1,17 @@
 use super::replica::ZabFlaw;
 
-/// The bounds of an exhaustive model check of ZAB.
+/// The bounds of an exhaustive model check of ZAB. Each limit on events is a total for all servers together.
 ///
 /// The servers are the production [`Zab`](quorate::zab::Zab), each with a disk that rejects invalid writes. Elections
-/// are not part of the model: any server without a role may be elected at any step, and any other may start to follow
-/// it. That covers whatever an election could do. Messages of one lane of a link arrive in order. Lanes, links, disks
-/// and servers run at any speed. After a crash the disk may hold any prefix of the pending writes.
+/// are not part of the model: any voter without a role and without pending writes may be elected at any step, and any
+/// other server in that state may start to follow it. That covers whatever an election could do. Messages of one lane
+/// of a link arrive in order. Lanes, links, disks and servers run at any speed. After a crash the disk may hold any
+/// prefix of the pending writes.
 ///
-/// It makes no difference which server is elected first and which one follows first. So server 1 is always the first leader
-/// and server 2 the first follower, and states that differ only in server ids are visited once. If the voters change, the
-/// servers are not interchangeable. The search then starts from a state in which the voter with the highest id is the
-/// established leader and all others follow it. `leads` and `follows` count only the steps after that state.
+/// It makes no difference which server is elected first and which one follows first. So server 1 is always the first
+/// leader and server 2 the first follower. If the voters change, the servers are not interchangeable. The search then
+/// starts from a state in which the voter with the highest id is the established leader and all others follow it.
+/// `leads` and `follows` count only the steps after that state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ZabBounds {
     /// The number of servers.
@@ -28,7 +29,8 @@ pub struct ZabBounds {
     pub proposals: u32,
     /// How many processes may crash. They may restart at any time.
     pub crashes: u32,
-    /// How often a server may be cut off from all others, which loses the messages in flight. The connection may return at any time.
+    /// How often a server may be cut off from all others, which loses the messages in flight. Only one server is cut
+    /// off at a time. The connection may return at any time.
     pub partitions: u32,
     /// How often a server may give up its role without a reason. Giving up after losing the leader or the quorum does not
     /// count towards this limit.

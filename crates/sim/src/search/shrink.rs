@@ -7,8 +7,8 @@ use quorate::types::{ServerId, Time};
 
 use crate::{Case, CoreShape, Failure, Fault, LinkFaults, Workload, WorldConfig};
 
-/// How long a shrunk world keeps running after its last fault. `shorten` ends a run earlier only if that saves more
-/// than half of this time.
+/// How long the fault phase of a shrunk case continues after its last fault or its failure. `shorten` ends a phase
+/// earlier only if that saves more than half of this time.
 const REMAINING: Duration = Duration::from_secs(1);
 
 /// Searches for a smaller case that fails in the same way: with fewer servers, clients, faults and operations, a shorter duration, and default

@@ -17,7 +17,7 @@ use crate::{
 /// long to catch up; see [`World::demand_progress`].
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long clients continue to work after the last fault.
+/// How long clients continue to work after the fault phase, unless the run ends earlier.
 const EXTRA_WORK_TIME: Duration = Duration::from_secs(10);
 
 /// A generator of random worlds (swarm testing). Each seed selects its own ensemble, limits, clients, fault kinds and
@@ -35,9 +35,10 @@ const EXTRA_WORK_TIME: Duration = Duration::from_secs(10);
 pub struct Swarm {
     /// What is checked.
     pub mode: Mode,
-    /// The fault kinds from which each seed selects.
+    /// The fault kinds from which each seed selects. Stress mode ignores them. Whatever this list contains, safety mode
+    /// may also change the voters, and unmount or restore data directories.
     pub kinds: Vec<FaultKind>,
-    /// The duration of the fault phase, in virtual time.
+    /// The duration of the fault phase, in virtual time. In stress mode, how long the random clients work.
     pub fault_duration: Duration,
     /// Which events of the trace are kept.
     pub keep: KeptEvents,
@@ -193,7 +194,8 @@ impl Swarm {
 }
 
 impl Case {
-    /// Runs the case: injects its faults while the clients work, and then runs the checks of its mode.
+    /// Runs the case: injects its faults while the clients work, and then runs the checks of its mode. If the plan
+    /// restores a data directory from an old copy, checks only that every acknowledged write survives on a disk.
     #[must_use]
     pub fn run(&self, keep: KeptEvents) -> SwarmReport {
         self.run_watched(keep, |_| {})
@@ -283,7 +285,8 @@ impl Case {
         }
         final_faults.apply_to(world);
         // Raise the session timeout in case a server with slow links becomes the leader. The round trip of a client's
-        // heartbeat then takes four times the link delay, and a session with a very short timeout would expire.
+        // heartbeat then takes four times the link delay, and a session with a very short timeout would expire. Allow
+        // twice that round trip.
         let session_timeout = self.workload.session_timeout.max(final_faults.longest_delay() * 8);
         world.demand_next_writes(self.clients, session_timeout).await?;
         world.demand_liveness(&final_faults.core, working, self.recovery_limit).await

@@ -22,7 +22,7 @@ const DISK_FAULTS: [disk::DiskFault; 7] = [
     disk::DiskFault::Full,
 ];
 
-/// How long a stopped process stays down.
+/// How often stopped servers are looked for and restarted.
 const RESTART_DELAY: Duration = Duration::from_millis(50);
 
 /// How long the ensemble may take to commit a write at the end, in virtual time. Servers may take up to five times as long to catch up; see
@@ -32,9 +32,10 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Exhaustive fault injection: reruns a test with a single fault before, during or after each disk or network
 /// operation.
 ///
-/// The test first runs without a fault, to count the operations. A server that stops because of the fault is restarted 50 ms later with a repaired
-/// disk; if the test itself stops a server, it must also restart it. At the end, all servers must commit one more write and reach the same state.
-/// All invariants are checked in every run. The test itself must tolerate failed client calls.
+/// The test first runs without a fault, to count the operations. A server that stops because of the fault is restarted
+/// within 50 ms with a repaired disk. A server that the test itself stops stays down until the test restarts it or
+/// ends. At the end, the ensemble must commit one more write, and all servers must reach the same state. All invariants
+/// are checked in every run. The test itself must tolerate failed client calls.
 ///
 /// The sweep does not cover disk reads, client connections, or the operations with which a server first opens an empty directory.
 ///

@@ -144,8 +144,8 @@ impl Trial<'_> {
         demand(second.as_ref() == Err(&first), || format!("a write got {first:?}, its retry {second:?}"))
     }
 
-    /// Runs a few clients of the leader, each with `concurrency` multis in flight. Each multi is just below the cost at which
-    /// the leader treats a write as expensive.
+    /// Runs a few clients of the leader, each with `concurrency` multis in flight. Each multi stays below the cost at
+    /// which the leader treats a write as expensive.
     async fn flood_leader(&mut self, depth: usize, operations: usize, concurrency: usize) -> Outcome {
         let clients: Vec<_> = (0..self.between(3, 4)).map(|_| self.client_of(self.leader.id())).collect();
         let path =

@@ -17,7 +17,8 @@ use crate::{Fault, SimServer};
 impl Trial<'_> {
     pub(super) async fn slow_disks(&mut self) -> Outcome {
         // A write waits for two disk syncs: the one in progress, and the one that makes the write durable. This happens
-        // both at the leader and at the client's server.
+        // both at the leader and at the client's server. The limit allows twice the minimum latency for each of these
+        // four syncs.
         let limit = self.world.inner().config.disk_latency.min * 8;
         self.run_bystanders_for(limit, Duration::from_secs(20)).await
     }
@@ -125,8 +126,8 @@ impl Trial<'_> {
             every @ ..100 => (pick(&mut self.rng, &faults).ok_or("there is no fault")?, 2 * every),
             _ => (MemoryFault::Digest, 1),
         };
-        // While the followers in `absent` are down, every quorum includes the damaged server, so no quorum agrees on
-        // the state. When the followers return, they may need a snapshot.
+        // While the followers in `absent` are down, every quorum includes the damaged server (if it votes), so no
+        // quorum agrees on the state. When the followers return, they may need a snapshot.
         let mut absent = self.world.servers();
         absent.retain(|server| server.id() != damaged.id() && has_role(server, Role::Following));
         let tolerated = usize::try_from((self.world.inner().config.voters - 1) / 2)?;

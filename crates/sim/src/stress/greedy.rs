@@ -11,8 +11,8 @@ use quorate::types::{Acl, CreateMode, ErrorCode, NumberedRequest, Read, RequestI
 use super::{Outcome, SMALL_WRITE_TIME, Trial, ask, connect, demand, next_reply, read_request};
 
 /// How many requests a server may accept from a client that never reads, if each answer has at least 20 kB. After 53
-/// requests, a megabyte of answers is queued, which triggers backpressure. The server may accept 64 more requests in the same
-/// turn of its event loop, and another 64 fit into the queue of the connection.
+/// requests, a megabyte of answers is queued, which triggers backpressure. The server may accept 64 more requests in
+/// the same turn of its event loop, and another 64 fit into the queue of the connection (`NodeConfig::inbound`).
 const MAX_UNREAD: u64 = 181;
 
 impl Trial<'_> {

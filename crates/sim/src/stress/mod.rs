@@ -112,7 +112,8 @@ pub enum Stress {
     BusyLeader,
     /// Clients of the leader send small multis without pause. Other writes wait only briefly.
     SmallMultis,
-    /// Writes use up the limit of outstanding proposals. New sessions and retried writes are not refused.
+    /// Writes use up the limit of outstanding proposals. New sessions are not refused, and a retried write gets its
+    /// original result.
     FullLeader,
     /// Clients open sessions without pause, enough to exceed the limit of outstanding proposals. A write still
     /// succeeds.
@@ -124,7 +125,7 @@ pub enum Stress {
     HungRead,
     /// The leader is shut down gracefully. The other servers elect a new leader without waiting for a timeout.
     StoppedLeader,
-    /// All servers lose their data. Each reports why there is no leader.
+    /// All servers lose their data. Each voter reports why there is no leader.
     EmptyDisks,
     /// A client writes without acknowledging any answer. It is refused before the servers store too many answers.
     UnacknowledgedAnswers,
@@ -216,7 +217,7 @@ impl Stress {
 
     async fn apply(self, world: &World) -> Outcome {
         let mut rng = world.fork_rng();
-        // Links are slow from the start, because changing a link loses its frames in flight.
+        // Links are slow from the start, because changing the bandwidth of a link loses its frames in flight.
         let bytes_per_milli = match self {
             // From 1 to 10 Mbit/s.
             Self::LargeWrite => 125 + rng.below(1_126),

@@ -70,7 +70,7 @@ impl Trial<'_> {
         let mut events = watcher.watch("/parent").await?;
         process.cut_off();
         process.disconnect();
-        // All events of this transaction are equal.
+        // Each create in this transaction fires the same event: the children of `/parent` have changed.
         let create =
             |multi: Multi, number| multi.create(format!("/parent/{number}"), "", CreateMode::PERSISTENT);
         (0..count).fold(writer.multi(), create).await?;

@@ -50,7 +50,7 @@ pub fn check<F: Future<Output = ()>>(seeds: impl IntoIterator<Item = u64>, test:
     check_with(seeds, &WorldConfig::default(), test);
 }
 
-/// Like [`check`], in worlds with this configuration.
+/// Like [`check`], in worlds with this configuration. `config.keep` is ignored.
 ///
 /// # Panics
 ///

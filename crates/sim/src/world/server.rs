@@ -85,7 +85,7 @@ impl SimServer {
         self.world.apply(Fault::DiskHang(self.id));
     }
 
-    /// Ends all faults of the disk. The data on it is kept.
+    /// Ends a hang of the disk, removes the limit on its space, and cancels its planned faults. The data on it is kept.
     pub fn repair_disk(&self) {
         self.world.apply(Fault::RepairDisk(self.id));
     }

@@ -34,7 +34,7 @@ pub struct Workload {
     pub session_timeout: Duration,
     /// The maximum number of concurrent requests of a client.
     pub pipeline: u64,
-    /// The maximum size of a node's data, in bytes.
+    /// The maximum size of a node's random data, in bytes. Data that `huge` adds is larger.
     pub data_len: u64,
     /// The maximum number of steps of each client.
     pub steps: u64,
@@ -42,9 +42,10 @@ pub struct Workload {
     pub registers: u64,
     /// Whether clients set quotas that are low enough to be hit.
     pub quotas: bool,
-    /// Whether some data is as large as the server accepts, or one byte larger.
+    /// Whether some data is within one byte of 1 MiB, the largest size that a server accepts by default.
     pub huge: bool,
-    /// The number of children that the first client creates under a single node, once per run.
+    /// The number of children that the client in process 0 creates under a single node, once per run. Has no effect if
+    /// the world already had a client process before `start`.
     pub crowd: u64,
 }
 

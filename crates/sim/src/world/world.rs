@@ -341,8 +341,9 @@ impl World {
     ///
     /// # Errors
     ///
-    /// Returns an error if an invariant is violated, a server stops without a fault that explains it, the world stalls, leaks or deadlocks, or
-    /// [`WorldConfig::time_limit`] is exceeded.
+    /// Returns an error if an invariant is violated, a server stops without a fault that explains it, the world stalls,
+    /// leaks or deadlocks, or [`WorldConfig::time_limit`] is exceeded. Also fails if the world is used incorrectly, for
+    /// example by a call of `run` inside `run`, or by a wake from another thread.
     pub fn run<T>(&self, future: impl Future<Output = T>) -> Result<T, Failure> {
         if self.inner.running.swap(true, Ordering::Relaxed) {
             return Err(Failure::Misused(

@@ -63,9 +63,10 @@ pub enum ConnectionEvent {
 
 /// The server's side of one connection of a ZooKeeper client: bytes and deliveries in, events and bytes out.
 ///
-/// This type reads no clock, never blocks and does no I/O. The same bytes and deliveries always give the same events and output, however
-/// the bytes are split. Its memory is bounded: it holds the received part of one frame, at most
-/// [`ConnectionOptions::outstanding`] requests, and the output, which grows only when the host passes in deliveries.
+/// This type reads no clock, never blocks and does no I/O. The same bytes and deliveries always give the same events
+/// and output, however the bytes are split. Its memory is bounded: it holds the received part of one frame, the
+/// unprocessed rest of the host's last read, at most [`ConnectionOptions::outstanding`] requests (a superuser's auth
+/// packet may add one more), and the output. In a session, the output grows only when the host passes in deliveries.
 ///
 /// The host is the code that owns the network connection. It
 ///
@@ -448,8 +449,8 @@ impl ClientConnection {
     }
 
     fn handle_reply(&mut self, now: Time, reply: Reply) {
-        // The node answers a ping as soon as the leader has acknowledged it, which may be out of order. The node
-        // answers all other requests in order.
+        // A client's ping reaches the node as a `Request::Heartbeat`. The node answers that as soon as the leader has
+        // acknowledged it, which may be out of order. The node answers all other requests in order.
         let is_ping = |request: &&OutstandingRequest| matches!(request.reply_kind, ReplyKind::Ping);
         let index = self.outstanding.iter().position(|request| request.tag == reply.tag);
         let is_due = |index: &usize| {

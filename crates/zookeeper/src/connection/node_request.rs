@@ -22,8 +22,9 @@ use super::reply::ReplyKind;
 
 /// A request to the node, and the kind of reply that the client gets for it.
 ///
-/// If a request is refused here, the node gets a ping in its place. The refusal is sent when the node answers that ping, so it
-/// stays in order with the other replies and carries the node's zxid. The ping also keeps the session alive.
+/// If a request is refused here, the node gets a `Request::Ping` in its place. (A client's own ping becomes a
+/// `Request::Heartbeat`.) The refusal is sent when the node answers the `Ping`, so the refusal stays in order with the
+/// other replies and carries the node's zxid. The `Ping` also keeps the session alive.
 pub(super) struct NodeRequest {
     pub(super) request: Request,
     pub(super) reply_kind: ReplyKind,

@@ -12,9 +12,9 @@ pub struct ConnectionOptions {
     /// ([`Limits::requests_per_client`](quorate::peer::Limits::requests_per_client)), or the node disconnects busy clients as overloaded.
     /// `serve` lowers this value if necessary.
     pub outstanding: usize,
-    /// How many bytes of requests may be outstanding before no more are read. A single request is always accepted,
-    /// whatever its length. The limit applies to the size of the decoded requests in memory. For a multi of small
-    /// operations, that size is several times the length on the wire.
+    /// How many bytes of requests may be outstanding before no more are read. A single request may exceed this limit.
+    /// The limit applies to the size of the decoded requests in memory. For a multi of small operations, that size is
+    /// several times the length on the wire.
     pub outstanding_len: usize,
     /// How many bytes of output may be unsent before no more requests are read or processed. Requests that the node has already received
     /// are still answered.

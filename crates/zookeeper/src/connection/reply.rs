@@ -40,7 +40,7 @@ pub(super) enum ReplyKind {
     Count,
     /// The path in the request.
     Echo(RequestPath),
-    /// The header of the reply to a ping.
+    /// The header of the reply to a client's ping.
     Ping,
     /// The identities of the connection.
     Identities,
@@ -56,8 +56,8 @@ pub(super) enum ReplyKind {
     Multi(Box<[OpCode]>),
     /// The results of a multiRead.
     MultiRead,
-    /// The error code for a request that the connection itself refused. The node receives a ping in place of the
-    /// request, so that the replies stay in the order of the requests.
+    /// The error code for a request that the connection itself refused. The node receives a `Request::Ping` in place of
+    /// the request, so that the replies stay in the order of the requests.
     Refusal(ErrorCode),
     /// A failed multi of `count` operations, which the connection itself refused (see `Refusal`). The operation at index
     /// `failed` has the error `code`.

@@ -16,7 +16,8 @@ use super::source::Source;
 pub(super) struct Loaded {
     pub(super) database: Database,
     pub(super) last_zxid: Zxid,
-    /// Whether the state has the digest that ZooKeeper computed, or `None` if the files contain no digest.
+    /// Whether the state has the digest that ZooKeeper computed, or `None` if the files contain no digest for
+    /// `last_zxid`.
     pub(super) digest_matches: Option<bool>,
     pub(super) damaged_snapshots: Vec<ReadError>,
 }

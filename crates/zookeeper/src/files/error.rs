@@ -36,8 +36,8 @@ pub enum ReadError {
     Damaged {
         /// The file.
         file: PathBuf,
-        /// Where the damaged part begins, in bytes. For a compressed file, this is an offset into the decompressed
-        /// content.
+        /// Where the damage was detected, in bytes from the start of the file. For a compressed file, this is an offset
+        /// into the decompressed content.
         offset: u64,
         /// What is wrong.
         what: String,

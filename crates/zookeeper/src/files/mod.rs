@@ -66,9 +66,10 @@ pub struct Imported {
     pub nodes: usize,
     /// The number of sessions.
     pub sessions: usize,
-    /// Whether the state matches the digest that ZooKeeper computed, or `None` if there is no digest (before version 3.6, or
-    /// with `digest.enabled` off). If the state does not match, either ZooKeeper's servers had already diverged, or a file is
-    /// missing. In that case, compare the state with another server's before you use it.
+    /// Whether the state matches the digest that ZooKeeper computed, or `None` if there is no digest for the last
+    /// transaction: before version 3.6, with `digest.enabled` off, or if a mirror has received only a snapshot. If the
+    /// state does not match, either ZooKeeper's servers had already diverged, or a file is missing. In that case,
+    /// compare the state with another server's before you use it.
     pub digest_matches: Option<bool>,
     /// An error for each damaged snapshot that was skipped. An older snapshot and the log were used instead, so no data is missing.
     pub damaged_snapshots: Vec<ReadError>,
@@ -84,8 +85,9 @@ pub struct Imported {
 ///
 /// # Errors
 ///
-/// Returns an error if a file cannot be read, is damaged or is missing. An incomplete last transaction is not an error:
-/// its client never received an answer.
+/// Returns an error if a file cannot be read or is damaged, or if the log has a gap. A damaged snapshot is skipped if
+/// an older one and the log can replace it. The loss of the newest log files may go unnoticed. An incomplete last
+/// transaction is not an error: its client never received an answer.
 pub fn read(data_dir: &Path, log_dir: Option<&Path>, now: WallTime) -> Result<Imported, ReadError> {
     let directory::Loaded { database, last_zxid, digest_matches, damaged_snapshots } =
         directory::load(data_dir, log_dir.unwrap_or(data_dir))?;

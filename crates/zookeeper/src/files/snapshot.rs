@@ -14,7 +14,8 @@ const MAGIC: i32 = 0x5a4b_534e;
 const VERSION: i32 = 2;
 /// The sentinel id of the open ACL (`OPEN_ACL_UNSAFE`), which is not in the snapshot's ACL table.
 const OPEN_ACL: i64 = -1;
-/// The length in bytes of the digest record that follows the tree, including the record's checksum.
+/// The length in bytes of the digest record that follows the tree: zxid (8), version (4) and value (8), then a checksum
+/// (8) and the string "/" (5).
 const DIGEST_LEN: usize = 33;
 
 /// Reads a snapshot file: a header, sessions, ACLs, nodes, and a checksum. Newer versions of ZooKeeper add the digest of the tree.
@@ -38,6 +39,7 @@ pub(super) fn read(source: &mut Source<impl Read>) -> io::Result<(Database, Opti
     if source.fixed::<i64>()? != i64::from(checksum) {
         return Err(invalid("the checksum does not match"));
     }
+    // Skip the string "/" after the checksum: 4 bytes of length and one character.
     let end = source.up_to(5 + 2 * DIGEST_LEN)?;
     let mut end = Decoder::new(end.slice(end.len().min(5)..));
     let digest = if end.remaining() < DIGEST_LEN { None } else { TreeDigest::decode_with_zxid(&mut end) };

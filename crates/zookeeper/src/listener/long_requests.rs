@@ -14,8 +14,8 @@ pub(super) struct LongRequests {
 /// A request with at least this many strings is costly to decode. Znode data does not count as a string.
 pub(super) const MANY_STRINGS: usize = 2_000;
 
-/// The ratio of the pause after a costly request to the time spent decoding that request. Long requests wait during the pause,
-/// so decoding them takes at most a quarter of the total time.
+/// The ratio of the pause after a costly request to the time spent decoding that request. Long requests wait during the
+/// pause, so decoding costly requests takes about a quarter of the total time at most.
 const PAUSE_FACTOR: u32 = 3;
 
 /// The upper limit for the pause after a costly request. Without a limit, the pause would be very long if the process

@@ -33,9 +33,10 @@ use accept::Acceptor;
 /// Accepts ZooKeeper clients at `listener` and connects them to `node`. Clients that use
 /// [`Client::connect`](quorate::Client::connect) are accepted at the same port.
 ///
-/// The returned future does the work: spawn it on tokio. It ends after [`Service::stop`], or when the last [`Service`] is dropped.
-/// While the node has no quorum, or has stopped, clients are disconnected without a reply, so that they try another server.
-/// There is no global state: a process may serve several nodes, each at several listeners (one plain, one with TLS) that share
+/// The returned future does the work: spawn it on tokio. It ends after [`Service::stop`], or when the last [`Service`]
+/// is dropped. While the node has no quorum, or has stopped, clients are disconnected without a reply, so that they try
+/// another server. The exception is a node in read-only mode, which serves the clients that accept this mode. There is
+/// no global state: a process may serve several nodes, each at several listeners (one plain, one with TLS) that share
 /// [`ServeOptions::registry`].
 ///
 /// An idle connection costs a socket and a task of about a kilobyte, but no buffers. The memory that a client can occupy is
@@ -51,7 +52,7 @@ pub fn serve(
 ) -> io::Result<(Service, ServiceDriver)> {
     let address = listener.local_addr()?;
     let mut options = options;
-    // The node disconnects a client that reaches `requests_per_client`, so throttle each client just below that limit.
+    // The node disconnects a client that exceeds `requests_per_client`, so throttle each client just below that limit.
     let max_outstanding = node.limits().requests_per_client.saturating_sub(1).max(1);
     if options.connection.outstanding > max_outstanding {
         let connection = ConnectionOptions { outstanding: max_outstanding, ..(*options.connection).clone() };
@@ -85,8 +86,8 @@ impl Service {
         &self.server.options.registry
     }
 
-    /// Stops accepting clients. Connected clients still receive their remaining output, then they are disconnected. Their sessions stay
-    /// alive. Calling this again does nothing.
+    /// Stops accepting clients. ZooKeeper clients have `ServeOptions::close_timeout` to receive their remaining output.
+    /// quorate's own clients are disconnected at once. All sessions stay alive. Calling this again does nothing.
     pub fn stop(&self) {
         self.stop.send_replace(true);
     }

@@ -20,9 +20,9 @@ pub struct ServeOptions {
     /// oldest connection that has no session. If all connections have sessions, the new one is refused. Set the limit well
     /// below the process's file descriptor limit: the storage and the connections to other servers need file descriptors too.
     pub connections: usize,
-    /// How many bytes of requests may be outstanding on all connections together. At the limit, the server reads only
-    /// from clients that have no outstanding request. The size of a request is measured as for
-    /// [`ConnectionOptions::outstanding_len`].
+    /// How many bytes of requests may be outstanding on the connections of all ZooKeeper clients together. At the
+    /// limit, the server reads only from clients that have no outstanding request. The size of a request is measured as
+    /// for [`ConnectionOptions::outstanding_len`].
     pub outstanding_len: usize,
     /// How long a ZooKeeper client may take to get a session. The TLS handshake comes first, and has a separate timeout of the
     /// same duration. For quorate's own clients, this timeout covers only the first bytes, which identify the protocol; the

@@ -16,7 +16,8 @@ use quorate::types::{SessionId, Time};
 
 use super::long_requests::LongRequests;
 
-/// The connections of one or several listeners, with their counters.
+/// The connections of one or several listeners, with their counters. The connections of quorate's own clients are
+/// included, but their requests are not counted.
 #[derive(Debug)]
 pub struct ConnectionRegistry {
     started: Instant,

@@ -32,7 +32,8 @@ records! {
     pub struct ReplyHeader {
         /// The xid of the request, or [`xid::NOTIFICATION`].
         xid: i32,
-        /// The last transaction that the server has applied.
+        /// The last transaction that the server has applied; 0 in the reply to an auth packet. In a watch event: the
+        /// transaction that caused the event, or -1 if that is unknown.
         zxid: Zxid,
         /// 0, or an error code; see [`ErrorCode::number`](quorate::types::ErrorCode::number).
         err: i32,

@@ -53,7 +53,7 @@ words! {
     Gtmk = "gtmk",
     /// The digest of the state.
     Hash = "hash",
-    /// Whether the server is read-only: `ro` or `rw`.
+    /// Whether the server is read-only: `ro` or `rw`, or `null` if it serves no clients.
     Isro = "isro",
     /// Metrics for monitoring.
     Mntr = "mntr",

@@ -8,7 +8,7 @@ use quorate::types::{SessionId, ZnodePath};
 
 use super::{ConnectionReport, HostFacts, ServerReport, VERSION, Word};
 
-/// The response to most words while the server has no quorum.
+/// The response to most words while the server serves no clients, not even read-only ones.
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
 /// Returns the response to `word`, in ZooKeeper's format. It changes nothing: for `crst` and `srst`, the caller resets the counters.

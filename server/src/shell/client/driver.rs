@@ -33,7 +33,7 @@ pub(super) enum DriverRequest {
         local: bool,
         answer: AnswerSender,
     },
-    /// Close the session and end the driver.
+    /// Close the session and end the driver. Without a connection, this acts like `Abandon`.
     Close,
     /// End the driver, and leave the session to time out.
     Abandon,

@@ -23,7 +23,7 @@ struct Sent {
     acked: Zxid,
     /// The entries that were sent after `acked`.
     entries: VecDeque<LogEntry>,
-    /// The epoch that NEWLEADER announced, and the zxid of the last entry before that epoch.
+    /// The epoch that NEWLEADER announced, and the zxid of the last entry that was sent before NEWLEADER.
     announced: Option<(Epoch, Zxid)>,
 }
 

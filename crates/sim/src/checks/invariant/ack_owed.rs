@@ -6,23 +6,24 @@ use quorate::zab::Body;
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// How many steps a learner may take before it acknowledges a durable entry. The disk's confirmation may take a few steps to
-/// reach the learner.
+/// How many turns of its event loop a learner may take before it acknowledges a durable entry. The disk's confirmation
+/// may take a few turns to reach the learner.
 const STEPS: u32 = 8;
 
-/// A learner that serves clients acknowledges everything that is durable on its disk within a few steps, because the leader
-/// waits for the acknowledgement. If no acknowledgement arrives, only a timeout ends the wait. Such a delay breaks neither
-/// safety nor liveness, so no other check finds it. (ZAB paper, phase 3, step f2.)
+/// A learner that serves clients acknowledges everything that is durable on its disk within a few turns, because the
+/// leader waits for the acknowledgement. If no acknowledgement arrives, only a timeout ends the wait. Such a delay
+/// breaks neither safety nor liveness, so no other check finds it. (ZAB paper, phase 3, step f2.)
 #[derive(Default)]
 pub(super) struct AckOwed {
-    /// For each pair of leader and learner: the zxid in the last NEWLEADER, after which the new epoch begins.
+    /// For each pair of leader and learner: the zxid in the last NEWLEADER. `AckNewLeader` acknowledges it.
     epoch_starts: BTreeMap<(ServerId, ServerId), Zxid>,
     /// The last zxid that each learner has acknowledged.
     acked: BTreeMap<ServerId, Zxid>,
     /// The learners that have been asked to promise a new epoch and have not answered yet. They owe no separate
     /// acknowledgement, because the promise includes their last zxid. The promise may have to wait for the disk.
     promising: BTreeSet<ServerId>,
-    /// For each learner: a zxid that is durable but not yet acknowledged, and the number of steps since it became durable.
+    /// For each learner: a zxid that is durable but not yet acknowledged, and the number of turns for which it was
+    /// owed.
     owed: BTreeMap<ServerId, (Zxid, u32)>,
 }
 

@@ -4,8 +4,8 @@ use quorate::types::{ServerId, Zxid};
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// While a server runs, its applied zxid never goes back. After a restart, the applied zxid is at least the zxid of the
-/// server's newest snapshot. (ZooKeeper: `lastProcessedZxid`; ZOOKEEPER-3127.)
+/// While a server runs, its applied zxid and its epoch never go back. After a restart, the applied zxid is at least the
+/// zxid of the server's newest snapshot. (ZooKeeper: `lastProcessedZxid`; ZOOKEEPER-3127.)
 #[derive(Default)]
 pub(super) struct AppliedMonotonic {
     /// The zxid of the snapshot that each server recovered, kept until the server reports its first status.

@@ -57,7 +57,7 @@ pub(crate) trait Invariant: Send {
         Ok(())
     }
 
-    /// Checks everything, at the end of a run.
+    /// Checks, at the end of a run, what the checks of single events leave out.
     fn at_end(&mut self, _cluster: &Cluster) -> Result<(), String> {
         Ok(())
     }

@@ -6,9 +6,9 @@ use quorate::zab::{Body, LinkId, SyncMode};
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// A leader sends only entries of its own history. On each link, it sends every entry after the starting point of
-/// the synchronisation, in order and without gaps. It sends NEWLEADER right after the epoch's initial history.
-/// (TLA+ specification of ZooKeeper: consistency of proposal; SCN-12, SCN-13, SCN-19.)
+/// A leader sends only entries of its own history. On each link, it sends every entry after the starting point of the
+/// synchronisation, in order and without gaps. NEWLEADER carries the zxid up to which the history was sent. (TLA+
+/// specification of ZooKeeper: consistency of proposal; SCN-12, SCN-13, SCN-19.)
 #[derive(Default)]
 pub(super) struct ProposalConsistent {
     /// For each pair of leader and learner: the newest link on which the learner is synchronised.

@@ -2,8 +2,9 @@ use quorate::types::{DiskState, ServerId, WriteBatch};
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
-/// A storage recovers everything that it confirmed, and possibly a prefix of the unconfirmed batch. If it recovers anything
-/// else, it must report that it may have lost data. (Contract of `Storage`.)
+/// A storage recovers everything that it confirmed, and possibly a prefix of the unconfirmed batch. It may recover
+/// anything else only if its disk was damaged, and must then report that it may have lost data. (Contract of
+/// `Storage`.)
 pub(super) struct RecoveryHonest;
 
 impl Invariant for RecoveryHonest {

@@ -20,7 +20,7 @@ impl ReferenceHistory {
         write: &Write,
         zxid: Zxid,
     ) -> Result<(), Violation> {
-        // Skip a resent write: it was checked when it was first executed.
+        // Skip a resent write: its transaction executes nothing, and only repeats the first answer.
         let Some(entry) = self.at(zxid).filter(|entry| entry.session == session && !entry.repeated) else {
             return Ok(());
         };
@@ -151,7 +151,8 @@ fn is_fulfilled_by(write: &Write, txn: &Txn, identities: &[Identity]) -> bool {
     }
 }
 
-/// Returns whether `made` is `requested` without duplicates, and with identities of the caller in place of `auth`.
+/// Returns whether `made` has the entries of `requested`, with identities of the caller in place of `auth`. Ignores
+/// order and duplicates.
 fn is_resolved_acl(requested: &Acl, made: &Acl, identities: &[Identity]) -> bool {
     let is_auth = |entry: &AclEntry| &*entry.identity.scheme == "auth";
     let stands_for = |requested: &AclEntry, made: &AclEntry| {

@@ -7,7 +7,8 @@ use super::{ReferenceHistory, just_before};
 
 impl ReferenceHistory {
     /// Checks that a write was permitted. It was acknowledged at `zxid`, and its client currently has `identities`.
-    /// Only the first operation of a multi is checked, because each later operation depends on the effects of the earlier operations.
+    /// Only the first operation of a multi is checked, because each later operation depends on the effects of the
+    /// earlier operations. Quotas are not checked for a multi.
     ///
     /// (ZooKeeper, programmer's guide: ACLs, versions; quota guide.)
     pub(in super::super) fn check_permission(
@@ -16,7 +17,7 @@ impl ReferenceHistory {
         write: &Write,
         zxid: Zxid,
     ) -> Result<(), Violation> {
-        // Skip a resent write: it was checked when it was first executed.
+        // Skip a resent write: its transaction executes nothing, and only repeats the first answer.
         if self.at(zxid).is_none_or(|entry| entry.repeated) {
             return Ok(());
         }

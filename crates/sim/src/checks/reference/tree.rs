@@ -78,7 +78,8 @@ impl ReferenceTree {
                 ctime: WallTime::default(),
                 mtime: WallTime::default(),
                 version: 0,
-                // The reserved children exist from the start: no transaction has created them.
+                // As in ZooKeeper, `cversion` is twice the number of creates minus the number of children. No
+                // transaction has created the reserved children, so it is negative if there are any.
                 cversion: -children,
                 // In ZooKeeper, too, the config node starts with the ACL version -1.
                 aversion: if path == "/zookeeper/config" { -1 } else { 0 },

@@ -40,7 +40,8 @@ impl Faults {
         self.list.push(FaultPeriod { began: at, ended, fault, what: describe(&fault) });
     }
 
-    /// Ends the faults of these servers and of the links between them, and all random faults of links.
+    /// Ends the faults of these servers and of the links between them, all random faults of links, and all faults of
+    /// clients. `servers` is the list of ids as the trace prints it.
     pub(super) fn heal(&mut self, at: Time, servers: &str) {
         let core: Vec<_> = servers
             .split(|letter: char| !letter.is_ascii_digit())

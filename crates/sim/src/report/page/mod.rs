@@ -239,7 +239,7 @@ impl Page {
             Failure::Panicked { what, .. } => ("Panicked", what.clone()),
             other => ("Failed", other.to_string()),
         };
-        // The description of a violation starts with the server or client that caused it.
+        // A description may start with the server or client that caused the failure, as in `S3: …`.
         let at_fault = what.split(':').next().and_then(|word| {
             let number = word.get(1..)?.parse().ok()?;
             match word.get(..1)? {

@@ -98,7 +98,7 @@ struct Pending {
     last: BTreeMap<(ServerId, ServerId, u64), usize>,
     states: BTreeMap<ServerId, ServerPeriod>,
     disk_writes: BTreeMap<ServerId, usize>,
-    /// The server that each client is connected to.
+    /// The server to which each client process last tried to connect.
     attached: BTreeMap<u64, ServerId>,
 }
 
