@@ -15,8 +15,12 @@ pub(super) async fn send(State(admin): State<Arc<Admin>>, headers: HeaderMap) ->
         return (StatusCode::UNAUTHORIZED, text).into_response();
     }
     let unavailable = |reason: String| (StatusCode::SERVICE_UNAVAILABLE, reason).into_response();
-    if let Err(BrowseError::Unavailable(reason)) = admin.browser.sync().await {
-        return unavailable(reason);
+    match admin.browser.sync().await {
+        Ok(()) => {}
+        Err(BrowseError::Unavailable(reason)) => return unavailable(reason),
+        Err(BrowseError::Refused(code)) => {
+            return unavailable(format!("cannot catch up with the leader: {code}"));
+        }
     }
     match admin.node.backup().await {
         Ok(backup) => {
