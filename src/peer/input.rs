@@ -125,7 +125,8 @@ pub enum Request {
         watch: bool,
     },
     /// Changes the members of the ensemble. Needs WRITE permission for `/zookeeper/config`. The answer has the content of
-    /// that node after the change.
+    /// that node after the change. The client's later writes wait until the change is complete or refused,
+    /// and so does every request behind such a write.
     ChangeMembers(MemberChange),
     /// Changes the client's watches.
     Watch(WatchRequest),

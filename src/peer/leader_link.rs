@@ -190,8 +190,12 @@ impl Peer {
             }
             LeaderReply::Denied { client, number, code } => {
                 self.clients.deny_write(core, client, number, code);
+                self.release_requests(client);
             }
-            LeaderReply::MembersChanged { client, number } => self.clients.confirm(core, client, number),
+            LeaderReply::MembersChanged { client, number } => {
+                self.clients.confirm(core, client, number);
+                self.release_requests(client);
+            }
             LeaderReply::SendDigest { zxid } => {
                 if self.replica.open_checkpoint(core, zxid) {
                     self.reach_checkpoint();
@@ -213,8 +217,8 @@ impl Peer {
         }
     }
 
-    /// Forwards the client's held-back requests to the leader, once the linearizable read or sync ahead of them no
-    /// longer blocks them.
+    /// Forwards the client's held-back requests to the leader, once the linearizable read, sync or membership change
+    /// ahead of them no longer blocks them.
     pub(super) fn release_requests(&mut self, client: ClientId) {
         while let Some(request) = self.clients.next_released(client) {
             self.forward(client, request);

@@ -119,8 +119,8 @@ impl Peer {
 
     /// Returns whether the server has capacity for an [expensive](Self::is_expensive) write of this client. The host
     /// should hold the write back until there is capacity, so that the write does not delay other clients. There is no
-    /// capacity while the client waits for a `sync` or a linearizable read. Otherwise the server would queue the
-    /// client's writes during that wait, and send them all at once afterwards.
+    /// capacity while the client's writes must wait for a `sync`, a linearizable read or a membership change. Otherwise
+    /// the server would queue them during that wait, and send them all at once afterwards.
     #[must_use]
     pub fn accepts_expensive_write(&self, client: ClientId) -> bool {
         self.accepts_writes() && self.clients.accepts_expensive_write(&self.core.config.limits, client)

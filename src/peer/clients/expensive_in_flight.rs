@@ -48,9 +48,9 @@ impl Clients {
         }
     }
 
-    /// Returns whether an expensive write of this client can be sent to the leader. Returns `false` while the client
-    /// waits for a `sync` or a linearizable read. Its writes are held back during that wait, so any expensive writes
-    /// accepted now would pile up and then be sent all at once.
+    /// Returns whether an expensive write of this client can be sent to the leader. Returns `false` while its writes
+    /// are held back behind a `sync`, a linearizable read or a membership change. Any expensive writes accepted now
+    /// would pile up and then be sent all at once.
     pub(in super::super) fn accepts_expensive_write(&self, limits: &Limits, client: ClientId) -> bool {
         self.expensive.cost < (limits.request_work / 2).max(1) && !self.table.holds_back(client)
     }

@@ -42,6 +42,7 @@ impl Clients {
             Request::Write { write, number: request } => {
                 match check_write_size(&write, &client.caller.identities) {
                     Ok(size) => {
+                        client.await_changes();
                         let number = client.push(tag, PendingBody::Write(None));
                         let caller = Arc::clone(&client.caller);
                         let write = ForwardedWrite { client: id, number, caller, write, request };
@@ -78,6 +79,7 @@ impl Clients {
             }
             Request::ChangeMembers(change) => {
                 let number = client.push(tag, PendingBody::ChangeMembers { confirmed: false });
+                client.record_change(number);
                 let caller = Arc::clone(&client.caller);
                 Some((LeaderRequest::ChangeMembers { client: id, number, caller, change }, 0))
             }
@@ -186,7 +188,7 @@ impl Clients {
 
     /// Marks a request as ready, and answers it once the client's earlier requests are answered. A read or a sync is
     /// ready when the state is recent enough. A membership change is ready when it is complete. Afterwards
-    /// [`next_released`](Self::next_released) returns the requests that were held back behind a read.
+    /// [`next_released`](Self::next_released) returns the requests that were held back behind it.
     pub(in super::super) fn confirm(&mut self, core: &mut Core, id: ClientId, number: u64) {
         if let Some(pending) = self.table.get_mut(id).and_then(|client| client.pending(number))
             && let PendingBody::Read { confirmed, .. }

@@ -44,9 +44,12 @@ pub(super) struct Client {
     /// Unanswered requests, in order. Their numbers are consecutive.
     queue: VecDeque<PendingRequest>,
     next_number: u64,
-    /// The syncs and linearizable reads that are waiting for a read index (the leader's commit point), and the writes
-    /// queued behind them. The writes are held back, because a read must not see later writes of its own client.
+    /// The syncs, linearizable reads and membership changes that wait for the leader, and the writes queued behind
+    /// them. The writes are held back, because an answer must not show later writes of its own client.
     order: VecDeque<OrderedRequest>,
+    /// The numbers of the membership changes since the last write. They enter `order` only when a write follows. So a
+    /// client can cancel its change, or close its session, while the change runs.
+    changes: VecDeque<u64>,
     /// Whether the client's first request is ready, but its answer is deferred to a later step.
     pub(super) is_deferred: bool,
     /// Heartbeats that the leader has not acknowledged.
@@ -55,8 +58,8 @@ pub(super) struct Client {
 
 #[derive(Debug)]
 enum OrderedRequest {
-    /// A read or a sync, identified by its request number.
-    Read(u64),
+    /// A read, a sync or a membership change, identified by its request number.
+    Awaited(u64),
     /// A request to the leader, and its size in bytes.
     Write(LeaderRequest, usize),
 }
@@ -125,6 +128,7 @@ impl ClientTable {
                 queue: VecDeque::new(),
                 next_number,
                 order: VecDeque::new(),
+                changes: VecDeque::new(),
                 is_deferred: false,
                 heartbeats: Vec::new(),
             },
@@ -201,9 +205,8 @@ impl ClientTable {
     /// Removes and returns the next request that no longer has to be held back.
     pub(super) fn next_released(&mut self, id: ClientId) -> Option<LeaderRequest> {
         let client = self.attached.get_mut(&id)?;
-        while let Some(OrderedRequest::Read(number)) = client.order.front() {
-            let number = *number;
-            if client.pending(number).is_some_and(|pending| pending.is_unconfirmed()) {
+        while let Some(OrderedRequest::Awaited(number)) = client.order.front() {
+            if client.is_waiting(*number) {
                 return None;
             }
             client.order.pop_front();
@@ -213,7 +216,7 @@ impl ClientTable {
                 self.held_back_len -= size;
                 Some(request)
             }
-            OrderedRequest::Read(_) => None,
+            OrderedRequest::Awaited(_) => None,
         }
     }
 }
@@ -225,10 +228,34 @@ impl Client {
         self.next_number = number.wrapping_add(1);
         let pending = PendingRequest { tag, body };
         if pending.is_unconfirmed() {
-            self.order.push_back(OrderedRequest::Read(number));
+            self.order.push_back(OrderedRequest::Awaited(number));
         }
         self.queue.push_back(pending);
         number
+    }
+
+    /// Records the membership change with this number, so that later writes can wait for it.
+    pub(super) fn record_change(&mut self, number: u64) {
+        while let Some(&first) = self.changes.front()
+            && !self.is_waiting(first)
+        {
+            self.changes.pop_front();
+        }
+        self.changes.push_back(number);
+    }
+
+    /// Holds back further requests to the leader until the client's membership changes are complete or refused.
+    pub(super) fn await_changes(&mut self) {
+        while let Some(number) = self.changes.pop_front() {
+            if self.is_waiting(number) {
+                self.order.push_back(OrderedRequest::Awaited(number));
+            }
+        }
+    }
+
+    /// Returns whether the request with this number still waits for the leader.
+    fn is_waiting(&mut self, number: u64) -> bool {
+        self.pending(number).is_some_and(|pending| !pending.is_ready())
     }
 
     /// Returns the unanswered request with this number.

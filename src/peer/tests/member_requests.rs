@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use super::cluster::{Cluster, sid, write};
+use super::cluster::{Cluster, create, sid, write};
 use super::members::{change, list, members, run_with_clients, voter, voters};
-use crate::peer::{Ensemble, MemberChange, Request};
-use crate::types::{Acl, AclEntry, CreateMode, ErrorCode, ExpectedVersion, Identity, Permissions, Write};
+use crate::peer::{Ensemble, MemberChange, ReadLevel, Request};
+use crate::types::{
+    Acl, AclEntry, CreateMode, ErrorCode, ExpectedVersion, Identity, Permissions, Read, Write,
+};
 
 #[test]
 fn repeated_request_succeeds_while_the_first_step_is_not_committed() {
@@ -71,4 +73,40 @@ fn server_of_another_ensemble_does_not_become_a_voter_and_keeps_its_data() {
     assert_eq!(refusal.code, ErrorCode::NewConfigNoQuorum);
     assert_eq!((members(&cluster, 1), voters(&cluster, 4)), ([1, 2, 3].map(sid).to_vec(), list(&[4])));
     assert!(cluster.exists(stranger, "/other") && !cluster.exists(admin, "/other"));
+}
+
+#[test]
+fn write_waits_for_the_change_before_it() {
+    // The first change completes, and the second is refused because server 4 never starts.
+    for requested in [MemberChange::remove([sid(2)]), MemberChange::add(voter(4))] {
+        let mut cluster = Cluster::running(3);
+        let admin = cluster.connect_admin(sid(1));
+        let before = Read::Get { path: "/later".into() };
+        let requests = [
+            Request::ChangeMembers(requested),
+            Request::Read { read: before, level: ReadLevel::Session, watch: false },
+            write(create("/later", CreateMode::PERSISTENT)),
+        ];
+        let tags = requests.map(|request| cluster.send(admin, request));
+        run_with_clients(&mut cluster, 10, &[admin]);
+        let [changed, read, written] = tags.map(|tag| cluster.clients[&admin].replies[&tag].clone());
+        assert_eq!(read.1.unwrap_err().code, ErrorCode::NoNode, "a read must not see a later write");
+        assert!(written.1.is_ok() && changed.0 < written.0, "{changed:?}, {written:?}");
+    }
+}
+
+#[test]
+fn client_cancels_its_own_change_or_closes_its_session_without_waiting() {
+    for request in [Request::ChangeMembers(MemberChange::remove([sid(4)])), Request::CloseSession] {
+        let mut cluster = Cluster::running(3);
+        let (admin, second) = (cluster.connect_admin(sid(1)), cluster.connect(sid(1)));
+        cluster.create(admin, "/ephemeral", CreateMode::EPHEMERAL);
+        cluster.send(admin, Request::ChangeMembers(MemberChange::add(voter(4))));
+        cluster.run_for(Duration::from_millis(100));
+        let gone = if request == Request::CloseSession { "/ephemeral" } else { "/zookeeper/config/next" };
+        assert!(cluster.exists(second, gone));
+        cluster.send(admin, request);
+        cluster.run_for(Duration::from_millis(100));
+        assert!(!cluster.exists(second, gone), "{gone}");
+    }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::cluster::{Cluster, Received, create, sid, write};
-use crate::peer::{Answer, CloseReason, ReadLevel, Request, Role};
+use crate::peer::{Answer, CloseReason, MemberChange, ReadLevel, Request, Role};
 use crate::types::{ClientId, CreateMode, ErrorCode, Password, Read, SessionId, WatchEventKind, Zxid};
 
 const DELAY: Duration = Duration::from_secs(2);
@@ -50,6 +50,10 @@ fn read_only_server_answers_reads_and_refuses_what_needs_a_leader() {
     assert!(is_refused(&mut cluster, client, write(create("/b", CreateMode::PERSISTENT))));
     assert!(cluster.clients[&client].replies[&first].1.is_err());
     assert!(is_refused(&mut cluster, client, Request::Sync));
+    // A write waits behind a change of the members, which waits behind a sync.
+    cluster.send(client, Request::Sync);
+    cluster.send(client, Request::ChangeMembers(MemberChange::default()));
+    assert!(is_refused(&mut cluster, client, write(create("/b", CreateMode::PERSISTENT))));
     assert!(!cluster.exists(client, "/b"));
 
     assert_eq!(cluster.ask(client, Request::CloseSession), Ok(Answer::Done));
