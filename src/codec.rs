@@ -9,8 +9,8 @@
 //! | 8..12 | CRC32C of the body, big-endian |
 //! | 12.. | the body |
 //!
-//! Decoding never panics, never allocates more than a constant multiple of the input, and refuses bytes that follow the
-//! record.
+//! Decoding never panics, and refuses bytes that follow the record. A decoded record takes at most a constant multiple
+//! of the input's memory. A string with a false length can briefly take up to `MAX_BODY_LEN` before it is refused.
 
 use bincode::enc::write::{SizeWriter, Writer};
 use bytes::{BufMut as _, Bytes, BytesMut};

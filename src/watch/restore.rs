@@ -32,9 +32,9 @@ impl Watches {
     /// unchanged.
     ///
     /// `permits` returns whether the client may READ a node with this ACL. Without that permission, the client receives
-    /// no event, and its one-shot watch is not registered again. So, unlike in ZooKeeper, a client cannot detect changes
-    /// to unreadable nodes by sending guessed paths. If a node no longer exists, it has no ACL, and its deletion is
-    /// always reported. All events have [`Zxid::ZERO`].
+    /// no event, and its one-shot watch is not registered again. So, unlike in ZooKeeper, guessed paths cause no events
+    /// about unreadable nodes. If a node no longer exists, it has no ACL, and its deletion is always reported.
+    /// All events have [`Zxid::ZERO`].
     pub fn restore(
         &mut self,
         client: ClientId,

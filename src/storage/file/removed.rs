@@ -56,7 +56,7 @@ impl Log {
         let (mut from, mut chain, mut at) = (after, 0, SEGMENT_HEADER_LEN);
         while from < self.tip {
             let entries = match read_ranges(&ranges, from, PIECE_LEN, &self.options) {
-                // Entries that cannot be read are already lost.
+                // The copy ends with the last piece that can be read completely.
                 Err(StorageError::Damaged { .. }) => break,
                 entries => entries?,
             };

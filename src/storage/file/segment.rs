@@ -21,7 +21,7 @@ const PREFIX: &str = "log-";
 pub(super) struct SegmentHeader {
     pub(super) cluster: ClusterId,
     pub(super) server: ServerId,
-    /// Later segments have larger numbers, and no number is used twice.
+    /// Later segments have larger numbers. The number of a truncated segment may be used again after a restart.
     pub(super) number: u64,
     pub(super) kind: SegmentKind,
     /// The checksum of the last record before this segment. The header of this segment's first record repeats it.

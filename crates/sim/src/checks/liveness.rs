@@ -98,7 +98,7 @@ impl World {
             }
         };
         match self.timeout(limit, write).await {
-            // A refused write also shows progress, because the refusal is committed as a transaction.
+            // A refusal counts as progress, because most refusals are committed as transactions.
             Some(Ok(_) | Err(ClientError::Refused(_))) => {}
             Some(Err(error)) => return Err(self.too_slow(core, &format!("a write, which failed: {error}"))),
             None => return Err(self.too_slow(core, "a write of a new client")),
@@ -240,7 +240,7 @@ impl World {
                     self.sleep(Duration::from_millis(20)).await;
                 }
                 Err(ClientError::SessionExpired | ClientError::Closed) => client = new(),
-                // A refused write also shows progress, because the refusal is committed as a transaction.
+                // A refusal counts as progress, because most refusals are committed as transactions.
                 Ok(_) | Err(ClientError::Refused(_)) => return Ok(()),
                 Err(error) => return Err(error),
             }
