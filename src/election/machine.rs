@@ -213,6 +213,11 @@ impl Election {
         }
     }
 
+    /// Returns whether the processes of so many voters have ended that the others are no quorum.
+    pub(crate) fn is_quorum_gone(&self) -> bool {
+        !self.config.quorum.is_reached(|voter| !self.gone.contains(&voter))
+    }
+
     /// Handles the deadlines that have passed at `now`. It does no harm to call this too early.
     pub fn handle_timeout(&mut self, now: Time) {
         let Some(looking) = &self.looking else { return };

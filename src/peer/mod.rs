@@ -203,6 +203,7 @@ impl Peer {
             Input::PeerGone(peer) => {
                 self.election.handle_peer_gone(now.time, peer);
                 self.core.zab.handle_peer_gone(now.time, peer);
+                self.prepare_read_only();
             }
             Input::Persisted(id) => {
                 if let Some(ticket) = self.replica.persist_queue.persisted(id) {

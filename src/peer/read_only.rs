@@ -37,6 +37,14 @@ impl Peer {
             && !self.core.zab.may_have_lost_data()
     }
 
+    /// Stops waiting for a new leadership if the processes of too many voters have ended. Otherwise read-only mode could
+    /// begin only after the init timeout. Without that mode the server keeps waiting, because the voters may return.
+    pub(super) fn prepare_read_only(&mut self) {
+        if self.core.config.timing.read_only_after.is_some() && self.election.is_quorum_gone() {
+            self.core.zab.give_up_joining(self.core.now.time);
+        }
+    }
+
     /// Answers a request that would normally go to the leader. The request comes from a client with a read-only session, or
     /// from one that wants such a session.
     pub(super) fn answer_without_leader(&mut self, request: LeaderRequest) {

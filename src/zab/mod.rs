@@ -174,6 +174,14 @@ impl Zab {
         self.end_role_on_error(result);
     }
 
+    /// Steps down if this server is a leader that is not established yet, or a learner that is not synced yet.
+    pub(crate) fn give_up_joining(&mut self, now: Time) {
+        if !matches!(self.role, RoleState::Idle) && !self.is_established() && !self.is_synced() {
+            self.core.advance(now);
+            self.end_role_on_error(Err(StepDownReason::NoQuorum));
+        }
+    }
+
     /// Handles a report that `peer` is a candidate in an election, with a history of `epoch`. If this server is synced
     /// with `peer` as its leader, then `peer` has restarted or stepped down, so this server steps down at once. The
     /// report is ignored if `epoch` is older than this server's current epoch, because such a report may be stale.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::cluster::{Cluster, Received, create, sid, write};
-use crate::peer::{Answer, CloseReason, MemberChange, ReadLevel, Request, Role};
+use crate::peer::{Answer, CloseReason, Input, MemberChange, ReadLevel, Request, Role};
 use crate::types::{ClientId, CreateMode, ErrorCode, Password, Read, SessionId, WatchEventKind, Zxid};
 
 const DELAY: Duration = Duration::from_secs(2);
@@ -129,4 +129,24 @@ fn read_only_server_that_is_behind_a_resuming_client_sends_it_to_another_server(
     cluster.accepts_read_only = true;
     cluster.last_seen = Zxid::from_u64(cluster.status(sid(1)).applied.as_u64() + 1);
     assert_eq!(refusal(&mut cluster, Some(session)), Some(CloseReason::NotServing));
+}
+
+#[test]
+fn hand_over_does_not_delay_read_only_mode_if_the_quorum_has_stopped() {
+    // The leader names server 1 if it knows that server 2 has stopped, and otherwise server 2.
+    for (notified, role) in [([1, 3].as_slice(), Role::Leading), (&[1], Role::Following)] {
+        let mut cluster = cluster().run();
+        cluster.run_for(Duration::from_millis(100));
+        cluster.stop(sid(2));
+        notified.iter().for_each(|server| cluster.input(sid(*server), Input::PeerGone(sid(2))));
+        cluster.shut_down(sid(3));
+        cluster.run_for(Duration::from_millis(10));
+        assert_eq!((cluster.role(sid(1)), cluster.status(sid(1)).serving), (role, false));
+        cluster.input(sid(1), Input::PeerGone(sid(3)));
+        cluster.run_for(DELAY);
+        assert!(cluster.status(sid(1)).read_only, "{role:?}");
+
+        cluster.start(sid(2));
+        cluster.await_serving_of(&[1, 2]);
+    }
 }
