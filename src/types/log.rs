@@ -39,8 +39,8 @@ pub enum LogOp {
     /// Append entries. The first one [`follows`](Zxid::follows) the last entry of the log, and each further entry
     /// follows its predecessor.
     Append(Vec<LogEntry>),
-    /// Record that all entries up to this one are committed and must never be removed. Needs no write of its own if the
-    /// same batch appends entries.
+    /// Record that all entries up to this one are committed and must never be removed. If the same batch appends
+    /// entries, the storage can save this zxid with them, and needs no separate disk write.
     Committed(Zxid),
     /// Remove every entry after this zxid. The zxid must belong to a log entry or to the newest snapshot.
     TruncateAfter(Zxid),
@@ -117,11 +117,11 @@ pub struct Recovered {
     /// The start of the readable log: [`read_log`](crate::storage::Storage::read_log) can return the entries after this
     /// zxid. It is never later than `snapshot`.
     pub log_start: Zxid,
-    /// A summary of the older entries that are omitted from `log`: the id of the last omitted entry of each epoch. `log`
-    /// begins right after the last entry of this list.
+    /// A summary of the entries that are omitted from `log`.
     ///
-    /// A storage may leave out committed entries, so that a server never needs its whole log in memory. If this list is
-    /// empty, `log` begins right after the snapshot.
+    /// A storage may omit older, committed entries, so that a server never needs its whole log in memory. For each
+    /// epoch with omitted entries, this list has the id of the last one. `log` begins right after the last id in the
+    /// list, or right after the snapshot if the list is empty.
     pub epoch_ends: Vec<EntryId>,
     /// The newest entries, up to the end of the log and without a gap.
     pub log: Vec<LogEntry>,

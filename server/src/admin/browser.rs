@@ -17,7 +17,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(3);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum number of children that are shown.
 const MAX_CHILDREN: usize = 500;
-/// The maximum length of text data that is shown, in bytes. Other data is cut after 1,024 bytes.
+/// How many bytes of a node's data are shown if it is UTF-8 text. Binary data is cut after 1,024 bytes.
 const MAX_DATA_LEN: usize = 16 << 10;
 
 /// Reads the tree as an unauthenticated client, so it can show only world-readable nodes. It opens a session on demand,

@@ -29,16 +29,16 @@ pub struct UpOptions {
     /// Keep the data and the zoo.cfg files in this directory; by default they are deleted at the end
     #[arg(long)]
     pub dir: Option<PathBuf>,
-    /// The first server's client port; the other servers use the following ports. A server's quorum port is its client
-    /// port + 700, and its election port is its client port + 1700
+    /// The first server's client port; each further server uses the next port. A server's quorum port is its
+    /// client port + 700, and its election port is its client port + 1700
     #[arg(long, default_value_t = 2181, value_parser = clap::value_parser!(u16).range(1..=60_000))]
     pub port: u16,
-    /// The first server's admin page port; the other servers use the following ports
+    /// The first server's admin page port; each further server uses the next port
     #[arg(long, default_value_t = 8080, value_parser = clap::value_parser!(u16).range(1..=65_000))]
     pub admin_port: u16,
 }
 
-/// Runs the ensemble until Ctrl-C, or until one of its servers fails.
+/// Runs the ensemble until Ctrl-C, or until a server exits with an error. A server that is killed starts again.
 pub async fn main(options: UpOptions) -> ExitCode {
     // On a terminal, logging is off, because log lines would garble the status table.
     logging::start_at(LogFormat::Human, if io::stdout().is_terminal() { "off" } else { "error" });

@@ -36,16 +36,17 @@ pub(super) struct Leader {
     quorum: Quorum,
     /// The new voters that this bid introduces, if any.
     change: Option<VoterList>,
-    /// The write that completes a change of the voters. Once it is durable, the new voters decide alone, and all other
-    /// servers are notified.
+    /// The write that completes a change of the voters. Once it is durable, only the new voters count for a quorum.
+    /// The leader then sends the final membership to the learners that still have an earlier one.
     completion: Option<Ticket>,
     learners: BTreeMap<ServerId, LearnerLink>,
     /// When the last message of each synced voter arrived. An entry stays after the voter's link is dropped.
     voters_heard: BTreeMap<ServerId, Time>,
     /// When the bid last made progress: it entered a stage, or the synchronisation of a learner advanced.
     progress: Time,
-    /// When the bid began to lack a quorum of learners. A slow disk or link gives a bid a longer timeout, but only while
-    /// a quorum is connected. `None` if the bid has a quorum, or has only the usual timeout.
+    /// Since when too few learners have been connected for a quorum. A slow disk or link extends a bid's timeout, but
+    /// without a quorum the bid still ends after `init_timeout`. `None` if a quorum is connected, or if the timeout is
+    /// not extended.
     lacks_quorum_since: Option<Time>,
     next_tick: Time,
     /// The round of the last heartbeat. Each heartbeat increments it.
@@ -230,8 +231,8 @@ impl Leader {
             .fold(self.next_tick, Time::min)
     }
 
-    /// Returns the time at which this leader steps down if its disk still hangs. There is such a deadline only while a
-    /// quorum of other servers keeps committing.
+    /// Returns the time at which this leader steps down if its disk still hangs. There is such a deadline only if
+    /// the leader serves, and a committed entry is not yet durable on its own disk.
     fn disk_deadline(&self, core: &Core) -> Option<Time> {
         core.disk_deadline().filter(|_| self.serves)
     }

@@ -246,7 +246,7 @@ impl ReferenceHistory {
         if repeated != matches!(txn, Txn::Repeated) {
             let what = format!(
                 "{zxid} has request id {:?}, and the highest earlier id of session {session} is {:?}; \
-                 a transaction must be `Repeated` if and only if its id is not higher",
+                 a higher id must not be `Repeated`, and any other id must be `Repeated`",
                 request.id, known.last
             );
             return Err(("SessionOrder", what));

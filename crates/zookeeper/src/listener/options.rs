@@ -38,7 +38,8 @@ pub struct ServeOptions {
     /// The registry that counts the connections. If several listeners share a registry, the limits apply to their combined
     /// connections.
     pub registry: Arc<ConnectionRegistry>,
-    /// Supplies the four-letter words with data that only the embedding program knows, such as its configuration.
+    /// The source of data that only the embedding program knows, such as its configuration. The replies to four-letter
+    /// words include this data.
     pub host: Arc<dyn HostFacts>,
 }
 

@@ -47,7 +47,7 @@ impl Fixture {
         (connection, request)
     }
 
-    /// Accepts a connection and its session.
+    /// Accepts a connection, and replies to its connect request with [`SESSION`] and `timeout`.
     fn accept_session(&self, server: usize, timeout: i32) -> (Connection, ConnectRequest) {
         let (mut connection, request) = self.accept(server);
         connection.send(&ConnectResponse {
