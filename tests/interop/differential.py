@@ -194,7 +194,9 @@ class Comparison:
             if wrong:
                 self.differ(request, wrong)
             self.compare(request, a.error, b.error)
-            if a.error == b.error:
+            if is_config_refused_first(request, a, b):
+                self.allowed["config-in-multi"] += 1
+            elif a.error == b.error:
                 self.compare(request, a.body, b.body)
         elif isinstance(a, Stat) and isinstance(b, Stat):
             for field in ("czxid", "mzxid", "pzxid"):
@@ -314,6 +316,15 @@ class Comparison:
 def failed(body):
     """Returns whether this is the answer to a multi that was not executed."""
     return any(isinstance(part, tuple) and part and part[0][0] == -1 for part in body if not isinstance(part, Stat))
+
+
+def is_config_refused_first(request, a, b):
+    """Returns whether quorate refuses a multi for setting `/zookeeper/config`, while ZooKeeper refuses an earlier operation of it."""
+    if request[0] != "multi" or not (failed(a.body) and failed(b.body)):
+        return False
+    codes_a, codes_b = ([code for _kind, code, _body in reply.body[0]] for reply in (a, b))
+    at = next(index for index, code in enumerate(codes_b) if code)
+    return request[1][at][:2] == ("set", "/zookeeper/config") and codes_b[at] == -102 and any(codes_a[:at])
 
 
 def allowed(request, a, b):

@@ -265,10 +265,6 @@ class Session:
         self.send(struct.pack(">ii", self.xid, number) + record)
         return self._answer(self.xid, lambda reader: (reader.rest(),))
 
-    def ping(self):
-        self.send(struct.pack(">ii", PING, 11))
-        return self._answer(PING, _nothing)
-
     def auth(self, scheme, credentials):
         self.send(struct.pack(">ii", AUTH, 100) + Writer().int(0).string(scheme).buffer(credentials).bytes())
         return self._answer(AUTH, _nothing)
@@ -281,8 +277,9 @@ class Session:
         return self._answer(SET_WATCHES, _nothing)
 
     def take_events(self):
-        """Returns the events so far. Sends a ping first, so that no event is still in flight."""
-        self.ping()
+        """Returns the events so far. Reads a node first, so that no event is still in flight."""
+        # A ping would be slow: quorate answers it only after the leader has confirmed the session.
+        self.call("exists", "/", False)
         events, self.events = self.events, []
         return events
 
