@@ -213,7 +213,7 @@ impl Election {
         }
     }
 
-    /// Returns whether the processes of so many voters have ended that the others are no quorum.
+    /// Returns whether too few voters are left for a quorum, because the processes of the others have ended.
     pub(crate) fn is_quorum_gone(&self) -> bool {
         !self.config.quorum.is_reached(|voter| !self.gone.contains(&voter))
     }
