@@ -2,17 +2,24 @@
 # Breaks one rule of the core at a time, in a copy of the sources, and checks whether the random simulation finds it.
 #
 #   scripts/mutants.sh --list         lists the mutants and the rule that each breaks
+#   scripts/mutants.sh --stale        lists the patches that no longer apply; builds nothing
 #   scripts/mutants.sh                runs all of them
 #   scripts/mutants.sh NAME…          runs only these
 #
-# A mutant is a patch in mutants/. The lines before its diff name the rule that it breaks and the invariants that this affects. With the
-# line `mode: liveness` it runs in that mode of the soak. With `stress: KIND` it runs in stress mode, without the seeds that draw another
-# kind. With `patience: 4` it runs four times as long as the others. The soak first runs the seed that docs/mutants.md lists, and
-# then the seeds from 1. The unchanged sources must pass, before and after.
+# A mutant is a patch in crates/sim/mutants/. Its first line names the rule that it breaks. More lines can precede the diff:
 #
-# Mutants that are not found are in mutants/unfound/, with the reasons in docs/mutants.md. They run only by name, as unfound/NAME.
+#   Touches: …       the invariants that depend on the rule
+#   seed: 58         a seed that finds the mutant; the soak runs it first, and then the seeds from 1
+#   found by: …      the check that fails with that seed
+#   mode: liveness   runs in that mode of the soak
+#   stress: KIND     runs in stress mode, without the seeds that draw another kind
+#   patience: 4      runs four times as long as the others
 #
-# Prints one row for each mutant: name, the seed that found it, seconds, what found it. Exits with 0 only if each was found.
+# Mutants that the soak does not find are in the folder unfound/, each with a line `why not found: …`. These reasons are not proved.
+# "Masked" means that a second rule guards the same thing. Such mutants run only by name, as unfound/NAME.
+#
+# Prints one row for each mutant: name, the seed that found it, seconds, what found it. A patch that does not apply or compile is stale.
+# Exits with 0 only if each mutant was found. The unchanged sources must pass, before and after.
 #
 #   CARGO_PROFILE_DEV_OPT_LEVEL   0 builds faster and simulates slower (1)
 #   QUORATE_MUTANT_SEEDS     the largest number of seeds (1000)
@@ -22,22 +29,30 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 root=$PWD
+patches=crates/sim/mutants
 work=$root/target/mutants
 tree=$work/tree
 seeds=${QUORATE_MUTANT_SEEDS:-1000}
 minutes=${QUORATE_MUTANT_MINUTES:-1.5}
 baseline=${QUORATE_BASELINE_SEEDS:-100}
 
-names() { for file in mutants/*.patch; do basename "$file" .patch; done; }
+names() { for file in "$patches"/*.patch; do basename "$file" .patch; done; }
 
 if [[ ${1:-} == --list ]]; then
-    for name in $(names); do printf '%-32s %s\n' "$name" "$(head -n 1 "mutants/$name.patch")"; done
+    for name in $(names); do printf '%-32s %s\n' "$name" "$(head -n 1 "$patches/$name.patch")"; done
     exit 0
+fi
+if [[ ${1:-} == --stale ]]; then
+    status=0
+    while read -r file; do
+        patch --dry-run --silent --force -p1 <"$patches/$file" >/dev/null 2>&1 || { echo "${file%.patch}"; status=1; }
+    done < <(cd "$patches" && find . -name '*.patch' | cut -c 3- | sort)
+    exit "$status"
 fi
 (($# > 0)) || mapfile -t all < <(names)
 (($# > 0)) && all=("$@")
 for name in "${all[@]}"; do
-    [[ -f mutants/$name.patch ]] || { echo "there is no mutant $name; --list shows all names" >&2; exit 2; }
+    [[ -f $patches/$name.patch ]] || { echo "there is no mutant $name; --list shows all names" >&2; exit 2; }
 done
 
 export CARGO_TARGET_DIR=$work/target CARGO_INCREMENTAL=1 CARGO_PROFILE_DEV_OPT_LEVEL=${CARGO_PROFILE_DEV_OPT_LEVEL:-1}
@@ -68,7 +83,7 @@ build() { (cd "$tree" && cargo build --quiet --features sim --example soak 2>"$w
 # header_of NAME KEY DEFAULT: prints the value of a `KEY: value` line before the diff of a patch.
 header_of() {
     local value
-    value=$(sed -n "/^--- /q; s/^$2: //p" "mutants/$1.patch")
+    value=$(sed -n "/^--- /q; s/^$2: //p" "$patches/$1.patch")
     echo "${value:-$3}"
 }
 
@@ -77,11 +92,6 @@ flags_of() {
     local stress
     stress=$(header_of "$1" stress '')
     if [[ -n $stress ]]; then echo "--stress $stress"; else echo "--mode $(header_of "$1" mode safety)"; fi
-}
-
-# Prints the seed that docs/mutants.md lists for a mutant, if there is one.
-known_seed() {
-    awk -F ' *[|] *' -v name="\`$1\`" 'index($2, name) == 1 && $4 ~ /^[0-9]+$/ { print $4; exit }' docs/mutants.md
 }
 
 # hunt FLAGS SEEDS MINUTES [FIRST]: runs seeds until one fails. Sets `tried`, `found` (empty if none) and `took`.
@@ -137,7 +147,7 @@ unbroken() {
         row "(none, ${flags#* })" "$tried" "$took" "passes"
     done < <({ echo '--mode safety'; for name in "${all[@]}"; do flags_of "$name"; done; } | sort -u)
     for name in "${all[@]}"; do
-        known=$(known_seed "$name")
+        known=$(header_of "$name" seed '')
         [[ -z $known ]] || hunt "$(flags_of "$name")" 1 10 "$known"
         [[ -z $found ]] || { echo "the unchanged sources fail with the seed of $name, $known: $found" >&2; exit 1; }
     done
@@ -146,20 +156,20 @@ unbroken() {
 restore
 ((baseline == 0)) || unbroken
 
-missed=0
+missed=0 stale=()
 for name in "${all[@]}"; do
-    mapfile -t touched < <(sed -n 's/^+++ b\///p' "mutants/$name.patch")
-    if ! patch -s -p1 --no-backup-if-mismatch -d "$tree" <"mutants/$name.patch" >"$work/patch.log" 2>&1; then
-        row "$name" - - "DOES NOT APPLY: $(head -n 1 "$work/patch.log")"
-        missed=$((missed + 1))
+    mapfile -t touched < <(sed -n 's/^+++ b\///p' "$patches/$name.patch")
+    if ! patch -s --force -p1 --no-backup-if-mismatch -d "$tree" <"$patches/$name.patch" >"$work/patch.log" 2>&1; then
+        row "$name" - - "STALE, does not apply: $(head -n 1 "$work/patch.log")"
+        stale+=("$name")
     else
         (cd "$tree" && touch "${touched[@]}")
         if ! build; then
-            row "$name" - - "DOES NOT COMPILE: $(grep -m 1 '^error' "$work/build.log")"
-            missed=$((missed + 1))
+            row "$name" - - "STALE, does not compile: $(grep -m 1 '^error' "$work/build.log")"
+            stale+=("$name")
         else
             patience=$(header_of "$name" patience 1)
-            known=$(known_seed "$name")
+            known=$(header_of "$name" seed '')
             found=
             [[ -z $known ]] || hunt "$(flags_of "$name")" 1 "$minutes" "$known"
             [[ -n $found ]] || hunt "$(flags_of "$name")" "$((seeds * patience))" "$(awk "BEGIN { print $minutes * $patience }")"
@@ -177,5 +187,5 @@ done
 # Once more, in case anything of a mutant is left.
 ((baseline == 0)) || unbroken
 rm "$work/unfinished"
-echo "${#all[@]} mutants, $missed not found"
-((missed == 0))
+echo "${#all[@]} mutants, $missed not found, ${#stale[@]} stale${stale[*]:+: ${stale[*]}}"
+((missed == 0 && ${#stale[@]} == 0))
