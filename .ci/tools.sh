@@ -1,0 +1,34 @@
+# Installs the programs that `.ci/run` needs. They stay outside the checkout, so that a machine installs each version once.
+
+tools=${QUORATE_TOOLS:-${XDG_CACHE_HOME:-$HOME/.cache}/quorate-ci}
+
+# Installs rustfmt and clippy if the toolchain lacks them.
+need_rust_components() {
+    cargo fmt --version >/dev/null 2>&1 || rustup component add rustfmt
+    cargo clippy --version >/dev/null 2>&1 || rustup component add clippy
+}
+
+# need_cargo_program NAME VERSION: builds a program, and puts it on the PATH. Optimising it would take longer than it ever runs.
+need_cargo_program() {
+    local root=$tools/$1-$2
+    [ -x "$root/bin/$1" ] || CARGO_PROFILE_DEV_DEBUG=false step cargo install --debug --locked --root "$root" "$1@$2"
+    PATH=$root/bin:$PATH
+}
+
+# The same, but takes the program from conda-forge where micromamba is installed.
+need_prebuilt_cargo_program() {
+    local root=$tools/$1-$2
+    if [ ! -x "$root/bin/$1" ] && command -v micromamba >/dev/null; then
+        step micromamba create --yes --quiet --prefix "$root" --channel conda-forge "$1=$2" || rm -rf "$root"
+    fi
+    need_cargo_program "$@"
+}
+
+has_python() { command -v python3 >/dev/null && python3 -c 'import ensurepip' 2>/dev/null; }
+
+# Sets `python` to an interpreter that has kazoo, ruff and mypy.
+need_python() {
+    python=$tools/python/bin/python
+    "$python" -m pip --version >/dev/null 2>&1 || step python3 -m venv --clear "$tools/python"
+    step "$python" -m pip install --quiet --disable-pip-version-check kazoo==2.11.0 mypy==2.5.0 ruff==0.17.8
+}
