@@ -114,6 +114,14 @@ impl Zab {
         }
     }
 
+    /// Resets the link to `learner` if this server leads. The learner joins again, and is synchronised again.
+    pub fn reset_learner(&mut self, learner: ServerId, reason: &'static str) {
+        self.core.dirty = true;
+        if let RoleState::Leader(leader) = &mut self.role {
+            leader.drop_learner(&mut self.core, learner, reason);
+        }
+    }
+
     /// Starts the next epoch to change the voters. The epoch has the new voters if a quorum of the current voters and a
     /// quorum of the new voters take part. If too few new voters take part, the epoch keeps the current voters.
     /// [`membership`](Self::membership) shows the result. Has no effect unless this server is an established leader,

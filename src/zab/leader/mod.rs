@@ -405,7 +405,7 @@ impl Leader {
     }
 
     /// Drops a learner and resets its link.
-    fn drop_learner(&mut self, core: &mut Core, server: ServerId, reason: &'static str) {
+    pub(super) fn drop_learner(&mut self, core: &mut Core, server: ServerId, reason: &'static str) {
         if let Some(learner) = self.learners.remove(&server) {
             core.send(server, learner.link.unnumbered(Body::Reset));
             core.event(ZabEvent::LinkReset { peer: server, reason });
