@@ -5,7 +5,7 @@
 //! of their names. The largest search runs only if its full name is given. Exits with 0 only
 //! if no property is violated, all searches are complete, and every deliberately injected flaw is found.
 //!
-//! A run of all cases takes half an hour and 9 GB of memory. For the properties and the results see docs/model-checking.md.
+//! A run of all cases takes half an hour and 9 GB of memory. For the properties and the bounds see docs/internals/model-checking.md.
 
 use std::process::ExitCode;
 use std::time::Instant;

@@ -84,7 +84,8 @@ pub fn parse_args() -> Result<Invocation, String> {
             }
             "--stress" => {
                 let kind = value()?;
-                let unknown = |_| format!("unknown stress {kind}; see docs/soak.md");
+                let unknown =
+                    |_| format!("unknown stress {kind}; the type `Stress` of quorate-sim lists the kinds");
                 (options.mode, options.stress) = (Mode::Stress, Some(kind.parse().map_err(unknown)?));
             }
             "--seed" => options.first = number(&value()?)?,

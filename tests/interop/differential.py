@@ -4,7 +4,7 @@
     tests/interop/differential.py A:PORT B:PORT [--operations 10000] [--seed 1]
 
 A is the model, a standalone Apache ZooKeeper with `extendedTypesEnabled=true`. B is the server under test, a standalone
-`quorate server`. `tests/interop/differential.sh` starts both. `docs/differences.md` explains the allowed differences; the
+`quorate server`. `tests/interop/differential.sh` starts both. `docs/reference/differences.md` explains the allowed differences; the
 function `allowed` uses the same names.
 
 Some numbers differ between servers, so only their meaning is compared. Each zxid of an executed write, and each session, of one
@@ -328,7 +328,7 @@ def is_config_refused_first(request, a, b):
 
 
 def allowed(request, a, b):
-    """Returns the name of an allowed difference, which `docs/differences.md` explains, or None."""
+    """Returns the name of an allowed difference, which `docs/reference/differences.md` explains, or None."""
     kind, path = request[0], request[1] if len(request) > 1 else None
     if kind == "exists" and (a, b) == (0, -102):
         return "exists-needs-read"

@@ -1,4 +1,4 @@
-//! Partial partitions that never heal (docs/scenarios.md, SCN-34 to SCN-38).
+//! Partial partitions that never heal (tests/docs/scenarios.txt, SCN-34 to SCN-38).
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! Faults that occurred in real systems, run with whole peers. The scenario ids in the test names refer to
-//! `docs/scenarios.md`.
+//! `tests/docs/scenarios.txt`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Recovery scenarios in which real systems have failed (see `docs/scenarios.md`). They vary which data is on which disk
+//! Recovery scenarios in which real systems have failed (see `tests/docs/scenarios.txt`). They vary which data is on which disk
 //! when the power fails.
 
 use std::time::Duration;

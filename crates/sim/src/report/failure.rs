@@ -13,7 +13,7 @@ pub enum Failure {
     Violated {
         /// Virtual time.
         at: Time,
-        /// The name of the invariant, as in `docs/invariants.md`.
+        /// The name of the invariant, as in `tests/docs/invariants.txt`.
         invariant: &'static str,
         /// A description of the violation.
         what: String,

@@ -1,5 +1,5 @@
 //! Recipes in simulated worlds: partitions, pauses, lost leaders, expired sessions, and futures that are dropped at every await. A test whose
-//! name begins with `rcp_NN` is about a bug that another library had; `docs/recipes.md` lists them.
+//! name begins with `rcp_NN` is about a bug that another library had.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

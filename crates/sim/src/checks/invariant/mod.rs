@@ -1,5 +1,5 @@
 //! The invariants, one per file. If the published TLA+ specifications of ZAB or ZooKeeper have the same invariant, it
-//! has the same name here, so that results can be compared. The `SCN-` numbers refer to `docs/scenarios.md`.
+//! has the same name here, so that results can be compared. The `SCN-` numbers refer to `tests/docs/scenarios.txt`.
 
 mod ack_consistent;
 mod ack_durable;

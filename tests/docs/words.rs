@@ -1,8 +1,6 @@
 //! Checks that names and comments avoid the project jargon in `PRIVATE_WORDS`. CONTRIBUTING.md says how we write.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use crate::repository::{files, read};
 
 /// A word or phrase, and what to write instead.
 const PRIVATE_WORDS: &[(&str, &str)] = &[
@@ -38,21 +36,6 @@ const PRIVATE_WORDS: &[(&str, &str)] = &[
 /// The kinds of files that are checked.
 const EXTENSIONS: [&str; 6] = ["rs", "md", "js", "html", "py", "sh"];
 
-/// Collects the sources and documents below a directory.
-fn collect(directory: &Path, files: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(directory).unwrap() {
-        let path = entry.unwrap().path();
-        let name = path.file_name().unwrap().to_string_lossy().into_owned();
-        if path.is_dir() && name != "target" && !name.starts_with('.') {
-            collect(&path, files);
-        } else if path.extension().is_some_and(|kind| EXTENSIONS.iter().any(|checked| kind == *checked))
-            && name != "words.rs"
-        {
-            files.push(path);
-        }
-    }
-}
-
 /// Returns the words of a line in lower case, with a space before and after each. Names are split into their words.
 fn separate_words(line: &str) -> String {
     let mut words = String::from(" ");
@@ -77,16 +60,16 @@ fn names_are_split_into_words() {
 
 #[test]
 fn sources_and_documents_use_no_private_words() {
-    let mut files = Vec::new();
-    collect(Path::new(env!("CARGO_MANIFEST_DIR")), &mut files);
+    let mut files = files(&EXTENSIONS);
+    files.retain(|file| file != file!());
     assert!(files.len() > 100, "only {} files were found", files.len());
     let mut found = Vec::new();
     for file in files {
-        for (number, line) in fs::read_to_string(&file).unwrap().lines().enumerate() {
+        for (number, line) in read(&file).lines().enumerate() {
             let line = separate_words(line);
             for (word, better) in PRIVATE_WORDS {
                 if line.contains(&format!(" {word} ")) {
-                    found.push(format!("{}:{}: `{word}`; better: {better}", file.display(), number + 1));
+                    found.push(format!("{file}:{}: `{word}`; better: {better}", number + 1));
                 }
             }
         }
