@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 
 use crate::backup::{self, BackupOptions, ImportOptions, MirrorOptions, RecoverOptions, RestoreOptions};
+use crate::console::errln;
 use crate::dump::{self, DumpOptions, LoadOptions};
 use crate::holders::{self, Contested};
 use crate::members::{self, JoinOptions, RemoveOptions, ReplaceOptions};
@@ -187,7 +188,7 @@ pub fn main() -> ExitCode {
     match runtime {
         Ok(runtime) => runtime.block_on(dispatch(cli.command)),
         Err(error) => {
-            eprintln!("quorate: could not start the worker threads: {error}");
+            errln!("quorate: could not start the worker threads: {error}");
             ExitCode::FAILURE
         }
     }

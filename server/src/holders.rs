@@ -2,7 +2,6 @@
 
 use std::error::Error;
 use std::fmt::Write as _;
-use std::io::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -12,6 +11,7 @@ use quorate::recipes::{Contender, contenders};
 use quorate::{Client, ZnodePath};
 use tokio::time::timeout;
 
+use crate::console::{self, errln};
 use crate::json;
 
 /// How long the command waits for the servers.
@@ -44,7 +44,7 @@ pub async fn main(contested: Contested, options: HoldersOptions) -> ExitCode {
     let found = match read(&options).await {
         Ok(found) => found,
         Err(error) => {
-            eprintln!("quorate: {error}");
+            errln!("quorate: {error}");
             return ExitCode::FAILURE;
         }
     };
@@ -53,11 +53,7 @@ pub async fn main(contested: Contested, options: HoldersOptions) -> ExitCode {
     } else {
         text(contested, &options.path, &found, &TimeZone::system())
     };
-    match std::io::stdout().write_all(text.as_bytes()) {
-        Ok(()) => ExitCode::SUCCESS,
-        // Print no error: most likely the reader, such as `head`, has closed the pipe.
-        Err(_) => ExitCode::FAILURE,
-    }
+    console::result(&text)
 }
 
 async fn read(options: &HoldersOptions) -> Result<Vec<Contender>, Box<dyn Error>> {

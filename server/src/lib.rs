@@ -15,10 +15,14 @@
 //! | [`process`] | controls servers in the background: `start`, `stop`, `restart`, `status` |
 //! | [`shell`] | zkCli's commands, interactive or one at a time |
 
+// These macros panic if the text cannot be written. `console` has replacements.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
 pub mod admin;
 pub mod backup;
 pub mod cli;
 pub mod config;
+mod console;
 pub mod dump;
 pub mod holders;
 mod json;

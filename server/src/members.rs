@@ -11,6 +11,7 @@ use quorate::peer::{Ensemble, MemberChange};
 use tokio::task::spawn_blocking;
 
 use crate::admin::command;
+use crate::console::{self, errln, outln};
 use crate::run::load;
 
 /// The options of `quorate join`.
@@ -51,12 +52,12 @@ pub struct ReplaceOptions {
 
 /// Prints the members.
 pub async fn show(config: PathBuf) -> ExitCode {
-    finish(move || {
+    let members = run_blocking(move || {
         let (code, body) = command::ask(&load(&config)?.cfg, "GET /members", &[])?;
         let text = command::text(body)?;
         if code == 200 { Ok(text) } else { Err(text.into()) }
-    })
-    .await
+    });
+    members.await.map_or(ExitCode::FAILURE, |text| console::result(&format!("{text}\n")))
 }
 
 /// Adds servers, or gives members another role or address.
@@ -109,7 +110,7 @@ fn change(config: &Path, change: &MemberChange) -> Result<String, Box<dyn Error>
         match (code, command::text(body)?) {
             (200, members) => return Ok(format!("The members are now:\n{members}")),
             (202, _) => {
-                eprintln!(
+                errln!(
                     "waiting until the new servers have the data; to cancel, run `quorate remove` with their ids"
                 )
             }
@@ -119,15 +120,16 @@ fn change(config: &Path, change: &MemberChange) -> Result<String, Box<dyn Error>
 }
 
 async fn finish(run: impl FnOnce() -> Result<String, Box<dyn Error>> + Send + 'static) -> ExitCode {
+    let Some(text) = run_blocking(run).await else { return ExitCode::FAILURE };
+    outln!("{text}");
+    ExitCode::SUCCESS
+}
+
+/// Returns the text of `run`, or prints its error.
+async fn run_blocking(
+    run: impl FnOnce() -> Result<String, Box<dyn Error>> + Send + 'static,
+) -> Option<String> {
     let result = spawn_blocking(|| run().map_err(|error| error.to_string())).await;
-    match result.unwrap_or_else(|error| Err(error.to_string())) {
-        Ok(text) => {
-            println!("{text}");
-            ExitCode::SUCCESS
-        }
-        Err(error) => {
-            eprintln!("quorate: {error}");
-            ExitCode::FAILURE
-        }
-    }
+    let result = result.unwrap_or_else(|error| Err(error.to_string()));
+    result.inspect_err(|error| errln!("quorate: {error}")).ok()
 }

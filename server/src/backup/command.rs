@@ -8,6 +8,7 @@ use tokio::task::spawn_blocking;
 
 use super::describe;
 use crate::admin::command;
+use crate::console::{errln, outln};
 use crate::run::load;
 
 /// How many bytes are copied at a time.
@@ -29,11 +30,11 @@ pub async fn main(options: BackupOptions) -> ExitCode {
     let saved = spawn_blocking(move || save(&options).map_err(|error| error.to_string())).await;
     match saved.unwrap_or_else(|error| Err(error.to_string())) {
         Ok(facts) => {
-            println!("{}: saved {}", file.display(), describe(&facts));
+            outln!("{}: saved {}", file.display(), describe(&facts));
             ExitCode::SUCCESS
         }
         Err(error) => {
-            eprintln!("quorate: no backup was saved: {error}");
+            errln!("quorate: no backup was saved: {error}");
             ExitCode::FAILURE
         }
     }

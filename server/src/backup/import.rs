@@ -8,6 +8,7 @@ use quorate_zookeeper::files::{self, Imported};
 
 use super::new_data::{ensure_no_data, replace_data, report};
 use crate::config::{Directories, ServerPlan};
+use crate::console::errln;
 use crate::run::{RunError, file_system, hold_client_ports};
 
 /// The options of `quorate import`.
@@ -34,7 +35,7 @@ pub async fn import(options: &ImportOptions) -> ExitCode {
     let _ports = match hold_client_ports(&options.config).await {
         Ok(ports) => ports,
         Err(failure) => {
-            eprintln!("quorate: {failure}\nNothing was changed. If ZooKeeper is running, stop it first");
+            errln!("quorate: {failure}\nNothing was changed. If ZooKeeper is running, stop it first");
             return failure.exit_code();
         }
     };

@@ -18,6 +18,7 @@ use super::MirrorError;
 use super::import::write;
 use super::new_data::{ensure_no_data, replace_data, report};
 use crate::config::{Directories, ServerPlan};
+use crate::console::errln;
 use crate::run::{RunError, signals};
 use crate::shell::client::{Client, ConnectString};
 
@@ -133,7 +134,7 @@ impl ZooKeeper {
                 let joined = stream.try_clone().and_then(|output| ZooKeeperMirror::join(stream, output));
                 let followed = joined.and_then(|joined| {
                     last_error.clear();
-                    eprintln!(
+                    errln!(
                         "Following the leader at {leader}, from zxid {:#x}. To switch, stop the other ZooKeeper servers first and the leader last.",
                         joined.last_zxid().as_u64()
                     );
@@ -150,7 +151,7 @@ impl ZooKeeper {
                     }
                     Err(error) if error.to_string() == last_error => {}
                     Err(error) => {
-                        eprintln!(
+                        errln!(
                             "Lost the leader at {leader}: {error}. Waiting for a new leader, or for all ZooKeeper servers to stop."
                         );
                         last_error = error.to_string();

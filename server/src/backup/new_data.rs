@@ -8,6 +8,7 @@ use quorate::storage::fs::{FileSystem, OsFileSystem};
 
 use super::describe;
 use crate::config::{Directories, ServerPlan};
+use crate::console::{errln, out};
 use crate::run::{PidFile, RunError, file_system, load};
 
 /// The file in `dataDir` that exists while [`replace_data`] renames directories.
@@ -202,11 +203,11 @@ fn remove(directories: &Directories) -> Result<(), RunError> {
 pub(super) fn report(result: Result<String, RunError>) -> ExitCode {
     match result {
         Ok(text) => {
-            print!("{text}");
+            out!("{text}");
             ExitCode::SUCCESS
         }
         Err(failure) => {
-            eprintln!("quorate: {failure}");
+            errln!("quorate: {failure}");
             failure.exit_code()
         }
     }

@@ -17,6 +17,8 @@ use std::time::Duration;
 use quorate::Client;
 use tokio::time::timeout;
 
+use crate::console::errln;
+
 pub use load::{LoadError, LoadOptions, Loaded, load, load_from};
 pub use write::{DumpError, DumpOptions, Dumped, dump, dump_to};
 
@@ -65,11 +67,11 @@ impl AccessOptions {
 fn report(result: Result<String, Box<dyn Error>>) -> ExitCode {
     match result {
         Ok(summary) => {
-            eprintln!("{summary}");
+            errln!("{summary}");
             ExitCode::SUCCESS
         }
         Err(error) => {
-            eprintln!("quorate: {error}");
+            errln!("quorate: {error}");
             ExitCode::FAILURE
         }
     }

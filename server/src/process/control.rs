@@ -9,6 +9,7 @@ use tokio::time::{sleep, timeout};
 
 use super::words::send_four_letter_word;
 use crate::config::{Clients, ZooCfg};
+use crate::console::{errln, out, outln};
 use crate::run::{Holder, LoadedConfig, RunError, find_holder, load, pid_file_contains};
 
 const LOG_FILE: &str = "quorate.log";
@@ -25,42 +26,42 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 pub async fn start(file: &Path) -> ExitCode {
     let Some(loaded) = load_config(file) else { return ExitCode::from(2) };
     for warning in &loaded.warnings {
-        eprintln!("warning: {warning}");
+        errln!("warning: {warning}");
     }
-    print!("Starting quorate ... ");
+    out!("Starting quorate ... ");
     let Some(holder) = holder(&loaded.cfg.data_dir) else { return ExitCode::FAILURE };
     match holder {
         Holder::Process(pid) => {
-            println!("already running as process {pid}.");
+            outln!("already running as process {pid}.");
             return ExitCode::FAILURE;
         }
         Holder::Invisible => {
-            println!("already running, in another container, on another machine, or as another user.");
+            outln!("already running, in another container, on another machine, or as another user.");
             return ExitCode::FAILURE;
         }
-        Holder::None => flush(),
+        Holder::None => {}
     }
     let log = log_file(&loaded.cfg.data_dir);
     let mut child = match spawn(file, &log) {
         Ok(child) => child,
         Err(error) => {
-            println!("FAILED TO START");
-            eprintln!("{}: {error}", log.display());
+            outln!("FAILED TO START");
+            errln!("{}: {error}", log.display());
             return ExitCode::FAILURE;
         }
     };
     match timeout(START_TIMEOUT, wait_until_listening(&mut child, &loaded)).await {
         Ok(true) => {
-            println!("STARTED");
+            outln!("STARTED");
             ExitCode::SUCCESS
         }
         Ok(false) => {
-            println!("FAILED TO START");
+            outln!("FAILED TO START");
             print_log_tail(&log);
             ExitCode::FAILURE
         }
         Err(_) => {
-            println!("STARTED, but still opening its data; see {}", log.display());
+            outln!("STARTED, but still opening its data; see {}", log.display());
             ExitCode::SUCCESS
         }
     }
@@ -85,28 +86,28 @@ pub async fn restart(file: &Path) -> ExitCode {
 pub async fn status(file: &Path) -> ExitCode {
     let Some(loaded) = load_config(file) else { return ExitCode::from(2) };
     let Some(listen) = &loaded.plan.clients.plain else {
-        println!("Client port not found: clientPort is not set; use the admin server instead.");
+        outln!("Client port not found: clientPort is not set; use the admin server instead.");
         return ExitCode::FAILURE;
     };
     let host = listen.host.as_deref().filter(|host| !is_wildcard(host)).unwrap_or("localhost");
-    println!("Client port found: {}. Client address: {host}. Client SSL: false.", listen.port);
+    outln!("Client port found: {}. Client address: {host}. Client SSL: false.", listen.port);
     let answer = match send_four_letter_word(host, listen.port, "srvr", STATUS_TIMEOUT).await {
         Ok(answer) => answer,
         Err(error) => {
-            println!("Error contacting service. It is probably not running.");
-            eprintln!("{error}");
+            outln!("Error contacting service. It is probably not running.");
+            errln!("{error}");
             return ExitCode::FAILURE;
         }
     };
     match answer.lines().find(|line| line.starts_with("Mode: ")) {
         Some(mode) => {
-            println!("{mode}");
+            outln!("{mode}");
             ExitCode::SUCCESS
         }
         None => {
             // The answer gives the reason: the server is not serving clients, or does not allow `srvr`.
-            println!("The server is running, but reported no mode. See also its log.");
-            eprintln!("{}", answer.trim_end());
+            outln!("The server is running, but reported no mode. See also its log.");
+            errln!("{}", answer.trim_end());
             ExitCode::FAILURE
         }
     }
@@ -118,7 +119,7 @@ fn is_wildcard(host: &str) -> bool {
 }
 
 fn load_config(file: &Path) -> Option<LoadedConfig> {
-    println!("Using config: {}", file.display());
+    outln!("Using config: {}", file.display());
     match load(file) {
         Ok(loaded) => Some(loaded),
         Err(failure) => {
@@ -129,32 +130,31 @@ fn load_config(file: &Path) -> Option<LoadedConfig> {
 }
 
 fn report(failure: &RunError) {
-    eprintln!("quorate: {failure}");
+    errln!("quorate: {failure}");
 }
 
 async fn stop_running(cfg: &ZooCfg) -> bool {
-    print!("Stopping quorate ... ");
+    out!("Stopping quorate ... ");
     let Some(holder) = holder(&cfg.data_dir) else { return false };
     let pid = match holder {
         Holder::Process(pid) => pid,
         Holder::Invisible => {
-            println!("FAILED");
-            eprintln!(
+            outln!("FAILED");
+            errln!(
                 "{} is in use by a process that is not visible from here; stop it in its own container, or as the user who started it",
                 cfg.data_dir.display()
             );
             return false;
         }
         Holder::None => {
-            println!("no quorate to stop (no process uses {})", cfg.data_dir.display());
+            outln!("no quorate to stop (no process uses {})", cfg.data_dir.display());
             return true;
         }
     };
-    flush();
     let number = i32::try_from(pid).ok().and_then(Pid::from_raw);
     if let Some(Err(error)) = number.map(|pid| kill_process(pid, Signal::TERM)) {
-        println!("FAILED");
-        eprintln!("cannot send SIGTERM to process {pid}: {error}");
+        outln!("FAILED");
+        errln!("cannot send SIGTERM to process {pid}: {error}");
         return false;
     }
     let stopped = async {
@@ -163,11 +163,11 @@ async fn stop_running(cfg: &ZooCfg) -> bool {
         }
     };
     if timeout(STOP_TIMEOUT, stopped).await.is_ok() {
-        println!("STOPPED");
+        outln!("STOPPED");
         return true;
     }
-    println!("FAILED");
-    eprintln!(
+    outln!("FAILED");
+    errln!(
         "process {pid} has not stopped within {} s; `kill -9 {pid}` ends it and loses no acknowledged write",
         STOP_TIMEOUT.as_secs()
     );
@@ -179,8 +179,8 @@ fn holder(data_dir: &Path) -> Option<Holder> {
     match find_holder(data_dir) {
         Ok(holder) => Some(holder),
         Err(error) => {
-            println!("FAILED");
-            eprintln!("cannot find out whether a server uses {}: {error}", data_dir.display());
+            outln!("FAILED");
+            errln!("cannot find out whether a server uses {}: {error}", data_dir.display());
             None
         }
     }
@@ -232,12 +232,6 @@ fn print_log_tail(log: &Path) {
     let text = std::fs::read_to_string(log).unwrap_or_default();
     let lines: Vec<_> = text.lines().collect();
     for line in lines.get(lines.len().saturating_sub(5)..).unwrap_or_default() {
-        eprintln!("{line}");
+        errln!("{line}");
     }
-}
-
-fn flush() {
-    use std::io::Write as _;
-    // Ignore errors: the command works even if its progress text cannot be printed.
-    drop(std::io::stdout().flush());
 }

@@ -16,7 +16,7 @@ pub enum LogFormat {
     Json,
 }
 
-/// Starts to write the log to stderr, with a rate limit per call site.
+/// Starts to write the log to stderr, with a rate limit per call site. A line that cannot be written is lost.
 pub(super) fn start(format: LogFormat) {
     start_at(format, "info");
 }
@@ -24,7 +24,9 @@ pub(super) fn start(format: LogFormat) {
 /// Like `start`, with `level` as the default log level. `RUST_LOG` overrides the default.
 pub(crate) fn start_at(format: LogFormat, level: &str) {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(level));
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
+    // The subscriber would report a failed write with `eprintln!`, which fails too, and panics.
+    let log =
+        tracing_subscriber::fmt().log_internal_errors(false).with_env_filter(filter).with_writer(io::stderr);
     let started = Instant::now();
     let limit = LogLimit::new(move || started.elapsed());
     let result = match format {

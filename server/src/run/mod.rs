@@ -20,6 +20,8 @@ mod split;
 use std::path::Path;
 use std::process::ExitCode;
 
+use crate::console::errln;
+
 pub(crate) use clients::hold_client_ports;
 pub use error::RunError;
 pub(crate) use files::file_system;
@@ -42,7 +44,7 @@ pub async fn main(file: &Path, format: LogFormat, detached: bool) -> ExitCode {
         Err(failure) => {
             // The log may be JSON, or go elsewhere, so print the reason as plain text too.
             tracing::error!("{failure}");
-            eprintln!("quorate: {failure}");
+            errln!("quorate: {failure}");
             failure.exit_code()
         }
     }

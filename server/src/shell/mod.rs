@@ -19,6 +19,7 @@ mod words;
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 use std::process::ExitCode;
 
+use crate::console::{errln, out};
 use answer::Style;
 use interpreter::{Next, Shell};
 use options::ShellOptions;
@@ -42,7 +43,7 @@ pub fn main(args: &ShellArgs) -> ExitCode {
     let options = match ShellOptions::parse(&args.words) {
         Ok(options) => options,
         Err(error) => {
-            eprintln!("Error: {error}");
+            errln!("Error: {error}");
             return ExitCode::from(2);
         }
     };
@@ -52,7 +53,7 @@ pub fn main(args: &ShellArgs) -> ExitCode {
         // Print no error: the reader, such as `head`, has closed the pipe.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::FAILURE,
         Err(error) => {
-            eprintln!("quorate shell: {error}");
+            errln!("quorate shell: {error}");
             ExitCode::FAILURE
         }
     }
@@ -90,7 +91,7 @@ fn run_piped(options: ShellOptions) -> io::Result<bool> {
             Ok(line) => line,
             // Skip the line: a lossy conversion to UTF-8 could write wrong data to a node.
             Err(error) => {
-                eprintln!("skipped a line that is not valid UTF-8: {error}");
+                errln!("skipped a line that is not valid UTF-8: {error}");
                 continue;
             }
         };
@@ -104,5 +105,5 @@ fn run_piped(options: ShellOptions) -> io::Result<bool> {
 
 fn print_event(text: String) {
     // Ignore write errors. If standard output is closed, the next command that prints will fail and end the shell.
-    let _ = io::stdout().write_all(text.as_bytes()).and_then(|()| io::stdout().flush());
+    out!("{text}");
 }

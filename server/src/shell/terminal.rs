@@ -18,6 +18,7 @@ use super::client::{Client, ClientState};
 use super::completion::{Completion, complete, paths};
 use super::interpreter::{Next, Shell};
 use super::options::ShellOptions;
+use crate::console::errln;
 
 /// How many lines the history file contains at most.
 const MAX_HISTORY_LINES: usize = 1000;
@@ -45,7 +46,7 @@ pub(super) fn run(options: ShellOptions) -> io::Result<bool> {
         && let Err(error) = editor.load_history(file)
         && !matches!(&error, ReadlineError::Io(cause) if cause.kind() == io::ErrorKind::NotFound)
     {
-        eprintln!("the history file {} cannot be read: {error}", file.display());
+        errln!("the history file {} cannot be read: {error}", file.display());
     }
 
     // Events can arrive while the user types a line. The editor prints them above it.
@@ -84,7 +85,7 @@ pub(super) fn run(options: ShellOptions) -> io::Result<bool> {
     if let Some(file) = &history
         && let Err(error) = editor.save_history(file)
     {
-        eprintln!("the history file {} cannot be written: {error}", file.display());
+        errln!("the history file {} cannot be written: {error}", file.display());
     }
     Ok(shell.succeeded())
 }

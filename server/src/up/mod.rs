@@ -9,7 +9,7 @@ mod row;
 mod screen;
 pub(crate) mod server;
 
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 
 use self::process::{RESTART_DELAY, supervise};
 use self::screen::Screen;
+use crate::console::{errln, out};
 use crate::run::{LogFormat, RunError, logging, signals};
 
 /// The options of `quorate up`.
@@ -49,12 +50,12 @@ pub async fn main(options: UpOptions) -> ExitCode {
         .unwrap_or_else(|| std::env::temp_dir().join(format!("quorate-up-{}", std::process::id())));
     let result = run(&options, &dir).await;
     if !keep_data && let Err(error) = std::fs::remove_dir_all(&dir) {
-        eprintln!("quorate: {} could not be removed: {error}", dir.display());
+        errln!("quorate: {} could not be removed: {error}", dir.display());
     }
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            eprintln!("quorate: {failure}");
+            errln!("quorate: {failure}");
             failure.exit_code()
         }
     }
@@ -76,10 +77,10 @@ async fn run(options: &UpOptions, dir: &std::path::Path) -> Result<(), RunError>
         tokio::select! {
             _ = &mut stop => break Ok(()),
             Some(ended) = servers.join_next() => break ended.unwrap_or(Err(RunError::EndedUnexpectedly)),
-            Some(row) = received.recv() => print(&screen.draw(row)),
+            Some(row) = received.recv() => out!("{}", screen.draw(row)),
         }
     };
-    print(&screen.close());
+    out!("{}", screen.close());
     drop(running);
     while let Some(ended) = servers.join_next().await {
         // Only the first failure is reported, because the others usually have the same cause.
@@ -101,10 +102,4 @@ fn heading(options: &UpOptions) -> String {
         options.admin_port,
         RESTART_DELAY.as_secs()
     )
-}
-
-fn print(text: &str) {
-    let mut out = io::stdout().lock();
-    // Ignore write errors, so that the servers keep running if the terminal was closed.
-    drop(out.write_all(text.as_bytes()).and_then(|()| out.flush()));
 }

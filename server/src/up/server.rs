@@ -12,6 +12,7 @@ use tokio::time::interval;
 
 use super::row::Row;
 use crate::admin::Admin;
+use crate::console::errln;
 use crate::run::{LogFormat, RunError, RunningServer, load, logging, signals};
 
 /// How often the server reports its status.
@@ -24,7 +25,7 @@ pub async fn main(file: &Path) -> ExitCode {
     match serve(file).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            eprintln!("quorate: {failure}");
+            errln!("quorate: {failure}");
             failure.exit_code()
         }
     }
