@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::storage::fs::{DirLock, File, FileSystem};
 
@@ -12,7 +13,10 @@ use crate::storage::fs::{DirLock, File, FileSystem};
 pub(super) const RESERVE: &str = "reserve";
 
 /// How many bytes are written to the reserve file at a time.
-const PIECE_LEN: usize = 256 << 10;
+const PIECE_LEN: u64 = 256 << 10;
+
+/// The first bytes of an earlier release's reserve file. It repeats a short pattern, which compresses to almost nothing.
+const COMPRESSIBLE_START: [u8; 8] = [1, 2, 3, 4, 5, 6, 7, 8];
 
 /// A file system on which the log can use reserved space when the disk is full.
 ///
@@ -61,9 +65,8 @@ impl Reserve {
         }
         let _file = self.file.lock();
         match self.fs.open(RESERVE) {
-            Ok(file) if file.len()? == self.len => return Ok(()),
+            Ok(file) if self.is_complete(file.as_ref())? => return Ok(()),
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            // An unfinished reserve file.
             Ok(_) => self.fs.remove(RESERVE)?,
             Err(_) => {}
         }
@@ -79,15 +82,22 @@ impl Reserve {
         }
     }
 
+    /// Returns whether the reserve file takes up all of its space.
+    fn is_complete(&self, file: &dyn File) -> io::Result<bool> {
+        let mut start = [0; COMPRESSIBLE_START.len()];
+        file.read_at(0, &mut start)?;
+        Ok(file.len()? == self.len && start != COMPRESSIBLE_START)
+    }
+
     fn fill(&self) -> io::Result<()> {
         let file = self.fs.create_new(RESERVE)?;
-        // Write non-zero bytes, because some file systems store zeros without using disk space.
-        let piece: Vec<u8> = (0..PIECE_LEN).map(|at| (at % 251) as u8 + 1).collect();
+        // A file system may compress, or store equal blocks once. So no bytes repeat, not even in another server's reserve.
+        let mut noise = Noise(xxh3_64(self.fs.display(RESERVE).as_bytes()));
         let mut at = 0;
         while at < self.len * 2 {
-            let len = piece.len().min((self.len * 2 - at) as usize);
-            file.write_at(at, piece.get(..len).unwrap_or_default())?;
-            at += len as u64;
+            let len = PIECE_LEN.min(self.len * 2 - at);
+            file.write_at(at, &noise.bytes(len as usize))?;
+            at += len;
         }
         file.set_len(self.len)?;
         file.sync_data()?;
@@ -187,6 +197,26 @@ impl File for ReservedFile {
 
     fn prefetch(&self) {
         self.file.prefetch();
+    }
+}
+
+/// A source of bytes that do not compress: the generator SplitMix64.
+///
+/// Unlike `SeededRng`, it is fast without optimisation too. The first start of each server draws twice the reserve.
+struct Noise(u64);
+
+impl Noise {
+    fn bytes(&mut self, len: usize) -> Vec<u8> {
+        let mut words = vec![[0; 8]; len.div_ceil(8)];
+        for word in &mut words {
+            self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+            let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+            let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+            *word = (mixed ^ (mixed >> 31)).to_le_bytes();
+        }
+        let mut bytes = words.into_flattened();
+        bytes.truncate(len);
+        bytes
     }
 }
 

@@ -3,6 +3,7 @@
 use futures::executor::block_on;
 
 use super::support::*;
+use quorate::storage::fs::FileSystem as _;
 use quorate::storage::{FileStorageOptions, Storage as _, StorageError};
 use quorate_sim::disk::SimDisk;
 
@@ -67,4 +68,35 @@ fn full_disk_keeps_only_the_newest_snapshot() {
     let snapshots: Vec<_> = disk.files().into_iter().filter(|name| name.starts_with("snapshot")).collect();
     assert_eq!(snapshots, ["snapshot-000000010000001e"]);
     assert_eq!(storage.read_log(zxid(1, 30)).unwrap(), entries(1, 31..=35, 1_000));
+}
+
+/// Checks what compression and deduplication need: no eight bytes occur twice, and all values are about equally frequent.
+fn assert_incompressible(bytes: &[u8]) {
+    let mut windows: Vec<_> = bytes.windows(8).collect();
+    windows.sort_unstable();
+    assert!(windows.windows(2).all(|pair| pair[0] != pair[1]), "bytes repeat");
+    let mut counts = [0; 256];
+    bytes.iter().for_each(|byte| counts[usize::from(*byte)] += 1);
+    assert!(counts.iter().all(|count| *count < bytes.len() / 128), "{counts:?}");
+}
+
+#[test]
+fn reserve_does_not_compress() {
+    let disk = SimDisk::new();
+    // More than is written at a time.
+    let reserve = (257 << 10) + 3;
+    Driver::open_with(&disk, FileStorageOptions { reserve, ..options() }).unwrap();
+    let bytes = disk.contents("reserve").unwrap();
+    assert_eq!(bytes.len() as u64, reserve);
+    assert_incompressible(&bytes);
+}
+
+#[test]
+fn compressible_reserve_of_an_earlier_release_is_replaced() {
+    let disk = SimDisk::new();
+    drop(Driver::open_with(&disk, with_reserve()).unwrap());
+    let pattern: Vec<u8> = (1..=251).cycle().take(16 << 10).collect();
+    disk.open("reserve").unwrap().write_at(0, &pattern).unwrap();
+    Driver::open_with(&disk, with_reserve()).unwrap();
+    assert_incompressible(&disk.contents("reserve").unwrap());
 }
