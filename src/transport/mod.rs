@@ -137,8 +137,9 @@ pub trait Transport: Send + Sync {
     /// Replaces the list of servers and their addresses after a membership change. The list may contain
     /// this server itself. Returns without waiting for the network.
     ///
-    /// From then on, frames to and from servers that are not in the list are dropped. Connections to servers whose
-    /// address is unchanged stay open, so that a membership change does not disturb those servers.
+    /// From then on, frames to and from servers that are not in the list may be dropped. If the transport carries them,
+    /// a new server can serve before it is a member. Connections to servers whose address is unchanged stay open, so
+    /// that a membership change does not disturb those servers.
     ///
     /// The default implementation does nothing. It is right for a transport that finds each server by its id.
     fn set_peers(&self, _peers: &BTreeMap<ServerId, String>) {}

@@ -11,10 +11,11 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
 use super::greeting::GREETING_LEN;
+use super::guests::{MAX_GUESTS, may_be_guest};
 use super::hello::{self, Hello};
-use super::link::{FrameReader, Stream, write_ping};
-use super::peers::Task;
-use super::{ConnectionRefusal, LinkError, Shared};
+use super::link::Stream;
+use super::traffic::receive_frames;
+use super::{ConnectionRefusal, LinkError, Shared, Task};
 use crate::types::{Lane, ServerId};
 
 /// How long to wait when accepting fails, for example because no file descriptor is free.
@@ -39,6 +40,7 @@ struct PeerConnection {
     from: ServerId,
     lane: Lane,
     stream: Box<dyn Stream>,
+    may_be_guest: bool,
 }
 
 /// A connection whose handshake failed.
@@ -117,8 +119,12 @@ impl Drop for Acceptor {
     }
 }
 
-/// Starts to receive frames on a connection, unless the peer has been removed since the handshake.
-fn start_reader(shared: &Arc<Shared>, PeerConnection { from, lane, stream }: PeerConnection) {
+/// Starts to use a connection. Closes it instead if the list of servers has changed since the handshake, and the server
+/// is no longer accepted.
+fn start_reader(shared: &Arc<Shared>, PeerConnection { from, lane, stream, may_be_guest }: PeerConnection) {
+    if may_be_guest && !shared.peers.contains(from) {
+        return shared.peers.accept_guest(shared, from, lane, stream);
+    }
     shared.peers.set_reader(from, lane, |older| {
         let shared = Arc::clone(shared);
         let inbound = shared.gone_peers.accepted(from);
@@ -128,7 +134,7 @@ fn start_reader(shared: &Arc<Shared>, PeerConnection { from, lane, stream }: Pee
                 // connection may have broken without an error.
                 drop(timeout(shared.limits.ping, &mut older.0).await);
             }
-            let error = receive(&shared, from, lane, stream).await;
+            let error = receive_frames(&shared, from, lane, stream).await;
             // All frames of this connection are in the inbox now, so the peer may be reported as gone.
             drop(inbound);
             tracing::debug!(server = %shared.server, peer = %from, ?lane, %error, "a connection ended");
@@ -163,6 +169,7 @@ async fn handshake(
     let versions = hello::PROTOCOL
         .decode(&greeting)
         .ok_or_else(|| LinkError::Handshake("it uses another protocol".to_owned()))?;
+    let may_be_guest = may_be_guest(&shared.security, versions);
     let answer = match hello::PROTOCOL.versions.common_with(versions) {
         None => Err(ConnectionRefusal::Version),
         Some(_) => {
@@ -171,7 +178,7 @@ async fn handshake(
             Hello::decode(&rest).and_then(|hello| {
                 // The certificate must be valid for the server that the hello names.
                 let is_proven = || identity.as_ref().is_none_or(|identity| identity.is(hello.from));
-                let answer = check_hello(shared, &hello).and_then(|()| {
+                let answer = check_hello(shared, &hello, may_be_guest).and_then(|()| {
                     if is_proven() { Ok(hello) } else { Err(ConnectionRefusal::WrongCertificate) }
                 });
                 *problem = answer.err().map(|refusal| explain(shared, &hello, refusal));
@@ -182,7 +189,7 @@ async fn handshake(
     stream.write_all(&hello::encode_answer(versions, answer.map(|_| ()))).await.map_err(closed)?;
     stream.flush().await.map_err(closed)?;
     match answer {
-        Ok(Hello { from, lane, .. }) => Ok(PeerConnection { from, lane, stream }),
+        Ok(Hello { from, lane, .. }) => Ok(PeerConnection { from, lane, stream, may_be_guest }),
         Err(refusal) => {
             stream.shutdown().await.map_err(closed)?;
             // Closing a connection with unread bytes resets it, and the peer might never receive the refusal.
@@ -193,17 +200,18 @@ async fn handshake(
     }
 }
 
-fn check_hello(shared: &Shared, hello: &Hello) -> Result<(), ConnectionRefusal> {
+fn check_hello(shared: &Shared, hello: &Hello, may_be_guest: bool) -> Result<(), ConnectionRefusal> {
     if hello.cluster != shared.cluster {
         Err(ConnectionRefusal::Cluster)
     } else if hello.from == shared.server {
         Err(ConnectionRefusal::SameId)
     } else if hello.to != shared.server {
         Err(ConnectionRefusal::WrongServer)
-    } else if !shared.peers.contains(hello.from) {
-        Err(ConnectionRefusal::Unknown)
-    } else {
+    } else if shared.peers.contains(hello.from) || may_be_guest && shared.peers.has_room_for_guest(hello.from)
+    {
         Ok(())
+    } else {
+        Err(ConnectionRefusal::Unknown)
     }
 }
 
@@ -216,42 +224,13 @@ pub(super) fn explain(shared: &Shared, hello: &Hello, refusal: ConnectionRefusal
             let servers: Vec<_> = servers.iter().map(ToString::to_string).collect();
             let servers = servers.join(", ");
             format!(
-                "server {from} is not in this server's list ({servers}): stop it if it was removed, or give all servers the same list"
+                "server {from} is not in this server's list ({servers}), and either runs an older release or exceeds the \
+                 limit of {MAX_GUESTS} such servers: stop it if it was removed, or give all servers the same list"
             )
         }
         ConnectionRefusal::WrongServer => {
             format!("server {from} expects server {to} at this address; correct its list of servers")
         }
         _ => format!("server {from}: {refusal}"),
-    }
-}
-
-/// Receives frames until the connection ends. Returns the reason.
-async fn receive(shared: &Shared, from: ServerId, lane: Lane, stream: Box<dyn Stream>) -> LinkError {
-    let (reader, mut writer) = tokio::io::split(stream);
-    let mut frames = FrameReader::new(reader, shared.limits.idle_timeout);
-    let read = async {
-        loop {
-            let frame = frames.next().await?;
-            // Backpressure: while the inbox is full, nothing is read. Then the peer's queue fills, and the peer decides
-            // what to drop.
-            if !shared.inbox.put(from, lane, frame).await {
-                return Err(LinkError::Closed("this server is shutting down".to_owned()));
-            }
-        }
-    };
-    let ping = async {
-        loop {
-            sleep(shared.limits.ping).await;
-            write_ping(&mut writer).await?;
-        }
-    };
-    let ended: Result<std::convert::Infallible, LinkError> = tokio::select! {
-        ended = read => ended,
-        ended = ping => ended,
-    };
-    match ended {
-        Err(error) => error,
-        Ok(never) => match never {},
     }
 }

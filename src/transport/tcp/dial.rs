@@ -1,4 +1,3 @@
-use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -12,9 +11,10 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::greeting::ANSWER_LEN;
 use super::hello::{self, Hello};
-use super::link::{FrameReader, Stream, write_ping};
+use super::link::Stream;
 use super::outbox::Outbox;
-use super::{LinkError, Shared, TcpLimits};
+use super::traffic::exchange_frames;
+use super::{LinkError, Shared};
 use crate::types::{Lane, SeededRng, ServerId};
 
 /// How many addresses of one host name are tried.
@@ -23,7 +23,8 @@ const MAX_ADDRESSES: usize = 4;
 /// Timeout for resolving a name while no address of the peer is known.
 const FIRST_LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Keeps a connection to one peer open and sends the frames of one lane on it.
+/// Keeps a connection to one peer open and sends the frames of one lane on it. Frames arrive on it only if this
+/// server is a guest of the peer.
 pub(super) struct Dialler {
     shared: Arc<Shared>,
     outbox: Arc<Outbox>,
@@ -123,7 +124,8 @@ impl Dialler {
         let (shared, outbox) = (Arc::clone(&self.shared), Arc::clone(&self.outbox));
         loop {
             let is_replaced = Notify::new();
-            let mut sending = pin!(send_frames(&outbox, &shared.limits, stream, &is_replaced));
+            let mut sending =
+                pin!(exchange_frames(&shared, self.peer, self.lane, &outbox, stream, &is_replaced));
             let newer = tokio::select! {
                 error = &mut sending => return error,
                 newer = self.connect_again() => newer,
@@ -246,56 +248,6 @@ impl Dialler {
     }
 }
 
-/// Sends frames until the connection ends. Returns the reason. When `is_replaced` is notified, stops sending. Then
-/// waits until the peer has received everything and has closed the connection.
-async fn send_frames(
-    outbox: &Outbox,
-    limits: &TcpLimits,
-    stream: Box<dyn Stream>,
-    is_replaced: &Notify,
-) -> LinkError {
-    let (reader, mut writer) = tokio::io::split(stream);
-    let mut pings = FrameReader::new(reader, limits.idle_timeout);
-    let write = async {
-        loop {
-            let batch = tokio::select! {
-                batch = timeout(limits.ping, outbox.batch()) => batch,
-                () = is_replaced.notified() => {
-                    writer.shutdown().await.map_err(closed)?;
-                    pending().await
-                }
-            };
-            let Ok(mut batch) = batch else {
-                write_ping(&mut writer).await?;
-                continue;
-            };
-            let written = async {
-                writer.write_all_buf(&mut batch).await?;
-                writer.flush().await
-            };
-            written.await.map_err(closed)?;
-        }
-    };
-    // On this connection the peer sends only pings. If it sends frames, they are ignored.
-    let listen = async {
-        loop {
-            pings.next().await?;
-        }
-    };
-    let ended: Result<std::convert::Infallible, LinkError> = tokio::select! {
-        ended = write => ended,
-        ended = listen => ended,
-    };
-    match ended {
-        Err(error) => error,
-        Ok(never) => match never {},
-    }
-}
-
-fn closed(error: io::Error) -> LinkError {
-    LinkError::Closed(error.to_string())
-}
-
 fn cannot_connect(name: &str, error: &io::Error) -> LinkError {
     LinkError::Connect(format!("{name}: {error}"))
 }
@@ -318,7 +270,7 @@ async fn resolve(
 
 #[cfg(test)]
 mod tests {
-    use std::future::ready;
+    use std::future::{pending, ready};
 
     use super::super::{Security, TcpConfig, TcpTransport};
     use super::*;

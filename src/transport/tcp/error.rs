@@ -119,7 +119,7 @@ pub enum ConnectionRefusal {
     /// The two servers have the same id.
     #[error("it has the same server id; give each server its own id")]
     SameId,
-    /// The server that connects is not in the list of peers.
+    /// The server that connects is not in the list of peers, and is not accepted as a guest.
     #[error("it does not know this server; add this server to its list of peers")]
     Unknown,
     /// The certificate belongs to another server.

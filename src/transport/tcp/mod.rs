@@ -6,12 +6,14 @@ mod dial;
 mod error;
 mod gone_peers;
 pub(crate) mod greeting;
+mod guests;
 mod handshakes;
 mod hello;
 pub(crate) mod link;
 mod outbox;
 mod peers;
 mod tls;
+mod traffic;
 
 #[cfg(test)]
 mod tests;
@@ -29,10 +31,11 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
 
 use self::accept::Acceptor;
 use self::gone_peers::GonePeers;
-use self::peers::{Peers, Task};
+use self::peers::Peers;
 use self::tls::Tls;
 use super::Transport;
 use super::inbox::Inbox;
@@ -57,6 +60,9 @@ const BACKLOG: u32 = 1024;
 /// remaining frames of the first are received before that, for at most one ping interval. Both sides send pings, so a
 /// dead connection is detected and reopened. The first retry is immediate; later retries back off exponentially, by
 /// default up to a second.
+///
+/// A server that is not in the list may connect as a *guest*, if it passes the same authentication as a peer. Frames to
+/// a guest are sent on the connections that the guest has opened. At most 32 guests are connected at once.
 ///
 /// The queue for each peer is bounded. When it is full, the urgent lane drops its oldest frame, and the bulk lane drops the new
 /// one. Frames that are in transit when a connection breaks are lost.
@@ -110,6 +116,15 @@ struct Shared {
     listener: Mutex<Option<TcpListener>>,
     refused: AtomicU64,
     gone_peers: Arc<GonePeers>,
+}
+
+/// A handle that aborts its task when dropped.
+struct Task(JoinHandle<()>);
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
 }
 
 impl TcpTransport {
@@ -217,7 +232,7 @@ impl TcpTransport {
 
 #[async_trait]
 impl Transport for TcpTransport {
-    /// Drops the frame if `to` is not a peer, or if `frame` is not exactly one frame of [`codec`].
+    /// Drops the frame if `to` is neither a peer nor a guest, or if `frame` is not exactly one frame of [`codec`].
     fn send(&self, to: ServerId, lane: Lane, frame: Bytes) {
         let Some(outbox) = self.shared.peers.outbox(to, lane) else { return };
         // If the data is not exactly one frame, the peer would close the connection, and valid frames in transit would
@@ -234,9 +249,9 @@ impl Transport for TcpTransport {
         self.shared.inbox.recv().await
     }
 
-    /// Connects to new peers at once, and stops receiving from removed ones at once. An open connection to a removed
-    /// peer is closed only after `retry_max`, so that the queued frames can still be sent. An invalid address is
-    /// reported by [`links`](TcpTransport::links) and in the log.
+    /// Connects to new peers at once, and closes the connections from removed ones, which may return as guests. An
+    /// open connection to a removed peer is closed only after `retry_max`, so that the queued frames can still be sent.
+    /// An invalid address is reported by [`links`](TcpTransport::links) and in the log.
     fn set_peers(&self, peers: &BTreeMap<ServerId, String>) {
         self.shared.peers.set(&self.shared, &self.runtime, peers);
     }

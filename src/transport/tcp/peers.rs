@@ -5,11 +5,13 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::task::{AbortHandle, JoinHandle};
+use tokio::task::AbortHandle;
 
 use super::dial::Dialler;
+use super::guests::Guests;
+use super::link::Stream;
 use super::outbox::Outbox;
-use super::{LinkStatus, Shared};
+use super::{LinkStatus, Shared, Task};
 use crate::types::{Lane, ServerId};
 
 /// The other servers, with the connections to and from each.
@@ -21,6 +23,8 @@ struct PeersState {
     links: BTreeMap<ServerId, PeerLinks>,
     /// The sending tasks ([`Dialler`]s) of removed peers. They still send the frames that were queued before the removal.
     leaving: Vec<Task>,
+    /// The connected servers that are not in `links`.
+    guests: Guests,
 }
 
 /// The connections to and from one peer. They are closed when this is dropped.
@@ -39,15 +43,6 @@ struct LaneLinks {
     reader: Option<Reader>,
 }
 
-/// A handle that aborts its task when dropped.
-pub(super) struct Task(pub(super) JoinHandle<()>);
-
-impl Drop for Task {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
 /// A task that receives on a connection.
 struct Reader {
     task: Task,
@@ -64,7 +59,7 @@ impl Peers {
         if shared.inbox.is_closed() {
             return;
         }
-        let PeersState { links, leaving } = &mut *state;
+        let PeersState { links, leaving, guests } = &mut *state;
         leaving.retain(|dialler| !dialler.0.is_finished());
         let (kept, removed): (BTreeMap<_, _>, BTreeMap<_, _>) =
             std::mem::take(links).into_iter().partition(|(peer, _)| list.contains_key(peer));
@@ -73,6 +68,7 @@ impl Peers {
         for (&peer, address) in list.iter().filter(|(peer, _)| **peer != shared.server) {
             match links.entry(peer) {
                 Entry::Vacant(entry) => {
+                    guests.remove(peer);
                     entry.insert(PeerLinks::open(shared, runtime, peer, address));
                 }
                 Entry::Occupied(entry) => {
@@ -106,9 +102,31 @@ impl Peers {
         self.0.lock().links.contains_key(&peer)
     }
 
-    /// Returns the queue of frames for a peer, or `None` if there is no such peer.
-    pub(super) fn outbox(&self, peer: ServerId, lane: Lane) -> Option<Arc<Outbox>> {
-        self.0.lock().links.get_mut(&peer).map(|links| Arc::clone(&links.lane(lane).outbox))
+    pub(super) fn has_room_for_guest(&self, server: ServerId) -> bool {
+        self.0.lock().guests.has_room_for(server)
+    }
+
+    /// Starts to use a connection of a guest. Closes it if `server` has become a peer, or the transport is closed.
+    pub(super) fn accept_guest(
+        &self,
+        shared: &Arc<Shared>,
+        server: ServerId,
+        lane: Lane,
+        stream: Box<dyn Stream>,
+    ) {
+        let mut state = self.0.lock();
+        if !state.links.contains_key(&server) && !shared.inbox.is_closed() {
+            state.guests.accept(shared, server, lane, stream);
+        }
+    }
+
+    /// Returns the queue of frames for a peer or a guest, or `None` if there is no such server.
+    pub(super) fn outbox(&self, server: ServerId, lane: Lane) -> Option<Arc<Outbox>> {
+        let mut state = self.0.lock();
+        match state.links.get_mut(&server) {
+            Some(links) => Some(Arc::clone(&links.lane(lane).outbox)),
+            None => state.guests.outbox(server, lane),
+        }
     }
 
     /// Starts a task that receives frames from a peer. `start` spawns that task; its argument is the task that reads the peer's

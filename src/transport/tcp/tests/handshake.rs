@@ -7,10 +7,17 @@ use super::*;
 use crate::transport::captured_log::CapturedLog;
 use crate::transport::tcp::accept::explain;
 use crate::transport::tcp::greeting::{ANSWER_LEN, GREETING_LEN, Greeting};
-use crate::transport::tcp::hello::{Hello, PROTOCOL, encode_answer};
+use crate::transport::tcp::hello::{Hello, PROTOCOL, decode_answer, encode_answer};
 use crate::types::VersionRange;
 
 const HELLO: Hello = Hello { cluster: CLUSTER, from: TWO, to: ONE, lane: Lane::Bulk };
+
+/// Encodes `hello` for a server that supports only version 1, and so cannot be a guest.
+fn in_version_1(hello: Hello) -> Vec<u8> {
+    let mut bytes = hello.encode();
+    bytes.splice(..GREETING_LEN, Greeting { versions: VersionRange::new(1, 1), ..PROTOCOL }.encode());
+    bytes
+}
 
 async fn connect(to: &TcpTransport) -> TcpStream {
     TcpStream::connect(to.local_addr()).await.unwrap()
@@ -39,15 +46,15 @@ async fn unexpected_servers_are_refused_with_the_reason() {
     let ports = Ports::of([ONE, TWO]);
     let one = ports.start(ONE);
     let foreign = Hello { cluster: ClusterId::new(0xac), ..HELLO };
-    // A server that supports only versions 2 to 5.
+    // A server that supports only versions 3 to 5.
     let mut newer = HELLO.encode();
-    newer[8..12].copy_from_slice(&[0, 2, 0, 5]);
+    newer[8..12].copy_from_slice(&[0, 3, 0, 5]);
     newer.extend([0; 100]);
     let mut lane = HELLO.encode();
     lane[36] = 2;
     for (hello, refusal) in [
         (foreign.encode(), ConnectionRefusal::Cluster),
-        (Hello { from: THREE, ..HELLO }.encode(), ConnectionRefusal::Unknown),
+        (in_version_1(Hello { from: THREE, ..HELLO }), ConnectionRefusal::Unknown),
         (Hello { from: ONE, ..HELLO }.encode(), ConnectionRefusal::SameId),
         (Hello { to: THREE, ..HELLO }.encode(), ConnectionRefusal::WrongServer),
         (newer, ConnectionRefusal::Version),
@@ -58,7 +65,7 @@ async fn unexpected_servers_are_refused_with_the_reason() {
         stream.write_all(&frame(66)).await.unwrap();
         let mut answer = [0; 11];
         stream.read_exact(&mut answer).await.unwrap();
-        assert_eq!(answer[..], encode_answer(PROTOCOL.versions, Err(refusal)), "{refusal}");
+        assert_eq!(decode_answer(&answer), Some(Err(refusal)));
         assert_eq!(read_until_closed(stream).await, b"");
     }
     // The server still works, and received no frame of a refused connection.
@@ -79,7 +86,7 @@ async fn newer_server_that_still_supports_this_version_is_accepted() {
     stream.write_all(&hello).await.unwrap();
     let mut answer = [0; ANSWER_LEN];
     stream.read_exact(&mut answer).await.unwrap();
-    assert_eq!(newer.decode_answer(&answer), Some((1, 0)), "the answer must select the common version");
+    assert_eq!(newer.decode_answer(&answer), Some((2, 0)), "the answer must select the common version");
 }
 
 #[tokio::test]
@@ -143,7 +150,8 @@ async fn refusing_server_explains_how_the_lists_differ() {
     let explained = |hello, refusal| explain(&one.shared, &hello, refusal);
     assert_eq!(
         explained(Hello { from: THREE, ..HELLO }, ConnectionRefusal::Unknown),
-        "server 3 is not in this server's list (1, 2): stop it if it was removed, or give all servers the same list"
+        "server 3 is not in this server's list (1, 2), and either runs an older release or exceeds the limit of 32 such \
+         servers: stop it if it was removed, or give all servers the same list"
     );
     assert_eq!(
         explained(Hello { to: THREE, ..HELLO }, ConnectionRefusal::WrongServer),
@@ -159,7 +167,7 @@ async fn repeated_refusal_of_a_server_is_logged_once() {
     let (unknown, misdirected) = (Hello { from: THREE, ..HELLO }, Hello { to: THREE, ..HELLO });
     for (hello, count) in [unknown, unknown, unknown, misdirected].into_iter().zip(1..) {
         let mut stream = connect(&one).await;
-        stream.write_all(&hello.encode()).await.unwrap();
+        stream.write_all(&in_version_1(hello)).await.unwrap();
         read_until_closed(stream).await;
         wait_until(|| one.refused() == count).await;
     }
@@ -174,6 +182,7 @@ async fn refused_server_waits_the_longest_pause_even_with_frames_to_send() {
     let ports = Ports::of([ONE, TWO, THREE]);
     let mut config = ports.config(ONE, Security::LoopbackOnly);
     config.peers.clear();
+    config.cluster = ClusterId::new(1);
     let one = ports.start_with(config);
     let mut config = ports.config(TWO, Security::LoopbackOnly);
     (config.limits.retry_min, config.limits.retry_max) = (Duration::from_millis(1), NEVER);
@@ -254,4 +263,27 @@ async fn many_silent_connections_do_not_block_a_peer() {
     assert_eq!(next(&one).await, (TWO, 1));
     // The oldest connection was closed.
     assert_eq!(read_until_closed(silent.swap_remove(0)).await, b"");
+}
+
+#[tokio::test]
+async fn guest_above_the_limit_is_refused_until_another_one_leaves() {
+    let ports = Ports::of([ONE, TWO]);
+    let one = ports.start(ONE);
+    let guest = |number| Hello { from: ServerId::new(100 + number), ..HELLO };
+    let mut streams = Vec::new();
+    for number in 0..32 {
+        let mut stream = connect_as_peer(&one, guest(number)).await;
+        stream.write_all(&frame(number)).await.unwrap();
+        assert_eq!(next(&one).await, (guest(number).from, number));
+        streams.push(stream);
+    }
+    let mut refused = connect(&one).await;
+    refused.write_all(&guest(32).encode()).await.unwrap();
+    let unknown = encode_answer(PROTOCOL.versions, Err(ConnectionRefusal::Unknown));
+    assert_eq!(read_until_closed(refused).await, unknown);
+    connect_as_peer(&one, HELLO).await;
+
+    streams.pop();
+    wait_until(|| one.shared.peers.has_room_for_guest(guest(32).from)).await;
+    connect_as_peer(&one, guest(32)).await;
 }

@@ -10,30 +10,51 @@ impl Ports {
     }
 }
 
+/// Sends `number` from `guest` until `host` receives it: frames are lost while a connection is replaced.
+async fn send_until_received(guest: &TcpTransport, host: &TcpTransport, lane: Lane, number: u64) {
+    loop {
+        guest.send(ONE, lane, frame(number));
+        let received = tokio::time::timeout(Duration::from_millis(10), next(host)).await;
+        if received == Ok((TWO, number)) {
+            return;
+        }
+    }
+}
+
 #[tokio::test]
-async fn added_server_is_connected_and_removed_server_is_refused() {
+async fn server_outside_the_list_is_answered_on_its_own_connections() {
     let ports = Ports::of([ONE, TWO]);
     let two = ports.start(TWO);
     let one =
         ports.start_with(TcpConfig { peers: BTreeMap::new(), ..ports.config(ONE, Security::LoopbackOnly) });
-    let unknown = |link: &LinkStatus| link.error == Some(LinkError::Refused(ConnectionRefusal::Unknown));
-    wait_for_links(&two, ONE, unknown).await;
+    for lane in [Lane::Urgent, Lane::Bulk] {
+        two.send(ONE, lane, frame(1));
+        assert_eq!(next(&one).await, (TWO, 1));
+        one.send(TWO, lane, frame(2));
+        assert_eq!(next(&two).await, (ONE, 2));
+    }
+    assert_eq!(one.links(), []);
+}
+
+#[tokio::test]
+async fn added_server_is_connected_and_removed_server_returns_as_a_guest() {
+    let ports = Ports::of([ONE, TWO]);
+    let two = ports.start(TWO);
+    let one =
+        ports.start_with(TcpConfig { peers: BTreeMap::new(), ..ports.config(ONE, Security::LoopbackOnly) });
+    send_until_received(&two, &one, Lane::Bulk, 0).await;
 
     one.set_peers(&ports.list(&[ONE, TWO]));
     one.send(TWO, Lane::Bulk, frame(1));
     assert_eq!(next(&two).await, (ONE, 1));
-    two.send(ONE, Lane::Bulk, frame(2));
-    assert_eq!(next(&one).await, (TWO, 2));
+    send_until_received(&two, &one, Lane::Bulk, 2).await;
 
     // The last frame before the removal must arrive, because it notifies the server that it was removed.
     one.send(TWO, Lane::Bulk, frame(3));
     one.set_peers(&ports.list(&[ONE]));
-    one.send(TWO, Lane::Bulk, frame(4));
     assert_eq!(next(&two).await, (ONE, 3));
-    wait_for_links(&two, ONE, unknown).await;
     assert_eq!(one.links(), []);
-
-    one.set_peers(&ports.list(&[ONE, TWO]));
+    send_until_received(&two, &one, Lane::Bulk, 4).await;
     one.send(TWO, Lane::Bulk, frame(5));
     assert_eq!(next(&two).await, (ONE, 5));
 }
