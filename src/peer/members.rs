@@ -1,7 +1,11 @@
 //! The members of the ensemble, as far as this server knows them.
 //!
 //! They are stored in two znodes. `/zookeeper/config` has the members in effect, as in ZooKeeper. Its child `next`
-//! exists only during a membership change, and has the new members; see `leader/members`.
+//! exists only during a membership change, and has the new members; see `leader/members`. Another child has
+//! the [notes].
+
+mod notes;
+mod outsiders;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
@@ -14,11 +18,16 @@ use crate::types::{Caller, Identity, Membership, ServerId, SessionId, ZnodePath,
 
 use super::{Ensemble, Message, Output, Peer, PeerConfig};
 
+pub(super) use self::notes::Notes;
+
 /// The node with the members in effect.
 pub(super) const CONFIG: &str = "/zookeeper/config";
 
 /// The node that holds the new members during a membership change.
 pub(super) const NEXT: &str = "/zookeeper/config/next";
+
+/// The node that holds the [`Notes`].
+pub(super) const NOTES: &str = "/zookeeper/config/notes";
 
 /// The comment in `/zookeeper/config` that precedes the hashes of the servers' configured lists.
 const LISTS: &str = "# lists in the servers' own configurations:";
@@ -33,7 +42,8 @@ pub(super) struct Members {
     pub(super) current: Option<Arc<Configuration>>,
     /// The new members, while a membership change is in progress.
     pub(super) next: Option<Arc<Ensemble>>,
-    /// The zxid of the last change of `CONFIG` or `NEXT`.
+    pub(super) notes: Notes,
+    /// The zxid of the last change of `CONFIG`, or of its list of children.
     pub(super) version: Zxid,
     /// A newer member list received from another server, and its version.
     received: Option<(Zxid, Arc<Ensemble>)>,
@@ -99,9 +109,9 @@ impl fmt::Display for Configuration {
     }
 }
 
-/// Returns whether `path` is `CONFIG` or `NEXT`.
+/// Returns whether `path` is `CONFIG`, `NEXT` or `NOTES`.
 pub(super) fn concerns_members(path: &ZnodePath) -> bool {
-    [CONFIG, NEXT].contains(&path.as_str())
+    [CONFIG, NEXT, NOTES].contains(&path.as_str())
 }
 
 /// Returns the hash of a server's configured member list, used to detect whether the list was edited.
@@ -175,6 +185,7 @@ impl Members {
             version,
             current: current.map(Arc::new),
             next: next.map(Arc::new),
+            notes: Notes::parse(&text(NOTES).unwrap_or_default()),
             known: Arc::new(known),
             ..std::mem::take(self)
         };
@@ -191,7 +202,7 @@ impl Peer {
     pub(super) fn refresh_members(&mut self) {
         let is_serving = self.is_serving();
         let members = &mut self.core.members;
-        let before = Arc::clone(&members.known);
+        let (before, guests_before) = (Arc::clone(&members.known), members.notes.guests.clone());
         members.read(&self.core.config, &self.core.state.tree, self.core.zab.membership());
         let leader = self.core.zab.leader().filter(|leader| members.known.member(*leader).is_none());
         if !is_serving || leader.is_some() {
@@ -201,11 +212,19 @@ impl Peer {
             known.extend([&*members.known]);
             members.known = Arc::new(known);
         }
-        if members.known == before {
+        if members.known == before && members.notes.guests == guests_before {
             return;
         }
-        let servers: BTreeSet<ServerId> = members.known.members().map(|(server, _)| server).collect();
+        let mut servers: BTreeSet<ServerId> = members.known.members().map(|(server, _)| server).collect();
         self.election.set_peers(servers.iter().copied());
+        for guest in guests_before {
+            // So far the guest was answered on its own connections. It must not count as synced before it was reached at
+            // the address that the members have for it.
+            if members.known.address(guest).is_some() && before.address(guest).is_none() {
+                self.core.zab.reset_learner(guest, "the guest is becoming a member");
+            }
+        }
+        servers.extend(&members.notes.guests);
         self.core.zab.set_members(servers);
         // The links to removed servers are closed a little later, so that these servers can first be notified of their
         // removal.

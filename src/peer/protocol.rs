@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::codec;
-use crate::election::{ElectionOutput, Vote};
+use crate::election::{ElectionOutput, Notification, Vote};
 use crate::types::{EnsembleId, Epoch, Now, ServerId, Time, Zxid};
 use crate::zab::{JoinRefusal, StepDownReason, ZabEvent, ZabOutput};
 
@@ -17,25 +17,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Peer {
     pub(super) fn handle_message(&mut self, from: ServerId, message: Message) {
-        if let Message::Election { ensemble, members, notification } = &message
-            && notification.wants_answer
-            && *members < self.core.members.version
-            // Never send the members to a server of another ensemble: it would adopt them.
-            && self.core.zab.ensemble().zip(*ensemble).is_none_or(|(own, other)| own == other)
-        {
-            self.send_members(from);
-        }
-        if from == self.core.config.server || self.core.members.known.member(from).is_none() {
-            if from != self.core.config.server && matches!(message, Message::Zab(_)) {
-                // The sender was removed from the ensemble just after it found this leader. Without the new member
-                // list, it would wait for an answer until its link is closed.
-                self.send_members(from);
-            }
-            // All unknown servers share one entry of `next_reports`, under this server's own id, which no peer has.
-            if self.is_report_due(self.core.config.server) {
-                let what = "it is not a member of the ensemble; its messages are ignored".to_owned();
-                self.core.event(PeerEvent::PeerMisbehaved { peer: from, what });
-            }
+        if !self.screen_message(from, &message) {
             return;
         }
         match message {
@@ -170,13 +152,15 @@ impl Peer {
         true
     }
 
+    pub(super) fn send_notification(&mut self, to: ServerId, notification: Notification) {
+        let (ensemble, members) = (self.core.zab.ensemble(), self.core.members.version);
+        let message = Message::Election { ensemble, members, notification };
+        self.core.emit(Output::Send { to, lane: message.lane(), message });
+    }
+
     fn handle_election_output(&mut self, output: ElectionOutput) {
         match output {
-            ElectionOutput::Send { to, notification } => {
-                let (ensemble, members) = (self.core.zab.ensemble(), self.core.members.version);
-                let message = Message::Election { ensemble, members, notification };
-                self.core.emit(Output::Send { to, lane: message.lane(), message });
-            }
+            ElectionOutput::Send { to, notification } => self.send_notification(to, notification),
             ElectionOutput::Started { round } => self.core.event(PeerEvent::ElectionStarted { round }),
             ElectionOutput::VoteChanged { vote, proposed_by } => {
                 let Vote { epoch, zxid, sid } = vote;
@@ -362,7 +346,7 @@ impl Peer {
     }
 
     /// Returns whether `peer` may be reported again, and starts the next interval if so.
-    fn is_report_due(&mut self, peer: ServerId) -> bool {
+    pub(super) fn is_report_due(&mut self, peer: ServerId) -> bool {
         let now = self.core.now.time;
         let next = self.next_reports.entry(peer).or_insert(Time::ZERO);
         let is_due = *next <= now;

@@ -47,7 +47,7 @@ impl Driver {
         match missing.filter(|_| was_not_serving) {
             Some(_) if members.member(self.server).is_none() => tracing::warn!(
                 server = %self.server,
-                "the server does not serve, because it was removed from the ensemble; stop it, or add it again"
+                "the server does not serve, because it was removed from the ensemble, or is not a member yet; stop it, or add it"
             ),
             Some(missing) => tracing::warn!(server = %self.server, "the server does not serve: {missing}"),
             None => {}

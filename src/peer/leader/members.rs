@@ -26,6 +26,8 @@
 //! new voters can no longer take over: a server that still knows both lists needs votes from a quorum of the old
 //! voters, and at least one voter in that quorum has logged the deletion.
 
+mod notes;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -37,7 +39,7 @@ use crate::types::{
 
 use super::super::core::Core;
 use super::super::leader_messages::LeaderReply;
-use super::super::members::{CONFIG, Configuration, NEXT, fingerprint, hash_of, superuser};
+use super::super::members::{CONFIG, Configuration, NEXT, Notes, fingerprint, hash_of, superuser};
 use super::super::{Ensemble, MemberChange, PeerEvent};
 use super::Leader;
 
@@ -53,6 +55,8 @@ pub(super) struct MemberChanges {
     requesters: Vec<Origin>,
     /// The last transaction that was proposed for a change. The change does not continue until this transaction is applied.
     proposed: Zxid,
+    /// The last notes that this leader proposed, and the zxid of that proposal.
+    notes: Option<(Zxid, Notes)>,
     /// The new members of the last change that this leader began.
     begun: Option<Ensemble>,
     /// Whether `proposed` completes a change.
@@ -306,7 +310,7 @@ impl Leader {
         }
         (self.members.waiting_since, self.members.is_attempted) = (None, false);
         let (data, acl, mode) = (Some(members.to_string().into()), Acl::read_only(), CreateMode::PERSISTENT);
-        self.propose_own(core, &Write::Create { path: NEXT.into(), data, acl, mode }).map(drop)
+        self.propose_step(core, &Write::Create { path: NEXT.into(), data, acl, mode }).map(drop)
     }
 
     /// Proposes the last step of a change.
@@ -324,7 +328,13 @@ impl Leader {
             expected: ExpectedVersion::Any,
         }];
         writes.extend(core.members.next.is_some().then(delete_next));
-        let zxid = self.propose_own(core, &Write::Multi(writes))?;
+        let mut notes = self.latest_notes(core).clone();
+        let is_member =
+            |server| [members, core.members.in_effect()].iter().any(|list| list.member(server).is_some());
+        notes.guests.retain(|guest| !is_member(*guest));
+        writes.extend(self.write_notes(core, &notes));
+        let zxid = self.propose_step(core, &Write::Multi(writes))?;
+        self.members.notes = Some((zxid, notes));
         self.members.is_completing = true;
         self.answer_requesters(zxid, None);
         Ok(())
@@ -332,9 +342,16 @@ impl Leader {
 
     /// Proposes to undo a change. Returns whether that was possible.
     fn undo(&mut self, core: &mut Core) -> bool {
-        let Ok(zxid) = self.propose_own(core, &delete_next()) else { return false };
+        let Ok(zxid) = self.propose_step(core, &delete_next()) else { return false };
         self.answer_requesters(zxid, Some(ErrorCode::NewConfigNoQuorum));
         true
+    }
+
+    /// Proposes a step of a change.
+    fn propose_step(&mut self, core: &mut Core, write: &Write) -> Result<Zxid, ErrorCode> {
+        let zxid = self.propose_own(core, write)?;
+        (self.members.proposed, self.members.is_completing) = (zxid, false);
+        Ok(zxid)
     }
 
     fn propose_own(&mut self, core: &mut Core, write: &Write) -> Result<Zxid, ErrorCode> {
@@ -344,7 +361,6 @@ impl Leader {
             .prepare(&mut self.outstanding, &superuser(), zxid, core.now.wall, write)
             .map_err(|refusal| refusal.code)?;
         self.propose(core, zxid, SessionId::NONE, None, None, txn);
-        (self.members.proposed, self.members.is_completing) = (zxid, false);
         Ok(zxid)
     }
 

@@ -291,8 +291,10 @@ impl ReferenceHistory {
 fn changes_members(txn: &Txn) -> bool {
     let txns = if let Txn::Multi(txns) = txn { &txns[..] } else { std::slice::from_ref(txn) };
     txns.iter().all(|txn| match txn {
-        Txn::SetData { path, .. } => path.as_str() == "/zookeeper/config",
-        Txn::Create { path, .. } | Txn::Delete { path } => path.as_str() == "/zookeeper/config/next",
+        Txn::SetData { path, .. } => matches!(path.as_str(), "/zookeeper/config" | "/zookeeper/config/notes"),
+        Txn::Create { path, .. } | Txn::Delete { path } => {
+            matches!(path.as_str(), "/zookeeper/config/next" | "/zookeeper/config/notes")
+        }
         _ => false,
     })
 }
