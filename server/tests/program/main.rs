@@ -19,6 +19,7 @@ mod load;
 mod members;
 mod output;
 mod process;
+mod reference;
 mod refusals;
 mod shell;
 mod tls;
