@@ -174,7 +174,7 @@ fn clients(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>) -> 
             .number("jute.maxbuffer", "bytes", 1_024..=LARGEST_MAX_BUFFER)
             .and_then(|(bytes, _)| u32::try_from(bytes).ok())
             .unwrap_or(DEFAULT_MAX_BUFFER),
-        request_work: settings.count("maxRequestWork", "steps of work", 1_000..=u32::MAX),
+        request_work: settings.count("maxRequestWork", "units of work", 1_000..=u32::MAX),
         watch_events: settings.count("maxWatchEvents", "events", 1_000..=u32::MAX),
         watches: settings.count("maxClientWatches", "watches", 1..=u32::MAX),
         watched_kib: settings.count("maxWatchedPathsInKb", "KiB", 1..=u32::MAX),
