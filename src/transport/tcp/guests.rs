@@ -26,7 +26,7 @@ pub(super) const fn may_be_guest(security: &Security, versions: VersionRange) ->
     let is_trusted = match security {
         // The certificate names this cluster and the guest's id.
         Security::MutualTls(_) => true,
-        // Whoever reaches the port could also pose as a member.
+        // A host that reaches the port could also pose as a member.
         Security::InsecureTrustedNetwork | Security::LoopbackOnly => true,
     };
     is_trusted && versions.highest >= FIRST_VERSION
