@@ -45,6 +45,8 @@ pub struct ClientDriver {
     /// How many servers in a row have refused the client because they lack transactions that the client has seen, or belong to
     /// another ensemble.
     history_refusals: usize,
+    /// The first such refusal since a server last accepted the client: its time, and the value of `failures`.
+    first_history_refusal: Option<(Time, u32)>,
     /// When a server last sent a delivery that was not a refusal.
     last_delivery: Time,
     /// When the last heartbeat was sent, or the connection was opened.
@@ -94,6 +96,7 @@ impl ClientDriver {
             server: 0,
             failures: 0,
             history_refusals: 0,
+            first_history_refusal: None,
             last_delivery: now,
             last_heartbeat: now,
             valid_until: None,
@@ -197,13 +200,18 @@ impl ClientDriver {
 
     /// Disconnects from a server that lacks transactions that the client has seen. Ends the session if every server,
     /// one after the other, has refused the client for this reason.
+    ///
+    /// One refusal proves little, because that address may be wrong. But the other servers may be down for ever. So the
+    /// session also ends if all were tried since the first refusal, and none has accepted the client within a session timeout.
     fn handle_other_history(&mut self, now: Time) -> Result<(), SessionEnd> {
         tracing::warn!(
             session = ?self.session.id(), server = self.server,
             "a server was restored to an older state, or belongs to another ensemble"
         );
         let servers = self.history_refusals + 1;
-        if servers >= self.servers.len() {
+        let (since, failures) = *self.first_history_refusal.get_or_insert((now, self.failures));
+        let has_tried_all = self.failures.saturating_sub(failures) as usize >= self.servers.len();
+        if servers >= self.servers.len() || (has_tried_all && now.since(since) >= self.session.timeout()) {
             return Err(SessionEnd { state: self.session.ended(), error: ClientError::OtherHistory });
         }
         self.disconnect(now);
@@ -264,9 +272,13 @@ impl ClientDriver {
     /// Returns the time at which the client disconnects from its server, either because the server sends nothing or
     /// because the session may have expired. The second condition detects a server that is cut off from the leader:
     /// such a server still answers reads, but not heartbeats.
+    ///
+    /// A server is silent if a heartbeat is overdue, and nothing else has arrived for a third of the timeout. So the
+    /// client leaves a dead server in time to renew its lease at another one.
     fn silence_deadline(&self) -> Time {
-        let timeout = self.session.timeout();
-        (self.last_delivery + timeout * 2 / 3).min(self.session.renewed_at() + timeout)
+        let third = self.session.timeout() / 3;
+        let overdue = self.session.renewed_at() + third * 2;
+        overdue.max(self.last_delivery + third).min(self.session.lease_end())
     }
 
     fn open(&mut self, now: Time) -> Result<(), SessionEnd> {
@@ -282,7 +294,7 @@ impl ClientDriver {
                 self.connection = ConnectionState::Connecting {
                     requests,
                     deliveries,
-                    deadline: now + self.connect_timeout(),
+                    deadline: now + self.connect_timeout(now),
                 };
             }
             Err(error) => {
@@ -302,14 +314,22 @@ impl ClientDriver {
     /// Returns how long a server may take to accept the client. Each server gets its share of the session timeout, so that
     /// all servers can be tried before the session expires. A server's link to the leader may be slow, so the share doubles
     /// each time all servers have failed, up to the whole session timeout.
-    fn connect_timeout(&self) -> Duration {
+    ///
+    /// While the lease lasts, one dead server must not use all of it up. So a server then gets only half of the rest, but
+    /// at least a tenth of the timeout.
+    fn connect_timeout(&self, now: Time) -> Duration {
         let servers = u32::try_from(self.servers.len()).unwrap_or(u32::MAX).max(1);
         let timeout = self.session.timeout();
-        (timeout / servers).saturating_mul(1 << (self.failures / servers).min(20)).min(timeout)
+        let share = (timeout / servers).saturating_mul(1 << (self.failures / servers).min(20)).min(timeout);
+        match self.session.valid_until().filter(|until| now < *until && servers > 1) {
+            Some(until) => share.min((until.since(now) / 2).max(timeout / 10)),
+            None => share,
+        }
     }
 
     fn set_connected(&mut self) {
         self.failures = 0;
+        self.first_history_refusal = None;
         let disconnected = ConnectionState::Disconnected { retry_at: Time::ZERO };
         self.connection = match std::mem::replace(&mut self.connection, disconnected) {
             ConnectionState::Connecting { requests, deliveries, .. } => {

@@ -18,6 +18,7 @@ mod call;
 mod created;
 mod driver;
 mod error;
+mod lease;
 mod machine;
 mod mailbox;
 mod members;
@@ -193,19 +194,20 @@ impl Client {
         self.handle.shared.states()
     }
 
-    /// Returns the time, on the client's clock, until which the quorum certainly keeps the session. This is the send
-    /// time of the last confirmed heartbeat or connect request, plus the session timeout. Returns `None` before there
-    /// is a session, and `Time::ZERO` once the session is being closed or has ended.
+    /// Returns the end of the client's lease: the time, on its clock, until which the quorum certainly keeps the session.
+    /// This is the send time of the last confirmed heartbeat or connect request, plus four fifths of the session timeout.
+    /// Returns `None` before there is a session, and `Time::ZERO` once the session is being closed or has ended.
     ///
     /// The session exists until this time, even if no server can be reached. After this time, the quorum may have ended the
-    /// session, and other clients may hold its locks.
+    /// session, and other clients may hold its locks. The last fifth is a margin for clocks that drift: the client's clock and
+    /// each server's may run up to 10 % too fast or too slow.
     #[must_use]
     pub fn valid_until(&self) -> Option<Time> {
         self.handle.shared.valid_until()
     }
 
-    /// Waits until the session has ended, or may have ended because no server has confirmed it for a whole session
-    /// timeout. The timeout is measured on the client's clock, so this works even if no server can be reached. If there
+    /// Waits until the session has ended, or may have ended because its [lease](Self::valid_until) has run out.
+    /// The lease is measured on the client's clock, so this works even if no server can be reached. If there
     /// is no session yet, first waits for one.
     ///
     /// A process or machine that was suspended notices the loss only after it resumes. Only [fencing

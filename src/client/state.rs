@@ -14,15 +14,15 @@ pub(super) const STATES_CAPACITY: usize = 64;
 pub enum SessionState {
     /// The client has no session yet. Calls wait.
     Connecting,
-    /// The client is connected to a server and has a session that has not expired: the leader has acknowledged a
-    /// heartbeat that was sent less than the session timeout ago.
+    /// The client is connected to a server and has a session that has not expired: its
+    /// [lease](super::Client::valid_until) has not run out.
     Connected,
     /// The client has a session, but is not connected, or its server is cut off from the leader. Calls
     /// wait. Meanwhile the quorum may end the session and give its locks to others, so a client that holds a lock should
     /// stop working until the client is connected again.
     Disconnected,
     /// The quorum has ended the session, or the client has ended it
-    /// [by itself](super::ClientOptions::expire_locally), or all servers have refused the client with
+    /// [by itself](super::ClientOptions::expire_locally), or the servers have refused the client with
     /// `ClientError::OtherHistory`. Every call fails. This state is final.
     Expired,
     /// The client was closed, its driver was dropped, or all of its servers have stopped permanently. Every call fails.

@@ -23,7 +23,7 @@ pub struct Guard {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum Loss {
-    /// No server has confirmed the session for a whole session timeout, or the session has ended. Another client may
+    /// The session's [lease](Client::valid_until) has run out, or the session has ended. Another client may
     /// hold the lock now.
     Session,
     /// Another client has deleted the guard's node.

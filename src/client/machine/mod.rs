@@ -8,6 +8,7 @@ use futures::channel::oneshot;
 
 use chores::{Chore, watch_request};
 
+use super::lease::lease;
 use super::owned_node::OwnedNode;
 use super::queued_call::{CallOutcome, Operation, OutcomeSender, QueuedCall, WatchStart};
 use super::subscription::Subscription;
@@ -44,8 +45,7 @@ pub(super) struct SessionMachine {
     heartbeats: BTreeMap<u64, Time>,
     /// When the last connect request was sent.
     requested_at: Time,
-    /// The send time of the newest heartbeat or connect request confirmed by the leader. The
-    /// session lasts for at least one session timeout from this time.
+    /// The send time of the newest heartbeat or connect request confirmed by the leader. The lease starts at this time.
     renewed_at: Time,
     /// The calls without an answer, in the order of issue. The first `sent` of them were sent on this connection.
     calls: VecDeque<PendingCall>,
@@ -156,16 +156,20 @@ impl SessionMachine {
         self.timeout
     }
 
-    /// Returns the time from which the session timeout is measured. The session does not expire before that timeout has
-    /// passed.
+    /// Returns when the lease began: the send time of the last confirmed heartbeat or connect request.
     pub(super) fn renewed_at(&self) -> Time {
         self.renewed_at
+    }
+
+    /// Returns when the lease ends. The session does not expire before that time.
+    pub(super) fn lease_end(&self) -> Time {
+        self.renewed_at + lease(self.timeout)
     }
 
     /// Returns the time until which the quorum certainly keeps the session; `None` if there is no session yet. A
     /// session that is being closed may end at any time.
     pub(super) fn valid_until(&self) -> Option<Time> {
-        self.identity.map(|_| if self.closing { Time::ZERO } else { self.renewed_at + self.timeout })
+        self.identity.map(|_| if self.closing { Time::ZERO } else { self.lease_end() })
     }
 
     pub(super) fn last_seen(&self) -> Zxid {

@@ -25,7 +25,7 @@ fn an_idle_client_sends_a_heartbeat_every_third_of_the_timeout() {
 }
 
 /// Keeps reading until the client is disconnected. The server answers every read at once. It holds back the answers to
-/// heartbeats until shortly before the session times out. Then it answers the oldest ones; `answered` is their number.
+/// heartbeats until shortly before the lease ends. Then it answers the oldest ones; `answered` is their number.
 /// Returns how long the client was connected.
 fn connected_while_reading(answered: usize) -> Duration {
     let mut world = World::new();
@@ -39,7 +39,7 @@ fn connected_while_reading(answered: usize) -> Duration {
                 _ => link.refuse(tag, ErrorCode::NoNode),
             }
         }
-        if connected == TIMEOUT * 8 / 9 {
+        if connected == TIMEOUT * 7 / 9 {
             heartbeats.iter().take(answered).for_each(|tag| link.answer(*tag, Answer::Done));
         }
         world.run();
@@ -54,9 +54,9 @@ fn connected_while_reading(answered: usize) -> Duration {
 
 #[test]
 fn only_answered_heartbeats_keep_a_client_connected() {
-    assert_eq!(connected_while_reading(0), TIMEOUT);
-    assert_eq!(connected_while_reading(1), TIMEOUT * 4 / 3);
-    assert_eq!(connected_while_reading(2), TIMEOUT * 5 / 3);
+    assert_eq!(connected_while_reading(0), TIMEOUT * 4 / 5);
+    assert_eq!(connected_while_reading(1), TIMEOUT / 3 + TIMEOUT * 4 / 5);
+    assert_eq!(connected_while_reading(2), TIMEOUT * 2 / 3 + TIMEOUT * 4 / 5);
 }
 
 /// Returns a client that has made 40 writes, all of them answered.

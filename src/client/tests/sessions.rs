@@ -270,6 +270,31 @@ fn session_ends_when_all_servers_in_a_row_lack_what_the_client_has_seen() {
     assert_eq!(world.client.state(), SessionState::Expired);
 }
 
+/// Lets server 0 refuse the client because of its history, and server 1 because it is down, for about `duration`.
+fn refuse_while_one_server_is_down(world: &mut World, duration: Duration) {
+    for _ in 0..duration.as_millis() / 100 {
+        for (server, reason) in [(1, CloseReason::NotServing), (0, CloseReason::OtherHistory)] {
+            if let Some((_, mut link)) = world.attempt(server) {
+                link.close(reason);
+                world.run();
+            }
+        }
+        world.advance(Duration::from_millis(100));
+    }
+}
+
+#[test]
+fn session_ends_after_a_restore_although_one_server_stays_down() {
+    let mut world = World::with(2, options());
+    world.attach().close(CloseReason::NotServing);
+    let call = world.issue(world.client.get("/a"));
+    refuse_while_one_server_is_down(&mut world, TIMEOUT);
+    assert!(call.is_open(), "the server that is down may be the right one");
+    refuse_while_one_server_is_down(&mut world, TIMEOUT / 3);
+    assert_eq!(call.take(), Some(Err(ClientError::OtherHistory)));
+    assert_eq!(world.client.state(), SessionState::Expired);
+}
+
 #[test]
 fn different_session_is_never_accepted() {
     let mut world = World::new();

@@ -3,13 +3,14 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quorate::client::{Client, ClientError, SessionState};
+use quorate::client::{Client, ClientError, ClientOptions, SessionState};
+use quorate::peer::Timing;
 use quorate::recipes::{Leadership, Lock, RecipeError, Term, contenders};
 use quorate::types::Time;
 use quorate::{ExpectedVersion, SeededRng, Zxid};
-use quorate_sim::{JoinHandle, Process, SimServer, World};
+use quorate_sim::{Fault, JoinHandle, Process, SimServer, World, WorldConfig};
 
-use crate::support::{TIMEOUT, assert_nothing_left, check, dropped_after, inject_fault, options};
+use crate::support::{TIMEOUT, assert_nothing_left, check, check_with, dropped_after, inject_fault, options};
 
 const PATH: &str = "/app/leader";
 
@@ -155,6 +156,60 @@ fn paused_leader_does_no_further_step_after_its_term() {
         process.resume();
         assert_eq!(run.await.unwrap(), Err::<(), _>(RecipeError::Client(ClientError::SessionExpired)));
         assert!(*worked.lock().unwrap() <= paused);
+    });
+}
+
+#[test]
+fn leader_that_is_cut_off_stops_before_another_leads_although_clocks_drift() {
+    check(0..3, async |world: World| {
+        // The servers' clocks are 10 % fast and the client's is 10 % slow: only the ratio matters.
+        for server in world.servers() {
+            world.apply(Fault::ClockRate(server.id(), 1_000_000 * 11 / 9));
+        }
+        let (process, other, terms) = (world.process(), world.process(), Terms::default());
+        candidate(&world, &process, &process.client(), &terms, 100 * SECOND);
+        terms.begun(&world, 1).await;
+        candidate(&world, &other, &other.client(), &terms, SECOND);
+        world.sleep(4 * SECOND).await;
+        process.cut_off();
+        terms.begun(&world, 2).await;
+        terms.assert_no_overlap();
+    });
+}
+
+/// The host of the quorum's leader dies, so its connections are not closed. The timing is that of the sample `zoo.cfg`.
+#[test]
+fn terms_go_on_when_the_host_of_a_server_dies() {
+    let tick = Duration::from_millis(500);
+    let timing = Timing { tick, finalize_wait: Duration::from_millis(200), ..Timing::default() };
+    check_with(0..4, &WorldConfig { timing, ..WorldConfig::default() }, async |world: World| {
+        let (terms, dying) = (Terms::default(), world.leader().await);
+        let mut servers: Vec<_> = world.servers().iter().map(SimServer::id).collect();
+        // The clients begin at different servers, and send their heartbeats at different times.
+        for number in 0..12 {
+            servers.rotate_left(1);
+            let client = world.process().client_of(&servers, ClientOptions::new([number; 32]));
+            let leads = Leadership::new(&client, format!("/leader-{number}")).unwrap();
+            let (inner, terms) = (world.clone(), terms.clone());
+            world.spawn(async move {
+                let work = |term: Term| {
+                    let (running, client) = (terms.begin(&inner, &term), client.clone());
+                    async move {
+                        while client.exists("/").await.is_ok() {
+                            running.world.sleep(SECOND / 2).await;
+                        }
+                    }
+                };
+                leads.lead(work).await
+            });
+            world.sleep(SECOND * 10 / 36).await;
+        }
+        world.sleep(SECOND / 4 * world.seed() as u32).await;
+        dying.pause();
+        world.sleep(12 * SECOND).await;
+        let ended: Vec<_> = terms.all().into_iter().filter(|term| term.end.is_some()).collect();
+        assert!(ended.is_empty() && terms.all().len() == 12, "{ended:?}");
+        dying.resume();
     });
 }
 
