@@ -6,14 +6,14 @@ use bytes::Bytes;
 
 use crate::types::{
     Acl, AclEntry, Caller, CreateMode, ErrorCode, ExpectedVersion, Identity, Permissions, Refusal,
-    RequestPath, SessionId, Txn, WallTime, Write, ZnodePath, Zxid,
+    RequestPath, SessionId, Txn, WallTime, Write, ZnodePath, Zxid, self_and_ancestors,
 };
 
 use super::acl_rules;
 use super::limits::LISTED_LEN;
 use super::node::{Kind, NodeId};
 use super::outstanding::{NodeView, OutstandingChanges};
-use super::quota::Usage;
+use super::quota::{self, Usage};
 use super::tree::Tree;
 
 /// The base cost of an operation, excluding the cost of its path, in steps of
@@ -26,6 +26,10 @@ const LONG_ACL: usize = 16;
 
 /// The cost of each node that a recursive delete removes, excluding the cost of the node's path.
 const DELETED_NODE_COST: u64 = 5;
+
+/// The estimate for an operation whose request does not show how many nodes it visits: a recursive delete, or a change of
+/// the root's quota.
+const UNKNOWN_COST: u64 = OPERATION_COST * 100;
 
 /// How many outstanding changes a recursive delete scans in one step.
 const SCANNED_PER_STEP: usize = 16;
@@ -244,6 +248,7 @@ impl Validator<'_> {
             path.parse()
         };
         let path = path.map_err(|_| ErrorCode::BadArguments)?;
+        self.require_for_quota(&path)?;
         if self.outstanding.view(self.tree, path.as_str()).is_some() {
             return Err(ErrorCode::NodeExists);
         }
@@ -268,6 +273,7 @@ impl Validator<'_> {
 
     fn delete(&mut self, path: &RequestPath, expected: ExpectedVersion) -> Result<Txn, ErrorCode> {
         let (path, node) = self.deletable(path)?;
+        self.require_for_quota(&path)?;
         if !expected.matches(node.version) {
             return Err(ErrorCode::BadVersion);
         }
@@ -297,8 +303,11 @@ impl Validator<'_> {
         if more_than(nodes.len()) {
             return Err(ErrorCode::BadArguments);
         }
-        for (_, node) in nodes.iter().filter(|(_, node)| node.children > 0) {
-            self.require(node, Permissions::DELETE)?;
+        for (path, node) in &nodes {
+            if node.children > 0 {
+                self.require(node, Permissions::DELETE)?;
+            }
+            self.require_for_quota(path)?;
         }
         self.outstanding.record_delete_tree(self.tree, self.zxid, &path, nodes);
         Ok(Txn::DeleteTree { path })
@@ -314,6 +323,7 @@ impl Validator<'_> {
         let path = path.parse().map_err(|_| ErrorCode::BadArguments)?;
         let node = self.view(path.as_str())?;
         self.require(&node, Permissions::WRITE)?;
+        self.require_for_quota(&path)?;
         let growth = Usage::of_node(data.map_or(0, Bytes::len)).minus(Usage::of_node(node.data_len));
         let verdict = self.outstanding.check_quotas(self.tree, path.as_str(), growth);
         verdict.refusal(self.tree.limits.enforce_quota)?;
@@ -337,6 +347,7 @@ impl Validator<'_> {
         let acl = self.finish_acl(acl)?;
         let node = self.view(path.as_str())?;
         self.require(&node, Permissions::ADMIN)?;
+        self.require_for_quota(&path)?;
         if !expected.matches(node.aversion) {
             return Err(ErrorCode::BadVersion);
         }
@@ -370,6 +381,32 @@ impl Validator<'_> {
     fn require(&mut self, node: &NodeView, wanted: Permissions) -> Result<(), ErrorCode> {
         self.work.spend(permission_cost(&node.acl, &self.caller.identities), "")?;
         if node.acl.permits(wanted, &self.caller.identities) { Ok(()) } else { Err(ErrorCode::NoAuth) }
+    }
+
+    /// If `path` holds the limits of a quota, requires ADMIN on the node that the quota applies to. If that node does not
+    /// exist, its nearest ancestor decides. ZooKeeper checks only the ACLs below `/zookeeper/quota`. They are open by
+    /// default, so any client could stop the writes in a protected subtree.
+    fn require_for_quota(&mut self, path: &ZnodePath) -> Result<(), ErrorCode> {
+        let Some(target) = quota::limits_target(path.as_str()) else { return Ok(()) };
+        if target == "/" {
+            // The root is open by default too, so the nodes below it have to agree. Those that are not applied yet count
+            // as created after the quota.
+            let tree = self.tree;
+            for (_, id) in tree.slab.get(tree.root).children().into_iter().flat_map(|all| all.iter()) {
+                let child = tree.path_of(id);
+                self.work.spend(OPERATION_COST, child.as_str())?;
+                if let Some(node) = self.outstanding.view(tree, child.as_str()) {
+                    self.require(&node, Permissions::ADMIN)?;
+                }
+            }
+        }
+        for path in self_and_ancestors(target) {
+            self.work.spend(0, path)?;
+            if let Some(node) = self.outstanding.view(self.tree, path) {
+                return self.require(&node, Permissions::ADMIN);
+            }
+        }
+        Ok(())
     }
 
     fn finish_acl(&mut self, acl: &Acl) -> Result<Acl, ErrorCode> {
@@ -410,11 +447,14 @@ pub(crate) fn cost_of(write: &Write) -> u64 {
         }
         Write::SetData { path, data, .. } => OPERATION_COST + path_cost(path.as_str()) + of_data(data),
         Write::SetAcl { path, acl, .. } => OPERATION_COST + path_cost(path.as_str()) + of_acl(acl),
-        // A fixed estimate, because the request does not show the size of the subtree.
-        Write::DeleteTree { .. } => OPERATION_COST * 100,
+        Write::DeleteTree { .. } => UNKNOWN_COST,
         write => OPERATION_COST + path_cost(path_of(write)),
     };
-    writes.iter().map(cost).sum()
+    let of_quota = |write: &Write| match quota::limits_target(path_of(write)) {
+        Some("/") => UNKNOWN_COST,
+        _ => 0,
+    };
+    writes.iter().map(|write| cost(write) + of_quota(write)).sum()
 }
 
 /// Returns the cost of a path: two steps for each element, plus a charge for its length and for the lengths of its

@@ -209,3 +209,61 @@ proptest! {
         prop_assert_eq!(contents(&restore(&bytes)), contents(&tree));
     }
 }
+
+/// Creates `/app`, which only the returned caller may use, and the open node for its quota.
+fn with_protected_app() -> (TestLeader, Caller) {
+    let (mut leader, ann) = (TestLeader::new(), digest_caller(8, "ann:hash"));
+    leader.create("/app");
+    leader.write_as(&ann, &set_acl("/app", Acl::creator_only())).unwrap();
+    leader.create("/zookeeper/quota/app");
+    (leader, ann)
+}
+
+#[test]
+fn quota_needs_the_admin_permission_of_its_subtree() {
+    let limits = "/zookeeper/quota/app/zookeeper_limits";
+    let (mut leader, ann) = with_protected_app();
+    let create = create_with(limits, "countHardLimit=1");
+    for write in [
+        create.clone(),
+        set(limits, "countHardLimit=2"),
+        set_acl(limits, Acl::open()),
+        delete(limits),
+        create.clone(),
+        delete_tree(limits, 1),
+        create,
+        delete_tree("/zookeeper/quota/app", 2),
+    ] {
+        assert_eq!(leader.refused(&write), ErrorCode::NoAuth, "{write:?}");
+        let multi = Write::Multi(vec![set("/", ""), write.clone()]);
+        assert_eq!(leader.write(&multi), Err(Refusal { code: ErrorCode::NoAuth, operation: Some(1) }));
+        leader.write_as(&ann, &write).unwrap();
+    }
+}
+
+#[test]
+fn quota_of_a_missing_node_needs_the_admin_permission_of_the_nearest_ancestor() {
+    let (mut leader, ann) = with_protected_app();
+    leader.create("/zookeeper/quota/app/later");
+    let write = create_with("/zookeeper/quota/app/later/zookeeper_limits", "countHardLimit=0");
+    assert_eq!(leader.refused(&write), ErrorCode::NoAuth);
+    leader.write_as(&ann, &write).unwrap();
+}
+
+#[test]
+fn quota_of_the_open_root_needs_the_admin_permission_of_its_children() {
+    let (mut leader, ann) = with_protected_app();
+    let write = create_with("/zookeeper/quota/zookeeper_limits", "countHardLimit=0");
+    assert_eq!(leader.refused(&write), ErrorCode::NoAuth);
+    leader.write_as(&ann, &write).unwrap();
+}
+
+#[test]
+fn quota_is_checked_against_the_acl_that_an_outstanding_write_sets() {
+    let mut leader = with_quota("count=1");
+    let mut prepare = |counter, write: &Write| {
+        leader.tree.prepare(&mut leader.outstanding, &anyone(), zxid(counter), leader.time, write).err()
+    };
+    assert_eq!(prepare(20, &set_acl("/app", Acl::read_only())), None);
+    assert_eq!(prepare(21, &delete("/zookeeper/quota/app/zookeeper_limits")), Some(ErrorCode::NoAuth.into()));
+}
