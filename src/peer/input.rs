@@ -196,14 +196,19 @@ pub enum WatchRequest {
         /// The last zxid that the client has seen.
         since: Zxid,
         /// One-shot watches on data.
+        #[serde(deserialize_with = "crate::types::items::counted")]
         data: Vec<RequestPath>,
         /// One-shot watches on nodes that did not exist.
+        #[serde(deserialize_with = "crate::types::items::counted")]
         exist: Vec<RequestPath>,
         /// One-shot watches on children.
+        #[serde(deserialize_with = "crate::types::items::counted")]
         child: Vec<RequestPath>,
         /// Persistent watches. They are registered again, but missed events are not sent, as in ZooKeeper.
+        #[serde(deserialize_with = "crate::types::items::counted")]
         persistent: Vec<RequestPath>,
         /// Persistent recursive watches. They are registered again, but missed events are not sent, as in ZooKeeper.
+        #[serde(deserialize_with = "crate::types::items::counted")]
         recursive: Vec<RequestPath>,
     },
     /// Registers a persistent watch. [`Answer::Resumed`](super::Answer::Resumed) contains the events after `since`. If

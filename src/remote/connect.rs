@@ -45,8 +45,7 @@ impl Client {
     /// `servers` has the form `host:port,host:port/path`. The client tries the servers in random order, and moves to
     /// another when it loses its connection. The optional path is a chroot: the client sees only the subtree at that
     /// path. The client has the same guarantees as one in a server's own process, but a request is limited to about
-    /// 1 MiB, and a multi to 20,000 operations. Requires the feature `tokio`; call this within a tokio runtime that has
-    /// I/O and time enabled.
+    /// 1 MiB. Requires the feature `tokio`; call this within a tokio runtime that has I/O and time enabled.
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {

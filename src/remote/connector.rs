@@ -172,7 +172,9 @@ impl RemoteConnector {
             }
         };
         let reason = match stream {
-            Ok(stream) => self.transfer(stream, request, &mut inbound, &mut outbound).await,
+            Ok((stream, version)) => {
+                self.transfer(stream, version, request, &mut inbound, &mut outbound).await
+            }
             Err(error) => {
                 self.attempts.record(self.server.address(), error);
                 CloseReason::NotServing
@@ -186,15 +188,17 @@ impl RemoteConnector {
         self.attempts.record(self.server.address(), ConnectError::Unreachable { server, reason });
     }
 
-    async fn connect(&self) -> Result<Box<dyn Stream>, ConnectError> {
+    /// Returns the connection, and the version of its protocol.
+    async fn connect(&self) -> Result<(Box<dyn Stream>, u16), ConnectError> {
         let mut stream = self.server.dial().await?;
-        greet(&mut stream, self.server.address()).await?;
-        Ok(stream)
+        let version = greet(&mut stream, self.server.address()).await?;
+        Ok((stream, version))
     }
 
     async fn transfer(
         &self,
         stream: impl AsyncRead + AsyncWrite,
+        version: u16,
         request: SessionRequest,
         inbound: &mut Inbound,
         outbound: &mut Outbound,
@@ -204,7 +208,7 @@ impl RemoteConnector {
         let lost = tokio::select! {
             biased;
             reason = self.receive(FrameReader::new(read, IDLE_TIMEOUT), &replies) => return reason,
-            lost = self.send(write, request, inbound, &replies) => lost,
+            lost = self.send(write, version, request, inbound, &replies) => lost,
         };
         if let Err(error) = lost {
             tracing::debug!(server = self.server.address(), %error, "the connection to a server was lost");
@@ -216,6 +220,7 @@ impl RemoteConnector {
     async fn send(
         &self,
         mut write: impl AsyncWrite + Unpin,
+        version: u16,
         request: SessionRequest,
         inbound: &mut Inbound,
         replies: &Mutex<&mut Outbound>,
@@ -234,7 +239,7 @@ impl RemoteConnector {
             }
             while let Some((tag, mut request)) = next {
                 self.chroot.enter(&mut request);
-                match encode_request(tag, request) {
+                match encode_request(tag, request, version) {
                     Ok(frame) => batch.extend_from_slice(&frame),
                     Err(_) => refuse(tag, replies),
                 }
@@ -278,8 +283,8 @@ impl RemoteConnector {
     }
 }
 
-fn encode_request(tag: u64, request: Request) -> Result<bytes::Bytes, CodecError> {
-    if has_too_many_items(&request) {
+fn encode_request(tag: u64, request: Request, version: u16) -> Result<bytes::Bytes, CodecError> {
+    if has_too_many_items(&request, version) {
         return Err(CodecError::TooLong(MAX_REQUEST_LEN));
     }
     let frame = codec::encode_frame(&ClientMessage::Request { tag, request })?;

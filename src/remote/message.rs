@@ -5,9 +5,12 @@ use crate::node::Delivery;
 use crate::peer::{Answer, Reply, Request, SessionRequest, WatchRequest};
 use crate::types::{ErrorCode, Read, ReadResult, Write};
 
-/// The largest number of operations or paths in one request. Once decoded, an item takes up to 100 times as much memory
-/// as its encoded form.
-const MAX_ITEMS: usize = 20_000;
+/// The largest number of operations, paths and ACL entries in one request. This allows a multi of the most operations that
+/// the tree accepts, each with an ACL of one entry.
+pub(super) const MAX_ITEMS: usize = 1 << 17;
+
+/// The largest number of operations or paths in version 1 of the protocol. Its servers disconnect a client that sends more.
+const MAX_OPERATIONS_IN_VERSION_1: usize = 20_000;
 
 /// A message that a client sends after its greeting. The server sends [`Delivery`](crate::node::Delivery)s.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -21,17 +24,29 @@ pub(super) enum ClientMessage {
 /// An upper limit, in bytes, for the size of a reply without its list of names or paths.
 const ROOM_FOR_OTHER_FIELDS: usize = 1 << 10;
 
-/// Returns whether a request has too many operations or paths to be sent at once.
-pub(super) fn has_too_many_items(request: &Request) -> bool {
-    let items = match request {
-        Request::Write { write: Write::Multi(writes), .. } => writes.len(),
-        Request::Read { read: Read::Multi(reads), .. } => reads.len(),
+/// Returns whether a request has too many items for a server that speaks this version of the protocol.
+pub(super) fn has_too_many_items(request: &Request, version: u16) -> bool {
+    let (operations, acl_entries) = match request {
+        Request::Write { write, .. } => items_of(write),
+        Request::Read { read: Read::Multi(reads), .. } => (reads.len(), 0),
         Request::Watch(WatchRequest::Restore { data, exist, child, persistent, recursive, .. }) => {
-            [data, exist, child, persistent, recursive].map(Vec::len).iter().sum()
+            ([data, exist, child, persistent, recursive].map(Vec::len).iter().sum(), 0)
         }
+        _ => (0, 0),
+    };
+    operations + acl_entries > MAX_ITEMS || (version == 1 && operations > MAX_OPERATIONS_IN_VERSION_1)
+}
+
+/// Returns the numbers of listed operations and of ACL entries in a write.
+fn items_of(write: &Write) -> (usize, usize) {
+    let entries = |write: &Write| match write {
+        Write::Create { acl, .. } | Write::SetAcl { acl, .. } => acl.entries().len(),
         _ => 0,
     };
-    items > MAX_ITEMS
+    match write {
+        Write::Multi(writes) => (writes.len(), writes.iter().map(entries).sum()),
+        write => (0, entries(write)),
+    }
 }
 
 /// Replaces the result of a read with `BadArguments` if its list is too long for the client to decode. Clients can read
@@ -51,5 +66,66 @@ pub(super) fn refuse_if_too_long(delivery: &mut Delivery) {
     };
     if len + ROOM_FOR_OTHER_FIELDS > MAX_BODY_LEN {
         *result = Err(ErrorCode::BadArguments.into());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec;
+    use crate::peer::ReadLevel;
+    use crate::types::items::decode_at_most;
+    use crate::types::{Acl, CreateMode, ExpectedVersion, Zxid};
+
+    fn write(write: Write) -> Request {
+        Request::Write { write, number: None }
+    }
+
+    fn creates(count: usize) -> Request {
+        let create =
+            Write::Create { path: "".into(), data: None, acl: Acl::open(), mode: CreateMode::PERSISTENT };
+        write(Write::Multi(vec![create; count]))
+    }
+
+    #[test]
+    fn server_decodes_exactly_the_requests_that_a_client_sends() {
+        let long_acl = |count| {
+            let acl = Acl::new(vec![Acl::open().entries()[0].clone(); count]);
+            write(Write::SetAcl { path: "".into(), acl, expected: ExpectedVersion::Any })
+        };
+        let reads = |count| {
+            let read = Read::Multi(vec![Read::Get { path: "".into() }; count]);
+            Request::Read { read, level: ReadLevel::Session, watch: false }
+        };
+        let watches = |count: usize| {
+            let [data, exist, child, persistent, recursive] =
+                [1, 1, 1, 1, count - 4].map(|len| vec!["".into(); len]);
+            Request::Watch(WatchRequest::Restore {
+                since: Zxid::ZERO,
+                data,
+                exist,
+                child,
+                persistent,
+                recursive,
+            })
+        };
+        let kinds: [&dyn Fn(usize) -> Request; 4] =
+            [&|count| creates(count / 2), &long_acl, &reads, &watches];
+        for (kind, request) in kinds.into_iter().enumerate() {
+            for (count, is_refused) in [(MAX_ITEMS, false), (MAX_ITEMS + 2, true)] {
+                let request = request(count);
+                assert_eq!(has_too_many_items(&request, 2), is_refused, "kind {kind}");
+                let bytes = codec::encode(&request).unwrap();
+                let (decoded, items) = decode_at_most(MAX_ITEMS, || codec::decode::<Request>(&bytes));
+                assert_eq!(decoded.is_err(), is_refused, "kind {kind}");
+                assert!(is_refused || items == count, "kind {kind}: {items} items");
+            }
+        }
+    }
+
+    #[test]
+    fn older_server_is_not_sent_a_multi_that_would_close_the_connection() {
+        assert!(!has_too_many_items(&creates(20_000), 1));
+        assert!(has_too_many_items(&creates(20_001), 1));
     }
 }

@@ -15,14 +15,14 @@ use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::message::{ClientMessage, has_too_many_items, refuse_if_too_long};
+use super::message::{ClientMessage, MAX_ITEMS, refuse_if_too_long};
 use super::{ClientTls, ServeError, receive_greeting};
 use crate::codec;
 use crate::node::{Deliveries, Delivery, Node, Requests};
 use crate::peer::{CloseReason, Connected, Request};
 use crate::transport::tcp::LinkError;
 use crate::transport::tcp::link::FrameReader;
-use crate::types::Identity;
+use crate::types::{Identity, items};
 
 /// The maximum size of a request in bytes. A server has to keep a request in memory until all of it has arrived.
 pub(super) const MAX_REQUEST_LEN: usize = (1 << 20) + (64 << 10);
@@ -38,6 +38,9 @@ pub(crate) const CONNECTIONS: usize = 500;
 
 /// How many KiB of a client's requests may wait for the node.
 pub(super) const WAITING_KIB: usize = 4 << 10;
+
+/// The memory of a decoded operation, path or ACL entry without its text, in bytes.
+const ITEM_LEN: usize = 64;
 
 /// A request of at least this many bytes counts as long. Decoding it may take milliseconds.
 const LONG_REQUEST: usize = 64 << 10;
@@ -182,7 +185,7 @@ impl RemoteClients {
         let (read, mut write) = tokio::io::split(stream);
         let mut frames = FrameReader::new(read, HANDSHAKE_TIMEOUT).with_max_len(MAX_OPEN_LEN);
         let first = timeout_at(deadline, frames.next()).await.map_err(|_| ServeError::Silent)??;
-        let ClientMessage::Open(mut request) = decode(first)? else {
+        let (ClientMessage::Open(mut request), _) = decode(first)? else {
             return Err(ServeError::Invalid("a request without a session".to_owned()));
         };
         // Replace the identities that the client claims with those that its connection proves.
@@ -216,15 +219,14 @@ impl RemoteClients {
                 Err(LinkError::Closed(_)) => return Ok(()),
                 frame => frame?,
             };
-            let len = frame.len();
-            let message =
-                if len < LONG_REQUEST { decode(frame) } else { self.decode_long(frame, &mut is_slow).await };
-            let ClientMessage::Request { tag, request } = message? else {
+            let message = if frame.len() < LONG_REQUEST {
+                decode(frame)
+            } else {
+                self.decode_long(frame, &mut is_slow).await
+            };
+            let (ClientMessage::Request { tag, request }, len) = message? else {
                 return Err(ServeError::Invalid("a second session".to_owned()));
             };
-            if has_too_many_items(&request) {
-                return Err(ServeError::Invalid("a request with too many operations".to_owned()));
-            }
             match request {
                 Request::Heartbeat => {
                     // If the node's queue of heartbeats is full, this heartbeat is dropped and the client gets no
@@ -251,7 +253,11 @@ impl RemoteClients {
 
     /// Decodes a long request. `is_slow` is whether the client's previous long request was slow to decode. If so, this
     /// call first waits for the `long_requests` lock, so that other clients are not delayed.
-    async fn decode_long(&self, frame: Bytes, is_slow: &mut bool) -> Result<ClientMessage, ServeError> {
+    async fn decode_long(
+        &self,
+        frame: Bytes,
+        is_slow: &mut bool,
+    ) -> Result<(ClientMessage, usize), ServeError> {
         let _turn = if *is_slow { Some(self.long_requests.lock().await) } else { None };
         let began = Instant::now();
         let message = decode(frame);
@@ -296,7 +302,8 @@ impl Unanswered {
         if self.sizes.lock().contains_key(&tag) {
             return Err(ServeError::Invalid(format!("two unanswered requests with the tag {tag}")));
         }
-        let kib = u32::try_from(len >> 10).unwrap_or(u32::MAX);
+        // A request that needs more than all the memory waits until it is alone.
+        let kib = u32::try_from((len >> 10).min(WAITING_KIB)).unwrap_or(u32::MAX);
         // This fails only if a semaphore is closed, which never happens.
         if let (Ok(request), Ok(memory)) =
             (self.requests.acquire().await, self.memory.acquire_many(kib).await)
@@ -379,8 +386,11 @@ async fn wait_for_client<T>(
     }
 }
 
-fn decode(frame: Bytes) -> Result<ClientMessage, ServeError> {
-    codec::decode_frame_shared(frame).map_err(|error| ServeError::Invalid(error.to_string()))
+/// Decodes a message. Returns it with an estimate of its memory in bytes.
+fn decode(frame: Bytes) -> Result<(ClientMessage, usize), ServeError> {
+    let len = frame.len();
+    let (message, items) = items::decode_at_most(MAX_ITEMS, || codec::decode_frame_shared(frame));
+    Ok((message.map_err(|error| ServeError::Invalid(error.to_string()))?, len + items * ITEM_LEN))
 }
 
 fn encode(delivery: &Delivery) -> Result<Bytes, ServeError> {
@@ -405,6 +415,7 @@ mod tests {
     use crate::peer::SessionRequest;
     use crate::remote::greet;
     use crate::remote::tests::run;
+    use crate::types::{ExpectedVersion, Write};
     use crate::{LocalEnsemble, Zxid};
 
     #[test]
@@ -430,6 +441,19 @@ mod tests {
             let serve = service.serve(BufWriter::new(server), Vec::new(), |_| ());
             let (ended, ()) = tokio::join!(serve, open_session);
             assert!(matches!(ended, Err(ServeError::Silent)), "{ended:?}");
+        });
+    }
+
+    #[test]
+    fn request_of_many_tiny_items_counts_with_its_decoded_size() {
+        run(async {
+            let check = Write::Check { path: "".into(), expected: ExpectedVersion::Any };
+            let request = Request::Write { write: Write::Multi(vec![check; 70_000]), number: None };
+            let (_, len) =
+                decode(codec::encode_frame(&ClientMessage::Request { tag: 1, request }).unwrap()).unwrap();
+            let unanswered = Unanswered::new(10);
+            unanswered.add(1, len).await.unwrap();
+            assert_eq!(unanswered.memory.available_permits(), 0);
         });
     }
 

@@ -167,7 +167,7 @@ impl Serialize for Acl {
 
 impl<'de> Deserialize<'de> for Acl {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let entries = Vec::<BorrowedEntry<'_>>::deserialize(deserializer)?;
+        let entries: Vec<BorrowedEntry<'_>> = super::items::counted(deserializer)?;
         if let [BorrowedEntry { permissions: Permissions::ALL, identity }] = &entries[..]
             && (&*identity.scheme, &*identity.id) == ("world", "anyone")
         {

@@ -35,5 +35,5 @@ where
 {
     let _guard =
         ListGuard::enter().ok_or_else(|| D::Error::custom("a list of operations is nested in another"))?;
-    Vec::deserialize(deserializer)
+    super::items::counted(deserializer)
 }

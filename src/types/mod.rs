@@ -10,6 +10,7 @@ mod error_code;
 mod flat;
 mod id;
 mod identity;
+pub(crate) mod items;
 mod lineage;
 mod log;
 mod membership;
