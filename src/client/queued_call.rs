@@ -6,6 +6,7 @@ use super::subscription::Subscription;
 use super::watch::OneShotWatch;
 
 use crate::peer::{Answer, Request, check_write_size};
+use crate::session::expected_answer_len;
 use crate::types::{ErrorCode, Refusal, Write, Zxid};
 
 /// The receiver of a call's outcome.
@@ -34,6 +35,16 @@ impl QueuedCall {
         };
         let (answer, receiver) = oneshot::channel();
         (Self { operation, size, answer }, receiver)
+    }
+
+    /// Returns an upper limit for the size of the answer that the servers keep until the client acknowledges it, in bytes.
+    pub(super) fn kept_answer_len(&self) -> usize {
+        match &self.operation {
+            Operation::Request(Request::Write { write, .. }) | Operation::Own(write) => {
+                expected_answer_len(write)
+            }
+            _ => 0,
+        }
     }
 }
 

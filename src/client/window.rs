@@ -1,5 +1,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
+use crate::session::DEFAULT_ANSWERS_LEN;
+
 use super::queued_call::QueuedCall;
 
 /// Limits how many calls of a client are under way. Further calls wait for space.
@@ -43,7 +45,12 @@ impl Window {
     }
 
     /// Adds a call. Returns an id with which the call can be withdrawn as long as it waits for space.
-    pub(super) fn issue(&mut self, call: QueuedCall) -> u64 {
+    pub(super) fn issue(&mut self, mut call: QueuedCall) -> u64 {
+        // A write takes at least the share of the window that its answer takes of the servers' limit. Otherwise a write
+        // behind a large multi would be refused as `Throttled`.
+        let answer_len = call.kept_answer_len().min(DEFAULT_ANSWERS_LEN);
+        let share = self.limit.bytes as u128 * answer_len as u128 / DEFAULT_ANSWERS_LEN as u128;
+        call.size = call.size.max(share as usize);
         self.next_number += 1;
         self.waiting.insert(self.next_number, call);
         self.fill();

@@ -4,7 +4,7 @@ use crate::codec;
 use crate::tree::cost_of;
 use crate::types::{Acl, ErrorCode, Identity, Read, Refusal, Write};
 
-use super::WatchRequest;
+use super::{Limits, WatchRequest};
 
 /// The largest size of a write in bytes. The limit ensures that the write's transaction fits in a frame, as does every
 /// message that carries the transaction.
@@ -15,9 +15,19 @@ pub(super) const MAX_SIZE: usize = codec::MAX_BODY_LEN / 2;
 /// the encoded size. It also holds for the decoder's size accounting, which counts each integer at its full width.
 const OVERHEAD: usize = 96;
 
+/// The same limit for an entry that replaces `auth`, without the margin: the permissions and two lengths. A multi repeats it
+/// for each operation and identity.
+const AUTH_OVERHEAD: usize = 24;
+
 /// A write is expensive if `cost_of` estimates at least this cost for it. Cheaper writes are limited only by their
 /// number and size.
 pub(super) const MIN_EXPENSIVE: u64 = 200;
+
+/// The total cost of the expensive writes in flight at which further ones wait. It takes a few milliseconds.
+pub(super) const MAX_COST_IN_FLIGHT: u64 = 15_000;
+
+/// A read is expensive if it may return more names or paths than this, apart from whole lists of children. Those are cached.
+const MAX_CHEAP_NAMES: u64 = 10_000;
 
 /// A multi-read with at least this many reads is expensive.
 const MIN_EXPENSIVE_READS: usize = 40;
@@ -30,13 +40,27 @@ pub(super) fn expensive_cost(write: &Write) -> Option<u64> {
     Some(cost_of(write)).filter(|cost| *cost >= MIN_EXPENSIVE)
 }
 
+/// Returns the total cost of the expensive writes in flight at which further ones wait. A high `request_work` allows larger
+/// writes, but not more of them at once.
+pub(super) fn cost_in_flight(limits: &Limits) -> u64 {
+    (limits.request_work / 2).clamp(1, MAX_COST_IN_FLIGHT)
+}
+
 /// Returns whether a read may visit many nodes, or has long paths.
 pub(super) fn is_expensive_read(read: &Read) -> bool {
-    let visits_many = match read {
-        Read::Multi(reads) => reads.len() >= MIN_EXPENSIVE_READS,
-        read => matches!(read, Read::Ephemerals { .. }),
-    };
-    visits_many || paths_len(read) >= MIN_EXPENSIVE_PATHS_LEN
+    matches!(read, Read::Multi(reads) if reads.len() >= MIN_EXPENSIVE_READS)
+        || most_names(read) > MAX_CHEAP_NAMES
+        || paths_len(read) >= MIN_EXPENSIVE_PATHS_LEN
+}
+
+/// Returns how many names or paths a read may have to collect one by one.
+fn most_names(read: &Read) -> u64 {
+    match read {
+        Read::ChildrenPage { limit, .. } => u64::from(*limit),
+        Read::Ephemerals { .. } => u64::MAX,
+        Read::Multi(reads) => reads.iter().map(most_names).fold(0, u64::saturating_add),
+        _ => 0,
+    }
 }
 
 /// Returns whether a request for one watch has a long path. A `Restore` request never counts as expensive, because
@@ -71,8 +95,10 @@ fn paths_len(read: &Read) -> usize {
 ///
 /// Returns `BadArguments` if the write is too large, and `MarshallingError` if a multi contains another multi.
 pub(crate) fn check_write_size(write: &Write, identities: &[Identity]) -> Result<usize, Refusal> {
-    let caller: usize = identities.iter().map(identity_size).sum();
-    let mut size = OVERHEAD.saturating_add(caller);
+    let mut size = identities.iter().map(identity_size).fold(OVERHEAD, usize::saturating_add);
+    let authenticated = identities.iter().filter(|identity| &*identity.scheme != "ip");
+    let caller =
+        authenticated.map(|identity| identity.scheme.len() + identity.id.len() + AUTH_OVERHEAD).sum();
     if let Write::Multi(writes) = write {
         for (index, write) in writes.iter().enumerate() {
             if matches!(write, Write::Multi(_)) {
@@ -105,7 +131,7 @@ fn operation_size(write: &Write, caller: usize) -> usize {
 }
 
 /// Returns an upper limit for the size of an ACL in bytes. An entry with the scheme `auth` is later replaced by one entry for
-/// each identity of the caller.
+/// each authenticated identity of the caller; `caller` is their size.
 fn acl_size(acl: &Acl, caller: usize) -> usize {
     let size =
         |identity: &Identity| identity_size(identity) + if &*identity.scheme == "auth" { caller } else { 0 };

@@ -2,7 +2,7 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::{ErrorCode, NumberedRequest, Refusal, RequestId, Txn, WriteResult, Zxid};
+use crate::types::{ErrorCode, NumberedRequest, Refusal, RequestId, Txn, Write, WriteResult, Zxid};
 
 use super::digest;
 
@@ -10,6 +10,12 @@ use super::digest;
 /// limit, a leader refuses further writes with [`Throttled`](crate::ErrorCode::Throttled). So no answer is dropped
 /// before the client has received it.
 pub const MAX_UNACKNOWLEDGED_ANSWERS: usize = 1024;
+
+/// The default of [`Limits::answers_len`](crate::peer::Limits::answers_len). A `Client` stays below it.
+pub(crate) const DEFAULT_ANSWERS_LEN: usize = 1 << 20;
+
+/// The largest number of digits that a sequential create appends to its path.
+const SEQUENCE_LEN: usize = 20;
 
 /// Upper bound, in bytes, for an encoded answer without its paths. Each operation of a multi adds this amount again.
 const OVERHEAD: usize = 128;
@@ -42,6 +48,15 @@ pub(crate) fn answer_len(txn: &Txn) -> usize {
     match txn {
         Txn::Create { path, .. } => OVERHEAD + path.as_str().len(),
         Txn::Multi(txns) => txns.iter().map(answer_len).fold(OVERHEAD, usize::saturating_add),
+        _ => OVERHEAD,
+    }
+}
+
+/// Returns an upper bound for the [`answer_len`] of the transaction that `write` may become.
+pub(crate) fn expected_answer_len(write: &Write) -> usize {
+    match write {
+        Write::Create { path, .. } => OVERHEAD + path.as_str().len() + SEQUENCE_LEN,
+        Write::Multi(writes) => writes.iter().map(expected_answer_len).fold(OVERHEAD, usize::saturating_add),
         _ => OVERHEAD,
     }
 }

@@ -12,7 +12,7 @@ mod owners;
 mod snapshot;
 mod table;
 
-pub(crate) use answers::answer_len;
+pub(crate) use answers::{DEFAULT_ANSWERS_LEN, answer_len, expected_answer_len};
 pub use answers::{MAX_UNACKNOWLEDGED_ANSWERS, RecordedAnswer, WriteStatus};
 pub use deadlines::{SessionDeadlines, negotiate_timeout};
 pub use owners::SessionOwners;

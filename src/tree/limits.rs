@@ -17,8 +17,10 @@ pub struct TreeLimits {
     /// recursive delete removes is charged in the same way. Long paths cost more. In a multi, each recursive delete
     /// after the first also costs steps for scanning all outstanding changes: those of the multi itself and those of
     /// other writes. So a busy leader accepts fewer recursive deletes in one multi. A read costs about one step for
-    /// each node that it visits. The limit also applies to listing a session's ephemerals. A thousand steps take half a
-    /// millisecond to one millisecond.
+    /// each node that it visits. The limit also applies to listing a session's ephemerals.
+    ///
+    /// The default is one step for each byte of ZooKeeper's largest request. An operation has more bytes than steps, unless
+    /// its path has hundreds of elements or an ACL is very long. So a multi that ZooKeeper accepts is accepted here too.
     pub request_work: u64,
     /// The largest number of reads in a [`Read::Multi`](crate::types::Read::Multi).
     pub multi_reads: usize,
@@ -43,7 +45,7 @@ impl Default for TreeLimits {
         Self {
             data_len: 1 << 20,
             multi_ops: 1 << 16,
-            request_work: 30_000,
+            request_work: 1 << 20,
             multi_reads: 1 << 14,
             // This equals the largest `data_len` that a server can be configured with. So a `Multi` can always read the data of
             // at least one node.

@@ -288,8 +288,14 @@ impl Validator<'_> {
     fn delete_tree(&mut self, path: &RequestPath, limit: u32) -> Result<Txn, ErrorCode> {
         let (path, _) = self.deletable(path)?;
         let more_than = |count: usize| count > limit as usize;
-        if usize::try_from(self.outstanding.usage(self.tree, path.as_str()).count).is_ok_and(more_than) {
+        let count = usize::try_from(self.outstanding.usage(self.tree, path.as_str()).count).unwrap_or(0);
+        if more_than(count) {
             return Err(ErrorCode::BadArguments);
+        }
+        // Refuse a subtree that is certainly too large without visiting it. No descendant costs less than its top.
+        let descendants = count.saturating_sub(1) as u64;
+        if descendants.saturating_mul(DELETED_NODE_COST + path_cost(path.as_str())) > self.work.left {
+            return Err(ErrorCode::TooExpensive);
         }
         // Finding the subtree scans all outstanding changes. The first scan of a write is not charged, so that
         // unrelated writes cannot make a request with only one recursive delete too expensive.

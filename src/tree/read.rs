@@ -20,7 +20,8 @@ impl Tree {
     /// * `NoAuth` if the ACL does not permit the read.
     /// * `BadArguments` for a path with a NUL character, for a page with a limit of zero, for too many reads in a
     ///   [`Read::Multi`], for a `Multi` inside another, and if the results of a `Multi` are together larger than
-    ///   [`multi_read_bytes`](super::TreeLimits::multi_read_bytes). In the last case, ask for less at once.
+    ///   [`multi_read_bytes`](super::TreeLimits::multi_read_bytes). In the last case, ask for less at once. The same
+    ///   applies to ephemerals whose paths have more than 16 MiB together.
     /// * `TooExpensive` for a `Multi` that visits more nodes than [`request_work`](super::TreeLimits::request_work),
     ///   and for the ephemerals of a session if they are too many or their paths too long.
     pub fn read(&self, caller: &Caller, read: &Read) -> Result<ReadResult, ErrorCode> {
@@ -187,13 +188,17 @@ impl Tree {
         if !self.has_at_most_ephemerals(session, work_left / SORTED_PATH_VISITS) {
             return Err(ErrorCode::TooExpensive);
         }
-        let mut paths = Vec::new();
+        let (mut paths, mut len) = (Vec::new(), 0);
         for id in self.ephemerals.get(&session).into_iter().flatten() {
             let path = self.path_of(*id);
             let work = lookup_visits(path.as_str()) + path.as_str().len() / TEXT_PER_VISIT;
             budget.visit(SORTED_PATH_VISITS + work, 0);
             work_left = work_left.checked_sub(work).ok_or(ErrorCode::TooExpensive)?;
             if path.as_str().starts_with(prefix) {
+                len += path.as_str().len();
+                if len > MAX_EPHEMERALS_LEN {
+                    return Err(ErrorCode::BadArguments);
+                }
                 paths.push(path);
             }
         }
@@ -299,6 +304,9 @@ const ITEM_LEN: usize = 16;
 
 /// A page of children ends once it has this many bytes.
 const MAX_PAGE_LEN: usize = 4 << 20;
+
+/// The limit for the paths in a list of ephemerals, in bytes. No longer answer fits into a frame.
+const MAX_EPHEMERALS_LEN: usize = crate::codec::MAX_BODY_LEN;
 
 /// The cost of building a path from its names and sorting it, in visited nodes.
 const SORTED_PATH_VISITS: usize = 4;

@@ -13,7 +13,7 @@ use super::super::{Client, ClientOptions, SessionState, WatchItem};
 use super::ensemble::World;
 
 use crate::node::{Clock as _, Connector, NodeStopped};
-use crate::types::{CreateMode, WatchEventKind, Zxid};
+use crate::types::{Acl, CreateMode, WatchEventKind, Write, Zxid};
 
 #[test]
 pub(super) fn scn_46_a_leader_whose_disk_fails_stops_at_once_and_another_takes_over() {
@@ -241,4 +241,19 @@ pub(super) fn scn_65_fencing_token_stops_a_client_that_has_lost_its_lock() {
     assert!(resource.accepts(taken.stat.czxid));
     assert!(!resource.accepts(lock.stat.czxid), "the late write of the first client is refused");
     assert!(resource.accepts(taken.stat.czxid));
+}
+
+#[test]
+fn write_behind_a_large_multi_is_not_throttled() {
+    let mut world = World::new(1);
+    let client = world.client(0, 16);
+    world.run(async move {
+        // The servers keep more than a megabyte for the answer to this multi.
+        let prefix = format!("/{}", "n".repeat(400));
+        let (acl, mode) = (Acl::open(), CreateMode { sequential: true, ..CreateMode::PERSISTENT });
+        let multi = Write::Multi(vec![Write::Create { path: prefix.into(), data: None, acl, mode }; 2_500]);
+        let (large, small) =
+            futures::join!(client.write(multi).into_future(), client.set("/", "x").into_future());
+        assert_eq!((large.err(), small.err()), (None, None));
+    });
 }

@@ -27,7 +27,8 @@ pub(super) struct HeldRequests {
 const PAUSE_AFTER_READ: u32 = 3;
 
 /// The upper limit for that pause. Without it, a turn during which the whole process was suspended would cause a very long pause.
-const LONGEST_PAUSE: Duration = Duration::from_millis(200);
+/// It lies above the pause after the most expensive read that the default limits allow.
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// A client, the tag of its request, and the request.
 pub(super) type HeldRequest = (ClientId, u64, Request);

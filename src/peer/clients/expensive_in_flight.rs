@@ -2,7 +2,7 @@
 //!
 //! All servers execute all writes, one after the other, so a small write waits for any expensive write ahead of it. To
 //! keep that wait short, each server limits the total cost of the expensive writes in flight: it sends another one only
-//! while that total is below half of `Limits::request_work`. Further expensive writes wait at their server, where other
+//! while that total is below [`cost_in_flight`]. Further expensive writes wait at their server, where other
 //! requests overtake them.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use crate::types::{ClientId, Write};
 
 use super::super::Limits;
 use super::super::leader_messages::{ForwardedWrite, LeaderRequest};
-use super::super::size::expensive_cost;
+use super::super::size::{cost_in_flight, expensive_cost};
 use super::Clients;
 
 /// Expensive writes of this server's clients, by client and request number, with their costs.
@@ -52,6 +52,6 @@ impl Clients {
     /// are held back behind a `sync`, a linearizable read or a membership change. Any expensive writes accepted now
     /// would pile up and then be sent all at once.
     pub(in super::super) fn accepts_expensive_write(&self, limits: &Limits, client: ClientId) -> bool {
-        self.expensive.cost < (limits.request_work / 2).max(1) && !self.table.holds_back(client)
+        self.expensive.cost < cost_in_flight(limits) && !self.table.holds_back(client)
     }
 }

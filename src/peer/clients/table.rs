@@ -276,10 +276,14 @@ impl Client {
     }
 
     /// Returns whether the first request restores watches, of which there can be many.
+    /// Returns whether the first request restores or resumes watches. Both scan much, so they count against the budget.
     pub(super) fn first_restores_watches(&self) -> bool {
-        self.queue
-            .front()
-            .is_some_and(|first| matches!(first.body, PendingBody::Watch(WatchRequest::Restore { .. })))
+        self.queue.front().is_some_and(|first| {
+            matches!(
+                first.body,
+                PendingBody::Watch(WatchRequest::Restore { .. } | WatchRequest::Resume { .. })
+            )
+        })
     }
 
     pub(super) fn first_is_ready(&self) -> bool {

@@ -18,11 +18,14 @@ use crate::zab::Zab;
 
 use super::super::Limits;
 use super::super::leader_messages::{ForwardedWrite, LeaderRequest};
-use super::super::size::{MIN_EXPENSIVE, check_write_size, expensive_cost};
+use super::super::size::{
+    MAX_COST_IN_FLIGHT, MIN_EXPENSIVE, check_write_size, cost_in_flight, expensive_cost,
+};
 use super::proposals::Load;
 
 /// How long the leader waits for the slowest follower to acknowledge a multi. There is no timer, so the wait may last
-/// until the first heartbeat after this time has passed.
+/// until the first heartbeat after this time has passed. The wait for a multi that costs more than twice
+/// [`MAX_COST_IN_FLIGHT`] is longer in proportion.
 const FOLLOWER_WAIT: Duration = Duration::from_millis(100);
 
 /// As long as expensive writes are applied within this time of being proposed, the limit on their total cost is
@@ -40,7 +43,7 @@ pub(super) struct ExpensiveQueue {
     /// Whether a follower is behind. If so, only one expensive write may be in flight, which leaves disk bandwidth for
     /// that follower to catch up.
     has_follower_behind: bool,
-    /// Expensive multis that some follower has not acknowledged, with the times of their proposals and their costs.
+    /// Expensive multis that some follower has not acknowledged, with the times at which the waits end and their costs.
     unacknowledged: VecDeque<(Zxid, Time, u64)>,
     unacknowledged_cost: u64,
     /// The expensive writes waiting to be proposed, and any later requests from the same clients.
@@ -62,7 +65,7 @@ struct WaitingRequest {
 
 impl ExpensiveQueue {
     fn has_capacity(&self, limits: &Limits) -> bool {
-        let limit = (limits.request_work / 2).max(1);
+        let limit = cost_in_flight(limits);
         let factor = if self.is_quick { 2 } else { 1 };
         let proposed_limit = if self.has_follower_behind { 1 } else { limit.saturating_mul(factor) };
         self.cost < proposed_limit && self.unacknowledged_cost < limit
@@ -118,7 +121,8 @@ impl ExpensiveQueue {
         self.cost += cost;
         if matches!(write, Write::Multi(_)) {
             self.is_quick = false;
-            self.unacknowledged.push_back((zxid, now, cost));
+            let factor = u32::try_from(cost / (2 * MAX_COST_IN_FLIGHT)).unwrap_or(u32::MAX).max(1);
+            self.unacknowledged.push_back((zxid, now + FOLLOWER_WAIT * factor, cost));
             self.unacknowledged_cost += cost;
         }
     }
@@ -127,9 +131,9 @@ impl ExpensiveQueue {
     /// Records whether a follower is behind.
     pub(super) fn check_followers(&mut self, now: Time, zab: &Zab) {
         self.has_follower_behind = zab.has_follower_behind();
-        let is_done = |&(zxid, since, _): &(Zxid, Time, u64)| {
+        let is_done = |&(zxid, until, _): &(Zxid, Time, u64)| {
             let mut followers = zab.learners().filter(|learner| learner.voting && learner.synced);
-            since + FOLLOWER_WAIT <= now || followers.all(|follower| follower.acknowledged >= zxid)
+            until <= now || followers.all(|follower| follower.acknowledged >= zxid)
         };
         while let Some((.., cost)) = pop_front_if(&mut self.unacknowledged, is_done) {
             self.unacknowledged_cost -= cost;

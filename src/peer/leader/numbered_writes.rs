@@ -1,9 +1,14 @@
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::session::{MAX_UNACKNOWLEDGED_ANSWERS, WriteStatus, answer_len};
-use crate::types::{NumberedRequest, RequestId, SessionId, Transaction, Txn, pop_front_if};
+use crate::session::{MAX_UNACKNOWLEDGED_ANSWERS, RecordedAnswer, WriteStatus, answer_len};
+use crate::types::{
+    NumberedRequest, RequestId, SessionId, Transaction, Txn, Write, WriteResult, pop_front_if,
+};
 
 use super::super::ReplicatedState;
+
+/// A resent write may always get an answer with this many results.
+const FEW_OPERATIONS: usize = 64;
 
 /// The numbered writes (writes with a `RequestId`) that this leader has proposed, by session. Once a write is applied,
 /// its answer is kept in the replicated table of sessions.
@@ -14,8 +19,9 @@ pub(super) struct NumberedWrites(BTreeMap<SessionId, ProposedWrites>);
 #[derive(Debug, Default)]
 struct ProposedWrites {
     largest: RequestId,
-    /// Writes that are not applied yet, and the approximate sizes of their answers in bytes.
-    waiting: VecDeque<(RequestId, usize)>,
+    /// Writes that are not applied yet, with the approximate sizes of their answers in bytes, and their numbers of
+    /// operations.
+    waiting: VecDeque<(RequestId, usize, usize)>,
     /// The sum of the sizes in `waiting`.
     len: usize,
 }
@@ -25,6 +31,28 @@ impl NumberedWrites {
     pub(super) fn is_repeated(&self, state: &ReplicatedState, session: SessionId, id: RequestId) -> bool {
         self.0.get(&session).is_some_and(|writes| id <= writes.largest)
             || !matches!(state.sessions.write_status(session, id), WriteStatus::New)
+    }
+
+    /// Returns whether `write` reuses the request id of a large multi, but has fewer operations. It is no true retry.
+    /// Answering it would let a tiny request make every server copy the multi's answer, again and again.
+    pub(super) fn is_false_retry(
+        &self,
+        state: &ReplicatedState,
+        session: SessionId,
+        id: RequestId,
+        write: &Write,
+    ) -> bool {
+        let first = match state.sessions.write_status(session, id) {
+            WriteStatus::Answered(RecordedAnswer { answer: Ok(WriteResult::Multi(results)), .. }) => {
+                Some(results.len())
+            }
+            _ => self.0.get(&session).and_then(|writes| {
+                let index = writes.waiting.binary_search_by_key(&id, |(id, ..)| *id).ok()?;
+                writes.waiting.get(index).map(|(.., operations)| *operations)
+            }),
+        };
+        let operations = if let Write::Multi(writes) = write { writes.len() } else { 1 };
+        first.is_some_and(|first| first > operations.max(FEW_OPERATIONS))
     }
 
     /// Returns whether the session has too many unacknowledged answers to accept another write.
@@ -54,7 +82,8 @@ impl NumberedWrites {
             let writes = self.0.entry(transaction.session).or_default();
             let len = answer_len(&transaction.txn);
             writes.largest = writes.largest.max(request.id);
-            writes.waiting.push_back((request.id, len));
+            let operations = if let Txn::Multi(txns) = &transaction.txn { txns.len() } else { 1 };
+            writes.waiting.push_back((request.id, len, operations));
             writes.len += len;
         }
     }
@@ -62,7 +91,7 @@ impl NumberedWrites {
     pub(super) fn applied(&mut self, transaction: &Transaction) {
         if let Some(request) = transaction.request
             && let Some(writes) = self.0.get_mut(&transaction.session)
-            && let Some((_, len)) = pop_front_if(&mut writes.waiting, |(id, _)| *id == request.id)
+            && let Some((_, len, _)) = pop_front_if(&mut writes.waiting, |(id, ..)| *id == request.id)
         {
             writes.len -= len;
         }

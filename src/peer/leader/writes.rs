@@ -33,6 +33,9 @@ impl Leader {
         // throttled.
         let repeated = request.is_some_and(|r| self.numbered.is_repeated(&core.state, session, r.id));
         let zxid = if repeated {
+            if request.is_some_and(|r| self.numbered.is_false_retry(&core.state, session, r.id, &write)) {
+                return Err(ErrorCode::BadArguments);
+            }
             core.zab.next_zxid()
         } else if request.is_some_and(|r| {
             self.numbered.has_too_many_answers(&core.state, session, r, core.config.limits.answers_len)

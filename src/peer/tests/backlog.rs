@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use super::cluster::{Cluster, Received, create, read, set, sid, write};
-use crate::peer::{Answer, CloseReason, Input, PeerConfig, ReadLevel, Request};
-use crate::types::{ClientId, CreateMode, Read, ReadResult, ServerId, Write};
+use crate::peer::{Answer, CloseReason, Input, PeerConfig, ReadLevel, Request, WatchRequest};
+use crate::types::{ClientId, CreateMode, Read, ReadResult, ServerId, WatchMode, Write, Zxid};
 
 /// Listing this many nodes exceeds the budget of one step.
 const NODES: u64 = 901;
@@ -221,4 +221,15 @@ fn client_that_holds_up_too_many_transactions_is_closed() {
         await_reply(&mut cluster, other, last);
         assert_eq!(is_answered(&cluster, client, tags[100]), closed.is_none());
     }
+}
+
+#[test]
+fn resumed_watches_share_the_budget_for_answers() {
+    let (mut cluster, _, client) = with_big_node(|config| config.limits.answer_work = NODES - 1, true);
+    cluster.run_for(Duration::from_millis(10));
+    // Each of these requests scans all changes, which uses up the budget.
+    let resume = WatchRequest::Resume { path: "/w".into(), mode: WatchMode::Persistent, since: Zxid::ZERO };
+    let [first, second] = [resume.clone(), resume].map(|resume| cluster.send(client, Request::Watch(resume)));
+    assert_eq!(replies(&cluster, client).last(), Some(&first));
+    cluster.run_until("both are answered", |c| c.clients[&client].replies.contains_key(&second));
 }

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use super::cluster::{Cluster, set, sid, write};
-use crate::peer::{Answer, Peer, ReadLevel, Request, WatchRequest};
+use crate::peer::{Answer, Peer, ReadLevel, Request, WatchRequest, check_write_size};
 use crate::types::{
-    Acl, AclEntry, ClientId, CreateMode, ExpectedVersion, Identity, Permissions, Read, WatchMode, Write, Zxid,
+    Acl, AclEntry, ClientId, CreateMode, ExpectedVersion, Identity, Permissions, Read, WatchMode, Write,
+    Zxid, digest_identity,
 };
 
 /// Creates an ensemble whose leader has capacity for one multi of 80 operations at a time.
@@ -55,6 +56,42 @@ fn small_write_passes_waiting_expensive_writes() {
     let small = place(&cluster, other, small);
     let passed = large.iter().filter(|(client, tag)| place(&cluster, *client, *tag) > small).count();
     assert_eq!(passed, 2);
+}
+
+#[test]
+fn reads_that_collect_many_names_are_expensive_also_in_a_multi() {
+    let is_expensive =
+        |read| Peer::is_expensive(&Request::Read { read, level: ReadLevel::Local, watch: false });
+    let page = |limit| Read::ChildrenPage { path: "/".into(), after: None, limit };
+    assert!(!is_expensive(page(10_000)));
+    assert!(is_expensive(page(u32::MAX)));
+    assert!(is_expensive(Read::Multi(vec![page(10_000); 2])));
+    assert!(is_expensive(Read::Multi(vec![Read::Ephemerals { prefix: "/".into() }])));
+}
+
+#[test]
+fn high_limit_for_one_write_does_not_put_more_writes_in_flight() {
+    let mut cluster = Cluster::new(3).tuned(|config| config.limits.request_work = u64::MAX).run();
+    let clients = [1, 2, 3].map(|server| cluster.connect(sid(server)));
+    let leader = cluster.leader().unwrap();
+    let before = cluster.status(leader).committed.counter();
+    // The leader commits, but cannot apply. So every write that it proposes stays in flight.
+    cluster.hang_disk(leader);
+    for client in clients {
+        cluster.send(client, write(Write::Multi(vec![set("/", "x"); 2_500])));
+    }
+    cluster.run_for(Duration::from_millis(300));
+    assert_eq!(cluster.status(leader).committed.counter() - before, 1);
+    assert!(!cluster.peer(leader).accepts_expensive_write(clients[leader.number() as usize - 1]));
+}
+
+#[test]
+fn multi_of_a_megabyte_with_the_creators_acl_is_not_too_large() {
+    let identities = [Identity::new("ip", "10.0.0.1"), digest_identity("ann:secret")];
+    let mode = CreateMode { sequential: true, ..CreateMode::PERSISTENT };
+    let create = Write::Create { path: "/".into(), data: None, acl: Acl::creator_only(), mode };
+    // Each operation has 42 bytes in ZooKeeper's protocol.
+    assert!(check_write_size(&Write::Multi(vec![create; (1 << 20) / 42]), &identities).is_ok());
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::cluster::{Cluster, create, sid, write};
+use super::cluster::{Cluster, create, set, sid, write};
 use crate::peer::{Answer, CloseReason, PeerEvent, Request};
 use crate::types::{
     ClientId, CreateMode, ErrorCode, NumberedRequest, Password, RequestId, Time, Write, WriteResult, Zxid,
@@ -366,6 +366,21 @@ fn numbered(write: Write, id: u64, acknowledged_below: u64) -> Request {
 fn many_creates(number: u64) -> Write {
     let path = |child| format!("/n{number}-{child}");
     Write::Multi((0..3_000).map(|child| create(&path(child), CreateMode::PERSISTENT)).collect())
+}
+
+#[test]
+fn small_write_with_the_id_of_a_large_multi_does_not_get_its_answer() {
+    let mut cluster = Cluster::running(3);
+    let client = cluster.connect(sid(1));
+    let large = || numbered(Write::Multi(vec![set("/", "x"); 100]), 1, 1);
+    let small = || numbered(set("/", "x"), 1, 1);
+    cluster.send(client, large());
+    // The multi is outstanding at the first attempt, and applied at the second.
+    for _ in 0..2 {
+        assert_eq!(cluster.ask(client, small()), Err(ErrorCode::BadArguments.into()));
+    }
+    let answer = cluster.ask(client, large());
+    assert!(matches!(answer, Ok(Answer::Written(WriteResult::Multi(results))) if results.len() == 100));
 }
 
 #[test]

@@ -127,7 +127,7 @@ fn path_that_is_both_long_and_deep_is_refused() {
     let mut leader = TestLeader::new();
     let name = format!("/{}", "n".repeat(55));
     assert_eq!(leader.refused(&delete(&name.repeat(500))), ErrorCode::NoNode);
-    assert_eq!(leader.refused(&delete(&name.repeat(3_000))), ErrorCode::TooExpensive);
+    assert_eq!(leader.refused(&delete(&name.repeat(7_000))), ErrorCode::TooExpensive);
 }
 
 #[test]
@@ -167,14 +167,47 @@ fn ephemerals_with_very_long_paths_are_not_listed() {
     let mut leader = TestLeader::new();
     let parent = format!("/{}", "p".repeat(900_000));
     leader.create(&parent);
-    let mut list_after_creating = |numbers: std::ops::Range<u32>| {
-        for number in numbers {
-            leader.write(&create(&format!("{parent}/{number}"), CreateMode::EPHEMERAL)).unwrap();
+    for number in 0..19 {
+        leader.write(&create(&format!("{parent}/{number}"), CreateMode::EPHEMERAL)).unwrap();
+    }
+    let list = |leader: &TestLeader, prefix: &str| leader.read(&Read::Ephemerals { prefix: prefix.into() });
+    assert_eq!(list(&leader, "/").err(), Some(ErrorCode::BadArguments));
+    assert_eq!(list(&leader, "/other"), Ok(ReadResult::Ephemerals(Vec::new())));
+    leader.tree.limits.request_work = 30_000;
+    assert_eq!(list(&leader, "/other"), Err(ErrorCode::TooExpensive));
+}
+
+#[test]
+fn every_multi_of_ordinary_paths_that_fits_a_request_of_zookeeper_is_accepted() {
+    // Short names and operations without data give the most work for each byte.
+    for depth in [1, 8, 50] {
+        let mut leader = TestLeader::new();
+        for depth in 1..=depth {
+            leader.create(&"/d".repeat(depth));
         }
-        leader.read(&Read::Ephemerals { prefix: "/other".into() })
-    };
-    assert_eq!(list_after_creating(0..8), Ok(ReadResult::Ephemerals(Vec::new())));
-    assert_eq!(list_after_creating(8..9), Err(ErrorCode::TooExpensive));
+        let node = "/d".repeat(depth);
+        // `other_bytes` is the size of an operation in ZooKeeper's protocol, without its path.
+        let mut fill = |other_bytes: usize, write: &dyn Fn(usize) -> Write| {
+            let writes = (0..(1 << 20) / (other_bytes + node.len())).map(write).collect();
+            assert_eq!(leader.write(&Write::Multi(writes)).err(), None, "depth {depth}");
+        };
+        fill(17, &|_| check(&node, ExpectedVersion::Any));
+        fill(21, &|_| set(&node, ""));
+        // Deletes and creates take turns, so they have the mean of their sizes.
+        fill(32, &|n| if n % 2 == 0 { delete(&node) } else { create(&node, CreateMode::PERSISTENT) });
+    }
+}
+
+#[test]
+fn subtree_that_is_too_large_to_delete_is_not_visited() {
+    let mut leader = TestLeader::with_limits(TreeLimits { request_work: 1_000, ..TreeLimits::default() });
+    leader.create("/a");
+    for number in 0..200 {
+        leader.create(&format!("/a/{number}"));
+    }
+    let before = leader.tree.visits();
+    assert_eq!(leader.refused(&delete_tree("/a", u32::MAX)), ErrorCode::TooExpensive);
+    assert!(leader.tree.visits() - before < 20, "{}", leader.tree.visits() - before);
 }
 
 #[test]
