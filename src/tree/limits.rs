@@ -11,15 +11,15 @@ pub struct TreeLimits {
     pub data_len: usize,
     /// The largest number of operations in a multi.
     pub multi_ops: usize,
-    /// The largest cost of one write or of one [`Read::Multi`](crate::types::Read::Multi), in units of work called steps. More
+    /// The largest cost of one write or of one [`Read::Multi`](crate::types::Read::Multi), in units of work. More
     /// expensive requests are refused with [`TooExpensive`](crate::ErrorCode::TooExpensive), so that no request keeps a server
-    /// busy for long. An operation of a write costs five steps, plus two for each element of its path. Each node that a
+    /// busy for long. An operation of a write costs five units, plus two for each element of its path. Each node that a
     /// recursive delete removes is charged in the same way. Long paths cost more. In a multi, each recursive delete
-    /// after the first also costs steps for scanning all outstanding changes: those of the multi itself and those of
-    /// other writes. So a busy leader accepts fewer recursive deletes in one multi. A read costs about one step for
+    /// after the first also costs units for scanning all outstanding changes: those of the multi itself and those of
+    /// other writes. So a busy leader accepts fewer recursive deletes in one multi. A read costs about one unit for
     /// each node that it visits. The limit also applies to listing a session's ephemerals.
     ///
-    /// The default is one step for each byte of ZooKeeper's largest request. An operation has more bytes than steps, unless
+    /// The default is one unit for each byte of ZooKeeper's largest request. An operation has more bytes than units, unless
     /// its path has hundreds of elements or an ACL is very long. So a multi that ZooKeeper accepts is accepted here too.
     pub request_work: u64,
     /// The largest number of reads in a [`Read::Multi`](crate::types::Read::Multi).

@@ -16,11 +16,11 @@ use super::outstanding::{NodeView, OutstandingChanges};
 use super::quota::{self, Usage};
 use super::tree::Tree;
 
-/// The base cost of an operation, excluding the cost of its path, in steps of
+/// The base cost of an operation, excluding the cost of its path, in the units of
 /// [`TreeLimits::request_work`](super::TreeLimits::request_work).
 const OPERATION_COST: u64 = 5;
 
-/// The number of ACL entries that cost one step each. Further entries cost three steps each, because each server decodes
+/// The number of ACL entries that cost one unit each. Further entries cost three units each, because each server decodes
 /// and sorts their text.
 const LONG_ACL: usize = 16;
 
@@ -31,22 +31,22 @@ const DELETED_NODE_COST: u64 = 5;
 /// the root's quota.
 const UNKNOWN_COST: u64 = OPERATION_COST * 100;
 
-/// How many outstanding changes a recursive delete scans in one step.
-const SCANNED_PER_STEP: usize = 16;
+/// How many outstanding changes a recursive delete scans for one unit of work.
+const SCANNED_PER_UNIT: usize = 16;
 
-/// How many bytes of a path or an ACL are read in one step.
-const TEXT_PER_STEP: usize = 256;
+/// How many bytes of a path or an ACL are read for one unit of work.
+const TEXT_PER_UNIT: usize = 256;
 
-/// How many bytes of ancestor paths cost one step. Each ancestor may have a recursive watch, and every server
+/// How many bytes of ancestor paths cost one unit. Each ancestor may have a recursive watch, and every server
 /// hashes the ancestor's path to look up that watch. The length of the whole path is used as an upper bound for the
 /// length of each ancestor.
-const ANCESTORS_TEXT_PER_STEP: usize = 2 << 10;
+const ANCESTORS_TEXT_PER_UNIT: usize = 2 << 10;
 
-/// How many bytes of data cost one step. This covers the work of all servers to receive, log and hash them.
-const DATA_PER_STEP: usize = 64;
+/// How many bytes of data cost one unit. This covers the work of all servers to receive, log and hash them.
+const DATA_PER_UNIT: usize = 64;
 
-/// How many pairs of an ACL entry and an identity are compared in one step.
-const COMPARED_PER_STEP: usize = 16;
+/// How many pairs of an ACL entry and an identity are compared for one unit of work.
+const COMPARED_PER_UNIT: usize = 16;
 
 impl Tree {
     /// Checks `write` on the leader, and returns the transaction to propose as `zxid` at `time`. The check assumes that
@@ -160,15 +160,15 @@ struct Validator<'a> {
     has_scanned: bool,
 }
 
-/// The number of steps that a write may still spend. Applying a write costs about as much as checking it.
+/// The number of units that a write may still spend. Applying a write costs about as much as checking it.
 struct WorkBudget {
     left: u64,
 }
 
 impl WorkBudget {
-    /// Subtracts `steps` and the cost of `path` from the budget.
-    fn spend(&mut self, steps: u64, path: &str) -> Result<(), ErrorCode> {
-        let cost = steps.saturating_add(path_cost(path));
+    /// Subtracts `units` and the cost of `path` from the budget.
+    fn spend(&mut self, units: u64, path: &str) -> Result<(), ErrorCode> {
+        let cost = units.saturating_add(path_cost(path));
         self.left = self.left.checked_sub(cost).ok_or(ErrorCode::TooExpensive)?;
         Ok(())
     }
@@ -300,7 +300,7 @@ impl Validator<'_> {
         // Finding the subtree scans all outstanding changes. The first scan of a write is not charged, so that
         // unrelated writes cannot make a request with only one recursive delete too expensive.
         if std::mem::replace(&mut self.has_scanned, true) {
-            self.work.spend((self.outstanding.len() / SCANNED_PER_STEP) as u64, "")?;
+            self.work.spend((self.outstanding.len() / SCANNED_PER_UNIT) as u64, "")?;
         }
         let work = &mut self.work;
         let nodes = self
@@ -436,16 +436,16 @@ impl Validator<'_> {
     }
 }
 
-/// Estimates the cost of a write from the request alone, in steps of
+/// Estimates the cost of a write from the request alone, in the units of
 /// [`TreeLimits::request_work`](super::TreeLimits::request_work). The actual cost also depends on the state of the
 /// tree, and may be higher. Unlike `prepare`, the estimate also charges for the size of the data, and charges more
 /// for long ACLs.
 pub(crate) fn cost_of(write: &Write) -> u64 {
     let writes = if let Write::Multi(writes) = write { writes } else { std::slice::from_ref(write) };
-    let of_data = |data: &Option<Bytes>| data.as_ref().map_or(0, |data| data.len() / DATA_PER_STEP) as u64;
+    let of_data = |data: &Option<Bytes>| data.as_ref().map_or(0, |data| data.len() / DATA_PER_UNIT) as u64;
     let of_acl = |acl: &Acl| {
         let entries = acl.entries().len();
-        (entries + 2 * entries.saturating_sub(LONG_ACL) + acl.text_len() / TEXT_PER_STEP) as u64
+        (entries + 2 * entries.saturating_sub(LONG_ACL) + acl.text_len() / TEXT_PER_UNIT) as u64
     };
     let cost = |write: &Write| match write {
         Write::Create { path, data, acl, .. } => {
@@ -463,17 +463,17 @@ pub(crate) fn cost_of(write: &Write) -> u64 {
     writes.iter().map(|write| cost(write) + of_quota(write)).sum()
 }
 
-/// Returns the cost of a path: two steps for each element, plus a charge for its length and for the lengths of its
+/// Returns the cost of a path: two units for each element, plus a charge for its length and for the lengths of its
 /// ancestor paths.
 fn path_cost(path: &str) -> u64 {
     let elements = path.bytes().filter(|byte| *byte == b'/').count();
     let ancestors_len = elements.saturating_sub(1).saturating_mul(path.len());
-    (2 * elements + path.len() / TEXT_PER_STEP + ancestors_len / ANCESTORS_TEXT_PER_STEP) as u64
+    (2 * elements + path.len() / TEXT_PER_UNIT + ancestors_len / ANCESTORS_TEXT_PER_UNIT) as u64
 }
 
 /// Returns the cost of checking an ACL against these identities. It is zero for a short ACL.
 pub(super) fn permission_cost(acl: &Acl, identities: &[Identity]) -> u64 {
-    (acl.entries().len() * identities.len() / COMPARED_PER_STEP) as u64
+    (acl.entries().len() * identities.len() / COMPARED_PER_UNIT) as u64
 }
 
 /// Returns the next version. Skips -1, which means "any version" to ZooKeeper's clients.

@@ -114,7 +114,7 @@ pub struct Clients {
     pub backlog: u32,
     /// `jute.maxbuffer`, in bytes.
     pub max_buffer: u32,
-    /// `maxRequestWork`: the work budget of one request, in steps of about half a microsecond, if set. Only quorate has
+    /// `maxRequestWork`: the work budget of one request, in units of work, if set. Only quorate has
     /// this key.
     pub request_work: Option<u32>,
     /// `maxWatchEvents`, if set: how many watch events one write, or a backlog of writes, may cause on this server.
