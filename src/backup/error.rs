@@ -2,9 +2,13 @@ use std::io;
 
 use thiserror::Error;
 
+use super::FoundingOptions;
+
+use crate::election::Servers;
 use crate::node::NodeStopped;
 use crate::peer::UnsupportedLevel;
 use crate::storage::StorageError;
+use crate::types::{Epoch, ServerId};
 
 /// Why a backup could not be made or restored. Existing backup files and server data are unchanged, with one exception: if
 /// saving a backup failed only at the final directory sync, the new backup file is already in place.
@@ -52,6 +56,19 @@ pub enum BackupError {
     /// The directory to recover contains no data.
     #[error("{0} has no data to recover; check whether its disk is mounted, or recover another server")]
     NoData(String),
+    /// The new voters omit these old ones, and they were not named as [lost](FoundingOptions::lost).
+    #[error(
+        "the new list of voters omits {}. If those servers still run, there would be two ensembles, so they must be \
+         listed or named as lost. Nothing was changed",
+        Servers(.0)
+    )]
+    OmittedVoters(Vec<ServerId>),
+    /// The [lowest epoch](FoundingOptions::min_epoch) is too large.
+    #[error(
+        "the epoch {0} is too large; the limit is {max}. An epoch is only the upper 32 bits of a token. Nothing was changed",
+        max = FoundingOptions::MAX_MIN_EPOCH
+    )]
+    MinEpoch(Epoch),
     /// The storage failed.
     #[error(transparent)]
     Storage(#[from] StorageError),

@@ -2,9 +2,9 @@
 //!
 //! [`Node::backup`](crate::Node::backup) returns the state at one zxid as a stream of bytes. The server reads the state
 //! from its storage and keeps serving its clients. [`restore`] writes a backup into an empty directory, which becomes
-//! the data directory of the first server of a new ensemble. [`Survivor`] does the same with the data of a server whose
-//! ensemble has lost its majority. The other servers of the new ensemble start without data, and get the data from the
-//! first server.
+//! the data directory of a server of a new ensemble. [`Survivor`] does the same with the data of a server whose ensemble
+//! has lost its majority. The other servers restore the same backup, or start without data. The new ensemble is founded
+//! when a majority of its voters first meets.
 //!
 //! A backup contains everything: all nodes with their ACLs, and the sessions with their passwords. The file is readable
 //! only by its owner.
@@ -34,12 +34,13 @@
 //! ephemeral nodes. But a client is refused if it has seen a transaction that the restored data lacks. Sessions whose
 //! clients do not return expire.
 //!
-//! New zxids are larger than any zxid of the old ensemble, so fencing tokens keep growing. `docs/guide/backup.md`
-//! describes an exception for repeated restores.
+//! New zxids are larger than any zxid of the old ensemble, so fencing tokens keep growing. After repeated restores, that
+//! needs [`FoundingOptions::min_epoch`].
 
 mod error;
 mod file;
 mod new_ensemble;
+mod options;
 mod record;
 mod scratch;
 mod stream;
@@ -49,7 +50,8 @@ mod tests;
 
 pub use error::BackupError;
 pub use file::{BackupFile, check};
-pub use new_ensemble::{NewEnsemble, restore};
+pub use new_ensemble::{NewEnsemble, restore, restore_with};
+pub use options::FoundingOptions;
 pub use record::BackupFacts;
 pub use stream::Backup;
 pub use survivor::Survivor;

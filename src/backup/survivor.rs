@@ -1,11 +1,12 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::new_ensemble::complete;
+use super::new_ensemble::{check_min_epoch, complete};
 use super::scratch::ScratchFileSystem;
-use super::{BackupError, NewEnsemble};
+use super::{BackupError, FoundingOptions, NewEnsemble};
 
 use crate::node::StateReader;
+use crate::quorum::Quorum;
 use crate::storage::fs::FileSystem;
 use crate::storage::{FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy, Storage as _, StorageError};
 use crate::types::{DiskState, Epoch, Recovered, Zxid};
@@ -68,7 +69,7 @@ impl Survivor {
         }
     }
 
-    /// Creates the first server of a new ensemble, with the same ids and all of this server's data. A transaction is lost
+    /// Creates a server of a new ensemble, with the same ids and all of this server's data. A transaction is lost
     /// if it was stored only on other servers. The directory `into` and the other servers must meet the same requirements
     /// as for [`restore`](super::restore).
     ///
@@ -77,12 +78,31 @@ impl Survivor {
     /// Returns an error if a file cannot be read or written, or if `into` already contains a server's data. That data
     /// is left unchanged.
     pub fn recover(&self, into: Arc<dyn FileSystem>) -> Result<(), BackupError> {
+        self.recover_with(into, &FoundingOptions::default())
+    }
+
+    /// Like [`recover`](Self::recover), with options for the new ensemble.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`recover`](Self::recover), [`OmittedVoters`](BackupError::OmittedVoters) or
+    /// [`MinEpoch`](BackupError::MinEpoch).
+    pub fn recover_with(
+        &self,
+        into: Arc<dyn FileSystem>,
+        founding: &FoundingOptions,
+    ) -> Result<(), BackupError> {
+        check_min_epoch(founding)?;
+        let omitted = founding.omitted(Quorum::of(&self.found.membership).voters());
+        if !omitted.is_empty() {
+            return Err(BackupError::OmittedVoters(omitted));
+        }
         let mut ensemble = NewEnsemble::begin(into, &self.options)?;
         let mut reader = StateReader::new(self.found.snapshot, self.last(), None);
         while let Some(part) = complete(reader.next(&self.storage))? {
             ensemble.add(part)?;
         }
-        ensemble.finish(self.found.accepted_epoch)
+        ensemble.finish_with(self.found.accepted_epoch, founding)
     }
 }
 

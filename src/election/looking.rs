@@ -118,6 +118,15 @@ impl Looking {
         self.reports.contains_key(&server)
     }
 
+    /// Returns whether `server` has a leader, or has shown in `round` or later that it hears this server. If it is a better
+    /// candidate, this server then votes for it.
+    pub(super) fn has_answered(&self, server: ServerId, round: u64) -> bool {
+        self.last_notification(server).is_some_and(|notification| {
+            notification.state != ServerState::Looking
+                || notification.hears_you && notification.round >= round
+        })
+    }
+
     /// Returns whether `server` can be elected or has a leader, or `None` if there is no recent notification from it.
     pub(super) fn has_data(&self, server: ServerId) -> Option<bool> {
         self.last_notification(server).map(|notification| {

@@ -6,7 +6,7 @@ use crate::types::{SeededRng, ServerId, Time};
 
 use super::looking::Looking;
 use super::missing::MissingVoters;
-use super::{ElectionConfig, Notification, ServerState, Vote};
+use super::{ElectionConfig, Notification, Restraint, ServerState, Vote};
 
 /// The election state machine of one server.
 ///
@@ -28,6 +28,7 @@ pub struct Election {
     /// Peers whose processes are known to have ended. The election does not wait for their votes. A peer leaves this set
     /// when it sends a notification again.
     gone: BTreeSet<ServerId>,
+    restraint: Restraint,
     events: VecDeque<ElectionOutput>,
     /// The peers to notify, and whether to ask each for an answer. The notification is built only in `poll_output`, so
     /// it is never outdated.
@@ -82,6 +83,7 @@ impl Election {
             vote: None,
             looking: None,
             gone: BTreeSet::new(),
+            restraint: Restraint::default(),
             events: VecDeque::new(),
             pending: BTreeMap::new(),
         }
@@ -98,6 +100,19 @@ impl Election {
         self.config.peers = members.into_iter().filter(|peer| *peer != self.config.server).collect();
         self.config.peers.sort_unstable();
         self.pending.retain(|peer, _| self.config.peers.binary_search(peer).is_ok());
+    }
+
+    /// Sets what keeps this server from leading, from the next input on.
+    pub(crate) fn restrain(&mut self, restraint: Restraint) {
+        self.restraint = restraint;
+    }
+
+    /// Forgets the last notification of `peer`, so that this server no longer votes for it.
+    pub(crate) fn forget(&mut self, now: Time, peer: ServerId) {
+        if let Some(looking) = self.looking.as_mut().filter(|looking| looking.hears(peer)) {
+            looking.forget(peer);
+            self.update(now, None);
+        }
     }
 
     /// Starts an election in the next round: at start-up, or when the server has lost its role.
@@ -211,6 +226,11 @@ impl Election {
             looking.forget(peer);
             self.update(now, None);
         }
+    }
+
+    /// Returns whether an election is in progress.
+    pub(crate) fn is_looking(&self) -> bool {
+        self.looking.is_some()
     }
 
     /// Returns whether too few voters are left for a quorum, because the processes of the others have ended.
@@ -355,10 +375,11 @@ impl Election {
     }
 
     /// Leads if a quorum has voted for this server for the whole finalise wait. Skips the wait if all voters vote for
-    /// this server, except those that are gone or have weight 0.
+    /// this server, except those that are gone or have weight 0. Waits longer while an awaited server has not answered.
     fn try_lead(&mut self, now: Time) {
         let Some(looking) = &mut self.looking else { return };
-        let Some(vote) = self.vote.filter(|vote| vote.sid == self.config.server) else {
+        let Some(vote) = self.vote.filter(|vote| vote.sid == self.config.server && !self.restraint.forbids)
+        else {
             looking.lead_at = None;
             return;
         };
@@ -373,8 +394,13 @@ impl Election {
             .quorum
             .voters()
             .all(|voter| !counts(voter) || has_vote_of(voter) || self.gone.contains(&voter));
-        let at = *looking.lead_at.get_or_insert(now + config.finalize_wait);
-        if is_unanimous || at <= now {
+        let Restraint { awaited, wait, .. } = &self.restraint;
+        let all_answered = awaited
+            .iter()
+            .all(|server| looking.has_answered(*server, self.round) || self.gone.contains(server));
+        let latest = now + if all_answered { config.finalize_wait } else { config.finalize_wait.max(*wait) };
+        let at = *looking.lead_at.insert(looking.lead_at.map_or(latest, |at| at.min(latest)));
+        if is_unanimous && all_answered || at <= now {
             self.decide(ServerState::Leading, vote, self.round);
         }
     }
@@ -404,7 +430,8 @@ impl Election {
         // a new voter that is unknown here. Second, a notification expires only after unanswered requests, so a server
         // that is never asked would never be forgotten.
         let voted_for = looking.voted_for().chain(self.vote.map(|vote| vote.sid));
-        let voters: BTreeSet<_> = self.config.quorum.voters().chain(voted_for).collect();
+        let awaited = self.restraint.awaited.iter().copied();
+        let voters: BTreeSet<_> = self.config.quorum.voters().chain(voted_for).chain(awaited).collect();
         for voter in voters {
             looking.count_request(voter);
             if self.config.peers.binary_search(&voter).is_ok() {

@@ -23,7 +23,7 @@ impl fmt::Display for MissingVoters {
             return f.write_str(
                 "no server can be elected, because each has no data or may have lost some. If the ensemble is new, format the \
                  directory of each server: with `FileStorage::format`, or for the program `quorate` by creating a file \
-                 `initialize` in dataDir. If there was data, restore it",
+                 `initialize` in dataDir. If there was data, restore it. If the servers were started without a vote, restart them with one",
             );
         }
         f.write_str("there is no leader")?;
@@ -41,7 +41,8 @@ impl fmt::Display for MissingVoters {
     }
 }
 
-struct Servers<'a>(&'a [ServerId]);
+/// Prints a list of servers for messages.
+pub(crate) struct Servers<'a>(pub(crate) &'a [ServerId]);
 
 impl fmt::Display for Servers<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -54,12 +54,15 @@ mod looking;
 mod machine;
 mod missing;
 mod notification;
+mod restraint;
 mod vote;
 
 pub use config::ElectionConfig;
 pub use machine::{Election, ElectionOutput};
 pub use missing::MissingVoters;
+pub(crate) use missing::Servers;
 pub use notification::{Notification, ServerState};
+pub(crate) use restraint::Restraint;
 pub use vote::Vote;
 
 #[cfg(test)]

@@ -1,6 +1,8 @@
+mod acknowledged;
 mod backups;
 mod held;
 mod inbounds;
+mod problems;
 mod requests;
 mod status;
 mod wakes;
@@ -18,9 +20,11 @@ use futures::channel::{mpsc, oneshot};
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, FuturesUnordered};
 
+use acknowledged::SavedRecord;
 use backups::Backups;
 use held::HeldRequests;
 use inbounds::Inbounds;
+use problems::ProblemLog;
 use wakes::DelayedWakes;
 
 use super::alarm::Alarm;
@@ -31,7 +35,9 @@ use super::{
 };
 
 use crate::codec;
-use crate::peer::{Detail, Input, Inspection, ListCursor, Message, Output, Peer, SessionRequest, Status};
+use crate::peer::{
+    Detail, Input, Inspection, ListCursor, Message, Output, Peer, Problem, SessionRequest, Status,
+};
 use crate::storage::{Storage, StorageError};
 use crate::transport::Transport;
 use crate::tree::MemoryFault;
@@ -66,6 +72,7 @@ pub(super) enum Command {
         answer: oneshot::Sender<Status>,
     },
     Inspect(Detail, oneshot::Sender<Inspection>),
+    Problems(oneshot::Sender<Vec<Problem>>),
     Subscribe(EventSink),
     /// Asks for the data of a backup. The answer is `None` if the server does not serve.
     Backup(oneshot::Sender<Option<StoredState>>),
@@ -102,6 +109,7 @@ pub(super) struct Driver {
     completed: VecDeque<EndedCall>,
     calls: StorageCalls,
     backups: Backups,
+    acknowledged: SavedRecord,
     /// While the disk is full: when to ask the storage again to free space.
     free_space_at: Option<Time>,
     alarm: Alarm,
@@ -118,6 +126,7 @@ pub(super) struct Driver {
     wrote_final_batch: bool,
     /// Whether the storage was asked to close.
     closing: bool,
+    problems: ProblemLog,
     /// When to check again whether the server serves.
     serving_check_at: Time,
     /// Whether the last check found that the server was not serving clients.
@@ -167,6 +176,7 @@ impl Driver {
             server: shared.config.peer.server,
             calls: StorageCalls::new(shared.config.storage_timeout),
             backups: Backups::default(),
+            acknowledged: SavedRecord::default(),
             free_space_at: None,
             peer,
             shared,
@@ -193,6 +203,7 @@ impl Driver {
             work_done: 0,
             wrote_final_batch: false,
             closing: false,
+            problems: ProblemLog::default(),
             serving_check_at: Time::ZERO,
             was_not_serving: false,
         }
@@ -259,6 +270,7 @@ impl Driver {
         self.wakes.begin_turn(now.time, &self.clients);
         let mut any = self.process_completions(context, now)?;
         self.check_hung_calls(now)?;
+        any |= self.save_acknowledged(now);
         if self.stopping {
             return Ok(any);
         }
@@ -314,6 +326,7 @@ impl Driver {
                         None => drop(answer.send(counts)),
                     }
                 }
+                Poll::Ready(Some(Command::Problems(answer))) => drop(answer.send(self.peer.problems(now))),
                 Poll::Ready(Some(Command::Subscribe(sink))) => {
                     self.events.retain(|sink| !sink.is_closed());
                     self.events.push(sink);
@@ -476,7 +489,7 @@ impl Driver {
     /// Continues the shutdown once no storage call is running: first writes the commit position, then stops the peer
     /// and closes the storage. Returns whether the storage is closed.
     fn close_storage(&mut self, now: Now) -> bool {
-        if !self.io.is_empty() || !self.completed.is_empty() {
+        if self.save_acknowledged(now) || !self.io.is_empty() || !self.completed.is_empty() {
             return false;
         }
         if let Some(batch) = self.peer.final_batch().filter(|_| !self.wrote_final_batch) {
@@ -539,6 +552,7 @@ impl Future for Driver {
             if any {
                 self.answer_status_waiters(now);
                 self.warn_if_not_serving(now);
+                self.log_problems(now);
             }
             let was_closing = (self.wrote_final_batch, self.closing);
             if self.stopping && self.close_storage(now) {

@@ -128,25 +128,17 @@ pub(super) fn trace(server: ServerId, event: &PeerEvent) {
             "the servers are configured with a list of members that was replaced since; nothing was changed. Update \
              their `server.` lines. To return to that list, request the change, for example with `quorate join`"
         ),
-        PeerEvent::BecameStandalone { previous } => {
-            let voters = &previous.voters;
-            warn!(
-                %server, %voters,
-                "the server left its ensemble and runs alone, as configured; the others keep their data"
-            );
-        }
+        PeerEvent::BecameStandalone { .. } => {}
         PeerEvent::PeerLostWrites { peer, tip, acknowledged } => warn!(
             %server, %peer, %tip, %acknowledged,
             "a peer lacks writes that it has acknowledged; was its disk restored from an older image? The peer counts towards a \
              quorum again once it is synced. Syncing needs a quorum of other servers, so start those that are down. If too few are \
-             left, see docs/lost-data.md"
+             left, see docs/operating/lost-data.md"
         ),
-        PeerEvent::OtherEnsemble { peer, own, other } => error!(
-            %server, %peer, %own, %other,
-            "this server and the peer have data of different ensembles; nothing was changed. Correct the \
-             `server.` lines. Or, if one of the two does not need its data, stop that server and move its \
-             data directory away"
-        ),
+        // The driver logs the `Problem`, which says what to do.
+        PeerEvent::OtherEnsemble { peer, own, other } => {
+            error!(%server, %peer, %own, %other, "this server and the peer have data of different ensembles");
+        }
         PeerEvent::PeerMisbehaved { peer, what } => {
             warn!(%server, %peer, %what, "a peer violated the protocol")
         }

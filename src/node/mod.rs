@@ -55,7 +55,7 @@ pub(crate) use stored_state::{StatePart, StateReader, StoredState};
 use driver::{Command, Driver, StateRead};
 use unsent::Budget;
 
-use crate::peer::{ConfigError, Detail, Ensemble, Inspection, Limits, SessionRequest, Status};
+use crate::peer::{ConfigError, Detail, Ensemble, Inspection, Limits, Problem, SessionRequest, Status};
 use crate::storage::Storage;
 use crate::transport::Transport;
 use crate::tree::MemoryFault;
@@ -254,6 +254,17 @@ impl Node {
     pub(crate) fn flip_bit(&self, fault: MemoryFault) {
         // Has no effect if the server has stopped.
         let _stopped = self.command(Command::FlipBit(fault));
+    }
+
+    /// Returns the conditions that an operator has to end. Usually there are none. The server also logs them.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the server has stopped.
+    pub async fn problems(&self) -> Result<Vec<Problem>, NodeStopped> {
+        let (sender, receiver) = oneshot::channel();
+        self.command(Command::Problems(sender))?;
+        receiver.await.map_err(|_| NodeStopped)
     }
 
     /// Returns the contents of the server, such as its sessions and watches. Waits until the storage is recovered.

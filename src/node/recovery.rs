@@ -48,6 +48,9 @@ pub(super) async fn recover(
         None => None,
     };
     let mut peer = Peer::new(config.peer.clone(), recovered, state, clock.now())?;
+    if let Some(record) = storage.acknowledged().await {
+        peer.restore_acknowledged(&record);
+    }
     replay(&mut peer, storage).await?;
     Ok(peer)
 }

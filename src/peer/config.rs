@@ -188,7 +188,7 @@ pub struct PeerConfig {
     /// quorum of the new voters are configured with it. A server's configured list is ignored unless it was edited
     /// after the last membership change.
     pub ensemble: Ensemble,
-    /// Whether this server runs alone. If its data belongs to a larger ensemble, it leaves that ensemble for good.
+    /// Whether this server runs alone. It [refuses](super::PeerError::NotAlone) data that has other voters.
     pub standalone: bool,
     /// Timeouts and intervals.
     pub timing: Timing,
@@ -196,6 +196,7 @@ pub struct PeerConfig {
     pub limits: Limits,
     /// The seed of all random numbers. Use fresh entropy at every start in production, and a fixed seed in tests.
     pub seed: [u8; 32],
+    pub(super) waits_for_sync: bool,
     /// The feature levels that the server supports. Only tests set it, to simulate other versions of the library.
     pub(crate) levels: VersionRange,
     /// The highest feature level to which this server, as the leader, raises the ensemble. Only tests set it.
@@ -214,9 +215,16 @@ impl PeerConfig {
             timing: Timing::default(),
             limits: Limits::default(),
             seed,
+            waits_for_sync: false,
             levels: LEVELS,
             highest_introduced: HIGHEST_INTRODUCED,
         }
+    }
+
+    /// Sets whether the server starts without a vote, and gets it back once a leader has synchronised it. Use this for
+    /// the first start after its disk was restored from an image, which may lack writes that the server has acknowledged.
+    pub fn set_waits_for_sync(&mut self, waits: bool) {
+        self.waits_for_sync = waits;
     }
 
     /// Checks the configuration.
@@ -229,6 +237,9 @@ impl PeerConfig {
             return Err(ConfigError::NotAMember(self.server));
         }
         self.ensemble.check()?;
+        if self.standalone && self.waits_for_sync {
+            return Err(ConfigError::AloneWithoutVote);
+        }
         let timing = &self.timing;
         for (name, duration) in [
             ("tick", timing.tick),
@@ -341,6 +352,9 @@ pub enum ConfigError {
     /// `requests_per_client` exceeds the number of answers that the servers keep for a session.
     #[error("the limit `requests_per_client` is too large; set it to at most {MAX_UNACKNOWLEDGED_ANSWERS}")]
     TooManyRequests,
+    /// A standalone server is set to wait until another server has synchronised it.
+    #[error("a standalone server cannot start without a vote, because no other server can synchronise it")]
+    AloneWithoutVote,
     /// A lower bound is above its upper bound.
     #[error("`{0}` must not be larger than `{1}`")]
     Reversed(&'static str, &'static str),

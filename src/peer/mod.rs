@@ -18,6 +18,8 @@
 //! |---|---|
 //! | `mod` | the methods that the host calls |
 //! | `protocol` | election and ZAB: roles, messages, the log |
+//! | `founding` | whether this server may found an ensemble |
+//! | `acknowledged` | the record by which a leader recognises an older disk image |
 //! | `leader_link` | requests to the leader, and its replies |
 //! | `serving` | what a server does while it has a leader; which requests it has capacity for |
 //! | `read_only` | what a server does without a leader, if it is configured to serve reads |
@@ -25,11 +27,13 @@
 //! | `members` | which servers belong to the ensemble |
 //! | `inspect` | details for operators, beyond the status |
 
+mod acknowledged;
 mod clients;
 mod config;
 mod core;
 mod deliver;
 mod ensemble;
+mod founding;
 mod input;
 mod inspect;
 mod leader;
@@ -39,6 +43,7 @@ mod member_change;
 mod members;
 mod message;
 mod output;
+mod problem;
 mod protocol;
 mod read_only;
 mod replica;
@@ -52,14 +57,15 @@ use std::sync::Arc;
 
 use thiserror::Error;
 
-use crate::election::Election;
+use crate::election::{Election, Servers};
 use crate::tree::MemoryFault;
 use crate::types::{
-    EnsembleId, LogEntry, LogOp, Now, Recovered, SeededRng, ServerId, Time, WriteBatch, Zxid,
+    DiskState, EnsembleId, LogEntry, LogOp, Now, Recovered, SeededRng, ServerId, Time, WriteBatch, Zxid,
 };
 
 use self::core::Core;
 use clients::Clients;
+use founding::Founding;
 use leader::Leader;
 use leader_messages::DeferredReply;
 use replica::{ApplyQueue, Replica};
@@ -78,6 +84,7 @@ pub use output::{
     Answer, CloseReason, Connected, Halt, LearnerLag, Output, PeerEvent, Reply, Role, Status,
     UnsupportedLevel,
 };
+pub use problem::Problem;
 pub use replica::{
     BuildError, NodeCopy, ReplicatedState, RestoreError, SnapshotChunks, StateBuilder, StateRestore,
 };
@@ -95,6 +102,7 @@ pub use replica::{
 pub struct Peer {
     core: Core,
     election: Election,
+    founding: Founding,
     role: Role,
     /// When this server last lost its leader, or started.
     looking_since: Time,
@@ -128,6 +136,13 @@ pub enum PeerError {
         /// The zxid of the given state, if there is one.
         found: Option<Zxid>,
     },
+    /// The server is configured to run alone, but its data belongs to an ensemble with these other voters.
+    #[error(
+        "this server is configured to run alone, but its data belongs to an ensemble with {}. Nothing was changed. Restore \
+         the list of servers in its configuration",
+        Servers(.0)
+    )]
+    NotAlone(Vec<ServerId>),
 }
 
 impl Peer {
@@ -136,14 +151,18 @@ impl Peer {
     ///
     /// # Errors
     ///
-    /// Returns an error if the configuration is invalid, or if `state` does not match the snapshot.
+    /// Returns an error if the configuration is invalid or contradicts the data, or if `state` does not match the snapshot.
     pub fn new(
         config: PeerConfig,
-        recovered: Recovered,
+        mut recovered: Recovered,
         state: Option<ReplicatedState>,
         now: Now,
     ) -> Result<Self, PeerError> {
         config.validate()?;
+        founding::check_standalone(&config, &recovered.membership)?;
+        if config.waits_for_sync {
+            recovered.disk_state = DiskState::MaybeLost("it was started without a vote".to_owned());
+        }
         let found = state.as_ref().map(ReplicatedState::applied);
         if recovered.snapshot != found {
             return Err(PeerError::State { expected: recovered.snapshot, found });
@@ -154,6 +173,7 @@ impl Peer {
         let mut core = Core::new(config, recovered, state, now, rng);
         let mut peer = Self {
             election,
+            founding: Founding::default(),
             role: Role::Looking,
             looking_since: now.time,
             wants_election: true,
@@ -321,6 +341,12 @@ impl Peer {
             watches: self.clients.watches().count() as u64,
             learners: self.learner_lags(now),
         }
+    }
+
+    /// Returns the conditions that an operator has to end. Usually there are none.
+    #[must_use]
+    pub fn problems(&self, now: Now) -> Vec<Problem> {
+        self.founding_problem(now.time).into_iter().collect()
     }
 
     /// Returns how much work the server has done since it started, in visited nodes and outputs. A step takes time in

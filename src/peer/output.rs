@@ -379,8 +379,7 @@ pub enum PeerEvent {
         /// The voters of that list.
         voters: VoterList,
     },
-    /// The server is configured to run alone, and left its ensemble. It may not have had all of the ensemble's data.
-    /// From now on, this server and the ensemble have separate data.
+    /// Never occurs: a server does not leave its ensemble because of its configuration.
     BecameStandalone {
         /// The ensemble that it left, with its voters as far as this server knew them.
         previous: Membership,

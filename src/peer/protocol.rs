@@ -22,13 +22,18 @@ impl Peer {
         }
         match message {
             Message::Election { ensemble, notification, .. } => {
-                if let Some((own, other)) = self.core.zab.ensemble().zip(ensemble)
-                    && own != other
-                {
+                let is_heeded = self.record_claim(from, ensemble, &notification);
+                let foreign =
+                    self.core.zab.ensemble().zip(ensemble).filter(|(own, other)| own.is_foreign_to(*other));
+                if let Some((own, other)) = foreign {
+                    self.election.forget(self.core.now.time, from);
+                    self.report_other_ensemble(from, own, other);
+                }
+                if foreign.is_some() || !is_heeded {
                     if notification.wants_answer {
                         self.election.send_vote(from);
                     }
-                    return self.report_other_ensemble(from, own, other);
+                    return;
                 }
                 if let Some(candidate) = notification.candidate {
                     self.core.zab.handle_candidate(self.core.now.time, from, candidate.epoch);
@@ -143,12 +148,9 @@ impl Peer {
             return false;
         }
         self.wants_election = false;
-        let own = self.core.config.server;
-        let quorum = self.core.zab.quorum();
-        let vote = |(epoch, zxid)| Vote { epoch, zxid, sid: own };
-        let candidate = self.core.zab.candidate().map(vote);
-        self.election.set_quorum(quorum.clone());
-        self.election.start(self.core.now.time, candidate);
+        self.election.set_quorum(self.core.zab.quorum().clone());
+        self.election.restrain(self.restraint());
+        self.election.start(self.core.now.time, self.candidate());
         true
     }
 
@@ -171,7 +173,7 @@ impl Peer {
                 let now = self.core.now.time;
                 self.replica.forget_transfer();
                 if leader == self.core.config.server {
-                    self.core.zab.lead(now);
+                    self.lead();
                     self.set_role(Role::Leading, Some(leader), "elected");
                 } else {
                     self.core.zab.follow(now, leader);

@@ -1,7 +1,7 @@
 //! Starts and stops serving clients. A leader serves once its epoch is established. A learner serves while it is synced
 //! and connected to the leader.
 
-use crate::types::{ClientId, Epoch, VoterList};
+use crate::types::{ClientId, Epoch};
 
 use super::leader_messages::LeaderRequest;
 use super::size::{expensive_cost, is_expensive_read, is_expensive_watch};
@@ -18,6 +18,7 @@ impl Peer {
     pub(super) fn serve(&mut self, epoch: Epoch) {
         self.next_tick = Some(self.core.now.time + self.core.config.timing.tick / 2);
         self.core.event(PeerEvent::Serving { epoch });
+        self.finish_founding();
         self.refresh_members();
         let list = self.core.config.ensemble.to_string();
         // If the link is lost, the list is sent again to the next leader.
@@ -65,22 +66,7 @@ impl Peer {
         }
         self.update_role();
         self.forget_removed();
-        self.notify_absent_voters();
-    }
-
-    /// If this server is the only voter, sends its vote to the configured voters that have not joined.
-    /// If a backup was restored on several servers, each leads an ensemble of its own. When such a server receives the
-    /// vote, it reports `OtherEnsemble`.
-    fn notify_absent_voters(&mut self) {
-        let own = self.core.config.server;
-        if self.core.zab.membership().voters != VoterList::equal([own]) {
-            return;
-        }
-        for (server, member) in self.core.config.ensemble.members() {
-            if member.voting && self.core.zab.learners().all(|learner| learner.server != server) {
-                self.election.send_vote(server);
-            }
-        }
+        self.probe_absent_servers();
     }
 
     /// Reports to the leader whether this server's disk is full.

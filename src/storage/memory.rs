@@ -28,6 +28,7 @@ struct Store {
     snapshots: BTreeMap<Zxid, Bytes>,
     unfinished: Option<(Zxid, BytesMut)>,
     conflict: Option<String>,
+    acknowledged: Option<Bytes>,
 }
 
 impl MemoryStorage {
@@ -56,6 +57,7 @@ impl MemoryStorage {
                 snapshots: BTreeMap::new(),
                 unfinished: None,
                 conflict: None,
+                acknowledged: None,
             })),
         }
     }
@@ -96,6 +98,15 @@ impl Storage for MemoryStorage {
         limit: usize,
     ) -> Result<SnapshotChunk, StorageError> {
         self.store.lock().read_snapshot(at, offset, limit)
+    }
+
+    async fn save_acknowledged(&self, record: Bytes) -> Result<(), StorageError> {
+        self.store.lock().acknowledged = Some(record);
+        Ok(())
+    }
+
+    async fn acknowledged(&self) -> Option<Bytes> {
+        self.store.lock().acknowledged.clone()
     }
 }
 

@@ -15,6 +15,7 @@ mod outline;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use thiserror::Error;
 
 pub(crate) use file::complete_records;
@@ -78,6 +79,19 @@ pub trait Storage: Send + Sync {
     /// then saves a new one.
     async fn read_snapshot(&self, at: Zxid, offset: u64, limit: usize)
     -> Result<SnapshotChunk, StorageError>;
+
+    /// Replaces the [record of acknowledgements](crate::peer::Peer::acknowledged), about a kilobyte at most. Called up to
+    /// once a second, also during other calls. An error does not poison the storage, and the record may then be lost.
+    ///
+    /// By default nothing is kept. After a restart of all servers, a leader then recognises no older disk image.
+    async fn save_acknowledged(&self, _record: Bytes) -> Result<(), StorageError> {
+        Ok(())
+    }
+
+    /// Returns the last record that was [saved](Self::save_acknowledged), an earlier one, or `None`.
+    async fn acknowledged(&self) -> Option<Bytes> {
+        None
+    }
 
     /// Waits until all running operations have finished, including those whose futures were dropped. After that the
     /// storage can be dropped and opened again at once. A server calls this last, when it is asked to stop.

@@ -71,10 +71,17 @@ impl fmt::Debug for ClusterId {
 ///
 /// The leader that founds the ensemble generates the id, and every server stores the id with its data. So the histories
 /// of two ensembles never mix, even if their servers have the same configuration.
+///
+/// Restored data has the id of a *copy* until an ensemble is founded from it. That id depends only on the data, and its
+/// lower half is zero. The founder draws the lower half. So servers with the same copy recognise each other, and also
+/// the ensemble that was founded without them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct EnsembleId(u64);
 
 impl EnsembleId {
+    const FROM_COPY: u64 = 1 << 63;
+    const LOWER_HALF: u64 = u32::MAX as u64;
+
     /// Creates the id with this number.
     #[must_use]
     pub const fn new(number: u64) -> Self {
@@ -85,6 +92,34 @@ impl EnsembleId {
     #[must_use]
     pub const fn number(self) -> u64 {
         self.0
+    }
+
+    /// Returns the id of the copy whose data has this hash.
+    pub(crate) const fn of_copy(hash: u64) -> Self {
+        Self((hash | Self::FROM_COPY) & !Self::LOWER_HALF)
+    }
+
+    /// Returns the id for a new ensemble, which is founded from `copy` or without one.
+    pub(crate) fn draw(copy: Option<Self>, random: u64) -> Self {
+        match copy {
+            Some(copy) => Self(copy.0 | (random & Self::LOWER_HALF).max(1)),
+            None => Self((random & !Self::FROM_COPY).max(1)),
+        }
+    }
+
+    /// Returns the id of the copy from which this ensemble may have been founded.
+    pub(crate) fn origin(self) -> Option<Self> {
+        (self.0 & Self::FROM_COPY != 0).then(|| Self::of_copy(self.0))
+    }
+
+    /// Returns whether this is the id of a copy, and not of an ensemble.
+    pub(crate) fn is_copy(self) -> bool {
+        self.origin() == Some(self)
+    }
+
+    /// Returns whether servers with these two ids must not work together.
+    pub(crate) fn is_foreign_to(self, other: Self) -> bool {
+        self != other && self.origin() != Some(other) && other.origin() != Some(self)
     }
 }
 

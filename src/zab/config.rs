@@ -13,7 +13,7 @@ pub struct ZabConfig {
     pub voters: VoterList,
     /// All members: voters and observers. [`set_members`](super::Zab::set_members) replaces them.
     pub members: BTreeSet<ServerId>,
-    /// Whether this server runs alone. If its data belongs to an ensemble with other voters, it leaves that ensemble.
+    /// Has no effect: a server never leaves its ensemble because of its configuration.
     pub standalone: bool,
     /// The interval between two heartbeats of a leader.
     pub heartbeat: Duration,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use crate::quorum::Quorum;
 use crate::types::{
     DiskId, DiskState, EnsembleId, Epoch, LeadershipId, Lineage, LogOp, Membership, Recovered, SeededRng,
-    ServerId, SnapshotChunk, Time, VoterList, Zxid, pop_front_if,
+    ServerId, SnapshotChunk, Time, Zxid, pop_front_if,
 };
 
 use super::config::ZabConfig;
@@ -266,25 +266,6 @@ impl Core {
         is_new
     }
 
-    /// Founds a new ensemble if this server is configured to run alone but belongs to an ensemble with other voters.
-    /// That lets it continue when the other servers are permanently lost. If they return after all, their histories
-    /// never mix with this server's.
-    pub(super) fn become_standalone(&mut self) {
-        let own = VoterList::equal([self.config.server]);
-        let known = &self.membership.voters;
-        if self.config.standalone && !known.is_empty() && *known != own {
-            let before = self.membership.clone();
-            let ensemble = Some(EnsembleId::new(self.rng.next_u64().max(1)));
-            self.set_membership(Membership {
-                ensemble,
-                voters: own,
-                previous: None,
-                ..Membership::default()
-            });
-            self.event(ZabEvent::BecameStandalone(before));
-        }
-    }
-
     /// Returns whether this server votes.
     pub(super) fn is_voter(&self) -> bool {
         self.quorum.is_voter(self.config.server)
@@ -295,11 +276,28 @@ impl Core {
         self.set_membership(Membership { previous: None, ..self.membership.clone() });
     }
 
-    /// Returns the ensemble that this server's history belongs to. `None` if the server may still join any ensemble,
-    /// because it has received nothing from an established leader.
+    /// Returns the ensemble that this server's history belongs to.
+    ///
+    /// A founding can be interrupted, and completed by another leader with another id. So the stored id binds this server
+    /// only once it has received something from an established leader. Until then the result is the id of the copy that
+    /// it holds, or `None` if it may join any ensemble.
     pub(super) fn ensemble(&self) -> Option<EnsembleId> {
-        let is_free = self.membership.is_founding() && self.history.tip() == Zxid::ZERO;
-        self.membership.ensemble.filter(|_| !is_free)
+        let (id, tip) = (self.membership.ensemble?, self.history.tip());
+        let founded_in = || self.membership.disks.values().map(|record| record.since).min();
+        if id.is_copy() || !self.membership.is_founding() {
+            Some(id)
+        } else if tip == Zxid::ZERO {
+            None
+        } else if Some(tip.epoch()) < founded_in() {
+            id.origin()
+        } else {
+            Some(id)
+        }
+    }
+
+    /// Returns whether `other` is an ensemble that this server must not work with.
+    pub(super) fn is_foreign(&self, other: Option<EnsembleId>) -> bool {
+        self.ensemble().zip(other).is_some_and(|(own, other)| own.is_foreign_to(other))
     }
 
     /// Records that all writes up to `ticket` are durable.

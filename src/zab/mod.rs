@@ -22,7 +22,7 @@ mod output;
 mod shift_clock;
 mod sync;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -72,9 +72,7 @@ impl Zab {
     /// `recovered.log`. `lineage` was stored with the newest snapshot; it is empty without a snapshot.
     #[must_use]
     pub fn new(config: ZabConfig, recovered: Recovered, lineage: Lineage, rng: SeededRng) -> Self {
-        let mut core = Core::new(config, recovered, lineage, rng);
-        core.become_standalone();
-        Self { core, role: RoleState::Idle }
+        Self { core: Core::new(config, recovered, lineage, rng), role: RoleState::Idle }
     }
 
     /// Ends the current role and bids for leadership: a bid is one attempt to establish a new epoch with a quorum.
@@ -88,6 +86,15 @@ impl Zab {
             return;
         }
         self.role = RoleState::Leader(Box::new(Leader::new(&mut self.core)));
+    }
+
+    /// Like [`lead`](Self::lead), to found an ensemble from the copy that this server holds. The epoch is at least
+    /// `least_epoch`. Servers that have lost their data count towards the quorum, because the copy replaces that data.
+    pub(crate) fn found_from_copy(&mut self, now: Time, least_epoch: Epoch) {
+        self.lead(now);
+        if let RoleState::Leader(leader) = &mut self.role {
+            leader.from_copy = Some(least_epoch);
+        }
     }
 
     /// Ends the current role and follows `leader`. A server without a vote observes it.
@@ -554,6 +561,24 @@ impl Zab {
     #[must_use]
     pub fn ensemble(&self) -> Option<EnsembleId> {
         self.core.ensemble()
+    }
+
+    /// Returns whether `other` is an ensemble that this server must not work with.
+    pub(crate) fn is_foreign(&self, other: Option<EnsembleId>) -> bool {
+        self.core.is_foreign(other)
+    }
+
+    /// Returns the last committed entry that each voter is known to have acknowledged.
+    pub(crate) fn acknowledged(&self) -> &BTreeMap<ServerId, Zxid> {
+        &self.core.acknowledged
+    }
+
+    /// Restores what [`acknowledged`](Self::acknowledged) returned before a restart.
+    pub(crate) fn restore_acknowledged(&mut self, record: BTreeMap<ServerId, Zxid>) {
+        let (quorum, tip) = (&self.core.quorum, self.core.history.tip());
+        let voters = record.into_iter().filter(|(server, _)| quorum.is_voter(*server));
+        // As a leader, this server could not send an entry that it lacks itself.
+        self.core.acknowledged = voters.map(|(server, zxid)| (server, zxid.min(tip))).collect();
     }
 
     /// Returns the zxid of the newest saved snapshot, if there is one.

@@ -184,7 +184,7 @@ pub enum ZabEvent {
     Conflict(Conflict),
     /// Only these voters form quorums from now on.
     NewVoters(VoterList),
-    /// This server is configured to run alone. It left the given ensemble and continues as an ensemble of its own.
+    /// Never occurs: a server does not leave its ensemble because of its configuration.
     BecameStandalone(Membership),
     /// A voter lacks writes that it has acknowledged, probably because its disk was restored from an older image. It
     /// does not count towards a quorum until a quorum of other servers has a leader, and that leader has synchronised it.

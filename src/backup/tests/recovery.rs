@@ -2,9 +2,10 @@ use futures::executor::block_on;
 
 use super::*;
 
-use crate::backup::{BackupError, Survivor};
+use crate::backup::{BackupError, FoundingOptions, Survivor};
 use crate::peer::PeerEvent;
 use crate::storage::MemoryStorage;
+use crate::types::VoterList;
 
 #[test]
 fn one_of_three_servers_continues_with_everything_and_refuses_the_old_members() {
@@ -27,7 +28,11 @@ fn one_of_three_servers_continues_with_everything_and_refuses_the_old_members() 
     let before = contents(&dir.path("1"));
     let survivor = Survivor::open(dir.files("1"), &options(1)).unwrap();
     assert_eq!((survivor.last(), survivor.damage()), (client.last_seen(), None));
-    survivor.recover(dir.files("new")).unwrap();
+    let [one, two, three] = all.map(ServerId::new);
+    let alone = FoundingOptions::default().voters(VoterList::equal([one]));
+    let refusal = survivor.recover_with(dir.files("new"), &alone.clone().lost([two]));
+    assert_eq!(refusal, Err(BackupError::OmittedVoters(vec![three])));
+    survivor.recover_with(dir.files("new"), &alone.lost([two, three])).unwrap();
     drop(survivor);
     assert_eq!(contents(&dir.path("1")), before);
 
@@ -50,6 +55,28 @@ fn one_of_three_servers_continues_with_everything_and_refuses_the_old_members() 
         for server in [third, second, first] {
             server.stop().await;
         }
+    });
+}
+
+#[test]
+fn record_of_acknowledgements_is_on_disk_after_a_stop_and_ignored_if_damaged() {
+    let (dir, servers, all) = (TempDir::new(), Servers::new(), [1, 2]);
+    FileStorage::format(dir.path("1"), &options(1)).unwrap();
+    let nodes =
+        [servers.start(1, &all, open(dir.path("1"), 1)), servers.start(2, &all, MemoryStorage::new())];
+    let client = servers.client(&nodes[0]);
+    block_on(async {
+        while !dir.path("1/acknowledged").exists() {
+            client.create("/n-", "").sequential().await.unwrap();
+        }
+        for node in nodes {
+            node.stop().await;
+        }
+        assert!(open(dir.path("1"), 1).acknowledged().await.is_some());
+        fs::write(dir.path("1/acknowledged"), "something else").unwrap();
+        let storage = open(dir.path("1"), 1);
+        storage.recover().await.unwrap();
+        assert_eq!(storage.acknowledged().await, None);
     });
 }
 

@@ -3,10 +3,11 @@ use futures::executor::block_on;
 
 use super::*;
 
-use crate::backup::{BackupError, BackupFile, restore};
+use crate::backup::{BackupError, BackupFile, FoundingOptions, restore, restore_with};
 use crate::client::ClientError;
 use crate::peer::PeerEvent;
 use crate::storage::MemoryStorage;
+use crate::types::Epoch;
 
 #[test]
 fn restored_ensemble_has_the_state_and_its_clients_continue_unless_they_have_seen_more() {
@@ -59,17 +60,46 @@ fn other_servers_get_the_restored_data_and_then_vote() {
 
     let all = [1, 2, 3];
     let first = servers.start(1, &all, open(dir.path("1"), 1));
-    let client = servers.client(&first);
+    let second = servers.start(2, &all, MemoryStorage::with_lost_data());
+    let third = servers.start(3, &all, MemoryStorage::with_lost_data());
     block_on(async {
-        assert_eq!(client.get("/a").await.unwrap().bytes(), "x", "the restored server must serve alone");
-        let mut events = first.events();
-        let second = servers.start(2, &all, MemoryStorage::with_lost_data());
-        let third = servers.start(3, &all, MemoryStorage::with_lost_data());
-        while !matches!(events.next().await, Some(PeerEvent::NewVoters { voters }) if voters.len() == 3) {}
+        for node in [&second, &third] {
+            node.until(|status| status.serving).await.unwrap();
+        }
         first.stop().await;
         assert_eq!(servers.client(&second).get("/a").await.unwrap().bytes(), "x");
         second.stop().await;
         third.stop().await;
+    });
+}
+
+#[test]
+fn restores_of_one_backup_form_one_ensemble_that_starts_at_the_lowest_epoch() {
+    let (dir, servers, all) = (TempDir::new(), Servers::new(), [1, 2, 3]);
+    let old = servers.start(1, &[1], MemoryStorage::new());
+    block_on(async {
+        servers.client(&old).create("/a", "x").await.unwrap();
+        old.backup().await.unwrap().save(dir.path("backup")).await.unwrap();
+        old.stop().await;
+    });
+    let restore_at = |server: u64, epoch| {
+        let founding = FoundingOptions::default().min_epoch(Epoch::new(epoch));
+        restore_with(dir.path("backup"), dir.files(&server.to_string()), &options(server), &founding)
+    };
+    assert_eq!(restore_at(1, u32::MAX), Err(BackupError::MinEpoch(Epoch::new(u32::MAX))));
+    let nodes = all.map(|server| {
+        restore_at(server, 1_500_000_000).unwrap();
+        servers.start(server, &all, open(dir.path(&server.to_string()), server))
+    });
+    block_on(async {
+        let created = servers.client(&nodes[0]).create("/b", "").await.unwrap().stat.czxid;
+        assert!(created.epoch() >= Epoch::new(1_500_000_000), "{created}");
+        for node in &nodes {
+            assert!(servers.client(node).exists("/b").linearizable().await.unwrap().is_some());
+        }
+        for node in nodes {
+            node.stop().await;
+        }
     });
 }
 

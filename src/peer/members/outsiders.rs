@@ -25,8 +25,7 @@ impl Peer {
         match message {
             Message::Election { ensemble, members, notification } if notification.wants_answer => {
                 // Never send the members to a server of another ensemble: it would adopt them.
-                let is_foreign =
-                    self.core.zab.ensemble().zip(*ensemble).is_some_and(|(own, other)| own != other);
+                let is_foreign = self.core.zab.is_foreign(*ensemble);
                 if *members < self.core.members.version && !is_foreign {
                     self.send_members(from);
                 }

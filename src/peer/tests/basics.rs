@@ -39,7 +39,7 @@ fn entry(counter: u32) -> LogEntry {
 }
 
 /// Writes the history from 1.1 to 1.<counter> to the disk of a server.
-fn give_history(cluster: &mut Cluster, server: ServerId, counter: u32) {
+pub(super) fn give_history(cluster: &mut Cluster, server: ServerId, counter: u32) {
     let disk = cluster.disk(server);
     block_on(disk.recover()).unwrap();
     let ops = vec![

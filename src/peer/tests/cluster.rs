@@ -15,9 +15,9 @@ use crate::peer::{
 use crate::storage::{MemoryStorage, Storage};
 use crate::tree::MemoryFault;
 use crate::types::{
-    Acl, ClientId, ClusterId, CreateMode, DiskState, ExpectedVersion, Identity, Lifetime, Now, Password,
-    PersistId, Read, ReadResult, Refusal, ServerId, SessionId, Time, Txn, WallTime, WatchEvent, Write,
-    WriteResult, ZnodePath, Zxid,
+    Acl, ClientId, ClusterId, CreateMode, DiskState, ExpectedVersion, Identity, Lifetime, LogOp, Now,
+    Password, PersistId, Read, ReadResult, Refusal, ServerId, SessionId, Time, Txn, WallTime, WatchEvent,
+    Write, WriteBatch, WriteResult, ZnodePath, Zxid,
 };
 
 const LATENCY: Duration = Duration::from_millis(1);
@@ -200,7 +200,10 @@ impl Cluster {
                 }
             }
         });
-        let peer = Peer::new(config, recovered, state, self.clock()).unwrap();
+        let mut peer = Peer::new(config, recovered, state, self.clock()).unwrap();
+        if let Some(record) = block_on(disk.acknowledged()) {
+            peer.restore_acknowledged(&record);
+        }
         self.peers.insert(server, peer);
         self.drain(server);
     }
@@ -209,6 +212,24 @@ impl Cluster {
     pub(super) fn replace_disk(&mut self, server: ServerId) {
         self.disks.remove(&server);
         self.lost_disks.insert(server);
+    }
+
+    pub(super) fn set_disk(&mut self, server: ServerId, disk: MemoryStorage) {
+        self.disks.insert(server, disk);
+    }
+
+    /// Returns a copy of a server's disk, which must have no snapshot.
+    pub(super) fn image(&mut self, server: ServerId) -> MemoryStorage {
+        let (disk, image) = (self.disk(server), MemoryStorage::new());
+        let found = block_on(disk.recover()).unwrap();
+        let ops = vec![
+            LogOp::AcceptedEpoch(found.accepted_epoch),
+            LogOp::Membership(found.membership),
+            LogOp::Append(block_on(disk.read_log(Zxid::ZERO, usize::MAX)).unwrap()),
+            LogOp::CurrentEpoch(found.current_epoch),
+        ];
+        block_on(image.write(WriteBatch { ops })).unwrap();
+        image
     }
 
     /// Inserts a node directly into a server's tree in memory, without a logged transaction.

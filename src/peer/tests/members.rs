@@ -124,10 +124,10 @@ fn members_are_not_sent_to_a_server_of_another_ensemble() {
 }
 
 #[test]
-fn standalone_server_forgets_the_members_of_its_former_ensemble() {
+fn last_member_can_run_standalone_and_forgets_the_removed_ones() {
     let mut cluster = Cluster::running(3);
     let admin = cluster.connect_admin(sid(1));
-    change(&mut cluster, admin, MemberChange::remove([sid(2)])).unwrap();
+    change(&mut cluster, admin, MemberChange::remove([sid(2), sid(3)])).unwrap();
     (1..=3).for_each(|server| cluster.stop(sid(server)));
     cluster.lists.insert(sid(1), voter(1));
     let mut cluster = cluster.tuned(|config| config.standalone = true);

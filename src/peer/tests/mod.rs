@@ -7,6 +7,7 @@ mod disks;
 mod examples;
 mod expensive_writes;
 mod formats;
+mod founding;
 mod guests;
 mod inspect;
 mod member_requests;

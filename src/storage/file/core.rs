@@ -1,8 +1,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
+use super::acknowledged::{self, ACKNOWLEDGED};
 use super::index::{Index, read_ranges};
 use super::log::Log;
 use super::record::MAX_PAYLOAD;
@@ -103,6 +105,16 @@ impl Core {
             self.poison_on_error(self.remove_unfinished())?;
         }
         self.poison_on_error(log.apply(batch.ops))
+    }
+
+    pub(super) fn save_acknowledged(&self, record: &Bytes) -> Result<(), StorageError> {
+        self.check()?;
+        let to_error = io_error(|| format!("writing {}", self.fs.display(ACKNOWLEDGED)));
+        acknowledged::save(&*self.fs, record).map_err(to_error)
+    }
+
+    pub(super) fn acknowledged(&self) -> Option<Bytes> {
+        acknowledged::load(&*self.fs)
     }
 
     pub(super) fn is_full(&self) -> bool {

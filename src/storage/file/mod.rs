@@ -8,6 +8,7 @@
 //! | `snapshot-<zxid>.received` | a snapshot from a leader that is not part of the history yet |
 //! | `conflict` | explains why this history contradicts that of the quorum; the storage cannot be recovered until a person removes this file |
 //! | `removed-<zxid>-<zxid>` | entries that were removed from the log because a leader did not have them; the last eight files are kept |
+//! | `acknowledged` | how far each voter has acknowledged; a hint that may be missing |
 //! | `snapshot.new`, `control.new` | unfinished files |
 //! | `reserve` | takes up space that the log can use when the disk is full |
 //! | `lock` | locked while the storage is open |
@@ -18,6 +19,7 @@
 //! storage does not cache their contents. On Linux, logs and snapshots are evicted from the page cache soon after they
 //! are written.
 
+mod acknowledged;
 mod control;
 mod core;
 mod index;
@@ -40,6 +42,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use futures::channel::oneshot;
 
 use self::core::Core;
@@ -222,6 +225,14 @@ impl Storage for FileStorage {
         limit: usize,
     ) -> Result<SnapshotChunk, StorageError> {
         self.run(Worker::Reads, move |core| core.read_snapshot(at, offset, limit)).await
+    }
+
+    async fn save_acknowledged(&self, record: Bytes) -> Result<(), StorageError> {
+        self.run(Worker::Snapshots, move |core| core.save_acknowledged(&record)).await
+    }
+
+    async fn acknowledged(&self) -> Option<Bytes> {
+        self.run(Worker::Reads, |core| Ok(core.acknowledged())).await.ok()?
     }
 
     fn is_full(&self) -> bool {

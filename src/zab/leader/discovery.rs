@@ -38,7 +38,7 @@ impl Leader {
             core.misbehaved(from, "its Join is not the first message of a link");
             return Ok(());
         }
-        if let Some(refusal) = refuse(core, from, &join) {
+        if let Some(refusal) = self.refuse(core, from, &join) {
             self.learners.remove(&from);
             core.misbehaved(from, format!("its request to join was refused: {refusal:?}"));
             core.send(from, ZabMessage { link: id, sequence: 0, body: Body::Refused(refusal) });
@@ -50,7 +50,10 @@ impl Leader {
         // Decide whether to accept the learner's disk id. If no id is recorded for the server, accept the reported id
         // unless the server is a voter that may have lost data. For a server that does not vote yet, lost data does not
         // matter: none of its acknowledgements has counted towards a commit.
+        let is_cofounder = self.is_cofounder(&join);
+        join.may_have_lost_data &= !is_cofounder;
         let is_known = match core.membership.disks.get(&from) {
+            _ if is_cofounder => true,
             Some(known) if known.disk == join.disk => true,
             // Another disk id is recorded. An earlier leader may have synchronised the new data, and then lost its
             // leadership before it could record the new id. Accept the new id in that case.
@@ -73,6 +76,30 @@ impl Leader {
         Ok(())
     }
 
+    /// Returns whether a learner helps to found an ensemble from this leader's copy. Such a learner has no data of an
+    /// ensemble, so it cannot have lost anything that the new one has committed.
+    fn is_cofounder(&self, join: &Join) -> bool {
+        self.from_copy.is_some() && !self.serves && join.membership.ensemble.is_none_or(EnsembleId::is_copy)
+    }
+
+    fn refuse(&self, core: &Core, from: ServerId, join: &Join) -> Option<JoinRefusal> {
+        if !join.levels.contains(core.feature_level) {
+            return Some(JoinRefusal::FeatureLevel(core.feature_level));
+        }
+        if core.is_foreign(join.membership.ensemble) {
+            return Some(JoinRefusal::Ensemble);
+        }
+        if from == core.config.server || !core.config.members.contains(&from) {
+            return Some(JoinRefusal::NotAMember);
+        }
+        // A founding skips many epochs, and the learner may have promised its epoch to an earlier attempt.
+        let bound = core.accepted.number().saturating_add(MAX_EPOCH_JUMP);
+        if !join.observer && join.accepted.number() > bound && !self.is_cofounder(join) {
+            return Some(JoinRefusal::Epoch);
+        }
+        None
+    }
+
     /// Chooses the epoch once a quorum has joined, and makes this server's own promise durable before announcing it
     /// (ZOOKEEPER-1264).
     pub(super) fn choose_epoch(&mut self, core: &mut Core) -> Result<(), StepDownReason> {
@@ -89,6 +116,7 @@ impl Leader {
             .map(|learner| learner.accepted);
         let largest = promised.max().unwrap_or(Epoch::ZERO).max(core.accepted);
         let epoch = largest.next().ok_or(StepDownReason::EpochsExhausted)?;
+        let epoch = self.from_copy.map_or(epoch, |least| least.max(epoch));
         core.promised = None;
         let ticket = core.promise(epoch);
         self.stage = LeaderStage::Promising { epoch, ticket };
@@ -218,26 +246,4 @@ impl LeaderStage {
             Self::Discovering | Self::Promising { .. } => None,
         }
     }
-}
-
-fn refuse(core: &Core, from: ServerId, join: &Join) -> Option<JoinRefusal> {
-    if !join.levels.contains(core.feature_level) {
-        return Some(JoinRefusal::FeatureLevel(core.feature_level));
-    }
-    if is_foreign(core.ensemble(), join.membership.ensemble) {
-        return Some(JoinRefusal::Ensemble);
-    }
-    if from == core.config.server || !core.config.members.contains(&from) {
-        return Some(JoinRefusal::NotAMember);
-    }
-    let bound = core.accepted.number().saturating_add(MAX_EPOCH_JUMP);
-    if !join.observer && join.accepted.number() > bound {
-        return Some(JoinRefusal::Epoch);
-    }
-    None
-}
-
-/// Returns whether both ensembles are known and differ.
-fn is_foreign(own: Option<EnsembleId>, other: Option<EnsembleId>) -> bool {
-    own.zip(other).is_some_and(|(own, other)| own != other)
 }

@@ -32,6 +32,8 @@ pub(super) struct Leader {
     serves: bool,
     /// The id of this bid. A bid is one attempt to establish an epoch.
     leadership: LeadershipId,
+    /// The lowest epoch for this bid, if it founds an ensemble from a copy.
+    pub(super) from_copy: Option<Epoch>,
     /// The quorum rule by which promises and acknowledgements are counted.
     quorum: Quorum,
     /// The new voters that this bid introduces, if any.
@@ -92,6 +94,7 @@ impl Leader {
             stage: LeaderStage::Discovering,
             serves: false,
             leadership: LeadershipId::new(core.rng.next_u64()),
+            from_copy: None,
             quorum: core.quorum.clone(),
             change: None,
             completion: None,
@@ -254,6 +257,7 @@ impl Leader {
         self.read_log(core);
         self.send_confirmation_heartbeat(core);
         self.check_counter(core);
+        self.record_first_disks(core);
         self.admit_disks(core);
         Ok(())
     }

@@ -5,7 +5,8 @@
 //! the leader records the last committed entry that each voter has acknowledged. It sends this record to its followers,
 //! because one of them may lead next.
 //!
-//! The record is kept in memory only. An image that contains every recorded entry goes undetected.
+//! The host saves the record from time to time, so that it outlasts a restart of all servers. An image that contains
+//! every recorded entry goes undetected.
 
 use crate::types::{ServerId, Zxid};
 

@@ -23,8 +23,8 @@ use crate::types::{DiskRecord, EnsembleId, Epoch, Membership, ServerId, VoterLis
 use super::super::core::Core;
 use super::super::message::Body;
 use super::super::output::{StepDownReason, ZabEvent};
-use super::Leader;
 use super::learner_link::LearnerLink;
+use super::{Leader, LeaderStage};
 
 impl Leader {
     /// Starts the next epoch with these voters. Has no effect while an earlier change is not complete.
@@ -63,14 +63,11 @@ impl Leader {
     /// Decides which voters the epoch starts with, and persists them before the epoch itself is persisted.
     pub(super) fn choose_voters(&mut self, core: &mut Core, epoch: Epoch) {
         let own = &core.membership;
-        let known = || {
-            self.learners
-                .values()
-                .filter(|learner| learner.counts_for_quorum)
-                .find_map(|l| l.membership.ensemble)
-        };
-        let ensemble = own.ensemble.or_else(known);
-        let ensemble = Some(ensemble.unwrap_or_else(|| EnsembleId::new(core.rng.next_u64().max(1))));
+        let counted = self.learners.values().filter(|learner| learner.counts_for_quorum);
+        let mut known =
+            own.ensemble.into_iter().chain(counted.filter_map(|learner| learner.membership.ensemble));
+        let founded = known.find(|id| !id.is_copy());
+        let ensemble = Some(founded.unwrap_or_else(|| EnsembleId::draw(own.ensemble, core.rng.next_u64())));
         let mut membership = if let Some(change) = self.change.take() {
             Membership { voters: change, previous: Some(own.voters.clone()), ..own.clone() }
         } else if own.voters.is_empty() {
@@ -114,8 +111,37 @@ impl Leader {
         }
     }
 
-    /// Starts the next epoch if the disk id of a synced voter is not recorded yet. Disk ids are recorded only when an
-    /// epoch starts.
+    /// Records the disk ids of voters that first join while the epoch runs. Without a record, such a voter could be
+    /// emptied, start as a new server, and help to elect a leader that lacks its acknowledged entries. A first record
+    /// only excludes other data, so it needs no new epoch, and no quorum has to store it.
+    pub(super) fn record_first_disks(&mut self, core: &mut Core) {
+        let LeaderStage::Established { epoch } = self.stage else { return };
+        let known = &core.membership;
+        let is_first = |(server, learner): &(&ServerId, &LearnerLink)| {
+            learner.holds_epoch() && !known.disks.contains_key(server) && known.voters.contains(**server)
+        };
+        let mut first = self.learners.iter().filter(is_first).peekable();
+        if known.previous.is_some() || self.completion.is_some() || first.peek().is_none() {
+            return;
+        }
+        let mut membership = known.clone();
+        let record = |learner: &LearnerLink| DiskRecord { disk: learner.disk, since: epoch };
+        membership.disks.extend(first.map(|(server, learner)| (*server, record(learner))));
+        core.set_membership(membership);
+        self.send_membership(core);
+    }
+
+    /// Sends the membership to the learners that were sent an earlier one.
+    fn send_membership(&mut self, core: &mut Core) {
+        for (server, learner) in &mut self.learners {
+            if learner.was_sent_voters() && learner.membership != core.membership {
+                learner.membership.clone_from(&core.membership);
+                learner.send(core, *server, Body::Membership(Box::new(core.membership.clone())));
+            }
+        }
+    }
+
+    /// Starts the next epoch if a synced voter has new data. A recorded disk id is replaced only when an epoch starts.
     pub(super) fn admit_disks(&mut self, core: &mut Core) {
         let waits = |learner: &LearnerLink| learner.up_to_date && !learner.observer && !learner.is_disk_known;
         if self.is_established()
@@ -145,12 +171,7 @@ impl Leader {
             self.quorum.clone_from(&core.quorum);
             self.progress = core.now;
             core.event(ZabEvent::NewVoters(core.membership.voters.clone()));
-            for (server, learner) in &mut self.learners {
-                if learner.was_sent_voters() && learner.membership != core.membership {
-                    learner.membership.clone_from(&core.membership);
-                    learner.send(core, *server, Body::Membership(Box::new(core.membership.clone())));
-                }
-            }
+            self.send_membership(core);
         }
     }
 

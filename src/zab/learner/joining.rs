@@ -93,7 +93,7 @@ impl Learner {
         core: &mut Core,
         membership: Membership,
     ) -> Result<(), StepDownReason> {
-        if core.ensemble().is_some_and(|own| membership.ensemble != Some(own)) {
+        if core.is_foreign(membership.ensemble) {
             return Err(StepDownReason::Refused(JoinRefusal::Ensemble));
         }
         let is_in_turn = !matches!(self.phase, LearnerPhase::Joining | LearnerPhase::Promising { .. });

@@ -134,20 +134,15 @@ fn removed_voters_help_to_replace_a_leader_that_crashes_during_the_change() {
 }
 
 #[test]
-fn server_that_stands_alone_never_rejoins_its_old_ensemble() {
+fn server_that_is_configured_to_stand_alone_stays_in_its_ensemble() {
     let mut net = three_of_five();
-    let before = net.zab(1).ensemble();
+    let before = net.zab(1).membership().clone();
     net.crash(1);
     net.server(1).config.standalone = true;
     net.start(1);
-    net.until("S1's new ensemble is durable", |net| net.zab(1).is_settled());
-    assert_ne!(net.zab(1).ensemble(), before);
-    net.crash(1);
-    net.server(1).config.standalone = false;
-    net.start(1);
+    assert_eq!(*net.zab(1).membership(), before);
     net.follow(1, 3);
-    net.until("S1 is refused", |net| !net.server(1).ended.is_empty());
-    assert!(net.zab(1).tip() == net.zab(3).tip(), "S1 keeps its history");
+    net.until("S1 is synced", |net| net.zab(1).is_synced());
 }
 
 /// One run: random changes of the voters, crashes, partitions and message losses, under arbitrary leaders. Then the

@@ -4,7 +4,7 @@ use super::support::*;
 use bytes::Bytes;
 use quorate::backup::{BackupError, NewEnsemble};
 use quorate::storage::{FileStorageOptions, IfEmpty};
-use quorate::types::{DiskState, Epoch, SeededRng, ServerId, SnapshotChunk, VoterList};
+use quorate::types::{DiskState, Epoch, SeededRng, SnapshotChunk};
 use quorate_sim::disk::{DiskFault, DiskLoss, SimDisk};
 
 /// Creates a new ensemble from a snapshot and the log after it, as a restore does.
@@ -33,8 +33,7 @@ fn interrupted_restore_leaves_a_server_that_does_not_vote() {
                 let (_, found) = Driver::open_with(&disk, options).unwrap();
                 let case = format!("{fault:?} at operation {at}, seed {seed}: {found:?}");
                 if found.disk_state == DiskState::Intact {
-                    let voters = VoterList::equal([ServerId::new(1)]);
-                    assert!(found.tip() > zxid(2, 1) && found.membership.voters == voters, "{case}");
+                    assert!(found.tip() == zxid(1, 12) && found.membership.ensemble.is_some(), "{case}");
                     voting += 1;
                 } else {
                     assert!(!is_complete, "{case}");

@@ -1,0 +1,52 @@
+use std::collections::BTreeSet;
+
+use crate::types::{Epoch, ServerId, VoterList};
+
+/// How an ensemble is founded from restored or recovered data.
+///
+/// ```
+/// use quorate::backup::FoundingOptions;
+/// use quorate::types::VoterList;
+/// use quorate::ServerId;
+///
+/// // Server 1 continues alone.
+/// let [one, two, three] = [1, 2, 3].map(ServerId::new);
+/// let founding = FoundingOptions::default().voters(VoterList::equal([one])).lost([two, three]);
+/// ```
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[must_use]
+pub struct FoundingOptions {
+    pub(super) voters: VoterList,
+    lost: BTreeSet<ServerId>,
+    pub(super) min_epoch: Epoch,
+}
+
+impl FoundingOptions {
+    /// The largest value for [`min_epoch`](Self::min_epoch). It leaves room for 100 million elections below 2³¹, where
+    /// zxids become negative for ZooKeeper's clients.
+    pub const MAX_MIN_EPOCH: Epoch = Epoch::new(2_000_000_000);
+
+    /// Sets the voters of the new ensemble. They are stored with the data, so a server that is later started with a
+    /// shorter list cannot found an ensemble of its own. By default, the voters are those that the founder is started with.
+    pub fn voters(self, voters: VoterList) -> Self {
+        Self { voters, ..self }
+    }
+
+    /// Names the old voters that will never run again. A [`Survivor`](super::Survivor) refuses new
+    /// [`voters`](Self::voters) that omit any other.
+    pub fn lost(self, servers: impl IntoIterator<Item = ServerId>) -> Self {
+        Self { lost: servers.into_iter().collect(), ..self }
+    }
+
+    /// Sets the lowest epoch in which the new ensemble may start. An epoch is the upper half of a fencing token. With an
+    /// epoch above that of every token so far, tokens keep growing whatever the clocks show.
+    pub fn min_epoch(self, min_epoch: Epoch) -> Self {
+        Self { min_epoch, ..self }
+    }
+
+    /// Returns the servers of `old` that are neither new voters nor lost.
+    pub(super) fn omitted(&self, old: impl IntoIterator<Item = ServerId>) -> Vec<ServerId> {
+        let is_omitted = |server: &ServerId| !self.voters.contains(*server) && !self.lost.contains(server);
+        old.into_iter().filter(|server| !self.voters.is_empty() && is_omitted(server)).collect()
+    }
+}

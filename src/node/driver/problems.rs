@@ -1,0 +1,41 @@
+//! Logs the conditions that an operator has to end.
+
+use std::time::Duration;
+
+use super::Driver;
+use crate::peer::Problem;
+use crate::types::{Now, Time};
+
+/// The shortest time between two checks. A problem is logged if two checks in a row find it, so those that arise for a
+/// moment while servers start are not.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The problems that the last check found, each with the time at which it is logged next.
+#[derive(Default)]
+pub(super) struct ProblemLog {
+    found: Vec<(Problem, Time)>,
+    next_check: Time,
+}
+
+impl Driver {
+    pub(super) fn log_problems(&mut self, now: Now) {
+        let log = &mut self.problems;
+        if now.time < log.next_check {
+            return;
+        }
+        log.next_check = now.time + CHECK_INTERVAL;
+        let before = std::mem::take(&mut log.found);
+        for problem in self.peer.problems(now) {
+            let due = match before.iter().find(|(known, _)| *known == problem) {
+                Some((_, due)) if *due <= now.time => {
+                    tracing::error!(server = %self.server, "{problem}");
+                    now.time + REPEAT_INTERVAL
+                }
+                Some((_, due)) => *due,
+                None => now.time,
+            };
+            log.found.push((problem, due));
+        }
+    }
+}

@@ -1,0 +1,60 @@
+use thiserror::Error;
+
+use crate::election::Servers;
+use crate::types::ServerId;
+
+/// A lasting condition that only an operator can end. Nothing was changed because of it.
+///
+/// The text says what to do. Each advice is safe even if it is followed on all servers at once.
+#[derive(Clone, PartialEq, Eq, Debug, Error)]
+#[non_exhaustive]
+pub enum Problem {
+    /// Servers in this server's list have data that does not belong to its ensemble.
+    #[error(
+        "this server and {} have data of different ensembles, and ignore each other. If both ensembles serve, every lock \
+         can have two holders. Check the `server.` lines. If they are right, decide once for all servers which ensemble to \
+         keep. Stop the servers of the other one, move their data away, and start them with db.autocreate=false",
+        Servers(.servers)
+    )]
+    #[non_exhaustive]
+    OtherEnsemble {
+        /// The servers with the other data.
+        servers: Vec<ServerId>,
+    },
+    /// This server is new or has restored data, and founds no ensemble because there is one already.
+    #[error(
+        "this server founds no ensemble, because there is one already: its data is on {}. To keep that ensemble, start \
+         its servers; if this server has restored data, move that away. To give the ensemble up, stop its servers, move \
+         their data away, and restart this server",
+        Servers(.servers)
+    )]
+    #[non_exhaustive]
+    EnsembleExists {
+        /// The servers that have reported the data of an ensemble.
+        servers: Vec<ServerId>,
+    },
+    /// This server and others were restored, recovered or imported from different data.
+    #[error(
+        "the restored data of this server differs from that of {}. Keep the data of server {newest}, which is the newest. \
+         Stop the others of these servers, move their data away, and start them again: they then get the data from it",
+        Servers(.servers)
+    )]
+    #[non_exhaustive]
+    CopiesDiffer {
+        /// The servers with other data.
+        servers: Vec<ServerId>,
+        /// The server with the largest zxid, among this one and `servers`.
+        newest: ServerId,
+    },
+    /// There is no leader, and voters that once had data have started as new servers.
+    #[error(
+        "there is no leader, and {} started as new after having had data. Such a server counts only once a leader has \
+         synchronised it. Start the other voters. If they are lost, recover the one server with the newest data",
+        Servers(.servers)
+    )]
+    #[non_exhaustive]
+    Emptied {
+        /// The voters that have started as new.
+        servers: Vec<ServerId>,
+    },
+}

@@ -1,0 +1,306 @@
+//! Operators' mistakes that must not lead to a second ensemble, or to one that lacks acknowledged writes.
+
+use std::time::Duration;
+
+use futures::executor::block_on;
+
+use super::basics::give_history;
+use super::cluster::{Cluster, sid};
+use super::members::{change, list, voter};
+use crate::peer::{MemberChange, Peer, PeerConfig, PeerError, PeerEvent, Problem};
+use crate::storage::{MemoryStorage, Storage};
+use crate::types::{
+    ClusterId, CreateMode, EnsembleId, Epoch, LogOp, Membership, ServerId, VoterList, WriteBatch,
+};
+
+/// Longer than any wait or timeout of an election.
+const LONG: Duration = Duration::from_secs(15);
+
+/// Replaces the disk of a server by a restored copy with the nodes `/n1` to `/n<nodes>`.
+fn give_copy(cluster: &mut Cluster, server: u64, nodes: u32) {
+    cluster.set_disk(sid(server), MemoryStorage::new());
+    give_history(cluster, sid(server), nodes);
+    let membership = Membership {
+        ensemble: Some(EnsembleId::of_copy(u64::from(nodes) << 32)),
+        previous: Some(VoterList::default()),
+        ..Membership::default()
+    };
+    let epoch = Epoch::new(1_000);
+    let ops = vec![LogOp::AcceptedEpoch(epoch), LogOp::Membership(membership), LogOp::CurrentEpoch(epoch)];
+    block_on(cluster.disk(sid(server)).write(WriteBatch { ops })).unwrap();
+}
+
+fn start(cluster: &mut Cluster, servers: &[u64]) {
+    servers.iter().for_each(|server| cluster.start(sid(*server)));
+}
+
+fn stop(cluster: &mut Cluster, servers: &[u64]) {
+    servers.iter().for_each(|server| cluster.stop(sid(*server)));
+}
+
+fn sids(servers: &[u64]) -> Vec<ServerId> {
+    servers.iter().copied().map(sid).collect()
+}
+
+/// Returns those of `servers` that serve after a long time.
+fn serving(cluster: &mut Cluster, servers: &[u64]) -> Vec<u64> {
+    cluster.run_for(LONG);
+    servers.iter().copied().filter(|server| cluster.status(sid(*server)).serving).collect()
+}
+
+fn ensemble(cluster: &Cluster, server: u64) -> Option<EnsembleId> {
+    cluster.peer(sid(server)).ensemble()
+}
+
+fn problems(cluster: &Cluster, server: u64) -> Vec<Problem> {
+    cluster.peer(sid(server)).problems(cluster.clock())
+}
+
+fn has(cluster: &Cluster, server: u64, path: &str) -> bool {
+    cluster.peer(sid(server)).state().tree.lookup(path).is_some()
+}
+
+fn create(cluster: &mut Cluster, server: u64, path: &str) {
+    let client = cluster.connect(sid(server));
+    cluster.create(client, path, CreateMode::PERSISTENT);
+    cluster.run_for(Duration::from_millis(500));
+}
+
+#[test]
+fn member_that_is_configured_to_run_alone_does_not_start() {
+    let mut cluster = Cluster::running(3);
+    cluster.stop(sid(1));
+    let mut config = PeerConfig::new(ClusterId::new(7), sid(1), voter(1), [0; 32]);
+    config.standalone = true;
+    let recovered = block_on(cluster.disk(sid(1)).recover()).unwrap();
+    let refusal = Peer::new(config, recovered, None, cluster.clock()).unwrap_err();
+    assert_eq!(refusal, PeerError::NotAlone(sids(&[2, 3])));
+}
+
+#[test]
+fn member_that_lists_only_itself_does_not_serve_alone() {
+    let mut cluster = Cluster::running(3);
+    cluster.stop(sid(1));
+    cluster.isolate(sid(1));
+    cluster.lists.insert(sid(1), voter(1));
+    cluster.start(sid(1));
+    assert_eq!(serving(&mut cluster, &[1, 2, 3]), [2, 3]);
+}
+
+#[test]
+fn removed_and_emptied_servers_found_no_ensemble() {
+    for seed in 0..10 {
+        let mut cluster = Cluster::new(3).seeded(seed).run();
+        let admin = cluster.connect_admin(sid(1));
+        change(&mut cluster, admin, MemberChange::remove(sids(&[2, 3]))).unwrap();
+        stop(&mut cluster, &[2, 3]);
+        for server in [2, 3] {
+            cluster.set_disk(sid(server), MemoryStorage::new());
+        }
+        // Their first requests are lost.
+        cluster.isolate(sid(1));
+        start(&mut cluster, &[2, 3]);
+        cluster.run_for(Duration::from_millis(200));
+        cluster.heal();
+        cluster.run_for(LONG);
+        for server in [2, 3] {
+            assert!([None, ensemble(&cluster, 1)].contains(&ensemble(&cluster, server)), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn new_servers_found_nothing_after_they_have_heard_of_an_ensemble() {
+    let mut cluster = Cluster::running(3);
+    create(&mut cluster, 1, "/a");
+    stop(&mut cluster, &[1, 2, 3]);
+    for server in [2, 3] {
+        cluster.set_disk(sid(server), MemoryStorage::new());
+    }
+    start(&mut cluster, &[1, 2, 3]);
+    assert_eq!(serving(&mut cluster, &[1, 2, 3]), [0; 0]);
+    assert_eq!(problems(&cluster, 1), [Problem::Emptied { servers: sids(&[2, 3]) }]);
+    cluster.stop(sid(1));
+    assert_eq!(serving(&mut cluster, &[2, 3]), [0; 0]);
+    assert_eq!(problems(&cluster, 2), [Problem::EnsembleExists { servers: sids(&[1]) }]);
+}
+
+#[test]
+fn late_voter_that_starts_as_new_again_does_not_count() {
+    let mut cluster = Cluster::new(3);
+    start(&mut cluster, &[1, 3]);
+    cluster.await_serving();
+    cluster.start(sid(2));
+    cluster.await_serving();
+    cluster.run_for(Duration::from_millis(10));
+    cluster.stop(sid(1));
+    create(&mut cluster, 2, "/a");
+    stop(&mut cluster, &[2, 3]);
+    cluster.set_disk(sid(2), MemoryStorage::new());
+    start(&mut cluster, &[1, 2]);
+    assert_eq!(serving(&mut cluster, &[1, 2]), [0; 0]);
+    cluster.start(sid(3));
+    cluster.run_for(LONG);
+    assert!(!cluster.status(sid(2)).serving || has(&cluster, 2, "/a"));
+    assert!(has(&cluster, 1, "/a"));
+}
+
+#[test]
+fn copies_of_one_backup_form_one_ensemble_once_a_majority_runs() {
+    let mut cluster = Cluster::new(3);
+    (1..=3).for_each(|server| give_copy(&mut cluster, server, 5));
+    cluster.start(sid(1));
+    assert_eq!(serving(&mut cluster, &[1]), [0; 0]);
+    cluster.start(sid(2));
+    assert_eq!(serving(&mut cluster, &[1, 2]), [1, 2]);
+    create(&mut cluster, 1, "/a");
+    cluster.start(sid(3));
+    assert_eq!(serving(&mut cluster, &[1, 2, 3]), [1, 2, 3]);
+    assert!(has(&cluster, 3, "/n5") && has(&cluster, 3, "/a"));
+    assert_eq!(ensemble(&cluster, 3), ensemble(&cluster, 1));
+    assert_eq!(cluster.peer(sid(3)).core.zab.membership().voters, list(&[1, 2, 3]));
+}
+
+#[test]
+fn later_restore_of_the_same_backup_has_another_id_and_a_later_epoch() {
+    let mut cluster = Cluster::new(3);
+    // The test cluster's clock starts in 2023.
+    cluster.clock_offset = Duration::from_secs(4 * 365 * 24 * 60 * 60);
+    let mut restore = || {
+        stop(&mut cluster, &[1, 2, 3]);
+        (1..=3).for_each(|server| give_copy(&mut cluster, server, 5));
+        cluster.start_all();
+        assert_eq!(serving(&mut cluster, &[1, 2, 3]), [1, 2, 3]);
+        (ensemble(&cluster, 1), cluster.status(sid(1)).epoch)
+    };
+    let (first, second) = (restore(), restore());
+    assert!(first.0 != second.0 && first.1 < second.1, "{first:?} {second:?}");
+}
+
+#[test]
+fn copy_and_servers_that_lost_their_data_found_an_ensemble_whenever_one_crashes() {
+    for (crashing, micros) in (1..=3).flat_map(|server| (0..15_000).step_by(500).map(move |at| (server, at)))
+    {
+        let mut cluster = Cluster::new(3);
+        give_copy(&mut cluster, 1, 5);
+        cluster.set_disk(sid(2), MemoryStorage::with_lost_data());
+        give_copy(&mut cluster, 3, 5);
+        cluster.start_all();
+        cluster.run_until("an election", |c| {
+            c.events.iter().any(|(_, e)| matches!(e, PeerEvent::Elected { .. }))
+        });
+        cluster.run_for(Duration::from_micros(micros));
+        cluster.stop(sid(crashing));
+        cluster.run_for(Duration::from_secs(if micros % 1_000 == 0 { 0 } else { 4 }));
+        cluster.start(sid(crashing));
+        cluster.await_serving();
+        create(&mut cluster, 2, "/a");
+        for server in 1..=3 {
+            assert!(has(&cluster, server, "/n5") && has(&cluster, server, "/a"), "{crashing} at {micros}");
+        }
+    }
+}
+
+#[test]
+fn copies_that_differ_never_both_serve_and_name_the_newest() {
+    let mut cluster = Cluster::new(3);
+    give_copy(&mut cluster, 1, 6);
+    give_copy(&mut cluster, 3, 5);
+    start(&mut cluster, &[1, 3]);
+    assert_eq!(serving(&mut cluster, &[1, 3]), [0; 0]);
+    assert_eq!(problems(&cluster, 1), [Problem::CopiesDiffer { servers: sids(&[3]), newest: sid(1) }]);
+    assert_eq!(problems(&cluster, 3), [Problem::CopiesDiffer { servers: sids(&[1]), newest: sid(1) }]);
+
+    cluster.set_disk(sid(2), MemoryStorage::with_lost_data());
+    cluster.start(sid(2));
+    assert_eq!(serving(&mut cluster, &[1, 2, 3]), [1, 2]);
+    assert_eq!(problems(&cluster, 3), [Problem::EnsembleExists { servers: sids(&[1, 2]) }]);
+}
+
+#[test]
+fn copy_founds_nothing_while_a_server_has_the_old_data() {
+    let mut cluster = Cluster::running(3);
+    create(&mut cluster, 1, "/old");
+    stop(&mut cluster, &[1, 2]);
+    give_copy(&mut cluster, 1, 5);
+    cluster.set_disk(sid(2), MemoryStorage::with_lost_data());
+    start(&mut cluster, &[1, 2]);
+    assert_eq!(serving(&mut cluster, &[1, 2, 3]), [0; 0]);
+    assert_eq!(problems(&cluster, 1), [Problem::EnsembleExists { servers: sids(&[3]) }]);
+
+    cluster.stop(sid(3));
+    cluster.set_disk(sid(3), MemoryStorage::with_lost_data());
+    cluster.start(sid(3));
+    assert_eq!(serving(&mut cluster, &[1, 2, 3]), [1, 2, 3]);
+    assert!(has(&cluster, 3, "/n5"));
+}
+
+#[test]
+fn ensemble_that_is_split_already_says_so_on_every_server() {
+    let mut alone = Cluster::running(1);
+    let mut cluster = Cluster::new(3);
+    start(&mut cluster, &[2, 3]);
+    cluster.await_serving();
+    cluster.set_disk(sid(1), alone.disk(sid(1)));
+    cluster.start(sid(1));
+    cluster.run_for(LONG * 10);
+    assert_eq!(problems(&cluster, 1), [Problem::OtherEnsemble { servers: sids(&[2, 3]) }]);
+    for server in [2, 3] {
+        assert_eq!(problems(&cluster, server), [Problem::OtherEnsemble { servers: sids(&[1]) }]);
+    }
+    cluster.stop(sid(1));
+    cluster.run_for(LONG * 3);
+    assert_eq!(problems(&cluster, 2), []);
+}
+
+/// Returns a stopped ensemble in which servers 1 and 2 have acknowledged `/late` while server 3 was down. Server 2 then
+/// has its disk from before that write.
+fn with_older_image() -> Cluster {
+    let mut cluster = Cluster::running(3);
+    create(&mut cluster, 1, "/early");
+    let image = cluster.image(sid(2));
+    cluster.stop(sid(3));
+    assert_eq!(serving(&mut cluster, &[1, 2]), [1, 2]);
+    create(&mut cluster, 1, "/late");
+    stop(&mut cluster, &[1, 2]);
+    cluster.set_disk(sid(2), image);
+    cluster
+}
+
+#[test]
+fn restarted_servers_wait_for_a_voter_that_starts_a_little_later() {
+    let mut cluster = with_older_image();
+    start(&mut cluster, &[2, 3]);
+    cluster.run_for(Duration::from_millis(500));
+    cluster.start(sid(1));
+    cluster.await_serving();
+    assert!(has(&cluster, 3, "/late"));
+}
+
+#[test]
+fn server_that_is_started_without_a_vote_waits_for_the_newer_data() {
+    let mut cluster = with_older_image();
+    cluster.releases.insert(sid(2), |config| config.set_waits_for_sync(true));
+    start(&mut cluster, &[2, 3]);
+    assert_eq!(serving(&mut cluster, &[2, 3]), [0; 0]);
+    cluster.start(sid(1));
+    cluster.await_serving();
+    assert!(has(&cluster, 2, "/late"));
+    cluster.run_for(LONG);
+    cluster.stop(sid(1));
+    assert_eq!(serving(&mut cluster, &[2, 3]), [2, 3], "it votes again");
+}
+
+#[test]
+fn saved_record_of_acknowledgements_exposes_an_older_image_after_a_restart_of_all() {
+    let mut cluster = Cluster::running(3);
+    let image = cluster.image(sid(2));
+    create(&mut cluster, 1, "/a");
+    let record = cluster.peer(sid(3)).acknowledged().unwrap();
+    stop(&mut cluster, &[1, 2, 3]);
+    cluster.set_disk(sid(2), image);
+    block_on(cluster.disk(sid(3)).save_acknowledged(record)).unwrap();
+    start(&mut cluster, &[2, 3]);
+    assert_eq!(serving(&mut cluster, &[2, 3]), [0; 0]);
+    assert!(cluster.events.iter().any(|(_, event)| matches!(event, PeerEvent::PeerLostWrites { .. })));
+}
