@@ -11,7 +11,7 @@ use crate::dump::{self, DumpOptions, LoadOptions};
 use crate::holders::{self, Contested};
 use crate::members::{self, JoinOptions, RemoveOptions, ReplaceOptions};
 use crate::process;
-use crate::run::{self, LogFormat};
+use crate::run::{self, LogFormat, StartFlags};
 use crate::shell::{self, ShellArgs};
 use crate::up;
 
@@ -64,7 +64,7 @@ enum Command {
     /// Start a server in the background
     ///
     /// Writes its log to quorate.log in dataDir (or in $ZOO_LOG_DIR), and its process id to quorate.pid in dataDir.
-    Start(ConfigFile),
+    Start(Start),
     /// Stop the server
     Stop(ConfigFile),
     /// Stop the server, then start it
@@ -108,11 +108,14 @@ enum Command {
     Backup(BackupOptions),
     /// Restore a backup as the data of a new ensemble
     ///
-    /// Run this for one server only, which must be stopped and have no data. The other servers get the data from it.
+    /// Stop all servers, and move their data away. Then restore the same backup for one server or for all. The new ensemble
+    /// serves once a majority of its voters runs. Servers without data get it from the others.
     Restore(RestoreOptions),
     /// Start a new ensemble from the data of one server, after most of the others were lost
     ///
-    /// The server must be stopped. Its old data is kept beside the new. The old members cannot join the new ensemble.
+    /// Run this for one stopped server: the one with the newest data. Without --accept-loss, the command only shows how new the
+    /// data is. The old data is kept beside the new. The new ensemble serves once a majority of the voters in ZOO_CFG runs, so
+    /// start the others without data. To continue with fewer servers, shorten the list and name the others with --lost.
     Recover(RecoverOptions),
     /// Export a tree as JSON Lines, for people and scripts
     ///
@@ -126,14 +129,14 @@ enum Command {
     /// Import the data of a stopped ZooKeeper server
     ///
     /// Reads the directory version-2 of ZooKeeper 3.4 to 3.9 and changes nothing there. Stop all ZooKeeper servers, and run this only for
-    /// the one that led last. Then start the quorate server of ZOO_CFG first; the others get the data from it. Clients
+    /// the one that led last. Then start all quorate servers; the others get the data from this one. Clients
     /// keep their sessions, ephemeral nodes and locks.
     Import(ImportOptions),
     /// Follow a running ZooKeeper ensemble, and import its data when it stops
     ///
     /// Receives the data from ZooKeeper's leader, as an observer does. To switch, stop the other ZooKeeper servers
-    /// first, and the leader last. Then this command writes the data and exits. Start the quorate server of ZOO_CFG
-    /// first; the others get the data from it. Clients keep their sessions, ephemeral nodes and locks. On SIGINT or
+    /// first, and the leader last. Then this command writes the data and exits. Start all quorate servers;
+    /// the others get the data from this one. Clients keep their sessions, ephemeral nodes and locks. On SIGINT or
     /// SIGTERM, the command writes ZooKeeper's data as of that moment.
     Mirror(MirrorOptions),
     /// Show which client holds a lock, and which ones wait for it
@@ -163,9 +166,17 @@ struct ConfigFile {
 }
 
 #[derive(clap::Args, Debug)]
-struct Server {
+struct Start {
     #[command(flatten)]
     config_file: ConfigFile,
+    #[command(flatten)]
+    flags: StartFlags,
+}
+
+#[derive(clap::Args, Debug)]
+struct Server {
+    #[command(flatten)]
+    start: Start,
     /// Format of the log
     #[arg(long, value_enum, default_value_t = LogFormat::Human)]
     log_format: LogFormat,
@@ -196,10 +207,10 @@ pub fn main() -> ExitCode {
 
 async fn dispatch(command: Command) -> ExitCode {
     match command {
-        Command::Server(server) => {
-            run::main(&server.config_file.config, server.log_format, server.detached).await
+        Command::Server(Server { start, log_format, detached }) => {
+            run::main_with(&start.config_file.config, log_format, detached, start.flags).await
         }
-        Command::Start(file) => process::start(&file.config).await,
+        Command::Start(start) => process::start_with(&start.config_file.config, start.flags).await,
         Command::Stop(file) => process::stop(&file.config).await,
         Command::Restart(file) => process::restart(&file.config).await,
         Command::Status(file) => process::status(&file.config).await,

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use quorate::Now;
 use quorate::node::NodeStopped;
-use quorate::peer::{Detail, Role, Status};
+use quorate::peer::{Detail, Problem, Role, Status};
 use quorate_zookeeper::words::{ServerReport, Word};
 
 use super::Admin;
@@ -14,6 +14,7 @@ pub(super) struct Facts {
     pub(super) now: Now,
     pub(super) up: Duration,
     pub(super) status: Status,
+    pub(super) problems: Vec<Problem>,
     /// The statistics of the client connections, and the result of `Node::inspect`.
     pub(super) report: ServerReport,
     pub(super) totals: Totals,
@@ -46,6 +47,7 @@ impl Facts {
             now,
             up: now.time.since(admin.started.time),
             status,
+            problems: admin.node.problems().await?,
             report,
             totals: admin.counters.totals(),
             standalone: admin.cfg.standalone,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
+use quorate::peer::Problem;
 use serde_json::{Map, Value, json};
 
 use super::facts::Facts;
@@ -55,6 +56,10 @@ fn gauges(facts: &Facts) -> Vec<Metric> {
     let latency = &report.activity.latency;
     let millis = |duration: std::time::Duration| duration.as_secs_f64() * 1_000.0;
     let voters = status.members.members().filter(|(_, member)| member.voting).count();
+    let foreign = facts.problems.iter().map(|problem| match problem {
+        Problem::OtherEnsemble { servers, .. } => servers.len(),
+        _ => 0,
+    });
     let mut metrics = vec![
         gauge("avg_latency", "Mean milliseconds from a request to its reply", latency.average_millis()),
         gauge("min_latency", "Minimum milliseconds from a request to its reply", millis(latency.min)),
@@ -82,6 +87,16 @@ fn gauges(facts: &Facts) -> Vec<Metric> {
             f64::from(u8::from(status.serving)),
         ),
         gauge("epoch", "Last epoch in which this server was fully synced", f64::from(status.epoch.number())),
+        gauge(
+            "problems",
+            "Conditions that only an operator can end; the log says what to do",
+            facts.problems.len() as f64,
+        ),
+        gauge(
+            "other_ensemble_servers",
+            "Listed servers with the data of another ensemble",
+            foreign.sum::<usize>() as f64,
+        ),
         gauge("quorum_size", "Voters of the ensemble, connected or not", voters as f64),
         gauge(
             "feature_level",

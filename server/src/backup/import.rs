@@ -6,7 +6,8 @@ use quorate::backup::NewEnsemble;
 use quorate::node::{Clock as _, SystemClock};
 use quorate_zookeeper::files::{self, Imported};
 
-use super::new_data::{ensure_no_data, replace_data, report};
+use super::new_data::{FoundingFlags, report};
+use super::replace::{ensure_no_data, replace_data};
 use crate::config::{Directories, ServerPlan};
 use crate::console::errln;
 use crate::run::{RunError, file_system, hold_client_ports};
@@ -26,6 +27,8 @@ pub struct ImportOptions {
     /// Import the data even if it does not match ZooKeeper's own digest
     #[arg(long)]
     accept_difference: bool,
+    #[command(flatten)]
+    founding: FoundingFlags,
 }
 
 /// Imports the data of a stopped ZooKeeper server into a quorate server, which must be stopped and have no data.
@@ -41,7 +44,7 @@ pub async fn import(options: &ImportOptions) -> ExitCode {
     };
     let create = |plan: &ServerPlan, new: &Directories| {
         ensure_no_data(plan)?;
-        write(read(options, &plan.directories)?, plan, new)
+        write(read(options, &plan.directories)?, plan, new, &options.founding)
     };
     report(replace_data(&options.config, create))
 }
@@ -54,7 +57,12 @@ fn has_log(dir: &Path) -> bool {
 }
 
 /// Writes the imported data to the directories `new`, for the server that `plan` describes. Returns a message for the operator.
-pub(super) fn write(imported: Imported, plan: &ServerPlan, new: &Directories) -> Result<String, RunError> {
+pub(super) fn write(
+    imported: Imported,
+    plan: &ServerPlan,
+    new: &Directories,
+    founding: &FoundingFlags,
+) -> Result<String, RunError> {
     let mut text = format!(
         "Imported {} nodes and {} sessions of ZooKeeper, up to zxid {:#x}.\n",
         imported.nodes,
@@ -70,7 +78,7 @@ pub(super) fn write(imported: Imported, plan: &ServerPlan, new: &Directories) ->
     for chunk in imported.snapshot {
         ensemble.add_snapshot(chunk)?;
     }
-    ensemble.finish(imported.last_zxid.epoch())?;
+    ensemble.finish_with(imported.last_zxid.epoch(), &founding.options(plan))?;
     Ok(text)
 }
 

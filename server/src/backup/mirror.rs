@@ -16,7 +16,8 @@ use quorate_zookeeper::files::ZooKeeperMirror;
 
 use super::MirrorError;
 use super::import::write;
-use super::new_data::{ensure_no_data, replace_data, report};
+use super::new_data::{FoundingFlags, report};
+use super::replace::{ensure_no_data, replace_data};
 use crate::config::{Directories, ServerPlan};
 use crate::console::errln;
 use crate::run::{RunError, signals};
@@ -43,6 +44,8 @@ pub struct MirrorOptions {
     /// The configuration file of the new server
     #[arg(value_name = "ZOO_CFG")]
     config: PathBuf,
+    #[command(flatten)]
+    founding: FoundingFlags,
 }
 
 /// Follows a running ZooKeeper ensemble as an observer, until the ensemble stops or a signal arrives. Then imports the
@@ -63,7 +66,7 @@ pub fn mirror(options: &MirrorOptions) -> ExitCode {
         if imported.digest_matches == Some(false) {
             return Err(MirrorError::Differs.into());
         }
-        let mut text = write(imported, plan, new)?;
+        let mut text = write(imported, plan, new, &options.founding)?;
         if !ensemble.is_stopped() {
             text += "ZooKeeper still runs, or one of its servers cannot be reached. Any further writes to ZooKeeper will be missing from this \
                      data.\n";

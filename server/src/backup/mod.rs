@@ -9,6 +9,7 @@ mod import;
 mod mirror;
 mod mirror_error;
 mod new_data;
+mod replace;
 mod schedule;
 
 pub use command::{BackupOptions, main};
@@ -16,6 +17,7 @@ pub use import::{ImportOptions, import};
 pub use mirror::{MirrorOptions, mirror};
 pub use mirror_error::MirrorError;
 pub use new_data::{RecoverOptions, RestoreOptions, recover, restore};
+pub(crate) use replace::ensure_not_interrupted;
 pub(crate) use schedule::run_schedule;
 
 use jiff::Timestamp;

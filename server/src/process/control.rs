@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use super::words::send_four_letter_word;
 use crate::config::{Clients, ZooCfg};
 use crate::console::{errln, out, outln};
-use crate::run::{Holder, LoadedConfig, RunError, find_holder, load, pid_file_contains};
+use crate::run::{Holder, LoadedConfig, RunError, StartFlags, find_holder, load, pid_file_contains};
 
 const LOG_FILE: &str = "quorate.log";
 /// How often `start` and `stop` check the state of the server.
@@ -24,6 +24,10 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts the server configured in `file` in the background. Returns once the server listens or has failed.
 pub async fn start(file: &Path) -> ExitCode {
+    start_with(file, StartFlags::default()).await
+}
+
+pub(crate) async fn start_with(file: &Path, flags: StartFlags) -> ExitCode {
     let Some(loaded) = load_config(file) else { return ExitCode::from(2) };
     for warning in &loaded.warnings {
         errln!("warning: {warning}");
@@ -42,7 +46,7 @@ pub async fn start(file: &Path) -> ExitCode {
         Holder::None => {}
     }
     let log = log_file(&loaded.cfg.data_dir);
-    let mut child = match spawn(file, &log) {
+    let mut child = match spawn(file, &log, flags) {
         Ok(child) => child,
         Err(error) => {
             outln!("FAILED TO START");
@@ -190,13 +194,14 @@ fn log_file(data_dir: &Path) -> PathBuf {
     std::env::var_os("ZOO_LOG_DIR").map_or_else(|| data_dir.to_owned(), PathBuf::from).join(LOG_FILE)
 }
 
-fn spawn(file: &Path, log: &Path) -> std::io::Result<Child> {
+fn spawn(file: &Path, log: &Path, flags: StartFlags) -> std::io::Result<Child> {
     if let Some(dir) = log.parent() {
         std::fs::create_dir_all(dir)?;
     }
     let out = OpenOptions::new().create(true).append(true).open(log)?;
     Command::new(std::env::current_exe()?)
         .args(["server", "--detached"])
+        .args(flags.no_vote.then_some("--no-vote"))
         .arg(file)
         .stdin(Stdio::null())
         .stdout(out.try_clone()?)

@@ -5,5 +5,6 @@
 mod control;
 mod words;
 
+pub(crate) use control::start_with;
 pub use control::{restart, start, status, stop};
 pub use words::{WordError, send_four_letter_word};

@@ -4,7 +4,7 @@ use std::process::{ExitCode, ExitStatus};
 
 use quorate::backup::BackupError;
 use quorate::node::NodeError;
-use quorate::peer::ConfigError;
+use quorate::peer::{ConfigError, PeerError};
 use quorate::storage::StorageError;
 use quorate::transport::tcp::TransportError;
 use quorate_zookeeper::TlsError;
@@ -80,7 +80,7 @@ pub enum RunError {
         new: String,
     },
     /// A backup cannot be restored, or data cannot be recovered.
-    #[error(transparent)]
+    #[error("{0}{advice}", advice = recovery_advice(.0))]
     Backup(#[from] BackupError),
     /// The data of a ZooKeeper server cannot be imported.
     #[error(transparent)]
@@ -141,7 +141,7 @@ pub enum RunError {
         source: io::Error,
     },
     /// The server stopped by itself.
-    #[error("the server stopped: {0}{advice}", advice = if let NodeError::Storage(error) = .0 { advice(error) } else { "" })]
+    #[error("the server stopped: {0}{advice}", advice = node_advice(.0))]
     Node(#[from] NodeError),
     /// A server of `quorate up` failed.
     #[error("the server of {file} failed ({status}); its log ends with:\n{log}")]
@@ -169,6 +169,28 @@ fn certificate_advice(error: &TransportError) -> &'static str {
     }
 }
 
+/// Returns advice in terms of the command line, to be appended to the message of `error`.
+const fn recovery_advice(error: &BackupError) -> &'static str {
+    match error {
+        BackupError::OmittedVoters(_) => {
+            ". Restore their `server.` lines. Only if they can never run again, give their ids after --lost, such as --lost 2,3"
+        }
+        _ => "",
+    }
+}
+
+/// Returns advice in terms of `zoo.cfg`, to be appended to the message of `error`.
+const fn node_advice(error: &NodeError) -> &'static str {
+    match error {
+        NodeError::Storage(error) => advice(error),
+        NodeError::Peer(PeerError::NotAlone(_)) => {
+            ": the `server.` lines in zoo.cfg, or in its dynamicConfigFile. If most servers can never run again, see \
+             `quorate recover --help`"
+        }
+        _ => "",
+    }
+}
+
 /// Returns advice on how to restart the server safely without its damaged data. The advice is appended to the storage's error message.
 const fn advice(error: &StorageError) -> &'static str {
     match error {
@@ -188,7 +210,10 @@ impl RunError {
     #[must_use]
     pub fn exit_code(&self) -> ExitCode {
         match self {
-            Self::Unreadable { .. } | Self::InvalidConfig(_) | Self::Config(_) => ExitCode::from(2),
+            Self::Unreadable { .. }
+            | Self::InvalidConfig(_)
+            | Self::Config(_)
+            | Self::Node(NodeError::Peer(PeerError::NotAlone(_))) => ExitCode::from(2),
             Self::DataDirectory { .. }
             | Self::Running { .. }
             | Self::DataMissing { .. }

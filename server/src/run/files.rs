@@ -7,10 +7,12 @@ use quorate::storage::{FileStorage, FileStorageOptions, StorageError};
 
 use super::RunError;
 use super::split::SplitFileSystem;
+use crate::backup::ensure_not_interrupted;
 use crate::config::{Directories, HAD_DATA, ServerPlan};
 
 /// Opens the storage of a server, in one directory or in two.
 pub(super) fn open(plan: &ServerPlan) -> Result<FileStorage, RunError> {
+    ensure_not_interrupted(&plan.directories)?;
     let fs = file_system(&plan.directories)?;
     if plan.peers.is_none() && !plan.may_start_new && is_empty(&*fs, &plan.directories)? {
         return Err(RunError::DataMissing { dir: fs.display("") });

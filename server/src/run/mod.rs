@@ -34,12 +34,24 @@ pub use server::RunningServer;
 
 /// Runs the server configured in `file` until it receives a signal to stop, or fails.
 pub async fn main(file: &Path, format: LogFormat, detached: bool) -> ExitCode {
+    main_with(file, format, detached, StartFlags::default()).await
+}
+
+/// The options of the commands that start a server.
+#[derive(clap::Args, Clone, Copy, Debug, Default)]
+pub(crate) struct StartFlags {
+    /// Do not vote until a leader has synchronised this server. Use this once, after its disk was restored from an image
+    #[arg(long)]
+    pub(crate) no_vote: bool,
+}
+
+pub(crate) async fn main_with(file: &Path, format: LogFormat, detached: bool, flags: StartFlags) -> ExitCode {
     logging::start(format);
     if detached {
         signals::leave_terminal();
     }
     limits::raise();
-    match serve(file).await {
+    match serve(file, flags).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             // The log may be JSON, or go elsewhere, so print the reason as plain text too.
@@ -50,8 +62,9 @@ pub async fn main(file: &Path, format: LogFormat, detached: bool) -> ExitCode {
     }
 }
 
-async fn serve(file: &Path) -> Result<(), RunError> {
-    let loaded = load(file)?;
+async fn serve(file: &Path, flags: StartFlags) -> Result<(), RunError> {
+    let mut loaded = load(file)?;
+    loaded.plan.node.peer.set_waits_for_sync(flags.no_vote);
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }

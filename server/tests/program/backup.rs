@@ -71,27 +71,79 @@ async fn ensemble_continues_from_one_of_three_servers_and_refuses_the_others() {
     assert!(code == Some(0) && text.contains("The old data is in "), "{text}");
 
     servers[0].run();
-    let mut client = Client::connect(servers[0].client).await;
-    assert_eq!(client.get("/kept").await, Some(Ok(b"x".to_vec())));
-
     servers[1].run();
-    wait_until("the new ensemble refuses an old member", || async {
-        servers[0].log().contains("have data of different ensembles").then_some(())
-    })
-    .await;
-    assert_eq!(client.set("/kept", b"y").await, Some(0));
+    servers[0].until_get("/metrics", 200, "\nproblems 1\n").await;
 
-    // With an empty directory, the old member receives the data and becomes a voter.
+    // With an empty directory, the old member helps to found the new ensemble.
     assert_eq!(servers[1].terminate().await, Some(0));
     fs::remove_dir_all(servers[1].data.join("quorate")).unwrap();
     servers[1].run();
-    // Retry, because the server disconnects its clients when it becomes a voter.
-    wait_until("server 2 has the data", || async {
-        let mut client = Client::connect(servers[1].client).await;
-        let has_synced = client.sync().await == Some(0);
-        (has_synced && client.get("/kept").await == Some(Ok(b"y".to_vec()))).then_some(())
-    })
-    .await;
+    assert_eq!(Client::connect(servers[1].client).await.get("/kept").await, Some(Ok(b"x".to_vec())));
+
+    servers[2].run();
+    for server in &servers {
+        let others = if server.client == servers[2].client { 2 } else { 1 };
+        server.until_get("/metrics", 200, &format!("\nother_ensemble_servers {others}\n")).await;
+    }
+}
+
+#[tokio::test]
+async fn member_runs_alone_only_after_a_recovery_that_names_the_others_as_lost() {
+    let dir = TempDir::new();
+    let mut servers = TestServer::three(&dir, "");
+    servers.iter_mut().for_each(TestServer::run);
+    assert_eq!(Client::connect(servers[0].client).await.create("/kept", b"x").await, Some(0));
+    for server in &mut servers {
+        server.kill().await;
+    }
+    let server = &mut servers[0];
+    let config = fs::read_to_string(&server.file).unwrap();
+    let kept: Vec<_> = config.lines().filter(|line| !line.starts_with("server.")).collect();
+    fs::write(&server.file, kept.join("\n")).unwrap();
+    let (code, text) = run(&[Path::new("server"), &server.file]).await;
+    assert!(code == Some(2) && text.contains("an ensemble with server 2, server 3"), "{text}");
+
+    let recover = async |flags: &str| {
+        let args: Vec<_> = flags.split(' ').map(Path::new).chain([&*server.file]).collect();
+        run(&args).await
+    };
+    let (code, text) = recover("recover --accept-loss --lost 2").await;
+    assert!(code == Some(1) && text.contains("omits server 3."), "{text}");
+    assert!(!server.data.join("quorate.new").exists(), "a failed command must remove what it wrote");
+    // Several runs within a second need different names for the old data.
+    for _ in 0..3 {
+        let (code, text) = recover("recover --accept-loss --lost 2,3 --min-epoch 1900000000").await;
+        assert_eq!(code, Some(0), "{text}");
+    }
+    server.run();
+    assert_eq!(Client::connect(server.client).await.get("/kept").await, Some(Ok(b"x".to_vec())));
+    server.until_get("/metrics", 200, "\nepoch 19").await;
+}
+
+#[tokio::test]
+async fn restores_on_all_servers_form_one_ensemble() {
+    let dir = TempDir::new();
+    let (file, mut servers) = (dir.0.join("today"), TestServer::three(&dir, ""));
+    servers.iter_mut().for_each(TestServer::run);
+    assert_eq!(Client::connect(servers[0].client).await.create("/kept", b"x").await, Some(0));
+    assert_eq!(run(&[Path::new("backup"), &servers[0].file, &file]).await.0, Some(0));
+    for server in &mut servers {
+        server.mode().await;
+    }
+    for server in &mut servers {
+        server.kill().await;
+        fs::remove_dir_all(server.data.join("quorate")).unwrap();
+        assert_eq!(run(&[Path::new("restore"), &server.file, &file]).await.0, Some(0));
+    }
+    servers.iter_mut().for_each(TestServer::run);
+    let mut results = Vec::new();
+    for server in &servers {
+        server.mode().await;
+    }
+    for server in &servers {
+        results.push(Client::connect(server.client).await.create("/once", b"").await);
+    }
+    assert_eq!(results, [Some(0), Some(-110), Some(-110)]);
 }
 
 #[tokio::test]
@@ -110,7 +162,13 @@ async fn interrupted_recovery_is_not_repeated_with_a_part_of_the_data() {
 
     let (code, text) = run(&recover).await;
     assert!(code == Some(1) && text.contains(&format!("is in {}", new_log.display())), "{text}");
+    assert_eq!(run(&[Path::new("server"), &server.file]).await.0, Some(1));
     fs::rename(&new_log, &log).unwrap();
+    // This is the state just before the first rename: the data is whole.
+    for new in [&new_log, &server.data.join("quorate.new")] {
+        fs::create_dir(new).unwrap();
+    }
+    assert_eq!(run(&recover).await.0, Some(0));
     server.run();
     assert_eq!(Client::connect(server.client).await.get("/kept").await, Some(Ok(b"x".to_vec())));
 }
