@@ -35,6 +35,7 @@ impl ReferenceHistory {
     }
 
     fn check_access(&self, identities: &[Identity], write: &Write, before: Zxid) -> Result<(), Violation> {
+        self.check_quota_access(identities, write, before)?;
         let node = |path: &str| self.tree.at(path, before);
         let (node_with_acl, wanted, version) = match write {
             Write::Create { path, .. } => (node(parent_of(path.as_str())), Permissions::CREATE, None),
@@ -72,6 +73,39 @@ impl ReferenceHistory {
             )),
             _ => Ok(()),
         }
+    }
+
+    /// Checks that a quota is changed only with ADMIN on its subtree's top, or on the nearest ancestor if the top is missing.
+    fn check_quota_access(
+        &self,
+        identities: &[Identity],
+        write: &Write,
+        before: Zxid,
+    ) -> Result<(), Violation> {
+        let (Write::Create { path, .. }
+        | Write::Delete { path, .. }
+        | Write::DeleteTree { path, .. }
+        | Write::SetData { path, .. }
+        | Write::SetAcl { path, .. }) = write
+        else {
+            return Ok(());
+        };
+        let below_quotas = path.as_str().strip_prefix("/zookeeper/quota");
+        let Some(limits) =
+            below_quotas.filter(|rest| rest.starts_with('/') && rest.ends_with("/zookeeper_limits"))
+        else {
+            return Ok(());
+        };
+        let mut top = parent_of(limits);
+        while top != "/" && self.tree.at(top, before).is_none() {
+            top = parent_of(top);
+        }
+        if self.tree.at(top, before).is_some_and(|node| !node.acl.permits(Permissions::ADMIN, identities)) {
+            let what =
+                format!("{write:?} was executed after {before} for {identities:?}, without ADMIN on {top}");
+            return Err(("AclHolds", what));
+        }
+        Ok(())
     }
 
     /// Checks that a write which adds a node or data stays within the hard limits of all quotas that apply to it.
@@ -169,6 +203,16 @@ mod tests {
         assert_eq!(violation(&reference, &creates("/a/b"), 4), Some("AclHolds"));
         let multi = Write::Multi(vec![sets(ExpectedVersion::Any)]);
         assert_eq!(violation(&reference, &multi, 3), Some("AclHolds"));
+    }
+
+    #[test]
+    fn quota_without_the_admin_permission_is_found() {
+        let limits = "/zookeeper/quota/a/zookeeper_limits";
+        for (acl, expected) in [(Acl::open(), None), (Acl::read_only(), Some("AclHolds"))] {
+            let quota = ["/zookeeper/quota/a", limits].map(|path| create(path, Acl::open(), ""));
+            let reference = history([create("/a", acl, "")].into_iter().chain(quota).collect());
+            assert_eq!(violation(&reference, &creates(limits), 4), expected);
+        }
     }
 
     #[test]
