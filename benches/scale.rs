@@ -61,7 +61,7 @@ struct Bench {
 
 impl Bench {
     fn new() -> Self {
-        let mut server = SingleServer::new();
+        let mut server = SingleServer::new(quorate::peer::Limits::default());
         Self { client: server.connect(), server, clients: Vec::new(), nodes: 0, watches: 0, used: 0 }
     }
 

@@ -11,15 +11,20 @@ mod demands;
 mod pauses;
 
 use alone::{SingleServer, Step};
+use quorate::peer::Limits;
 
 fn main() {
     // `cargo test` also runs this bench, without `--bench`, as a short smoke test.
-    let nodes = if std::env::args().any(|argument| argument == "--bench") { 1_000_000 } else { 10_000 };
+    let (nodes, limits) = if std::env::args().any(|argument| argument == "--bench") {
+        (1_000_000, Limits::default())
+    } else {
+        (10_000, Limits { request_work: 30_000, ..Limits::default() })
+    };
     println!("| what | work | ms |\n|---|---:|---:|");
     let report = |what: &str, step: Step| {
         println!("| {what} | {} | {:.1} |", step.work, step.time.as_secs_f64() * 1_000.0);
     };
-    demands::all(nodes, report);
+    demands::all(nodes, limits, report);
 
     let mut server = SingleServer::with_log();
     let sessions = nodes / 10;

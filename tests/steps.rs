@@ -15,13 +15,18 @@ mod demands;
 #[path = "../benches/trio/pauses.rs"]
 mod pauses;
 
+use quorate::peer::Limits;
+
+/// The largest requests grow in proportion to this limit. A low one keeps the test short, and exposes every other large step.
+const REQUEST_WORK: u64 = 30_000;
+
 /// The maximum work of a step, in the units of `Peer::work_done`. This much work takes about ten milliseconds in a release build.
 const BUDGET: u64 = 100_000;
 
 #[test]
 fn no_client_request_exceeds_the_budget_of_a_step() {
     let mut measured = 0;
-    demands::all(20_000, |what, step| {
+    demands::all(20_000, Limits { request_work: REQUEST_WORK, ..Limits::default() }, |what, step| {
         measured += 1;
         println!("{what}: {}", step.work);
         assert!(step.work <= BUDGET, "{what}: a step does {} units of work, more than {BUDGET}", step.work);

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use quorate::peer::{
-    Answer, ClientRequest, Ensemble, Input, Output, Peer, PeerConfig, ReadLevel, Request, SessionRequest,
+    Answer, ClientRequest, Ensemble, Input, Limits, Output, Peer, PeerConfig, ReadLevel, Request,
+    SessionRequest,
 };
 use quorate::types::{
     ClientId, ClusterId, DiskState, Epoch, LogOp, Now, Read, Recovered, Refusal, ServerId, Time, WallTime,
@@ -44,26 +45,27 @@ pub struct SingleServer {
 }
 
 impl SingleServer {
-    pub fn new() -> Self {
-        Self::start(empty_disk(), None)
+    pub fn new(limits: Limits) -> Self {
+        Self::start(empty_disk(), None, limits)
     }
 
     /// Creates a server that keeps its whole log in memory, so that it can be [restarted](Self::restart).
     #[allow(dead_code, reason = "not every bench uses it")]
     pub fn with_log() -> Self {
-        Self::start(empty_disk(), Some(empty_disk()))
+        Self::start(empty_disk(), Some(empty_disk()), Limits::default())
     }
 
     /// Starts the server again from its log, and runs until it leads.
     #[allow(dead_code, reason = "not every bench uses it")]
     pub fn restart(self) -> Self {
-        Self::start(self.disk.expect("the server has kept its log"), None)
+        Self::start(self.disk.expect("the server has kept its log"), None, Limits::default())
     }
 
-    fn start(recovered: Recovered, disk: Option<Recovered>) -> Self {
+    fn start(recovered: Recovered, disk: Option<Recovered>, limits: Limits) -> Self {
         let now = Now { time: Time::from_millis(1), wall: WallTime::from_millis(1_700_000_000_000) };
         let id = ServerId::new(1);
-        let config = PeerConfig::new(ClusterId::new(1), id, Ensemble::majority([id]), [7; 32]);
+        let mut config = PeerConfig::new(ClusterId::new(1), id, Ensemble::majority([id]), [7; 32]);
+        config.limits = limits;
         let peer = Peer::new(config, recovered, None, now).expect("the configuration is valid");
         let (finished, answers, largest) = (VecDeque::new(), BTreeMap::new(), Step::default());
         let mut server = Self {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate::ErrorCode;
-use quorate::peer::{Answer, Detail, Request, WatchRequest};
+use quorate::peer::{Answer, Detail, Limits, Request, WatchRequest};
 use quorate::types::{
     Acl, AclEntry, ClientId, CreateMode, ExpectedVersion, Identity, Permissions, Read, ReadResult, WatchMode,
     Write, Zxid,
@@ -14,15 +14,15 @@ use super::alone::{SingleServer, Step};
 
 /// Sends all expensive requests to a server that has `nodes` children below one node, and more nodes elsewhere. Reports the
 /// largest step that each request causes.
-pub fn all(nodes: usize, mut report: impl FnMut(&'static str, Step)) {
-    let mut server = SingleServer::new();
+pub fn all(nodes: usize, limits: Limits, mut report: impl FnMut(&'static str, Step)) {
+    // Each node of a recursive delete costs nine steps at a depth of two, and each listed ephemeral costs four.
+    let work = limits.request_work as usize;
+    let (largest_subtree, most_listed) = (work / 9 - 1, work / 4);
+    assert!(nodes > most_listed, "some requests have to exceed the limit");
+    let mut server = SingleServer::new(limits);
     let client = server.connect();
     create(&mut server, client, "/flat");
-    for first in (0..nodes).step_by(1_000) {
-        creates(&mut server, client, first..nodes.min(first + 1_000), CreateMode::PERSISTENT, |n| {
-            format!("/flat/{n:07}")
-        });
-    }
+    creates(&mut server, client, 0..nodes, CreateMode::PERSISTENT, |n| format!("/flat/{n:07}"));
     server.take_largest();
     let mut report = |server: &mut SingleServer, what| report(what, server.take_largest());
 
@@ -53,26 +53,26 @@ pub fn all(nodes: usize, mut report: impl FnMut(&'static str, Step)) {
     let limits = "/zookeeper/quota/flat/zookeeper_limits";
     create(&mut server, client, limits);
     report(&mut server, "a quota for all nodes");
-    let again = (0..1_000).flat_map(|_| [delete(limits), make(limits)]);
+    let again = (0..500).flat_map(|_| [delete(limits), make(limits)]);
     server.write(client, Write::Multi(again.collect())).expect("the request is accepted");
-    report(&mut server, "the same quota set 1,000 times in a multi");
+    report(&mut server, "the same quota set 500 times in a multi");
 
     let count = server.read(client, Read::CountDescendants { path: "/flat".into() });
     assert_eq!(count, Ok(Answer::Found(ReadResult::Count(nodes as u64))));
     report(&mut server, "counting all nodes");
     let refused = server.write(client, Write::DeleteTree { path: "/flat".into(), limit: u32::MAX });
-    assert!(nodes < 100_000 || refused.map_err(|refusal| refusal.code) == Err(ErrorCode::TooExpensive));
+    assert_eq!(refused.map_err(|refusal| refusal.code), Err(ErrorCode::TooExpensive));
     report(&mut server, "deleting all nodes in one call, which is refused");
     server.read(client, Read::Children { path: "/flat".into() }).expect("the node exists");
     report(&mut server, "listing all nodes");
 
     create(&mut server, client, "/tree");
-    creates(&mut server, client, 0..3_000, CreateMode::PERSISTENT, |n| format!("/tree/{n}"));
+    creates(&mut server, client, 0..largest_subtree, CreateMode::PERSISTENT, |n| format!("/tree/{n}"));
     server.take_largest();
     server
         .write(client, Write::DeleteTree { path: "/tree".into(), limit: u32::MAX })
         .expect("the request is accepted");
-    report(&mut server, "deleting a subtree of 3,000 nodes");
+    report(&mut server, "deleting the largest subtree");
 
     let depth = 1_000;
     let path = |depth: usize| "/d".repeat(depth);
@@ -111,15 +111,15 @@ pub fn all(nodes: usize, mut report: impl FnMut(&'static str, Step)) {
 
     let owner = server.connect();
     create(&mut server, client, "/e");
-    for first in (0..nodes).step_by(1_000) {
-        creates(&mut server, owner, first..nodes.min(first + 1_000), CreateMode::EPHEMERAL, |n| {
-            format!("/e/{n}")
-        });
-    }
+    creates(&mut server, owner, 0..most_listed, CreateMode::EPHEMERAL, |n| format!("/e/{n}"));
+    server.take_largest();
+    server.read(owner, Read::Ephemerals { prefix: "/".into() }).expect("the request is accepted");
+    report(&mut server, "the longest list of a session's ephemerals");
+    creates(&mut server, owner, most_listed..nodes, CreateMode::EPHEMERAL, |n| format!("/e/{n}"));
     server.take_largest();
     let listed = server.read(owner, Read::Ephemerals { prefix: "/".into() });
-    assert!(nodes < 100_000 || listed.map_err(|refusal| refusal.code) == Err(ErrorCode::TooExpensive));
-    report(&mut server, "listing as many ephemerals of a session");
+    assert_eq!(listed.map_err(|refusal| refusal.code), Err(ErrorCode::TooExpensive));
+    report(&mut server, "listing an ephemeral for each node, which is refused");
     server.request(owner, Request::CloseSession).expect("the session is closed");
     assert_eq!(server.peer().inspect(Detail::Counts).ephemerals, 0);
     report(&mut server, "closing that session");
@@ -250,9 +250,12 @@ fn creates(
     mode: CreateMode,
     path: impl Fn(usize) -> String,
 ) {
-    let acl = Acl::open;
-    let writes = range.map(|n| Write::Create { path: path(n).into(), data: None, acl: acl(), mode });
-    server.write(client, Write::Multi(writes.collect())).expect("the request is accepted");
+    for first in range.clone().step_by(1_000) {
+        let numbers = first..range.end.min(first + 1_000);
+        let writes =
+            numbers.map(|n| Write::Create { path: path(n).into(), data: None, acl: Acl::open(), mode });
+        server.write(client, Write::Multi(writes.collect())).expect("the request is accepted");
+    }
 }
 
 fn create(server: &mut SingleServer, client: ClientId, path: &str) {

@@ -301,7 +301,8 @@ fn scn_37_server_that_receives_nothing_does_not_disturb_the_leader() {
 #[test]
 fn expensive_requests_do_not_block_other_writers() {
     // Slow the servers down, to simulate a tree ten times the size of the one in this test.
-    let config = WorldConfig { work_time: Duration::from_micros(1), ..WorldConfig::default() };
+    let mut config = WorldConfig { work_time: Duration::from_micros(1), ..WorldConfig::default() };
+    config.limits.request_work /= 10;
     quorate_sim::check_with(0..1, &config, async |world: World| {
         let (heavy, other) = (world.client(), world.client());
         other.create("/other", "").await.unwrap();

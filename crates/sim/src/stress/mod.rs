@@ -197,6 +197,7 @@ impl Stress {
                 (timing.sync_limit, timing.init_limit) = (25, 50);
                 *disk_latency = Latency::fixed(Duration::from_millis(10));
             }
+            Self::HiddenCosts => limits.request_work = 30_000,
             Self::HungRead => (limits.log_window, timing.init_limit) = (4, 50),
             _ => {}
         }

@@ -1,5 +1,7 @@
 //! Tests of a full disk, and of the space that the storage reserves for that case.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use futures::executor::block_on;
 
 use super::support::*;
@@ -72,12 +74,10 @@ fn full_disk_keeps_only_the_newest_snapshot() {
 
 /// Checks what compression and deduplication need: no eight bytes occur twice, and all values are about equally frequent.
 fn assert_incompressible(bytes: &[u8]) {
-    let mut windows: Vec<_> = bytes.windows(8).collect();
-    windows.sort_unstable();
-    assert!(windows.windows(2).all(|pair| pair[0] != pair[1]), "bytes repeat");
-    let mut counts = [0; 256];
-    bytes.iter().for_each(|byte| counts[usize::from(*byte)] += 1);
-    assert!(counts.iter().all(|count| *count < bytes.len() / 128), "{counts:?}");
+    assert_eq!(bytes.windows(8).collect::<BTreeSet<_>>().len(), bytes.windows(8).len(), "bytes repeat");
+    let mut counts = BTreeMap::<u8, usize>::new();
+    bytes.iter().for_each(|byte| *counts.entry(*byte).or_default() += 1);
+    assert!(counts.values().all(|count| *count < bytes.len() / 128), "{counts:?}");
 }
 
 #[test]
