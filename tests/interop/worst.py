@@ -2,6 +2,8 @@
 
 Each kind is a function. It gets its own session and the number of its connection, prepares what it needs, and returns the requests
 that are sent again and again.
+
+The kinds in LARGEST fill a frame, or use up `Limits::request_work`. They keep a server busy for longer than all others.
 """
 
 import struct
@@ -12,7 +14,7 @@ OPEN = [(31, "world", "anyone")]
 # Below jute.maxbuffer, which counts the header too.
 FRAME = (1 << 20) - 100
 CLOSE = -11
-# The largest numbers of operations that `Limits::request_work` allows in a multi: sets, creates, and changes of quotas.
+# The numbers of operations in a large multi: sets, creates, and changes of quotas. The kinds in LARGEST go to the limit.
 MOST = 3_300
 MOST_CREATES = 3_000
 MOST_QUOTAS = 2_200
@@ -117,8 +119,9 @@ def fails_last(session, number):
     return [request("multi", made + [("delete", "/not-there", -1)])]
 
 
-def too_expensive(session, number):
-    return [request("multi", [("set", own(session, number), b"", -1)] * 25_000)]
+def too_expensive(_session, _number):
+    """A path that is refused without a look at the tree."""
+    return [request("set", "/d" * 450_000, b"", -1)]
 
 
 def checks(session, number):
@@ -126,7 +129,7 @@ def checks(session, number):
     session.call("create", path + "/guarded", b"", LONG_ACL, 0)
     for credential in range(60):
         session.auth("digest", f"{credential}:x".encode())
-    return [request("multi", [("check", path + "/guarded", -1)] * size) for size in (7, 3_000)]
+    return [request("multi", [("check", path + "/guarded", -1)] * size) for size in (7, 20)]
 
 
 def large_data(session, number):
@@ -356,9 +359,62 @@ def credentials(_session, number):
     return [struct.pack(">ii", -4, 100) + Writer().int(0).string("digest").buffer(text).bytes()]
 
 
+def most_that_fit(operation):
+    """Returns how many operations of this size fit into a frame."""
+    empty = len(request("multi", []))
+    return (FRAME - empty) // (len(request("multi", [operation])) - empty)
+
+
+def seven_deep(session, number):
+    """Creates a node whose children have paths of eight elements."""
+    path = own(session, number)
+    for _ in range(6):
+        path += "/d"
+        session.call("create", path, b"", OPEN, 0)
+    return path
+
+
+def largest_creates(session, number):
+    parent = seven_deep(session, number)
+    paths = [f"{parent}/{child:05}" for child in range(most_that_fit(("create", f"{parent}/00000", b"", OPEN, 0)))]
+    return accepted(session, [("create", new, b"", OPEN, 0) for new in paths], [("delete", new, -1) for new in paths])
+
+
+def largest_sets(session, number):
+    operation = ("set", seven_deep(session, number), b"x", -1)
+    return accepted(session, [operation] * most_that_fit(operation))
+
+
+def largest_events(session, number):
+    session.call("add_watch", "/", 1)
+    return [] if number % 10 else largest_sets(session, number)
+
+
+def largest_depths(session, number):
+    """The first multi almost uses up the work of a request. The second is refused after it has used it up."""
+    operation = ("set", deep(session, number, 1_500), b"x", -1)
+    return accepted(session, [operation] * 195) + [request("multi", [operation] * 300)]
+
+
+def largest_checks(session, number):
+    checks(session, number)
+    return [request("multi", [("check", own(session, number) + "/guarded", -1)] * 3_000)]
+
+
+def largest_lists(session, number):
+    """A few clients list the most ephemerals that a server lists."""
+    if number % 10:
+        return []
+    path = f"/listed-{number}"
+    session.call("create", path, b"", OPEN, 0)
+    fill(session, path, 0, 260_000, 1)
+    return [request("ephemerals", "/")]
+
+
+LARGEST = [largest_creates, largest_sets, largest_events, largest_depths, largest_checks, largest_lists]
 KINDS = [
     nothing, quotas, creates, sets, small_sets, small_multis, set_others, sequences, fails_last, too_expensive, checks, large_data,
     long_acls, depths, lists, counts, multi_reads, large_reads, ephemerals, many_watches, short_watches, long_watches, deep_watches,
     events, hidden_events, hidden_by_turns, hidden_deletes, long_names, long_ephemerals, long_networks, closings, one_closing,
-    containers, credentials, smaller_events, events_at_one_server, watched_ancestors, crowd, crowd_on_nodes,
+    containers, credentials, smaller_events, events_at_one_server, watched_ancestors, crowd, crowd_on_nodes, *LARGEST,
 ]  # fmt: skip
