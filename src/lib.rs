@@ -56,6 +56,8 @@
 pub mod backup;
 pub mod client;
 pub mod codec;
+#[doc(hidden)]
+mod deprecated;
 pub mod election;
 #[doc(hidden)]
 pub mod hooks;

@@ -93,7 +93,8 @@ fn every_module_has_a_layer() {
         let path = entry.unwrap().path();
         let name = path.file_stem().unwrap().to_string_lossy().into_owned();
         assert!(
-            name == "lib" || MODULES.iter().any(|(module, _)| *module == name),
+            ["lib", "deprecated"].contains(&name.as_str())
+                || MODULES.iter().any(|(module, _)| *module == name),
             "{name} has no layer; add it to MODULES and to ARCHITECTURE.md"
         );
     }

@@ -23,6 +23,8 @@ pub mod backup;
 pub mod cli;
 pub mod config;
 mod console;
+#[doc(hidden)]
+mod deprecated;
 pub mod dump;
 pub mod holders;
 mod json;

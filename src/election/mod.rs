@@ -65,5 +65,8 @@ pub use notification::{Notification, ServerState};
 pub(crate) use restraint::Restraint;
 pub use vote::Vote;
 
+#[doc(hidden)]
+pub use crate::deprecated::election::*;
+
 #[cfg(test)]
 mod tests;

@@ -74,7 +74,17 @@ impl Connection {
     /// Creates a connection and the server's end of it, with queues for `inbound` requests and `outbound` deliveries.
     #[must_use]
     pub fn pair(client: ClientId, inbound: usize, outbound: usize) -> (Self, ServerEnd) {
-        Self::pair_with_limits(client, inbound, outbound, usize::MAX, Budget::new(usize::MAX))
+        Self::pair_with_len(client, inbound, outbound, usize::MAX)
+    }
+
+    /// Like [`pair_with_limits`](Self::pair_with_limits), without a budget that other connections share.
+    pub(crate) fn pair_with_len(
+        client: ClientId,
+        inbound: usize,
+        outbound: usize,
+        outbound_len: usize,
+    ) -> (Self, ServerEnd) {
+        Self::pair_with_limits(client, inbound, outbound, outbound_len, Budget::new(usize::MAX))
     }
 
     /// Like [`pair`](Self::pair), but also limits the memory of the waiting deliveries to `outbound_len` bytes. The data of nodes is

@@ -61,6 +61,9 @@ use crate::transport::Transport;
 use crate::tree::MemoryFault;
 use crate::types::{ClientId, ClusterId, SeededRng, ServerId};
 
+#[doc(hidden)]
+pub use crate::deprecated::node::*;
+
 /// A handle to a running server. Cheap to clone.
 ///
 /// The server runs until its future ends: after [`shutdown`](Self::shutdown), after an error, or because the last handle was dropped,
@@ -300,6 +303,10 @@ impl Node {
     #[must_use]
     pub fn limits(&self) -> &Limits {
         &self.shared.config.peer.limits
+    }
+
+    pub(crate) fn config(&self) -> &NodeConfig {
+        &self.shared.config
     }
 
     /// Returns a stream of the server's future events. If the reader is too slow, events are dropped and counted.

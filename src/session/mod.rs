@@ -20,3 +20,6 @@ pub use table::{Session, Sessions};
 
 #[cfg(test)]
 pub(crate) use snapshot::SessionRecord;
+
+#[doc(hidden)]
+pub use crate::deprecated::session::*;

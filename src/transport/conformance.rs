@@ -30,6 +30,9 @@ use super::Transport;
 use crate::codec;
 use crate::types::{Lane, ServerId};
 
+#[doc(hidden)]
+pub use crate::deprecated::conformance::*;
+
 const ONE: ServerId = ServerId::new(1);
 const TWO: ServerId = ServerId::new(2);
 const ABSENT: ServerId = ServerId::new(3);

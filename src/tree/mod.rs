@@ -53,3 +53,6 @@ pub use outstanding::OutstandingChanges;
 pub(crate) use prepare::cost_of;
 pub(crate) use restore::TreeRestore;
 pub use tree::Tree;
+
+#[doc(hidden)]
+pub use crate::deprecated::tree::*;

@@ -61,7 +61,7 @@ fn names_are_split_into_words() {
 #[test]
 fn sources_and_documents_use_no_private_words() {
     let mut files = files(&EXTENSIONS);
-    files.retain(|file| file != file!());
+    files.retain(|file| file != file!() && !file.ends_with("deprecated.rs"));
     assert!(files.len() > 100, "only {} files were found", files.len());
     let mut found = Vec::new();
     for file in files {

@@ -25,3 +25,6 @@ pub use zoo_cfg::{
     BackupSettings, ClientAuth, Clients, EnsembleServer, KeyFiles, Listen, PeerSecurity, SecureListen,
     StorageSettings, ZooCfg,
 };
+
+#[doc(hidden)]
+pub use crate::deprecated::config::*;

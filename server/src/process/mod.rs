@@ -8,3 +8,6 @@ mod words;
 pub(crate) use control::start_with;
 pub use control::{restart, start, status, stop};
 pub use words::{WordError, send_four_letter_word};
+
+#[doc(hidden)]
+pub use crate::deprecated::process::*;

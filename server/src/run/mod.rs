@@ -32,6 +32,9 @@ pub use pid_file::{Holder, PidFile, find_holder};
 pub(crate) use quorum_thread::EVENT_INTERVAL;
 pub use server::RunningServer;
 
+#[doc(hidden)]
+pub use crate::deprecated::run::*;
+
 /// Runs the server configured in `file` until it receives a signal to stop, or fails.
 pub async fn main(file: &Path, format: LogFormat, detached: bool) -> ExitCode {
     main_with(file, format, detached, StartFlags::default()).await

@@ -21,6 +21,9 @@ use self::screen::Screen;
 use crate::console::{errln, out};
 use crate::run::{LogFormat, RunError, logging, signals};
 
+#[doc(hidden)]
+pub use crate::deprecated::up::*;
+
 /// The options of `quorate up`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct UpOptions {

@@ -1,0 +1,253 @@
+//! The names that the release e7dac91 had for today's items, so that its programs compile. Nothing in this crate uses them.
+//!
+//! Each module here is re-exported by the module of the same name. A renamed variant is a constant or a function; only the constant
+//! works in a pattern. `docs/operating/upgrading.md` lists what cannot be brought back.
+#![expect(non_snake_case, non_upper_case_globals, reason = "constants and functions stand in for variants")]
+
+mod codec {
+    use crate::codec::CodecError;
+
+    #[doc(hidden)]
+    impl CodecError {
+        #[deprecated = "use `Decode`"]
+        pub fn Record(reason: String) -> Self {
+            Self::Decode(reason)
+        }
+    }
+}
+
+pub(crate) mod conformance {
+    // A trait has no alias that could cause a warning.
+    pub use crate::transport::conformance::TestNetwork as Network;
+}
+
+pub(crate) mod election {
+    use crate::election::{Election, ElectionOutput, Vote};
+
+    #[deprecated = "use `ElectionOutput`"]
+    pub type Output = ElectionOutput;
+
+    #[doc(hidden)]
+    impl Election {
+        #[deprecated = "use `update_vote`"]
+        pub fn settle(&mut self, vote: Vote) {
+            self.update_vote(vote);
+        }
+    }
+}
+
+pub(crate) mod node {
+    use std::sync::Arc;
+
+    use crate::node::{Clock, Connection, Monitor, Node, NodeConfig, NodeDriver, ServerEnd};
+    use crate::peer::{ConfigError, Ensemble, SessionRequest};
+    use crate::storage::Storage;
+    use crate::transport::Transport;
+    use crate::types::ClientId;
+
+    // A trait has no alias that could cause a warning.
+    pub use crate::node::Monitor as Observer;
+
+    #[deprecated = "use `peer::SessionRequest`"]
+    pub type Attach = SessionRequest;
+
+    #[doc(hidden)]
+    impl Connection {
+        #[deprecated = "use `pair`"]
+        pub fn pair_within(
+            client: ClientId,
+            inbound: usize,
+            outbound: usize,
+            outbound_len: usize,
+        ) -> (Self, ServerEnd) {
+            Self::pair_with_len(client, inbound, outbound, outbound_len)
+        }
+    }
+
+    #[doc(hidden)]
+    impl Node {
+        #[deprecated = "use `start_monitored`"]
+        pub fn start_observed(
+            config: NodeConfig,
+            transport: Arc<dyn Transport>,
+            storage: Arc<dyn Storage>,
+            clock: Arc<dyn Clock>,
+            monitor: Arc<dyn Monitor>,
+        ) -> Result<(Self, NodeDriver), ConfigError> {
+            Self::start_monitored(config, transport, storage, clock, monitor)
+        }
+
+        #[deprecated = "use `members`; this is only the list that the server was configured with"]
+        pub fn ensemble(&self) -> &Ensemble {
+            &self.config().peer.ensemble
+        }
+    }
+}
+
+pub(crate) mod peer {
+    use crate::peer::{ConfigError, EnsembleError, ReplicatedState, RestoreError};
+
+    #[deprecated = "use `ReplicatedState`"]
+    pub type State = ReplicatedState;
+
+    #[doc(hidden)]
+    impl ConfigError {
+        #[deprecated = "use `Ensemble(EnsembleError::NoVoters)`"]
+        pub const NoVoters: Self = Self::Ensemble(EnsembleError::NoVoters);
+
+        #[deprecated = "use `ZeroDuration`"]
+        pub fn ZeroSpan(name: &'static str) -> Self {
+            Self::ZeroDuration(name)
+        }
+    }
+
+    #[doc(hidden)]
+    impl RestoreError {
+        #[deprecated = "use `Truncated`"]
+        pub const Short: Self = Self::Truncated;
+    }
+}
+
+mod quorum {
+    use crate::quorum::Quorum;
+    use crate::types::ServerId;
+
+    #[doc(hidden)]
+    impl Quorum {
+        #[deprecated = "use `largest_reached`"]
+        pub fn reached<T: Ord + Copy>(&self, of: impl Fn(ServerId) -> Option<T>) -> Option<T> {
+            self.largest_reached(of)
+        }
+    }
+}
+
+pub(crate) mod session {
+    use std::time::Duration;
+
+    use crate::session::{
+        MAX_UNACKNOWLEDGED_ANSWERS, RecordedAnswer, SessionDeadlines, SessionOwners, Sessions, WriteStatus,
+        negotiate_timeout,
+    };
+    use crate::types::{RequestId, SessionId, Time};
+
+    #[deprecated = "use `SessionDeadlines`"]
+    pub type Deadlines = SessionDeadlines;
+    #[deprecated = "use `SessionOwners`"]
+    pub type Owners = SessionOwners;
+    #[deprecated = "use `RecordedAnswer`"]
+    pub type Recorded = RecordedAnswer;
+    #[deprecated = "use `WriteStatus`"]
+    pub type Seen<'a> = WriteStatus<'a>;
+    #[deprecated = "use `MAX_UNACKNOWLEDGED_ANSWERS`"]
+    pub const MAX_ANSWERS: usize = MAX_UNACKNOWLEDGED_ANSWERS;
+
+    #[deprecated = "use `negotiate_timeout`"]
+    pub fn negotiate(requested_millis: u32, min: Duration, max: Duration) -> u32 {
+        negotiate_timeout(requested_millis, min, max)
+    }
+
+    #[doc(hidden)]
+    impl SessionDeadlines {
+        #[deprecated = "use `advance_clock`"]
+        pub fn observe(&mut self, now: Time) {
+            self.advance_clock(now);
+        }
+
+        #[deprecated = "use `next_deadline`"]
+        pub fn next(&self) -> Option<Time> {
+            self.next_deadline()
+        }
+    }
+
+    #[doc(hidden)]
+    impl Sessions {
+        #[deprecated = "use `recorded_answer`"]
+        pub fn recorded(&self, id: SessionId, request: RequestId) -> Option<&RecordedAnswer> {
+            self.recorded_answer(id, request)
+        }
+
+        #[deprecated = "use `write_status`"]
+        pub fn seen(&self, id: SessionId, request: RequestId) -> WriteStatus<'_> {
+            self.write_status(id, request)
+        }
+    }
+}
+
+mod storage {
+    use std::sync::Arc;
+
+    use crate::storage::fs::FileSystem;
+    use crate::storage::{FileStorage, FileStorageOptions, IfEmpty, MemoryStorage, StorageError};
+
+    #[doc(hidden)]
+    impl FileStorage {
+        #[deprecated = "use `open_inline`"]
+        pub fn inline(fs: Arc<dyn FileSystem>, options: FileStorageOptions) -> Result<Self, StorageError> {
+            Self::open_inline(fs, options)
+        }
+    }
+
+    #[doc(hidden)]
+    impl IfEmpty {
+        #[deprecated = "use `SyncBeforeVoting`"]
+        pub const AwaitSync: Self = Self::SyncBeforeVoting;
+    }
+
+    #[doc(hidden)]
+    impl MemoryStorage {
+        #[deprecated = "use `with_lost_data`"]
+        pub fn lost() -> Self {
+            Self::with_lost_data()
+        }
+    }
+
+    #[doc(hidden)]
+    impl StorageError {
+        #[deprecated = "use `NotFound`"]
+        pub fn Absent(what: String) -> Self {
+            Self::NotFound(what)
+        }
+    }
+}
+
+pub(crate) mod tree {
+    use crate::tree::{OutstandingChanges, Tree};
+    use crate::types::{WallTime, ZnodePath};
+
+    #[deprecated = "use `OutstandingChanges`"]
+    pub type Outstanding = OutstandingChanges;
+
+    #[doc(hidden)]
+    impl Tree {
+        #[deprecated = "use `nodes_to_reap`"]
+        pub fn due(&self, now: WallTime, limit: usize) -> Vec<ZnodePath> {
+            self.nodes_to_reap(now, limit)
+        }
+
+        #[deprecated = "use `next_reap_time`"]
+        pub fn next_due(&self) -> Option<WallTime> {
+            self.next_reap_time()
+        }
+    }
+}
+
+pub(crate) mod watch {
+    use crate::types::{Change, Zxid};
+    use crate::watch::{RecentChanges, WatchesToRestore};
+
+    #[deprecated = "use `WatchesToRestore`"]
+    pub type LostWatches = WatchesToRestore;
+
+    #[doc(hidden)]
+    impl RecentChanges {
+        #[deprecated = "use `record`"]
+        pub fn take(&mut self, changes: &mut Vec<Change>) {
+            self.record(changes);
+        }
+
+        #[deprecated = "use `compacted_through`"]
+        pub fn through(&self) -> Zxid {
+            self.compacted_through()
+        }
+    }
+}
