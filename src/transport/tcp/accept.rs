@@ -104,6 +104,8 @@ impl Acceptor {
     fn log_rejected(&mut self, RejectedConnection { address, error, problem }: RejectedConnection) {
         let server = self.shared.server;
         match &problem {
+            // A probe has found the server that it looked for.
+            None if error == LinkError::Refused(ConnectionRefusal::SameId) => {}
             Some(_) if self.last_problem == problem => {}
             Some(problem) => tracing::warn!(%server, %address, "refused a connection: {problem}"),
             None => tracing::warn!(%server, %address, %error, "refused a connection"),
@@ -181,7 +183,11 @@ async fn handshake(
                 let answer = check_hello(shared, &hello, may_be_guest).and_then(|()| {
                     if is_proven() { Ok(hello) } else { Err(ConnectionRefusal::WrongCertificate) }
                 });
-                *problem = answer.err().map(|refusal| explain(shared, &hello, refusal));
+                let is_probe = |refusal| refusal == ConnectionRefusal::SameId && hello.to == hello.from;
+                *problem = answer
+                    .err()
+                    .filter(|refusal| !is_probe(*refusal))
+                    .map(|refusal| explain(shared, &hello, refusal));
                 answer
             })
         }

@@ -13,6 +13,7 @@ use super::greeting::ANSWER_LEN;
 use super::hello::{self, Hello};
 use super::link::Stream;
 use super::outbox::Outbox;
+use super::tls::Tls;
 use super::traffic::exchange_frames;
 use super::{LinkError, Shared};
 use crate::types::{Lane, SeededRng, ServerId};
@@ -182,7 +183,9 @@ impl Dialler {
         let (stream, address) = timeout(limits.connect, self.connect_to_any(&name, addresses))
             .await
             .unwrap_or(Err(LinkError::Timeout("connecting")))?;
-        let stream = timeout(limits.handshake, self.handshake(stream))
+        let hello =
+            Hello { cluster: self.shared.cluster, from: self.shared.server, to: self.peer, lane: self.lane };
+        let stream = timeout(limits.handshake, introduce(self.shared.tls.as_ref(), stream, hello))
             .await
             .unwrap_or(Err(LinkError::Timeout("the handshake")))?;
         self.last_address = Some((name, address));
@@ -226,26 +229,29 @@ impl Dialler {
         }
         Err(error)
     }
+}
 
-    async fn handshake(&self, stream: TcpStream) -> Result<Box<dyn Stream>, LinkError> {
-        let mut stream = match &self.shared.tls {
-            Some(tls) => tls.connect(stream, self.peer).await?,
-            None => Box::new(stream),
-        };
-        let hello =
-            Hello { cluster: self.shared.cluster, from: self.shared.server, to: self.peer, lane: self.lane };
-        let mut answer = [0; ANSWER_LEN];
-        let exchanged = async {
-            stream.write_all(&hello.encode()).await?;
-            stream.flush().await?;
-            stream.read_exact(&mut answer).await
-        };
-        exchanged.await.map_err(|error: io::Error| LinkError::Handshake(error.to_string()))?;
-        hello::decode_answer(&answer)
-            .ok_or_else(|| LinkError::Handshake("it uses another protocol".to_owned()))?
-            .map_err(LinkError::Refused)?;
-        Ok(stream)
-    }
+/// Encrypts a new connection if `tls` is set, sends `hello`, and reads the answer.
+pub(super) async fn introduce(
+    tls: Option<&Tls>,
+    stream: TcpStream,
+    hello: Hello,
+) -> Result<Box<dyn Stream>, LinkError> {
+    let mut stream = match tls {
+        Some(tls) => tls.connect(stream, hello.to).await?,
+        None => Box::new(stream),
+    };
+    let mut answer = [0; ANSWER_LEN];
+    let exchanged = async {
+        stream.write_all(&hello.encode()).await?;
+        stream.flush().await?;
+        stream.read_exact(&mut answer).await
+    };
+    exchanged.await.map_err(|error: io::Error| LinkError::Handshake(error.to_string()))?;
+    hello::decode_answer(&answer)
+        .ok_or_else(|| LinkError::Handshake("it uses another protocol".to_owned()))?
+        .map_err(LinkError::Refused)?;
+    Ok(stream)
 }
 
 fn cannot_connect(name: &str, error: &io::Error) -> LinkError {

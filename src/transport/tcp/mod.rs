@@ -12,6 +12,7 @@ mod hello;
 pub(crate) mod link;
 mod outbox;
 mod peers;
+mod probe;
 mod tls;
 mod traffic;
 

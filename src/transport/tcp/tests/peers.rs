@@ -162,3 +162,15 @@ async fn server_that_stopped_to_move_is_reported_as_gone() {
     drop(two);
     assert_eq!(one.next_gone().await, TWO);
 }
+
+#[tokio::test]
+async fn probe_finds_out_which_server_listens_at_an_address() {
+    let mut ports = Ports::of([ONE, TWO, THREE]);
+    let _two = ports.start(TWO);
+    let config = ports.config(ONE, Security::LoopbackOnly);
+    let addresses = ports.release();
+    let (at_two, unused) = (addresses[&TWO].to_string(), addresses[&THREE].to_string());
+    assert_eq!(config.probe(TWO, &at_two).await, Ok(()));
+    assert_eq!(config.probe(THREE, &at_two).await, Err(LinkError::Refused(ConnectionRefusal::WrongServer)));
+    assert!(matches!(config.probe(THREE, &unused).await, Err(LinkError::Connect(_))));
+}
