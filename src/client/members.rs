@@ -31,7 +31,7 @@ impl Client {
     pub fn change_members(&self, change: MemberChange) -> Call<Ensemble> {
         Call::composed(self, |client| async move {
             match client.request_change(change.clone()).await {
-                Err(error) if error.is(ErrorCode::BadArguments) => {
+                Err(error) if error.is(ErrorCode::BadArguments) || error.is(ErrorCode::NoAuth) => {
                     Err(client.why_invalid(&change).await.map_or(error, ClientError::InvalidMembers))
                 }
                 answer => answer,
@@ -59,5 +59,7 @@ impl Client {
 /// Parses the data of `/zookeeper/config`. Returns `None` if it lists no members, which is the case if they have never
 /// changed and have no addresses.
 fn parse(data: &[u8]) -> Option<Ensemble> {
-    String::from_utf8_lossy(data).parse().ok().filter(|members| *members != Ensemble::default())
+    Ensemble::from_stored(&String::from_utf8_lossy(data))
+        .ok()
+        .filter(|members| *members != Ensemble::default())
 }

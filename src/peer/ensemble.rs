@@ -1,8 +1,8 @@
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-use std::str::FromStr;
+mod text;
 
-use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{Hash, Hasher};
+
 use thiserror::Error;
 
 use crate::types::{ServerId, ServerLine, Voter, VoterList};
@@ -35,11 +35,28 @@ impl Member {
 /// assert!(ensemble.member(ServerId::new(1)).is_some_and(|member| member.voting));
 /// # Ok::<(), EnsembleError>(())
 /// ```
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, Debug, Default)]
 pub struct Ensemble {
     members: BTreeMap<ServerId, Member>,
     addresses: BTreeMap<ServerId, ServerLine>,
+    /// The members whose addresses are only defaults: a server uses the address in its own configuration if it has one.
+    /// Behind NAT or tunnels, each server reaches the others at different addresses. Only the lists that a leader stores
+    /// have such members. They are ignored when lists are compared.
+    overridable: BTreeSet<ServerId>,
+}
+
+impl PartialEq for Ensemble {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.members, &self.addresses) == (&other.members, &other.addresses)
+    }
+}
+
+impl Eq for Ensemble {}
+
+impl Hash for Ensemble {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (&self.members, &self.addresses).hash(state);
+    }
 }
 
 impl Ensemble {
@@ -69,6 +86,23 @@ impl Ensemble {
         self
     }
 
+    /// Returns the ensemble with its voters in these groups, each given as its number and its servers. Does nothing if
+    /// there are no groups. Observers may be listed, but belong to no group.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error unless each voter is in exactly one group, and each listed server is a member.
+    pub fn with_groups(
+        self,
+        groups: impl IntoIterator<Item = (u32, Vec<ServerId>)>,
+    ) -> Result<Self, EnsembleError> {
+        let mut ensemble = self;
+        let grouped = ensemble.set_groups(groups)?;
+        let is_left_out = |(server, member): &(ServerId, Member)| member.voting && !grouped.contains(server);
+        let left_out = ensemble.members().find(is_left_out).filter(|_| !grouped.is_empty());
+        left_out.map_or(Ok(ensemble), |(server, _)| Err(EnsembleError::NoGroup(server)))
+    }
+
     /// Returns all servers, ordered by id.
     pub fn members(&self) -> impl Iterator<Item = (ServerId, Member)> + '_ {
         self.members.iter().map(|(server, member)| (*server, *member))
@@ -93,9 +127,50 @@ impl Ensemble {
         self.addresses.get(&server)
     }
 
-    /// Returns whether both ensembles have the same members in the same roles. Their addresses may differ.
+    /// Returns whether a server's `configured` list disagrees with these members of a running ensemble. It does if it has
+    /// other servers or roles, or an address that a [`MemberChange`](super::MemberChange) has replaced.
+    #[must_use]
+    pub fn differs_from(&self, configured: &Self) -> bool {
+        let used = self.seen_from(configured);
+        // A server may list itself with the address at which it listens.
+        let is_replaced = |(server, line): (&ServerId, &ServerLine)| {
+            let is_wildcard = line.quorum.host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_unspecified());
+            !is_wildcard && used.address(*server).is_some_and(|used| used.quorum != line.quorum)
+        };
+        !self.has_same_members(configured) || configured.addresses.iter().any(is_replaced)
+    }
+
+    /// Returns whether both ensembles have the same members in the same roles and groups. Their addresses, and the
+    /// numbers of their groups, may differ.
     pub(super) fn has_same_members(&self, other: &Self) -> bool {
-        self.members == other.members
+        self.roles().eq(other.roles())
+    }
+
+    /// Returns the role and weight of each member, and the first voter of its group.
+    fn roles(&self) -> impl Iterator<Item = (ServerId, Option<(u32, ServerId)>)> + '_ {
+        let mut firsts = BTreeMap::new();
+        self.members().map(move |(server, member)| {
+            (server, member.voting.then(|| (member.weight, *firsts.entry(member.group).or_insert(server))))
+        })
+    }
+
+    /// Returns whether a server's own configuration overrides the address of `server`.
+    pub(super) fn is_overridable(&self, server: ServerId) -> bool {
+        self.overridable.contains(&server)
+    }
+
+    /// Returns the ensemble in which exactly the addresses of the servers that satisfy `is` are overridable.
+    pub(super) fn with_overridable(mut self, is: impl Fn(ServerId) -> bool) -> Self {
+        self.overridable = self.addresses.keys().copied().filter(|server| is(*server)).collect();
+        self
+    }
+
+    /// Returns the ensemble with the addresses that a server uses if it is `configured` with that list.
+    pub(super) fn seen_from(&self, configured: &Self) -> Self {
+        let own = |server: &ServerId| Some((*server, configured.address(*server)?.clone()));
+        let mut seen = self.clone();
+        seen.addresses.extend(self.overridable.iter().filter_map(own));
+        seen
     }
 
     /// Adds the members of `others` with their addresses. Replaces the entries of servers that were already there.
@@ -109,6 +184,7 @@ impl Ensemble {
     pub(super) fn remove(&mut self, server: ServerId) {
         self.members.remove(&server);
         self.addresses.remove(&server);
+        self.overridable.remove(&server);
     }
 
     /// Makes these servers voters, and all other members observers.
@@ -138,24 +214,24 @@ impl Ensemble {
         Ok(())
     }
 
-    fn parse_server(&mut self, key: &str, value: &str) -> Result<(), EnsembleError> {
-        let server = server_id(key)?;
-        let (observer, line) = match value.trim() {
-            "participant" => (false, None),
-            "observer" => (true, None),
-            value => {
-                let line: ServerLine = value
-                    .parse()
-                    .map_err(|error| EnsembleError::Line(format!("server.{key}={value}"), error))?;
-                (line.observer, Some(line))
+    /// Puts the voters into these groups. Returns the servers that the groups list.
+    fn set_groups(
+        &mut self,
+        groups: impl IntoIterator<Item = (u32, Vec<ServerId>)>,
+    ) -> Result<BTreeSet<ServerId>, EnsembleError> {
+        let mut grouped = BTreeSet::new();
+        for (group, servers) in groups {
+            for server in servers {
+                let member = self.member_mut(server)?;
+                if member.voting {
+                    member.group = group;
+                }
+                if !grouped.insert(server) {
+                    return Err(EnsembleError::TwoGroups(server));
+                }
             }
-        };
-        let member = if observer { Member::OBSERVER } else { Member::VOTER };
-        if self.members.insert(server, member).is_some() {
-            return Err(EnsembleError::Twice(server));
         }
-        self.addresses.extend(line.map(|line| (server, line)));
-        Ok(())
+        Ok(grouped)
     }
 
     fn member_mut(&mut self, server: ServerId) -> Result<&mut Member, EnsembleError> {
@@ -183,134 +259,26 @@ pub enum EnsembleError {
     #[error("there is no voter of weight above 0; make at least one server a voter")]
     NoVoters,
     /// The text of the list is too long.
-    #[error("the list of servers is too long ({0} bytes); remove some observers")]
+    #[error("the list of servers is too long ({0} bytes), the limit is 64 KiB; remove some observers")]
     TooLong(usize),
     /// There are more voters than supported.
     #[error("there are {0} voters, but at most {max} are supported; make the others observers", max = VoterList::MAX_LEN)]
     TooManyVoters(usize),
-}
-
-/// Parses lines that are separated by line breaks or commas. Comments and the line `version=` are ignored.
-impl FromStr for Ensemble {
-    type Err = EnsembleError;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let mut ensemble = Self::default();
-        let mut later = Vec::new();
-        for line in text.split(['\n', ',']).map(str::trim).filter(|line| !line.is_empty()) {
-            if line.starts_with('#') {
-                continue;
-            }
-            let malformed =
-                || EnsembleError::Line(line.to_owned(), "not a server, group or weight".to_owned());
-            let (key, value) = line.split_once('=').ok_or_else(malformed)?;
-            match key.trim().split_once('.') {
-                Some(("server", id)) => ensemble.parse_server(id, value)?,
-                Some((kind @ ("group" | "weight"), id)) => later.push((kind, server_id(id)?, value)),
-                None if key.trim() == "version" => {}
-                // As in ZooKeeper, `server.` may be left out.
-                None => ensemble.parse_server(key, value)?,
-                Some(_) => return Err(malformed()),
-            }
-        }
-        for (kind, id, value) in later {
-            let number = |text: &str| {
-                text.trim()
-                    .parse::<u32>()
-                    .map_err(|error| EnsembleError::Line(format!("{kind}.{id}={value}"), error.to_string()))
-            };
-            if kind == "weight" {
-                ensemble.member_mut(id)?.weight = number(value)?;
-            } else {
-                let group = number(&id.to_string())?;
-                for server in value.split(':') {
-                    ensemble.member_mut(server_id(server)?)?.group = group;
-                }
-            }
-        }
-        let observers = ensemble.members.values_mut().filter(|member| !member.voting);
-        observers.for_each(|observer| *observer = Member::OBSERVER);
-        Ok(ensemble)
-    }
-}
-
-fn server_id(text: &str) -> Result<ServerId, EnsembleError> {
-    let number = text.trim().parse::<i64>().ok().and_then(|number| u64::try_from(number).ok());
-    let error = || EnsembleError::Line(text.to_owned(), "not a server id".to_owned());
-    number.map(ServerId::new).ok_or_else(error)
-}
-
-/// Prints one line for each server, without a line break at the end.
-impl fmt::Display for Ensemble {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, (server, member)) in self.members().enumerate() {
-            write!(f, "{}server.{server}=", if index > 0 { "\n" } else { "" })?;
-            match self.addresses.get(&server) {
-                Some(line) => write!(f, "{}", ServerLine { observer: !member.voting, ..line.clone() })?,
-                None => f.write_str(if member.voting { "participant" } else { "observer" })?,
-            }
-        }
-        let voters = || self.members().filter(|(_, member)| member.voting);
-        let groups: BTreeSet<u32> =
-            voters().map(|(_, member)| member.group).filter(|group| *group > 0).collect();
-        for group in groups {
-            let servers = voters().filter(|(_, member)| member.group == group);
-            let servers: Vec<_> = servers.map(|(server, _)| server.to_string()).collect();
-            write!(f, "\ngroup.{group}={}", servers.join(":"))?;
-        }
-        for (server, member) in voters().filter(|(_, member)| member.weight != 1) {
-            write!(f, "\nweight.{server}={}", member.weight)?;
-        }
-        Ok(())
-    }
-}
-
-impl From<Ensemble> for String {
-    fn from(ensemble: Ensemble) -> Self {
-        ensemble.to_string()
-    }
-}
-
-impl TryFrom<String> for Ensemble {
-    type Error = EnsembleError;
-
-    fn try_from(text: String) -> Result<Self, Self::Error> {
-        text.parse()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn text_has_zookeepers_form_and_can_be_parsed_again() {
-        let text = "server.1=zk1:2888:3888:participant;0.0.0.0:2181\nserver.2=[::1]:1:2:participant\n\
-                    server.3=zk3:2888:3888:observer\nserver.4=participant\ngroup.1=1:2\ngroup.2=4\nweight.1=3";
-        let ensemble: Ensemble = text.parse().unwrap();
-        assert_eq!(ensemble.to_string(), text);
-        let voter = |server, weight, group| Voter { server: ServerId::new(server), weight, group };
-        let voters = [voter(1, 3, 1), voter(2, 1, 1), voter(4, 1, 2)];
-        assert_eq!(ensemble.voters(), voters.into_iter().collect());
-        assert_eq!(ensemble.check(), Ok(()));
-        let short = "5=zk5:1:2:observer , # a comment,version=100".parse::<Ensemble>().unwrap();
-        assert_eq!(short.to_string(), "server.5=zk5:1:2:observer");
-    }
-
-    #[test]
-    fn invalid_lists_are_refused() {
-        let id = ServerId::new;
-        for (text, error) in [
-            ("server.1=participant,server.1=observer", EnsembleError::Twice(id(1))),
-            ("server.1=participant,weight.2=3", EnsembleError::Unknown(id(2))),
-        ] {
-            assert_eq!(text.parse::<Ensemble>(), Err(error));
-        }
-        for text in ["some thing", "server.x=participant", "server.1=zk1", "port.1=2", "server.-1=observer"] {
-            assert!(matches!(text.parse::<Ensemble>(), Err(EnsembleError::Line(..))), "{text}");
-        }
-        let check = |text: &str| text.parse::<Ensemble>().unwrap().check();
-        assert_eq!(check("server.1=observer"), Err(EnsembleError::NoVoters));
-        assert_eq!(check("server.1=a:1:2,server.2=a:1:3"), Err(EnsembleError::SameAddress(id(1), id(2))));
-    }
+    /// A server is listed in more than one group.
+    #[error("server {0} is in two groups; put each server into one group")]
+    TwoGroups(ServerId),
+    /// A voter has no group, although other voters have. It would form a group of its own, and a quorum might be
+    /// impossible without it.
+    #[error("server {0} votes but is not in a group; put each voting server into a group, as in group.1={0}")]
+    NoGroup(ServerId),
+    /// A server that is to be removed is not a member.
+    #[error(
+        "server {0} is not a member, so nothing was changed; check its id, or add the new server without removing one"
+    )]
+    NotAMember(ServerId),
+    /// The server that is to replace a member has the id of another voter.
+    #[error(
+        "server {0} is already a voter, so nothing was changed; give the new server an id that was never used"
+    )]
+    IdInUse(ServerId),
 }

@@ -1,15 +1,24 @@
 //! Requests to the leader, and its replies. If this server is the leader, it handles its own requests directly.
 
-use crate::types::{ClientId, ServerId, pop_front_if};
+use crate::types::{ClientId, ErrorCode, ServerId, pop_front_if};
 use crate::zab::Confirmation;
 
 use super::leader::ConfirmedReply;
 use super::leader_messages::{DeferredReply, HeartbeatAck, LeaderReply, LeaderRequest, UrgentReply};
+use super::members::may_change_members;
 use super::{CloseReason, Connected, Peer};
 
 impl Peer {
     /// Sends a request of a client to the leader. If there is no leader, closes the client.
     pub(super) fn forward(&mut self, client: ClientId, request: LeaderRequest) {
+        // A client without permission must not make the leader decode and check a long list of members.
+        if let LeaderRequest::ChangeMembers { number, caller, .. } = &request
+            && self.is_serving()
+            && self.leader.is_none()
+            && !may_change_members(&self.core.state.tree, caller)
+        {
+            return self.clients.deny_write(&mut self.core, client, *number, ErrorCode::NoAuth);
+        }
         if !self.send_to_leader(request) {
             self.clients.close(&mut self.core, client, CloseReason::NotServing);
         }

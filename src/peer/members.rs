@@ -10,15 +10,16 @@ mod outsiders;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 use std::sync::Arc;
+use std::time::Duration;
 
 use twox_hash::XxHash3_64;
 
 use crate::tree::Tree;
-use crate::types::{Caller, Identity, Membership, ServerId, SessionId, ZnodePath, Zxid};
+use crate::types::{Caller, Identity, Membership, Permissions, ServerId, SessionId, Time, ZnodePath, Zxid};
 
 use super::{Ensemble, Message, Output, Peer, PeerConfig};
 
-pub(super) use self::notes::Notes;
+pub(super) use self::notes::{Edit, Notes};
 
 /// The node with the members in effect.
 pub(super) const CONFIG: &str = "/zookeeper/config";
@@ -34,6 +35,9 @@ const LISTS: &str = "# lists in the servers' own configurations:";
 
 /// The comment in `/zookeeper/config` that precedes the fingerprints of outdated lists.
 const OUTDATED: &str = "# outdated lists:";
+
+/// The time between two warnings that the configured list differs from the members.
+const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The members of the ensemble, as far as this server knows them.
 #[derive(Clone, Debug, Default)]
@@ -53,6 +57,8 @@ pub(super) struct Members {
     addresses: BTreeMap<ServerId, String>,
     /// Whether some entries of `addresses` belong to servers that are no longer members.
     has_removed: bool,
+    /// When to warn next that this server's configured list differs from the members. `None` if it does not differ.
+    next_warning: Option<Time>,
 }
 
 /// The content of `/zookeeper/config`.
@@ -69,9 +75,20 @@ pub(super) struct Configuration {
     pub(super) version: Zxid,
 }
 
+/// When a server's configured list was written, compared with the last membership change.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ListAge {
+    /// The server ran with this list at the last change, and with no other since.
+    Unedited,
+    /// The server has started with this list since the last change. It may have been written before that change.
+    Edited,
+    /// The server has started with another edited list in between. So this one was written after the last change.
+    EditedAgain,
+}
+
 impl Configuration {
-    /// Parses the content of the node. Returns `None` if the text is malformed.
-    fn parse(text: &str) -> Option<Self> {
+    /// Parses the content of the node, which was written `writes` times. Returns `None` if the text is malformed.
+    fn parse(text: &str, writes: i32) -> Option<Self> {
         let version = text.lines().find_map(|line| line.strip_prefix("version="))?;
         let words = |comment| {
             text.lines().find_map(|line| line.strip_prefix(comment)).unwrap_or_default().split_whitespace()
@@ -80,8 +97,13 @@ impl Configuration {
             let (server, hash) = entry.split_once('=')?;
             Some((ServerId::new(server.parse().ok()?), u64::from_str_radix(hash, 16).ok()?))
         };
+        let mut members = Ensemble::from_stored(text).ok()?;
+        // Earlier releases mark no address as overridable. The first list that they store is a configured one.
+        if writes == 1 && members.members().all(|(server, _)| !members.is_overridable(server)) {
+            members = members.with_overridable(|_| true);
+        }
         Some(Self {
-            members: Arc::new(text.parse().ok()?),
+            members: Arc::new(members),
             lists: words(LISTS).filter_map(hash).collect(),
             outdated: words(OUTDATED).filter_map(|word| u64::from_str_radix(word, 16).ok()).collect(),
             version: Zxid::from_u64(u64::from_str_radix(version, 16).ok()?),
@@ -105,8 +127,13 @@ impl fmt::Display for Configuration {
             write!(hashes, "\n{OUTDATED}")?;
             self.outdated.iter().try_for_each(|fingerprint| write!(hashes, " {fingerprint:x}"))?;
         }
-        write!(f, "{}\n{LISTS}{hashes}\nversion={:x}", self.members, self.version.as_u64())
+        write!(f, "{}\n{LISTS}{hashes}\nversion={:x}", self.members.to_stored(), self.version.as_u64())
     }
+}
+
+/// Returns whether the ACL of `CONFIG` lets `caller` change the members.
+pub(super) fn may_change_members(tree: &Tree, caller: &Caller) -> bool {
+    tree.lookup(CONFIG).is_some_and(|(_, acl)| acl.permits(Permissions::WRITE, &caller.identities))
 }
 
 /// Returns whether `path` is `CONFIG`, `NEXT` or `NOTES`.
@@ -116,7 +143,7 @@ pub(super) fn concerns_members(path: &ZnodePath) -> bool {
 
 /// Returns the hash of a server's configured member list, used to detect whether the list was edited.
 pub(super) fn hash_of(list: &Ensemble) -> u64 {
-    XxHash3_64::oneshot(list.to_string().as_bytes())
+    XxHash3_64::oneshot(list.to_hashed().as_bytes())
 }
 
 /// Returns a hash of the members, their roles, and the addresses at which they reach each other. Unlike [`hash_of`], it
@@ -126,7 +153,7 @@ pub(super) fn fingerprint(list: &Ensemble) -> u64 {
         .members()
         .fold(Ensemble::default(), |roles, (server, member)| roles.with_members([server], member));
     let lines = addresses(list).into_iter().map(|(server, address)| format!("\n{server}={address}"));
-    XxHash3_64::oneshot((roles.to_string() + &lines.collect::<String>()).as_bytes())
+    XxHash3_64::oneshot((roles.to_hashed() + &lines.collect::<String>()).as_bytes())
 }
 
 /// Returns the caller as which a server itself reads and writes `CONFIG` and `NEXT`.
@@ -156,11 +183,11 @@ impl Members {
     /// Reads the members from the znodes `CONFIG` and `NEXT`.
     fn read(&mut self, config: &PeerConfig, tree: &Tree, membership: &Membership) {
         let text = |path| tree.data(path).and_then(|data| String::from_utf8(data.to_vec()).ok());
-        let next: Option<Ensemble> = text(NEXT).and_then(|text| text.parse().ok());
-        let current = text(CONFIG).and_then(|text| Configuration::parse(&text));
-        let mut known = Ensemble::default();
-        // A standalone server may have the data of a larger ensemble, but has left it.
-        known.extend(current.iter().filter(|_| !config.standalone).map(|current| &*current.members));
+        let stat = tree.lookup(CONFIG).map(|(stat, _)| stat);
+        let next = text(NEXT).and_then(|text| Ensemble::from_stored(&text).ok());
+        let stored =
+            text(CONFIG).zip(stat).and_then(|(text, stat)| Configuration::parse(&text, stat.version));
+        let stored = stored.map(Arc::new);
         // After a backup was restored, or the server left its ensemble, ZAB's voters differ from those listed in the
         // znodes. The content of `/zookeeper/config` is then ignored.
         let Membership { voters, previous, .. } = membership;
@@ -168,27 +195,49 @@ impl Members {
             let listed = members.voters();
             listed == *voters || Some(&listed) == previous.as_ref()
         };
-        let current =
-            current.filter(|current| decides(&current.members) || next.as_ref().is_some_and(decides));
-        let configured = &config.ensemble;
-        let is_old = |current: &Configuration| {
-            current.lists.get(&config.server) == Some(&hash_of(configured)) || current.is_outdated(configured)
-        };
-        if config.standalone || !current.as_ref().is_some_and(is_old) {
-            known.extend([configured]);
+        self.current =
+            stored.clone().filter(|stored| decides(&stored.members) || next.as_ref().is_some_and(decides));
+        self.next = next.map(Arc::new);
+        self.notes = Notes::parse(
+            &text(NOTES).unwrap_or_default(),
+            self.current.as_ref().map(|current| current.version),
+        );
+        self.version = stat.map_or(Zxid::ZERO, |stat| stat.mzxid.max(stat.pzxid));
+        self.received.take_if(|(received, _)| *received <= self.version);
+        self.known = Arc::new(self.combine_lists(config, stored.as_deref()));
+        let differs = self.in_effect().differs_from(&config.ensemble);
+        self.next_warning = differs.then(|| self.next_warning.unwrap_or(Time::ZERO));
+    }
+
+    /// Returns the servers to exchange messages with: those of the stored, configured, pending and received lists. If
+    /// the lists have different addresses for a server, the last of these counts.
+    fn combine_lists(&self, config: &PeerConfig, stored: Option<&Configuration>) -> Ensemble {
+        let (configured, none) = (&config.ensemble, Ensemble::default());
+        if config.standalone {
+            return configured.clone();
         }
-        known.extend(next.iter().filter(|_| !config.standalone));
-        let version = tree.lookup(CONFIG).map_or(Zxid::ZERO, |(stat, _)| stat.mzxid.max(stat.pzxid));
-        self.received.take_if(|(received, _)| *received <= version);
-        known.extend(self.received.as_ref().map(|(_, members)| &**members));
-        *self = Self {
-            version,
-            current: current.map(Arc::new),
-            next: next.map(Arc::new),
-            notes: Notes::parse(&text(NOTES).unwrap_or_default()),
-            known: Arc::new(known),
-            ..std::mem::take(self)
-        };
+        let age = self.age_of(config.server, hash_of(configured));
+        let is_outdated = age == ListAge::Edited
+            && self.current.as_ref().is_some_and(|current| current.is_outdated(configured));
+        let own = if is_outdated { &none } else { configured };
+        let mut known = stored.map(|stored| stored.members.seen_from(own)).unwrap_or_default();
+        if age != ListAge::Unedited {
+            known.extend([own]);
+        }
+        for newer in self.next.iter().chain(self.received.as_ref().map(|(_, members)| members)) {
+            known.extend([&newer.seen_from(own)]);
+        }
+        // Until the members are stored, this list stands for them. All its addresses come from configurations.
+        known.with_overridable(|_| true)
+    }
+
+    /// Returns the age of the list with this hash, with which `server` runs.
+    pub(super) fn age_of(&self, server: ServerId, hash: u64) -> ListAge {
+        match (self.notes.edits.get(&server), &self.current) {
+            (Some(edit), _) if edit.is_repeated || edit.hash != hash => ListAge::EditedAgain,
+            (None, Some(current)) if current.lists.get(&server) == Some(&hash) => ListAge::Unedited,
+            _ => ListAge::Edited,
+        }
     }
 }
 
@@ -250,6 +299,15 @@ impl Peer {
             self.core.members.received = Some((version, Arc::new(members)));
             self.refresh_members();
         }
+    }
+
+    /// Returns the members if it is time to warn that this server's configured list differs from them.
+    pub(crate) fn poll_differing_members(&mut self, now: Time) -> Option<Arc<Ensemble>> {
+        let is_settled = self.is_serving() && self.core.members.next.is_none();
+        let members = &mut self.core.members;
+        let due = members.next_warning.as_mut().filter(|due| is_settled && **due <= now)?;
+        *due = now + WARNING_INTERVAL;
+        Some(Arc::clone(members.in_effect()))
     }
 
     /// Lets the host close the links to servers that are no longer members.

@@ -89,8 +89,8 @@ async fn follow_members(client: &Client, learned: &watch::Sender<Vec<String>>) -
     let mut changes = client.watch(CONFIG).await?;
     loop {
         let config = client.get(CONFIG).linearizable().await?;
-        let addresses =
-            String::from_utf8_lossy(&config.bytes()).parse().map(|members| client_addresses(&members));
+        let members = Ensemble::from_stored(&String::from_utf8_lossy(&config.bytes()));
+        let addresses = members.map(|members| client_addresses(&members));
         match addresses {
             Ok(addresses) if !addresses.is_empty() => drop(learned.send_replace(addresses)),
             _ => {

@@ -1,7 +1,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate::types::ServerLine;
+use quorate::peer::{Ensemble, EnsembleError};
+use quorate::types::{ServerId, ServerLine};
 
 use super::settings::Settings;
 use super::zoo_cfg::EnsembleServer;
@@ -103,37 +104,53 @@ fn set_weights(
     }
 }
 
+/// Puts the voters into their groups. The groups are numbered from 1 in the order of their keys, whatever the keys are.
+/// Ensembles have stored these numbers.
 fn set_groups(
     settings: &mut Settings,
     servers: &mut BTreeMap<u64, EnsembleServer>,
-    groups: Vec<(String, Entry)>,
+    entries: Vec<(String, Entry)>,
 ) {
-    let Some((_, first)) = groups.first().cloned() else { return };
-    let mut grouped: BTreeMap<u64, u32> = BTreeMap::new();
-    for (number, (_, entry)) in (1..).zip(&groups) {
-        for id in entry.value.split(':') {
-            let Some(id) = server_id(settings, id.trim(), entry) else { continue };
-            if !servers.contains_key(&id) {
-                settings.problem(Problem::at(
-                    entry,
-                    format!("there is no server.{id}"),
-                    "add the server, or remove it from the group",
-                ));
-            } else if grouped.insert(id, number).is_some() {
-                let error = format!("server {id} is in two groups");
-                settings.problem(Problem::at(entry, error, "put each server into one group"));
-            }
-        }
+    let Some((_, first)) = entries.first() else { return };
+    let mut groups: Vec<(u32, Vec<ServerId>)> = Vec::new();
+    for (number, (_, entry)) in (1..).zip(&entries) {
+        let ids = entry.value.split(':').filter_map(|id| server_id(settings, id.trim(), entry));
+        groups.push((number, ids.map(ServerId::new).collect()));
     }
-    for (id, server) in servers.iter_mut().filter(|(_, server)| !server.line.observer) {
-        match grouped.get(id) {
-            Some(group) => server.group = *group,
-            None => {
-                let error = format!("server {id} votes but is not in a group");
-                settings.problem(Problem::at(&first, error, "put each voting server into a group"));
-            }
+    let with_role = |observer| {
+        servers
+            .iter()
+            .filter(move |(_, server)| server.line.observer == observer)
+            .map(|(id, _)| ServerId::new(*id))
+    };
+    let ungrouped = Ensemble::majority(with_role(false)).with_observers(with_role(true));
+    let listing = |server| {
+        let found = entries.iter().zip(&groups).rfind(|(_, (_, servers))| servers.contains(&server));
+        found.map_or(first, |((_, entry), _)| entry)
+    };
+    let problem = match ungrouped.with_groups(groups.clone()) {
+        Ok(ensemble) => {
+            let members = servers.values_mut().zip(ensemble.members());
+            return members.for_each(|(server, (_, member))| server.group = member.group);
         }
-    }
+        Err(EnsembleError::Unknown(id)) => Problem::at(
+            listing(id),
+            format!("there is no server.{id}"),
+            "add the server, or remove it from the group",
+        ),
+        Err(EnsembleError::TwoGroups(id)) => Problem::at(
+            listing(id),
+            format!("server {id} is in two groups"),
+            "put each server into one group",
+        ),
+        Err(EnsembleError::NoGroup(id)) => Problem::at(
+            first,
+            format!("server {id} votes but is not in a group"),
+            "put each voting server into a group",
+        ),
+        Err(error) => Problem::at(first, error.to_string(), "correct the groups"),
+    };
+    settings.problem(problem);
 }
 
 /// Checks the number of servers as ZooKeeper does. Returns whether this is a single server that runs standalone.

@@ -35,8 +35,20 @@ impl Driver {
             .collect();
     }
 
-    /// Logs from time to time why the server does not serve.
+    /// Logs from time to time that the configured members are not in effect.
+    fn warn_if_members_differ(&mut self, now: Now) {
+        let Some(members) = self.peer.poll_differing_members(now.time) else { return };
+        tracing::warn!(
+            server = %self.server,
+            members = %members.to_string().replace('\n', ", "),
+            "this server was started with a list that differs from the members of the ensemble. To change the members, restart \
+             all servers with the new list, or use a command. Otherwise write the members to this server's configuration"
+        );
+    }
+
+    /// Logs from time to time why the server does not serve, or serves with other members than configured.
     pub(super) fn warn_if_not_serving(&mut self, now: Now) {
+        self.warn_if_members_differ(now);
         if now.time < self.serving_check_at {
             return;
         }

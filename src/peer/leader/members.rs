@@ -26,6 +26,7 @@
 //! new voters can no longer take over: a server that still knows both lists needs votes from a quorum of the old
 //! voters, and at least one voter in that quorum has logged the deletion.
 
+mod lists;
 mod notes;
 
 use std::collections::BTreeMap;
@@ -33,24 +34,23 @@ use std::time::Duration;
 
 use crate::quorum::Quorum;
 use crate::types::{
-    Acl, Caller, CreateMode, ErrorCode, ExpectedVersion, Origin, Permissions, Refusal, ServerId, SessionId,
-    Time, Write, Zxid,
+    Acl, Caller, CreateMode, ErrorCode, ExpectedVersion, Origin, Refusal, ServerId, SessionId, Time, Write,
+    Zxid,
 };
 
 use super::super::core::Core;
 use super::super::leader_messages::LeaderReply;
-use super::super::members::{CONFIG, Configuration, NEXT, Notes, fingerprint, hash_of, superuser};
-use super::super::{Ensemble, MemberChange, PeerEvent};
+use super::super::members::{CONFIG, Configuration, NEXT, Notes, may_change_members, superuser};
+use super::super::{Ensemble, MemberChange};
 use super::Leader;
-
-/// How many outdated lists `/zookeeper/config` records.
-const MAX_OUTDATED: usize = 64;
 
 /// The leader's unreplicated state for membership changes. A new leader can continue a change without it.
 #[derive(Debug, Default)]
 pub(super) struct MemberChanges {
     /// Each server's configured member list, as the server reported it, and its hash.
     lists: BTreeMap<ServerId, (Ensemble, u64)>,
+    /// Whether a server has reported its list since the notes were last compared with `lists`.
+    has_new_lists: bool,
     /// The clients that wait for the change in progress.
     requesters: Vec<Origin>,
     /// The last transaction that was proposed for a change. The change does not continue until this transaction is applied.
@@ -59,6 +59,8 @@ pub(super) struct MemberChanges {
     notes: Option<(Zxid, Notes)>,
     /// The new members of the last change that this leader began.
     begun: Option<Ensemble>,
+    /// Whether `begun` comes from edited lists, and not from a client.
+    is_adopted: bool,
     /// Whether `proposed` completes a change.
     is_completing: bool,
     /// When the leader began to wait for new voters that are not connected.
@@ -73,20 +75,12 @@ pub(super) struct MemberChanges {
 }
 
 impl Leader {
-    /// Records a server's configured member list.
-    pub(super) fn record_list(&mut self, server: ServerId, list: &str) {
-        if let Ok(list) = list.parse() {
-            let hash = hash_of(&list);
-            self.members.lists.insert(server, (list, hash));
-        }
-    }
-
     /// Starts a change that a client requests. The client gets its reply when the change is complete or undone. To cancel a
     /// change in progress, a client requests the current members as the new member list.
     ///
     /// # Errors
     ///
-    /// Returns the error code if the change is refused. The checks run in the same order as in ZooKeeper.
+    /// Returns the error code if the change is refused.
     pub(super) fn change_members(
         &mut self,
         core: &mut Core,
@@ -100,13 +94,16 @@ impl Leader {
         if core.config.standalone {
             return Err(ErrorCode::Unimplemented);
         }
+        if !may_change_members(&core.state.tree, caller) {
+            return Err(ErrorCode::NoAuth);
+        }
         let current = self.current_members(core);
         let members = change.apply(&current).map_err(|_| ErrorCode::BadArguments)?;
-        let acl = core.state.tree.lookup(CONFIG).map(|(_, acl)| acl);
-        let is_allowed = acl.is_some_and(|acl| acl.permits(Permissions::WRITE, &caller.identities));
+        let version = core.members.current.as_ref().map_or(Zxid::ZERO, |current| current.version);
+        let is_expected = change.expected.is_none_or(|expected| expected == version);
         match &core.members.next {
             // The client retries its request after a connection loss.
-            Some(next) if **next == members && is_allowed => {
+            Some(next) if **next == members => {
                 self.members.requesters.push(origin);
                 if self.members.proposed > core.state.applied {
                     // The last step is already proposed, and the replies to the earlier requesters are already queued.
@@ -117,15 +114,22 @@ impl Leader {
                 }
                 return Ok(());
             }
+            // The members are as requested, before and after the change in progress. So that change is not affected.
+            Some(next) if members == current && change.apply(next).is_ok_and(|after| after == **next) => {
+                let Origin { server, client, number } = origin;
+                self.reply(server, core.zab.tip(), LeaderReply::MembersChanged { client, number });
+                return Ok(());
+            }
             // The client cancels the change.
-            Some(next)
-                if members == current && is_allowed && next.voters() != core.zab.membership().voters =>
-            {
+            Some(next) if members == current && next.voters() != core.zab.membership().voters => {
+                if !is_expected {
+                    return Err(ErrorCode::BadVersion);
+                }
                 self.undo(core);
             }
             Some(_) => return Err(ErrorCode::ReconfigInProgress),
             None if self.members.proposed > core.state.applied => {
-                if self.members.begun.as_ref() != Some(&members) || !is_allowed {
+                if self.members.begun.as_ref() != Some(&members) {
                     return Err(ErrorCode::ReconfigInProgress);
                 }
                 // The client retries its request before the first step is applied.
@@ -138,16 +142,15 @@ impl Leader {
             None => {}
         }
         if members == current {
-            if !is_allowed {
-                return Err(ErrorCode::NoAuth);
-            }
             self.members.requesters.push(origin);
             self.answer_requesters(core.zab.tip(), None);
             return Ok(());
         }
-        let version = core.members.current.as_ref().map_or(Zxid::ZERO, |current| current.version);
-        if change.expected.is_some_and(|expected| expected != version) {
+        if !is_expected {
             return Err(ErrorCode::BadVersion);
+        }
+        if self.gives_address_of_another(core, &current, &members) {
+            return Err(ErrorCode::BadArguments);
         }
         // Check that the new voters can form a quorum. A server that does not vote yet is assumed to be available,
         // because it may still join. A current voter must already be synced.
@@ -155,11 +158,9 @@ impl Leader {
         if !Quorum::from(&members.voters()).is_reached(may_decide) {
             return Err(ErrorCode::NewConfigNoQuorum);
         }
-        if !is_allowed {
-            return Err(ErrorCode::NoAuth);
-        }
         self.members.requesters.push(origin);
-        let begun = self.begin(core, &members);
+        let members = self.with_commanded_addresses(&current, members);
+        let begun = self.begin(core, &members, false);
         if begun.is_err() {
             self.members.requesters.pop();
         }
@@ -168,7 +169,7 @@ impl Leader {
 
     /// Does the next step of a change in progress. Returns whether there was something to do.
     pub(in super::super) fn continue_member_change(&mut self, core: &mut Core) -> bool {
-        let Some(next) = core.members.next.clone() else { return false };
+        let Some(next) = core.members.next.clone() else { return self.handle_new_lists(core) };
         if self.members.proposed > core.state.applied || !self.epoch_accepts_proposals(core) {
             return false;
         }
@@ -186,7 +187,7 @@ impl Leader {
         let has_quorum = Quorum::from(&voters).is_reached(|server| is_synced(core, server));
         if has_quorum
             && (joining().all(|server| core.zab.quorum().is_voter(server))
-                || is_agreed(core, &self.edited_lists(core), &next))
+                || self.is_configured_by_quorums(core, &next))
         {
             self.members.is_attempted = true;
             core.zab.change_voters(core.now.time, voters);
@@ -200,55 +201,6 @@ impl Leader {
         *self.members.waiting_since.get_or_insert(now) + limit <= now && self.undo(core)
     }
 
-    /// Adopts a member list that an operator has edited in the servers' configurations. Both a quorum of the current
-    /// voters and a quorum of the new voters must be configured with the list. At most one list qualifies at a time,
-    /// because each server has one list, and any two quorums of the same voters overlap. For the same reason, no
-    /// competing list can undo the change afterwards.
-    pub(in super::super) fn adopt_list(&mut self, core: &mut Core) {
-        let is_idle = core.members.next.is_none() && self.members.proposed <= core.state.applied;
-        let is_due = is_idle && core.now.time >= self.members.next_adoption;
-        if !is_due || !self.quorum_reported_lists(core) || core.zab.membership().previous.is_some() {
-            return;
-        }
-        let edited = self.edited_lists(core);
-        let own = edited.get_key_value(&core.config.server);
-        let mut lists = own.into_iter().chain(&edited);
-        let agreed = lists.find(|(_, list)| is_agreed(core, &edited, list));
-        // The leader's own list is reported as outdated also without agreement: the other servers may not be members.
-        let Some((server, list)) = agreed.or(own) else { return };
-        let members = self.with_reachable_address(*server, (*list).clone());
-        let is_new = match &core.members.current {
-            Some(current) if current.is_outdated(&members) => {
-                if !std::mem::replace(&mut self.members.has_reported_outdated, true) {
-                    core.event(PeerEvent::OutdatedList { voters: members.voters() });
-                }
-                false
-            }
-            _ if agreed.is_none() => false,
-            Some(current) => members != *current.members,
-            // A list without addresses is first written to `/zookeeper/config` when the voters change. An earlier write
-            // would record the hashes of lists that are already edited, and those lists would then count as unedited
-            // and never be adopted.
-            None => members.address(*server).is_some() || members.voters() != core.zab.membership().voters,
-        };
-        if is_new {
-            self.members.next_adoption = core.now.time + 4 * joining_timeout(core);
-            // `begin` fails only if no zxid is available for a proposal right now.
-            let _tried_again_later = self.begin(core, &members);
-        }
-    }
-
-    /// Returns the configured list of each synced server, if that list was edited since the last change.
-    fn edited_lists(&self, core: &Core) -> BTreeMap<ServerId, &Ensemble> {
-        let current = core.members.current.as_deref();
-        let is_edited =
-            |server, hash| current.is_none_or(|current| current.lists.get(&server) != Some(&hash));
-        let lists = self.members.lists.iter();
-        let edited =
-            lists.filter(|(server, (_, hash))| is_edited(**server, *hash) && is_synced(core, **server));
-        edited.map(|(server, (list, _))| (*server, list)).collect()
-    }
-
     /// Returns the members in effect.
     fn current_members(&self, core: &Core) -> Ensemble {
         if let Some(current) = &core.members.current {
@@ -256,51 +208,12 @@ impl Leader {
         }
         let mut members = self.with_reachable_address(core.config.server, core.config.ensemble.clone());
         members.set_voters(&core.zab.membership().voters);
-        members
-    }
-
-    /// Returns `list`, with the address of `server` taken from another server's list if one has it. In its own list, a
-    /// server may have the address `0.0.0.0`.
-    fn with_reachable_address(&self, server: ServerId, list: Ensemble) -> Ensemble {
-        let others = self.members.lists.iter().filter(|(other, _)| **other != server);
-        match others.filter_map(|(_, (list, _))| list.address(server)).next() {
-            Some(line) => list.with_address(server, line.clone()),
-            None => list,
-        }
-    }
-
-    /// Returns whether a quorum of servers have reported their configured lists. The next change records the hashes of
-    /// these lists, so a list from before that change cannot be adopted afterwards.
-    fn quorum_reported_lists(&self, core: &Core) -> bool {
-        core.zab.quorum().is_reached(|server| self.members.lists.contains_key(&server))
-    }
-
-    /// Returns the fingerprints of the lists that are outdated once `members` take effect.
-    ///
-    /// None are needed if, since the last change, a quorum was restarted with the current or the new list. These
-    /// servers have no earlier list in their configurations, so no earlier list can reach a quorum. An operator can
-    /// then return to any list by editing the configurations.
-    fn outdated_lists(&self, core: &Core, members: &Ensemble) -> Vec<u64> {
-        let Some(current) = &core.members.current else { return Vec::new() };
-        let (old, new) = (fingerprint(&current.members), fingerprint(members));
-        let edited = self.edited_lists(core);
-        let is_recent = |server| {
-            edited.get(&server).is_some_and(|list| {
-                [old, new].contains(&fingerprint(&self.with_reachable_address(server, (*list).clone())))
-            })
-        };
-        if Quorum::from(&members.voters()).is_reached(is_recent) {
-            return Vec::new();
-        }
-        let mut outdated = current.outdated.clone();
-        outdated.push(old);
-        outdated.retain(|list| *list != new);
-        outdated.split_off(outdated.len().saturating_sub(MAX_OUTDATED))
+        members.with_overridable(|_| true)
     }
 
     /// Proposes the first step of a change, or the last one if the voters stay the same.
-    fn begin(&mut self, core: &mut Core, members: &Ensemble) -> Result<(), ErrorCode> {
-        self.members.begun = Some(members.clone());
+    fn begin(&mut self, core: &mut Core, members: &Ensemble, is_adopted: bool) -> Result<(), ErrorCode> {
+        (self.members.begun, self.members.is_adopted) = (Some(members.clone()), is_adopted);
         let membership = core.zab.membership();
         if members.voters() == membership.voters
             && membership.previous.is_none()
@@ -309,17 +222,14 @@ impl Leader {
             return self.complete(core, members);
         }
         (self.members.waiting_since, self.members.is_attempted) = (None, false);
-        let (data, acl, mode) = (Some(members.to_string().into()), Acl::read_only(), CreateMode::PERSISTENT);
+        let (data, acl, mode) = (Some(members.to_stored().into()), Acl::read_only(), CreateMode::PERSISTENT);
         self.propose_step(core, &Write::Create { path: NEXT.into(), data, acl, mode }).map(drop)
     }
 
     /// Proposes the last step of a change.
     fn complete(&mut self, core: &mut Core, members: &Ensemble) -> Result<(), ErrorCode> {
         let version = core.zab.next_zxid().ok_or(ErrorCode::Throttled)?;
-        let mut lists =
-            core.members.current.as_ref().map_or_else(BTreeMap::new, |current| current.lists.clone());
-        lists.extend(self.members.lists.iter().map(|(server, (_, hash))| (*server, *hash)));
-        lists.retain(|server, _| members.member(*server).is_some());
+        let lists = self.unedited_lists(core, members);
         let outdated = self.outdated_lists(core, members);
         let text = Configuration { members: members.clone().into(), lists, outdated, version }.to_string();
         let mut writes = vec![Write::SetData {
@@ -332,10 +242,12 @@ impl Leader {
         let is_member =
             |server| [members, core.members.in_effect()].iter().any(|list| list.member(server).is_some());
         notes.guests.retain(|guest| !is_member(*guest));
+        notes.edits.clear();
         writes.extend(self.write_notes(core, &notes));
         let zxid = self.propose_step(core, &Write::Multi(writes))?;
         self.members.notes = Some((zxid, notes));
-        self.members.is_completing = true;
+        (self.members.is_completing, self.members.has_reported_outdated) = (true, false);
+        self.members.next_adoption = Time::ZERO;
         self.answer_requesters(zxid, None);
         Ok(())
     }
@@ -395,21 +307,13 @@ pub(super) fn check_protected(core: &Core, caller: &Caller, write: &Write) -> Re
         Write::SetAcl { .. } | Write::Check { .. } | Write::Multi(_) => false,
     };
     let Some(index) = writes.iter().position(is_protected) else { return Ok(()) };
-    let acl = core.state.tree.lookup(CONFIG).map(|(_, acl)| acl);
-    let may_write = acl.is_some_and(|acl| acl.permits(Permissions::WRITE, &caller.identities));
+    let may_write = may_change_members(&core.state.tree, caller);
     let code = if may_write { ErrorCode::BadArguments } else { ErrorCode::NoAuth };
     Err(Refusal { code, operation: u32::try_from(index).ok().filter(|_| is_multi) })
 }
 
 fn delete_next() -> Write {
     Write::Delete { path: NEXT.into(), expected: ExpectedVersion::Any }
-}
-
-/// Returns whether both a quorum of the current voters and a quorum of the voters in `list` agree with `list`. A server
-/// agrees if its entry in `lists` has the same members as `list`.
-fn is_agreed(core: &Core, lists: &BTreeMap<ServerId, &Ensemble>, list: &Ensemble) -> bool {
-    let has = |server| lists.get(&server).is_some_and(|other| other.has_same_members(list));
-    core.zab.quorum().is_reached(has) && Quorum::from(&list.voters()).is_reached(has)
 }
 
 /// Returns whether a server leads, or is synced with this leader.

@@ -2,25 +2,50 @@
 //!
 //! It is a node of its own, so that clients that watch `/zookeeper/config` are notified only of new members.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::types::ServerId;
+use crate::types::{ServerId, Zxid};
 
 /// The content of the node. The node exists only while there is something to note.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(in super::super) struct Notes {
     /// The [guests](super::outsiders), in the order of their admission.
     pub(in super::super) guests: Vec<ServerId>,
+    /// The members that have started with another list since the last membership change.
+    pub(in super::super) edits: BTreeMap<ServerId, Edit>,
+}
+
+/// The list that a server last started with, after an operator had edited it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in super::super) struct Edit {
+    /// The [hash](super::hash_of) of the list.
+    pub(in super::super) hash: u64,
+    /// Whether the server has started with yet another edited list before.
+    pub(in super::super) is_repeated: bool,
+    /// The version of the members at that time. A leader of an earlier release changes the members without updating
+    /// the notes.
+    pub(in super::super) version: Zxid,
 }
 
 impl Notes {
-    /// Parses the content of the node. Unknown lines are ignored.
-    pub(super) fn parse(text: &str) -> Self {
+    /// Parses the content of the node. Ignores unknown lines, and edits from another `version` of the members.
+    pub(super) fn parse(text: &str, version: Option<Zxid>) -> Self {
         let mut notes = Self::default();
         for line in text.lines() {
             let words: Vec<_> = line.split(' ').collect();
-            if let ["guest", server] = words[..] {
-                notes.guests.extend(server.parse().ok().map(ServerId::new));
+            let id = |word: &str| word.parse().ok().map(ServerId::new);
+            let hex = |word| u64::from_str_radix(word, 16).ok();
+            match words[..] {
+                ["guest", server] => notes.guests.extend(id(server)),
+                [kind @ ("edited" | "edited-again"), server, hash, since] => {
+                    let version = version.filter(|version| hex(since) == Some(version.as_u64()));
+                    let is_repeated = kind == "edited-again";
+                    let edit =
+                        hex(hash).zip(version).map(|(hash, version)| Edit { hash, is_repeated, version });
+                    notes.edits.extend(id(server).zip(edit));
+                }
+                _ => {}
             }
         }
         notes
@@ -29,6 +54,10 @@ impl Notes {
 
 impl fmt::Display for Notes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.guests.iter().try_for_each(|server| writeln!(f, "guest {server}"))
+        self.guests.iter().try_for_each(|server| writeln!(f, "guest {server}"))?;
+        self.edits.iter().try_for_each(|(server, Edit { hash, is_repeated, version })| {
+            let kind = if *is_repeated { "edited-again" } else { "edited" };
+            writeln!(f, "{kind} {server} {hash:x} {:x}", version.as_u64())
+        })
     }
 }

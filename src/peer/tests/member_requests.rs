@@ -6,7 +6,7 @@ use super::cluster::{Cluster, create, sid, write};
 use super::members::{change, list, members, run_with_clients, voter, voters};
 use crate::peer::{Ensemble, MemberChange, ReadLevel, Request};
 use crate::types::{
-    Acl, AclEntry, CreateMode, ErrorCode, ExpectedVersion, Identity, Permissions, Read, Write,
+    Acl, AclEntry, CreateMode, ErrorCode, ExpectedVersion, Identity, Permissions, Read, Write, Zxid,
 };
 
 #[test]
@@ -109,4 +109,43 @@ fn client_cancels_its_own_change_or_closes_its_session_without_waiting() {
         cluster.run_for(Duration::from_millis(100));
         assert!(!cluster.exists(second, gone), "{gone}");
     }
+}
+
+#[test]
+fn change_without_permission_is_refused_without_the_leader() {
+    let mut cluster = Cluster::running(3);
+    let client = cluster.connect(sid(1));
+    let tag = cluster.send(client, Request::ChangeMembers(MemberChange::add(voter(4))));
+    assert_eq!(cluster.clients[&client].replies[&tag].1, Err(ErrorCode::NoAuth.into()));
+}
+
+#[test]
+fn repeated_request_does_not_cancel_a_later_change() {
+    let mut cluster = Cluster::running(3);
+    let admin = cluster.connect_admin(sid(1));
+    change(&mut cluster, admin, MemberChange::remove([sid(3)])).unwrap();
+    cluster.run_for(Duration::from_secs(1));
+    let (first, second) = (cluster.connect_admin(sid(1)), cluster.connect_admin(sid(2)));
+    cluster.send(second, Request::ChangeMembers(MemberChange::add(voter(4))));
+    cluster.run_for(Duration::from_millis(100));
+    change(&mut cluster, first, MemberChange::remove([sid(3)])).unwrap();
+    let outdated = MemberChange { expected: Some(Zxid::from_u64(7)), ..MemberChange::remove([sid(4)]) };
+    assert_eq!(change(&mut cluster, first, outdated), Err(ErrorCode::BadVersion));
+    assert!(cluster.exists(first, "/zookeeper/config/next"));
+}
+
+#[test]
+fn member_does_not_get_the_address_of_a_guest() {
+    let lines = |text: &str| text.parse::<Ensemble>().unwrap();
+    let mut cluster = Cluster::of(lines("1=a:1:2,2=b:1:2,3=c:1:2")).run();
+    cluster.lists.insert(sid(4), lines("1=a:1:2,2=b:1:2,3=c:1:2,4=d:1:2"));
+    cluster.run_for(Duration::from_secs(1));
+    cluster.start(sid(4));
+    cluster.await_serving();
+    let admin = cluster.connect_admin(sid(1));
+    assert_eq!(
+        change(&mut cluster, admin, MemberChange::add(lines("2=d:1:2"))),
+        Err(ErrorCode::BadArguments)
+    );
+    change(&mut cluster, admin, MemberChange::add(lines("4=d:1:2"))).unwrap();
 }

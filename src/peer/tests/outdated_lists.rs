@@ -1,10 +1,11 @@
-//! Configurations that list earlier members of the ensemble.
+//! Configurations that differ from the members of the ensemble: earlier lists, edited ones, and a server's own addresses.
 
 use std::time::Duration;
 
 use super::cluster::{Cluster, sid};
 use super::members::{change, list, members, replace, start_new, voters};
 use crate::peer::{Ensemble, MemberChange, PeerEvent};
+use crate::types::ServerId;
 
 /// Restarts `servers` one after the other, configured with `configured`.
 fn restart_with(cluster: &mut Cluster, servers: &[u64], configured: &Ensemble) {
@@ -90,4 +91,113 @@ fn single_voter_reports_that_its_list_is_outdated() {
     restart_with(&mut cluster, &[1], &Ensemble::majority([1, 2].map(sid)));
     let warning = PeerEvent::OutdatedList { voters: list(&[1, 2]) };
     assert!(cluster.events.iter().any(|(_, event)| *event == warning));
+}
+
+/// Returns a list of these voters, with their addresses in `network`.
+fn in_network(network: &str, servers: &[u64]) -> Ensemble {
+    let lines: Vec<_> =
+        servers.iter().map(|server| format!("server.{server}={network}{server}:1:2")).collect();
+    lines.join(",").parse().unwrap()
+}
+
+fn start_with(cluster: &mut Cluster, server: u64, configured: Ensemble) {
+    cluster.lists.insert(sid(server), configured);
+    cluster.stop(sid(server));
+    cluster.start(sid(server));
+}
+
+/// Returns the host at which `server` reaches `peer`.
+fn host(cluster: &Cluster, server: u64, peer: u64) -> String {
+    cluster.peer(sid(server)).core.members.known.address(sid(peer)).unwrap().quorum.host.clone()
+}
+
+fn differs(cluster: &Cluster, server: ServerId) -> bool {
+    cluster.status(server).members.differs_from(&cluster.peer(server).core.config.ensemble)
+}
+
+#[test]
+fn ensemble_shrinks_by_editing_although_one_server_was_edited_only_after_it_grew() {
+    let (three, five) = (in_network("zk", &[1, 2, 3]), in_network("zk", &[1, 2, 3, 4, 5]));
+    let mut cluster = Cluster::of(three.clone()).run();
+    cluster.run_for(Duration::from_secs(1));
+    (4..=5).for_each(|server| start_with(&mut cluster, server, five.clone()));
+    restart_with(&mut cluster, &[3, 2], &five);
+    assert_eq!(voters(&cluster, 1), five.voters());
+    assert!(differs(&cluster, sid(1)) && !differs(&cluster, sid(2)));
+    restart_with(&mut cluster, &[1], &five);
+    (4..=5).for_each(|server| cluster.stop(sid(server)));
+    restart_with(&mut cluster, &[3, 2, 1], &three);
+    assert_eq!(voters(&cluster, 1), three.voters());
+}
+
+#[test]
+fn edit_before_the_members_are_first_stored_counts() {
+    let (three, two) = (in_network("zk", &[1, 2, 3]), in_network("zk", &[1, 2]));
+    let mut cluster = Cluster::of(three);
+    cluster.lists.insert(
+        sid(1),
+        two.clone().with_observers([sid(3)]).with_address(sid(3), "zk3:1:2".parse().unwrap()),
+    );
+    let edited = cluster.lists[&sid(1)].clone();
+    let mut cluster = cluster.run();
+    cluster.run_for(Duration::from_secs(1));
+    assert_eq!(voters(&cluster, 1), list(&[1, 2, 3]));
+    restart_with(&mut cluster, &[2], &edited);
+    assert_eq!(voters(&cluster, 1), two.voters());
+}
+
+#[test]
+fn second_edit_after_a_command_can_return_to_the_list_before_it() {
+    let (three, four) = (in_network("zk", &[1, 2, 3]), in_network("zk", &[1, 2, 3, 4]));
+    let mut cluster = Cluster::of(three.clone()).run();
+    cluster.run_for(Duration::from_secs(1));
+    start_with(&mut cluster, 4, four.clone());
+    let admin = cluster.connect_admin(sid(1));
+    change(&mut cluster, admin, MemberChange::add(four.clone())).unwrap();
+    for (configured, expected) in [(&three, &four), (&four, &four), (&three, &three)] {
+        restart_with(&mut cluster, &[1, 2, 3], configured);
+        cluster.run_for(Duration::from_secs(2));
+        assert_eq!(voters(&cluster, 1), expected.voters());
+    }
+}
+
+#[test]
+fn server_keeps_its_own_addresses_until_a_command_moves_a_peer() {
+    let own = |server: u64| in_network(&format!("from{server}to"), &[1, 2, 3]);
+    let mut cluster = Cluster::new(3);
+    cluster.lists.extend((1..=3).map(|server| (sid(server), own(server))));
+    let mut cluster = cluster.run();
+    cluster.run_for(Duration::from_secs(1));
+    restart_with(&mut cluster, &[1], &own(1));
+    assert_eq!([host(&cluster, 1, 2), host(&cluster, 2, 3)], ["from1to2", "from2to3"]);
+    assert!((1..=3).all(|server| !differs(&cluster, sid(server))));
+
+    cluster.stop(sid(1));
+    let admin = cluster.connect_admin(sid(2));
+    change(&mut cluster, admin, MemberChange::add(in_network("moved", &[3]))).unwrap();
+    // Server 1 has missed the change, and has no data. It learns the addresses before it reaches the leader.
+    cluster.replace_disk(sid(1));
+    cluster.cut(sid(1), sid(3));
+    cluster.start(sid(1));
+    cluster.run_for(Duration::from_millis(20));
+    for _before_and_after_it_serves in 0..2 {
+        assert_eq!([host(&cluster, 1, 2), host(&cluster, 1, 3)], ["from1to2", "moved3"]);
+        cluster.heal();
+        cluster.await_serving();
+    }
+    assert!(differs(&cluster, sid(2)));
+}
+
+#[test]
+fn standalone_server_publishes_no_members() {
+    let published = |cluster: &Cluster| {
+        cluster.peer(sid(1)).core.state.tree.data("/zookeeper/config").is_some_and(|data| !data.is_empty())
+    };
+    let one = in_network("zk", &[1]);
+    let mut cluster = Cluster::of(one.clone()).run();
+    cluster.run_for(Duration::from_secs(1));
+    assert!(published(&cluster));
+    let mut cluster = cluster.tuned(|config| config.standalone = true);
+    restart_with(&mut cluster, &[1], &one);
+    assert!(!published(&cluster));
 }

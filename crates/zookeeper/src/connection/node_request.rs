@@ -1,7 +1,6 @@
 //! Translates the requests of a client into requests to the node. In this module, "the node" means the running server; an entry
 //! of the tree is called a znode.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use subtle::ConstantTimeEq as _;
@@ -11,7 +10,7 @@ use crate::record::{
     SetDataRequest, SetWatches2, VersionedRequest, WatchesRequest,
 };
 use quorate::client::digest_identity;
-use quorate::peer::{Ensemble, MemberChange, ReadLevel, Request, WatchRequest};
+use quorate::peer::{MemberChange, ReadLevel, Request, WatchRequest};
 use quorate::types::{
     CreateMode, Credentials, ErrorCode, ExpectedVersion, Identity, Lifetime, Read, RequestPath, ServerId,
     Ttl, WatchMode, WatchTarget, Write, Zxid,
@@ -269,7 +268,7 @@ fn watch_mode(mode: i32) -> Option<WatchMode> {
 /// Returns the requested membership change, or `None` if a list is invalid.
 fn member_change(request: &ReconfigRequest) -> Option<MemberChange> {
     let mut change = if let Some(members) = &request.members {
-        MemberChange::replace_all(parse_members(members)?)
+        MemberChange::replace_all(members.parse().ok()?)
     } else {
         MemberChange::add(request.joining.as_deref().unwrap_or_default().parse().ok()?)
     };
@@ -279,22 +278,6 @@ fn member_change(request: &ReconfigRequest) -> Option<MemberChange> {
     change.remove = leaving.collect::<Result<_, _>>().ok()?;
     change.expected = u64::try_from(request.current).ok().map(Zxid::from_u64);
     Some(change)
-}
-
-/// Parses a complete list of members. If it has groups, each voter must be in exactly one group, as in ZooKeeper. Without this
-/// rule, a voter that no group lists would form its own group. A quorum might then be impossible without that one voter.
-fn parse_members(text: &str) -> Option<Ensemble> {
-    let members: Ensemble = text.parse().ok()?;
-    let groups =
-        text.split(['\n', ',']).filter_map(|line| line.trim().strip_prefix("group.")?.split_once('='));
-    let mut grouped = BTreeSet::new();
-    for server in groups.flat_map(|(_, servers)| servers.split(':')) {
-        if !grouped.insert(ServerId::new(server.trim().parse().ok()?)) {
-            return None;
-        }
-    }
-    let is_complete = members.members().all(|(server, member)| !member.voting || grouped.contains(&server));
-    (grouped.is_empty() || is_complete).then_some(members)
 }
 
 fn set_watches(request: SetWatches2) -> NodeRequest {
@@ -346,8 +329,9 @@ mod tests {
     #[test]
     fn list_with_groups_needs_each_voter_in_exactly_one() {
         let is_valid = |groups| {
-            parse_members(&format!("server.1=a:1:2,server.2=b:1:2,server.3=c:1:2:observer,{groups}"))
-                .is_some()
+            let members =
+                Some(format!("server.1=a:1:2,server.2=b:1:2,server.3=c:1:2:observer,{groups}").into());
+            member_change(&ReconfigRequest { joining: None, leaving: None, members, current: -1 }).is_some()
         };
         assert!(is_valid("") && is_valid("group.1=1:2") && is_valid("group.0=1,group.1=2"));
         assert!(!is_valid("group.1=1"));

@@ -60,12 +60,12 @@ impl Leader {
     }
 
     /// Returns whether all proposals about members and notes are applied, and another one can be made.
-    fn is_idle(&self, core: &Core) -> bool {
+    pub(super) fn is_idle(&self, core: &Core) -> bool {
         let noted = self.members.notes.as_ref().map(|(zxid, _)| *zxid).unwrap_or_default();
         self.members.proposed.max(noted) <= core.state.applied && self.epoch_accepts_proposals(core)
     }
 
-    fn propose_notes(&mut self, core: &mut Core, notes: Notes) {
+    pub(super) fn propose_notes(&mut self, core: &mut Core, notes: Notes) {
         if let Some(write) = self.write_notes(core, &notes)
             && let Ok(zxid) = self.propose_own(core, &write)
         {

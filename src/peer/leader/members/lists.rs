@@ -1,0 +1,254 @@
+//! The member lists in the servers' own configurations.
+//!
+//! Each server reports its list to the leader. A list counts as *edited* once the server has started with a list that
+//! differs from the one it ran with at the last membership change. The leader adopts an edited list if enough servers
+//! agree on it. A list that was not edited never undoes a change.
+
+use std::collections::BTreeMap;
+
+use crate::quorum::Quorum;
+use crate::types::{ExpectedVersion, ServerId, Write};
+
+use super::super::super::core::Core;
+use super::super::super::members::{CONFIG, Edit, ListAge, fingerprint, hash_of};
+use super::super::super::{Ensemble, PeerEvent};
+use super::super::Leader;
+use super::{is_synced, joining_timeout};
+
+/// How many outdated lists `/zookeeper/config` records.
+const MAX_OUTDATED: usize = 64;
+
+type Lists<'a> = BTreeMap<ServerId, &'a Ensemble>;
+
+impl Leader {
+    /// Records a server's configured member list.
+    pub(in super::super) fn record_list(&mut self, server: ServerId, list: &str) {
+        if let Ok(list) = Ensemble::from_stored(list) {
+            let hash = hash_of(&list);
+            self.members.lists.insert(server, (list, hash));
+            self.members.has_new_lists = true;
+        }
+    }
+
+    /// Updates the replicated state after servers have reported their lists. Returns whether there were such reports.
+    pub(super) fn handle_new_lists(&mut self, core: &mut Core) -> bool {
+        if !self.members.has_new_lists || !self.is_idle(core) {
+            return false;
+        }
+        self.members.has_new_lists = false;
+        let members = &core.members;
+        self.members.lists.retain(|server, _| {
+            members.known.member(*server).is_some()
+                || members.notes.guests.contains(server)
+                || *server == core.config.server
+        });
+        if core.config.standalone {
+            self.clear_config(core);
+        } else {
+            self.note_edits(core);
+        }
+        true
+    }
+
+    /// Notes the members that run with another list than before. Any later list of theirs then counts as edited too,
+    /// even the one from the time of the last change.
+    fn note_edits(&mut self, core: &mut Core) {
+        let Some(current) = &core.members.current else { return };
+        let mut notes = core.members.notes.clone();
+        for (server, (_, hash)) in &self.members.lists {
+            let age = core.members.age_of(*server, *hash);
+            // Without a stored hash every list counts as edited, and the note matters only for outdated lists.
+            let is_needed = current.lists.contains_key(server) || !current.outdated.is_empty();
+            if age != ListAge::Unedited && is_needed && current.members.member(*server).is_some() {
+                let is_repeated = age == ListAge::EditedAgain;
+                notes.edits.insert(*server, Edit { hash: *hash, is_repeated, version: current.version });
+            }
+        }
+        self.propose_notes(core, notes);
+    }
+
+    /// Empties `/zookeeper/config` of a standalone server, as in ZooKeeper: Curator connects only to the addresses that
+    /// it finds there. The node is kept if it has observers, because the server may be standalone by mistake.
+    fn clear_config(&mut self, core: &mut Core) {
+        let has_observers =
+            core.members.current.as_ref().is_some_and(|current| current.members.members().count() > 1);
+        if !has_observers && core.state.tree.data(CONFIG).is_some_and(|data| !data.is_empty()) {
+            let (data, expected) = (Some(Vec::new().into()), ExpectedVersion::Any);
+            let clear = Write::SetData { path: CONFIG.into(), data, expected };
+            let _tried_again_at_the_next_start = self.propose_own(core, &clear);
+        }
+    }
+
+    /// Adopts a member list that an operator has edited in the servers' configurations. Both a quorum of the current
+    /// voters and a quorum of the new voters must be configured with the list. At most one list qualifies at a time,
+    /// because each server has one list, and any two quorums of the same voters overlap. For the same reason, no
+    /// competing list can undo the change afterwards.
+    pub(in super::super::super) fn adopt_list(&mut self, core: &mut Core) {
+        let is_due = !core.config.standalone
+            && core.members.next.is_none()
+            && self.is_idle(core)
+            && core.now.time >= self.members.next_adoption;
+        if !is_due || !self.quorum_reported_lists(core) || core.zab.membership().previous.is_some() {
+            return;
+        }
+        let edited = self.edited_lists(core);
+        let own = edited.get_key_value(&core.config.server);
+        let mut lists = own.into_iter().chain(&edited);
+        let agreed = lists.find(|(_, list)| is_agreed(core, &edited, list));
+        // The leader's own list is reported as outdated also without agreement: the other servers may not be members.
+        let Some((server, list)) = agreed.or(own) else { return };
+        let members = self.with_reachable_address(*server, (*list).clone());
+        let is_written_after_the_change =
+            || is_agreed(core, &self.lists_of_age(core, &[ListAge::EditedAgain]), list);
+        let is_new = match &core.members.current {
+            Some(current) if current.is_outdated(&members) && !is_written_after_the_change() => {
+                if !std::mem::replace(&mut self.members.has_reported_outdated, true) {
+                    core.event(PeerEvent::OutdatedList { voters: members.voters() });
+                }
+                false
+            }
+            _ if agreed.is_none() => false,
+            Some(current) => members != *current.members,
+            // A list without addresses is first written to `/zookeeper/config` when the voters change. An earlier write
+            // would record the hashes of lists that are already edited, and those lists would then count as unedited
+            // and never be adopted.
+            None => members.address(*server).is_some() || members.voters() != core.zab.membership().voters,
+        };
+        if is_new {
+            self.members.next_adoption = core.now.time + 4 * joining_timeout(core);
+            // `begin` fails only if no zxid is available for a proposal right now.
+            let _tried_again_later = self.begin(core, &members.with_overridable(|_| true), true);
+        }
+    }
+
+    /// Returns whether quorums of the current voters and of the voters in `list` have edited their lists to it.
+    pub(super) fn is_configured_by_quorums(&self, core: &Core, list: &Ensemble) -> bool {
+        is_agreed(core, &self.edited_lists(core), list)
+    }
+
+    /// Returns the configured list of each synced server, if that list was edited since the last change.
+    fn edited_lists(&self, core: &Core) -> Lists<'_> {
+        self.lists_of_age(core, &[ListAge::Edited, ListAge::EditedAgain])
+    }
+
+    fn lists_of_age(&self, core: &Core, ages: &[ListAge]) -> Lists<'_> {
+        let lists = self.members.lists.iter().filter(|(server, (_, hash))| {
+            ages.contains(&core.members.age_of(**server, *hash)) && is_synced(core, **server)
+        });
+        lists.map(|(server, (list, _))| (*server, list)).collect()
+    }
+
+    /// Returns the hashes of the lists that count as unedited once `members` take effect.
+    ///
+    /// A client's change overrules all lists. An adopted list does not overrule an edit with other members, which may
+    /// belong to the operator's next step.
+    pub(super) fn unedited_lists(&self, core: &Core, members: &Ensemble) -> BTreeMap<ServerId, u64> {
+        let mut hashes =
+            core.members.current.as_ref().map(|current| current.lists.clone()).unwrap_or_default();
+        hashes.extend(core.members.notes.edits.iter().map(|(server, edit)| (*server, edit.hash)));
+        let is_adopted = self.members.is_adopted && self.members.begun.as_ref() == Some(members);
+        for (server, (list, hash)) in &self.members.lists {
+            let is_edited = core.members.age_of(*server, *hash) != ListAge::Unedited;
+            if is_adopted && is_edited && !list.has_same_members(members) {
+                hashes.remove(server);
+            } else {
+                hashes.insert(*server, *hash);
+            }
+        }
+        hashes.retain(|server, _| members.member(*server).is_some());
+        hashes
+    }
+
+    /// Returns `list`, with the address of `server` taken from another server's list if one has it. In its own list, a
+    /// server may have the address `0.0.0.0`.
+    pub(super) fn with_reachable_address(&self, server: ServerId, list: Ensemble) -> Ensemble {
+        let others = self.members.lists.iter().filter(|(other, _)| **other != server);
+        match others.filter_map(|(_, (list, _))| list.address(server)).next() {
+            Some(line) => list.with_address(server, line.clone()),
+            None => list,
+        }
+    }
+
+    /// Returns the `members` that a client requests. An address is not overridable if the client replaces one: that in
+    /// `current`, or for a new member, that in the list of a current member.
+    pub(super) fn with_commanded_addresses(&self, current: &Ensemble, members: Ensemble) -> Ensemble {
+        let requested = members.clone();
+        members.with_overridable(|server| {
+            let is_kept_in = |list: &Ensemble| !is_moved(server, list, &requested);
+            if current.address(server).is_some() {
+                return current.is_overridable(server) && is_kept_in(current);
+            }
+            self.members
+                .lists
+                .iter()
+                .all(|(owner, (list, _))| current.member(*owner).is_none() || is_kept_in(list))
+        })
+    }
+
+    /// Returns whether `members` gives a server a new address at which a connected guest listens.
+    pub(super) fn gives_address_of_another(
+        &self,
+        core: &Core,
+        current: &Ensemble,
+        members: &Ensemble,
+    ) -> bool {
+        let guests = core
+            .members
+            .notes
+            .guests
+            .iter()
+            .filter(|guest| members.member(**guest).is_none() && is_synced(core, **guest));
+        let taken: Vec<_> = guests
+            .filter_map(|guest| Some(&self.members.lists.get(guest)?.0.address(*guest)?.quorum))
+            .collect();
+        members.members().any(|(server, _)| {
+            let is_new = current.address(server).is_none() || is_moved(server, current, members);
+            is_new && members.address(server).is_some_and(|line| taken.contains(&&line.quorum))
+        })
+    }
+
+    /// Returns whether a quorum of servers have reported their configured lists. The next change records the hashes of
+    /// these lists, so a list from before that change cannot be adopted afterwards.
+    pub(super) fn quorum_reported_lists(&self, core: &Core) -> bool {
+        core.zab.quorum().is_reached(|server| self.members.lists.contains_key(&server))
+    }
+
+    /// Returns the fingerprints of the lists that are outdated once `members` take effect.
+    ///
+    /// None are needed if, since the last change, a quorum was restarted with the current or the new list. These
+    /// servers have no earlier list in their configurations, so no earlier list can reach a quorum. An operator can
+    /// then return to any list by editing the configurations.
+    pub(super) fn outdated_lists(&self, core: &Core, members: &Ensemble) -> Vec<u64> {
+        let Some(current) = &core.members.current else { return Vec::new() };
+        let (old, new) = (fingerprint(&current.members), fingerprint(members));
+        let edited = self.edited_lists(core);
+        let is_recent = |server| {
+            edited.get(&server).is_some_and(|list| {
+                let own = fingerprint(&self.with_reachable_address(server, (*list).clone()));
+                // The server may have its own addresses for the others.
+                let has_new_members =
+                    list.has_same_members(members) && !list.has_same_members(&current.members);
+                has_new_members || [old, new].contains(&own)
+            })
+        };
+        if Quorum::from(&members.voters()).is_reached(is_recent) {
+            return Vec::new();
+        }
+        let mut outdated = current.outdated.clone();
+        outdated.push(old);
+        outdated.retain(|list| *list != new);
+        outdated.split_off(outdated.len().saturating_sub(MAX_OUTDATED))
+    }
+}
+
+/// Returns whether both lists have an address at which the other servers reach `server`, and these differ.
+fn is_moved(server: ServerId, from: &Ensemble, to: &Ensemble) -> bool {
+    from.address(server).zip(to.address(server)).is_some_and(|(from, to)| from.quorum != to.quorum)
+}
+
+/// Returns whether both a quorum of the current voters and a quorum of the voters in `list` agree with `list`. A server
+/// agrees if its entry in `lists` has the same members as `list`.
+fn is_agreed(core: &Core, lists: &Lists<'_>, list: &Ensemble) -> bool {
+    let has = |server| lists.get(&server).is_some_and(|other| other.has_same_members(list));
+    core.zab.quorum().is_reached(has) && Quorum::from(&list.voters()).is_reached(has)
+}
