@@ -2,17 +2,22 @@
 //!
 //! These commands send their requests to the admin server of a running member.
 
+use std::collections::BTreeMap;
 use std::error::Error;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use quorate::ServerId;
 use quorate::peer::{Ensemble, MemberChange};
+use quorate::transport::tcp::{LinkError, TcpConfig};
+use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 
-use crate::admin::command;
+use crate::admin::{PENDING, command};
+use crate::config::{ServerPlan, ZooCfg};
 use crate::console::{self, errln, outln};
-use crate::run::load;
+use crate::run::{LoadedConfig, load};
 
 /// The options of `quorate join`.
 #[derive(clap::Args, Clone, Debug)]
@@ -52,11 +57,7 @@ pub struct ReplaceOptions {
 
 /// Prints the members.
 pub async fn show(config: PathBuf) -> ExitCode {
-    let members = run_blocking(move || {
-        let (code, body) = command::ask(&load(&config)?.cfg, "GET /members", &[])?;
-        let text = command::text(body)?;
-        if code == 200 { Ok(text) } else { Err(text.into()) }
-    });
+    let members = run_blocking(move || ask_members(&load(&config)?.cfg));
     members.await.map_or(ExitCode::FAILURE, |text| console::result(&format!("{text}\n")))
 }
 
@@ -101,9 +102,48 @@ fn parse(servers: &str) -> Result<Ensemble, Box<dyn Error>> {
     Ok(servers)
 }
 
+fn ask_members(cfg: &ZooCfg) -> Result<String, Box<dyn Error>> {
+    let (code, body) = command::ask(cfg, "GET /members", &[])?;
+    let text = command::text(body)?;
+    if code == 200 { Ok(text) } else { Err(text.into()) }
+}
+
+/// Refuses a new address at which another server answers. An address without an answer is allowed, because its server
+/// may start or move later.
+fn check_addresses(plan: &ServerPlan, current: &Ensemble, members: &Ensemble) -> Result<(), Box<dyn Error>> {
+    let Some(peers) = &plan.peers else { return Ok(()) };
+    let (cluster, unused) = (plan.node.peer.cluster, (Ipv4Addr::LOCALHOST, 0).into());
+    let config = TcpConfig::new(cluster, plan.server(), unused, BTreeMap::new(), peers.security.read()?);
+    for (server, _) in members.members() {
+        let old = current.address(server).map(|line| &line.quorum);
+        let new = members.address(server).map(|line| &line.quorum);
+        let Some(address) = new.filter(|_| new != old) else { continue };
+        match Handle::current().block_on(config.probe(server, &address.to_string())) {
+            Ok(()) => {}
+            Err(error @ (LinkError::Refused(_) | LinkError::Tls(_))) => {
+                return Err(format!(
+                    "nothing was changed, because the server at {address} is not server {server} of this ensemble ({error}); \
+                     use the id in that server's myid file"
+                )
+                .into());
+            }
+            Err(error) => {
+                errln!("server {server} does not answer at {address} yet, so start it there: {error}")
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Changes the members, and waits until this is complete.
 fn change(config: &Path, change: &MemberChange) -> Result<String, Box<dyn Error>> {
-    let cfg = load(config)?.cfg;
+    let LoadedConfig { cfg, plan, .. } = load(config)?;
+    let text = ask_members(&cfg)?;
+    let (current, next) =
+        text.split_once(PENDING).map_or((&*text, None), |(current, next)| (current, Some(next)));
+    let (current, next): (Ensemble, Option<Ensemble>) = (current.parse()?, next.map(str::parse).transpose()?);
+    change.check_ids(&current, next.as_ref())?;
+    check_addresses(&plan, &current, &change.apply(&current)?)?;
     let request = serde_json::to_vec(change)?;
     loop {
         let (code, body) = command::ask(&cfg, "POST /members", &request)?;

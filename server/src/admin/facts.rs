@@ -19,6 +19,8 @@ pub(super) struct Facts {
     pub(super) report: ServerReport,
     pub(super) totals: Totals,
     pub(super) standalone: bool,
+    /// Whether the list that the server was started with differs from the members.
+    pub(super) members_differ: bool,
 }
 
 impl Facts {
@@ -46,6 +48,7 @@ impl Facts {
         Ok(Self {
             now,
             up: now.time.since(admin.started.time),
+            members_differ: status.members.differs_from(&admin.plan.node.peer.ensemble),
             status,
             problems: admin.node.problems().await?,
             report,

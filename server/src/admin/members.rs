@@ -3,12 +3,12 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use quorate::client::{Client, ClientError, ClientOptions};
 use quorate::node::entropy;
 use quorate::peer::{Ensemble, MemberChange};
-use quorate::types::{ErrorCode, Identity, ServerId};
+use quorate::types::{ErrorCode, Identity};
 
 use super::Admin;
 
@@ -16,12 +16,27 @@ use super::Admin;
 /// join`) retries.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Shows the members in the form of ZooKeeper's dynamic configuration.
-pub(super) async fn show(State(admin): State<Arc<Admin>>) -> Response {
+/// How the `Authorization` header of a subcommand begins.
+const KEY_SCHEME: &[u8] = b"Bearer ";
+
+/// The line in the answer of [`show`] that precedes the new members of a change in progress.
+pub(crate) const PENDING: &str = "# Members after the pending change:";
+
+/// Shows the members in the form of ZooKeeper's dynamic configuration. Needs no key, but refuses that of another server: the
+/// subcommand would show the members of the wrong ensemble.
+pub(super) async fn show(State(admin): State<Arc<Admin>>, headers: HeaderMap) -> Response {
+    let authorization = headers.get(header::AUTHORIZATION);
+    if authorization.is_some_and(|value| value.as_bytes().starts_with(KEY_SCHEME))
+        && !admin.has_valid_key(&headers)
+    {
+        let text = "another server has this admin port, or the key is wrong; check admin.serverPort, and run the command as \
+                    the server's user\n";
+        return (StatusCode::UNAUTHORIZED, text).into_response();
+    }
     let Ok(status) = admin.node.status().await else { return unavailable("the server is stopping") };
     let mut text = format!("{}\n", status.members);
     if let Some(next) = &status.next_members {
-        text += &format!("# Members after the pending change:\n{next}\n");
+        text += &format!("{PENDING}\n{next}\n");
     }
     text += &match (status.members.member(status.server), status.leader) {
         (None, _) => format!("# Server {} is not a member.\n", status.server),
@@ -43,34 +58,11 @@ pub(super) async fn change(
         return (StatusCode::UNAUTHORIZED, text).into_response();
     }
     let Ok(status) = admin.node.status().await else { return unavailable("the server is stopping") };
-    let is_member = |server: ServerId| status.members.member(server).is_some();
-    // Refuse to replace a server that is not a member. The exception is a retry of a completed replacement, in which case all
-    // the new servers are already members.
-    if let Some(unknown) = change.remove.iter().find(|server| !is_member(**server))
-        && change.add.members().any(|(server, _)| !is_member(server))
+    // A removal of servers that are not members may be the repetition of a request that has completed meanwhile.
+    if change.add != Ensemble::default()
+        && let Err(error) = change.check_ids(&status.members, status.next_members.as_deref())
     {
-        let text = format!(
-            "server {unknown} is not a member, so nothing was changed; to add a server without removing one, use `quorate join`"
-        );
-        return (StatusCode::BAD_REQUEST, text).into_response();
-    }
-    // Refuse a replacement whose new server has the id of a remaining voter. The ensemble would have one voter fewer,
-    // and the remaining voter would get the new server's address. The exception is a retry of the pending change.
-    let is_retry = status
-        .next_members
-        .as_ref()
-        .is_some_and(|next| change.apply(next).is_ok_and(|members| members == **next));
-    let is_taken =
-        |server: &ServerId| change.add.member(*server).is_some() && !change.remove.contains(server);
-    let taken = status.members.voters().iter().map(|voter| voter.server).find(is_taken);
-    if let Some(taken) = taken
-        && change.remove.iter().any(|server| is_member(*server))
-        && !is_retry
-    {
-        let text = format!(
-            "server {taken} is already a voter, so nothing was changed; give the new server an id that was never used"
-        );
-        return (StatusCode::BAD_REQUEST, text).into_response();
+        return (StatusCode::BAD_REQUEST, error.to_string()).into_response();
     }
     match change.apply(&status.members) {
         Err(error) => return (StatusCode::BAD_REQUEST, error.to_string()).into_response(),
@@ -104,6 +96,12 @@ fn describe(code: ErrorCode) -> String {
         ErrorCode::Unimplemented => {
             "this server is standalone; write its own `server.` line and standaloneEnabled=false to its configuration, and restart it"
                 .to_owned()
+        }
+        ErrorCode::BadArguments => {
+            "nothing was changed, because another running server has that address; use that server's id".to_owned()
+        }
+        ErrorCode::BadVersion => {
+            "another change of the members came in between; check `quorate members`, and run the command again".to_owned()
         }
         _ => code.to_string(),
     }

@@ -99,6 +99,11 @@ fn gauges(facts: &Facts) -> Vec<Metric> {
         ),
         gauge("quorum_size", "Voters of the ensemble, connected or not", voters as f64),
         gauge(
+            "configured_members_differ",
+            "1 while the list that this server was started with differs from the members, otherwise 0",
+            f64::from(u8::from(facts.members_differ)),
+        ),
+        gauge(
             "feature_level",
             "Version of messages and transactions that all servers support",
             f64::from(status.feature_level),

@@ -166,6 +166,7 @@ impl Admin {
     }
 }
 
+pub(crate) use members::PENDING;
 pub(crate) use metrics::own_metrics;
 
 fn key(data_dir: &Path) -> Option<Key> {

@@ -23,12 +23,7 @@ pub(super) async fn open(
     let (cluster, server) = (node.peer.cluster, node.peer.server);
     let Some(plan) = plan else { return Ok(Arc::new(Hub::new(cluster).join(server))) };
     let listen = resolve(&plan.listen.host, plan.listen.port).await?;
-    let security = match &plan.security {
-        PlannedSecurity::Loopback => Security::LoopbackOnly,
-        PlannedSecurity::TrustedNetwork => Security::InsecureTrustedNetwork,
-        PlannedSecurity::Tls(files) => Security::MutualTls(tls(files)?),
-    };
-    let config = TcpConfig::new(cluster, server, listen, plan.addresses.clone(), security);
+    let config = TcpConfig::new(cluster, server, listen, plan.addresses.clone(), plan.security.read()?);
     config.validate()?;
     let _guard = thread.enter();
     let transport = Arc::new(TcpTransport::bind(config)?);
@@ -42,6 +37,17 @@ pub(super) async fn open(
         certificates.push(Certificates { peers: "the other servers", reload: Box::new(reload) });
     }
     Ok(transport)
+}
+
+impl PlannedSecurity {
+    /// Reads the TLS files, if there are any.
+    pub(crate) fn read(&self) -> Result<Security, RunError> {
+        Ok(match self {
+            Self::Loopback => Security::LoopbackOnly,
+            Self::TrustedNetwork => Security::InsecureTrustedNetwork,
+            Self::Tls(files) => Security::MutualTls(tls(files)?),
+        })
+    }
 }
 
 /// Returns the first address that the host name resolves to.

@@ -82,10 +82,27 @@ async fn only_valid_changes_by_the_servers_user_are_accepted() {
     let (code, text) = run(&[Path::new("replace"), &servers[0].file, Path::new("3"), taken]).await;
     assert!(code == Some(1) && text.contains("server 2 is already a voter"), "{text}");
     let remove = Path::new("remove");
+    let (code, text) = run(&[remove, &servers[0].file, Path::new("9")]).await;
+    assert!(code == Some(1) && text.contains("server 9 is not a member"), "{text}");
+
+    servers[3].run();
+    servers[3].until_get("/health/ready", 200, "ready").await;
+    servers[3].until_get("/metrics", 200, "\nconfigured_members_differ 1\n").await;
+    servers[0].until_get("/metrics", 200, "\nconfigured_members_differ 0\n").await;
+    wait_until("server 4 warns", || async {
+        servers[3].log().contains("differs from the members").then_some(())
+    })
+    .await;
+    let mistyped = new.replace("server.4", "server.2");
+    let (code, text) = run(&[Path::new("join"), &servers[0].file, Path::new(&mistyped)]).await;
+    assert!(code == Some(1) && text.contains("is not server 2 of this ensemble"), "{text}");
+
     let (code, text) = run(&[remove, &servers[0].file, Path::new("1"), Path::new("2"), Path::new("3")]).await;
     assert!(code == Some(1) && text.contains("there is no voter"), "{text}");
 
     fs::write(servers[0].data.join("quorate.key"), "guessed").unwrap();
+    let (code, text) = servers[0].command("members").await;
+    assert!(code == Some(1) && text.contains("another server has this admin port"), "{text}");
     let (code, text) = run(&[remove, &servers[0].file, Path::new("3")]).await;
     assert!(code == Some(1) && text.contains("as the server's user"), "{text}");
 }
