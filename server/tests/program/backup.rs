@@ -4,6 +4,12 @@ use std::path::Path;
 use super::client::Client;
 use super::harness::{TempDir, TestServer, run, wait_until};
 
+/// Waits until a line of the server's metrics starts with `start`.
+async fn until_metric(server: &TestServer, start: &str) {
+    let line = format!("\n{start}");
+    wait_until(start, || async { server.get("/metrics").await.1.contains(&line).then_some(()) }).await;
+}
+
 #[tokio::test]
 async fn backup_of_a_running_server_is_restored_on_another_one() {
     let (dir, new_dir) = (TempDir::new(), TempDir::new());
@@ -72,7 +78,7 @@ async fn ensemble_continues_from_one_of_three_servers_and_refuses_the_others() {
 
     servers[0].run();
     servers[1].run();
-    servers[0].until_get("/metrics", 200, "\nproblems 1\n").await;
+    until_metric(&servers[0], "problems 1\n").await;
 
     // With an empty directory, the old member helps to found the new ensemble.
     assert_eq!(servers[1].terminate().await, Some(0));
@@ -83,7 +89,7 @@ async fn ensemble_continues_from_one_of_three_servers_and_refuses_the_others() {
     servers[2].run();
     for server in &servers {
         let others = if server.client == servers[2].client { 2 } else { 1 };
-        server.until_get("/metrics", 200, &format!("\nother_ensemble_servers {others}\n")).await;
+        until_metric(server, &format!("other_ensemble_servers {others}\n")).await;
     }
 }
 
@@ -117,7 +123,7 @@ async fn member_runs_alone_only_after_a_recovery_that_names_the_others_as_lost()
     }
     server.run();
     assert_eq!(Client::connect(server.client).await.get("/kept").await, Some(Ok(b"x".to_vec())));
-    server.until_get("/metrics", 200, "\nepoch 19").await;
+    until_metric(server, "epoch 19000000").await;
 }
 
 #[tokio::test]
