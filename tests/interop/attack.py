@@ -21,11 +21,9 @@ import glob
 import http.client
 import multiprocessing
 import os
-import random
 import resource
 import selectors
 import shutil
-import signal
 import socket
 import ssl
 import statistics
@@ -35,35 +33,19 @@ import tempfile
 import time
 
 import worst
+from ensemble import Ensemble, free_ports
 from load import OPEN, Load
 from wire import Closed, Session, Writer
 
 LARGE = 100_000
-# The system uses higher ports for outgoing connections, so it could take such a port before its server has started.
-PORTS = iter(random.sample(range(10_000, 32_768), 1_000))
 
 
-def is_free(port):
-    with socket.socket() as probe:
-        try:
-            probe.bind(("", port))
-        except OSError:
-            return False
-    return True
-
-
-def free_ports(count):
-    return [next(filter(is_free, PORTS)) for _ in range(count)]
-
-
-class Ensemble:
+class TlsEnsemble(Ensemble):
     """Three servers, each with a port for TLS; `files` limits the descriptors of each."""
 
     def __init__(self, program, files=None, more=""):
-        self.dir = tempfile.mkdtemp(prefix="quorate-attack-")
-        ports = free_ports(15)
-        self.clients, self.secure, self.admin, self.quorum, election = (ports[n : n + 3] for n in range(0, 15, 3))
-        lines = "".join(f"server.{n + 1}=127.0.0.1:{self.quorum[n]}:{election[n]}\n" for n in range(3))
+        super().__init__(program)
+        self.files, self.secure, self.quorum = files, free_ports(3), [server.quorum for server in self.servers]
         pem = os.path.join(self.dir, "server.pem")
         subprocess.run(
             ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=localhost", "-days", "2"]
@@ -72,52 +54,16 @@ class Ensemble:
         )  # fmt: skip
         with open(pem, "a") as keys, open(pem + ".crt") as certificate:
             keys.write(certificate.read())
-        self.program, self.files, self.processes = program, files, [None] * 3
-        for n in range(3):
-            home = os.path.join(self.dir, str(n + 1))
-            os.makedirs(os.path.join(home, "data"))
-            with open(os.path.join(home, "data", "myid"), "w") as file:
-                file.write(f"{n + 1}\n")
-            with open(os.path.join(home, "zoo.cfg"), "w") as file:
-                file.write(
-                    f"tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={home}/data\nadmin.serverPort={self.admin[n]}\n"
-                    f"clientPort={self.clients[n]}\nsecureClientPort={self.secure[n]}\n"
-                    f"ssl.keyStore.location={pem}\nssl.clientAuth=none\n{more}{lines}"
-                )
-            self.start(n)
+        for server, port in zip(self.servers, self.secure):
+            tls = f"secureClientPort={port}\nssl.keyStore.location={pem}\nssl.clientAuth=none\n"
+            server.configure(f"tickTime=2000\ninitLimit=10\nsyncLimit=5\n{tls}{more}", self.lines())
+        self.start_all()
 
     def start(self, n):
-        home = os.path.join(self.dir, str(n + 1))
-        limit = (lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (self.files, self.files))) if self.files else None
-        with open(os.path.join(home, "log"), "ab") as log:
-            command = [self.program, "server", os.path.join(home, "zoo.cfg")]
-            self.processes[n] = subprocess.Popen(command, stdout=log, stderr=log, preexec_fn=limit)
-
-    def stop(self, n):
-        self.processes[n].send_signal(signal.SIGTERM)
-        self.processes[n].wait(30)
-
-    def mode(self, n):
-        try:
-            with socket.create_connection(("127.0.0.1", self.clients[n]), 5) as asked:
-                asked.sendall(b"srvr")
-                text = b"".join(iter(lambda: asked.recv(4096), b"")).decode()
-        except OSError:
-            return None
-        return next((line[6:] for line in text.splitlines() if line.startswith("Mode: ")), None)
-
-    def modes(self):
-        return [self.mode(n) for n in range(3)]
-
-    def until_all_serve(self, seconds=60):
-        end = time.monotonic() + seconds
-        while sorted(map(str, self.modes())) != ["follower", "follower", "leader"]:
-            if time.monotonic() > end:
-                raise SystemExit(f"not all servers serve clients: {self.modes()}; the logs are in {self.dir}")
-            time.sleep(0.1)
+        self.servers[n].start(self.program, self.files)
 
     def is_ready(self, n):
-        connection = http.client.HTTPConnection("127.0.0.1", self.admin[n], timeout=5)
+        connection = http.client.HTTPConnection("127.0.0.1", self.servers[n].admin, timeout=5)
         connection.request("GET", "/health/ready")
         return connection.getresponse().status == 200
 
@@ -131,7 +77,7 @@ class Ensemble:
     def log_sizes(self):
         return [os.path.getsize(os.path.join(self.dir, str(n + 1), "log")) // 1024 for n in range(3)]
 
-    def close(self, logs):
+    def finish(self, logs):
         ended = [n + 1 for n, process in enumerate(self.processes) if process.poll() is not None]
         for n in range(3):
             self.stop(n)
@@ -525,13 +471,13 @@ def main():
     options.files = options.files or (1_024 if options.attack == "silent" else None)
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    ensemble = Ensemble(options.program, options.files, more)
+    ensemble = TlsEnsemble(options.program, options.files, more)
     ensemble.until_all_serve()
     victim = next(n for n, mode in enumerate(ensemble.modes()) if mode == options.victim)
     print(f"the {options.victim} is server {victim + 1}", flush=True)
     attack(ensemble, victim, options)
     ensemble.until_all_serve()
-    ensemble.close(options.logs)
+    ensemble.finish(options.logs)
 
 
 if __name__ == "__main__":

@@ -12,33 +12,16 @@ import collections
 import multiprocessing
 import os
 import select
-import shutil
 import struct
 import subprocess
 import threading
 import time
 
-from attack import Ensemble, free_ports
+from ensemble import Ensemble, Server
 from load import ANSWER, OPEN
 from wire import Session, Writer
 
 DATA = b"x" * 100
-
-
-class Servers(Ensemble):
-    """Three servers with an admin server each."""
-
-    def __init__(self, program):
-        self.admin = free_ports(3)
-        super().__init__(program)
-
-    def start(self, n):
-        with open(self.config(n), "a") as file:
-            file.write(f"admin.enableServer=true\nadmin.serverPort={self.admin[n]}\n")
-        super().start(n)
-
-    def config(self, n):
-        return os.path.join(self.dir, str(n + 1), "zoo.cfg")
 
 
 def fill(port, first, last):
@@ -97,14 +80,12 @@ def main():
     parser.add_argument("--file", help="the path of the backups, without their numbers; by default on the disk of the servers")
     parser.add_argument("--replace", action="store_true", help="replace the previous backup, and so include the cost of deleting it")
     options = parser.parse_args()
-    servers = Servers(options.program)
+    servers = Ensemble(options.program, settings="tickTime=2000\ninitLimit=10\nsyncLimit=5\n")
     try:
+        servers.start_all()
         measure(servers, options)
     finally:
-        for process in servers.processes:
-            process.kill()
-            process.wait()
-        shutil.rmtree(servers.dir)
+        servers.close(failed=False)
 
 
 def measure(servers, options):
@@ -131,7 +112,7 @@ def measure(servers, options):
         began = time.monotonic()
         time.sleep(options.pause)
         middle = time.monotonic()
-        subprocess.run([servers.program, "backup", servers.config(number % 3), file], check=True, capture_output=True)
+        subprocess.run([servers.program, "backup", servers.servers[number % 3].config, file], check=True, capture_output=True)
         windows.append((began, middle, time.monotonic()))
     time.sleep(1)
     for writer in writers:
@@ -146,17 +127,13 @@ def measure(servers, options):
 
     for n in range(3):
         servers.stop(n)
-    home, [port] = os.path.join(servers.dir, "new"), free_ports(1)
-    config = os.path.join(home, "zoo.cfg")
-    os.makedirs(home)
-    with open(config, "w") as new:
-        new.write(f"tickTime=2000\ndataDir={home}/data\nadmin.enableServer=false\nclientPort={port}\n")
+    new = Server(os.path.join(servers.dir, "new"), 1)
+    new.configure("tickTime=2000\nadmin.enableServer=false\n")
+    servers.servers.append(new)
     began = time.monotonic()
-    subprocess.run([servers.program, "restore", config, file], check=True, capture_output=True)
+    subprocess.run([servers.program, "restore", new.config, file], check=True, capture_output=True)
     restored = time.monotonic()
-    with open(os.path.join(home, "log"), "wb") as log:
-        servers.processes.append(subprocess.Popen([servers.program, "server", config], stdout=log, stderr=log))
-    servers.clients.append(port)
+    servers.start(3)
     while servers.mode(3) != "standalone":
         time.sleep(0.02)
     print(f"restored in {restored - began:.1f} s; the new server serves {time.monotonic() - restored:.1f} s after its start")

@@ -15,15 +15,12 @@ Needs kazoo (pip install kazoo). Exits with 0 if all checks pass, and otherwise 
 import argparse
 import logging
 import os
-import shutil
 import signal
-import socket
-import subprocess
 import sys
-import tempfile
 import threading
 import time
 
+from ensemble import Ensemble
 from kazoo.client import KazooClient, KazooState
 from kazoo.exceptions import (
     BadVersionError,
@@ -39,6 +36,10 @@ from kazoo.security import make_digest_acl, make_digest_acl_credential
 SUPER = "super", "of all"
 SESSION = 10.0
 DEADLINE = 60.0
+SETTINGS = (
+    "tickTime=500\ninitLimit=10\nsyncLimit=4\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\nmaxSessionTimeout=40000\n"
+    f"DigestAuthenticationProvider.superDigest={make_digest_acl_credential(*SUPER)}\n"
+)
 
 # Hides the errors that the tests cause.
 logging.getLogger("kazoo").addHandler(logging.NullHandler())
@@ -61,82 +62,9 @@ def until(what, ask, deadline=DEADLINE):
         time.sleep(0.02)
 
 
-def free_ports(count):
-    held = [socket.socket() for _ in range(count)]
-    for each in held:
-        each.bind(("127.0.0.1", 0))
-    ports = [each.getsockname()[1] for each in held]
-    for each in held:
-        each.close()
-    return ports
-
-
-class Ensemble:
-    def __init__(self, program, servers=3):
-        self.program = program
-        self.dir = tempfile.mkdtemp(prefix="quorate-kazoo-")
-        ports = free_ports(servers * 3)
-        self.clients = ports[:servers]
-        lines = "".join(
-            f"server.{n + 1}=127.0.0.1:{ports[servers + n]}:{ports[2 * servers + n]}\n" for n in range(servers)
-        )
-        self.files, self.processes = [], [None] * servers
-        for n in range(servers):
-            home = os.path.join(self.dir, str(n + 1))
-            os.makedirs(os.path.join(home, "data"))
-            with open(os.path.join(home, "data", "myid"), "w") as file:
-                file.write(f"{n + 1}\n")
-            self.files.append(os.path.join(home, "zoo.cfg"))
-            with open(self.files[n], "w") as file:
-                file.write(
-                    f"tickTime=500\ninitLimit=10\nsyncLimit=4\ndataDir={home}/data\nclientPortAddress=127.0.0.1\n"
-                    f"clientPort={self.clients[n]}\nadmin.enableServer=false\nmaxSessionTimeout=40000\n"
-                    f"DigestAuthenticationProvider.superDigest={make_digest_acl_credential(*SUPER)}\n{lines}"
-                )
-
-    def start(self, n):
-        log = open(self.files[n] + ".log", "ab")
-        self.processes[n] = subprocess.Popen([self.program, "server", self.files[n]], stdout=log, stderr=log)
-        log.close()
-
-    def mode(self, n):
-        try:
-            with socket.create_connection(("127.0.0.1", self.clients[n]), 2) as asked:
-                asked.sendall(b"srvr")
-                text = b"".join(iter(lambda: asked.recv(4096), b"")).decode()
-        except OSError:
-            return None
-        return next((line[6:] for line in text.splitlines() if line.startswith("Mode: ")), None)
-
-    def leader(self):
-        return next((n for n in range(len(self.files)) if self.mode(n) == "leader"), None)
-
-    def all_serve(self):
-        modes = [self.mode(n) for n in range(len(self.files))]
-        return modes.count("leader") == 1 and modes.count("follower") == len(modes) - 1
-
-    def kill(self, n):
-        self.processes[n].send_signal(signal.SIGKILL)
-        self.processes[n].wait()
-
-    def stop(self):
-        for process in self.processes:
-            process.send_signal(signal.SIGTERM)
-        codes = [process.wait(30) for process in self.processes]
-        check(codes == [0] * len(codes), f"exit codes {codes}")
-
-    def close(self, failed):
-        for process in self.processes:
-            if process and process.poll() is None:
-                process.kill()
-        if failed:
-            print(f"the logs of the servers are in {self.dir}")
-        else:
-            shutil.rmtree(self.dir)
-
-    def hosts(self, first=0):
-        order = self.clients[first:] + self.clients[:first]
-        return ",".join(f"127.0.0.1:{port}" for port in order)
+def stop_cleanly(ensemble):
+    codes = [server.stop() for server in ensemble.servers]
+    check(codes == [0] * len(codes), f"exit codes {codes}")
 
 
 class Client(KazooClient):
@@ -449,11 +377,10 @@ def main():
     arguments.add_argument("--program", default="target/debug/quorate")
     arguments.add_argument("--kills", type=int, default=3)
     arguments = arguments.parse_args()
-    ensemble, failed = Ensemble(os.path.abspath(arguments.program)), True
+    ensemble, failed = Ensemble(os.path.abspath(arguments.program), settings=SETTINGS), True
     began = time.monotonic()
     try:
-        for n in range(3):
-            ensemble.start(n)
+        ensemble.start_all()
         until("all servers serve", ensemble.all_serve)
         for step, run in [
             ("nodes, versions, transactions, ACLs", lambda: nodes(ensemble)),
@@ -462,7 +389,7 @@ def main():
             ("a closed session", lambda: expired(ensemble)),
             (f"the leader is killed {arguments.kills} times", lambda: leader_killed(ensemble, arguments.kills)),
             ("the leader is paused, and continues", lambda: leader_frozen(ensemble)),
-            ("the servers stop cleanly", ensemble.stop),
+            ("the servers stop cleanly", lambda: stop_cleanly(ensemble)),
         ]:
             run()
             print(f"ok {step}")

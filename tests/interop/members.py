@@ -9,16 +9,13 @@ are restarted. Needs only Python.
 """
 
 import argparse
-import os
 import shutil
 import signal
-import socket
 import struct
-import subprocess
-import tempfile
 import threading
 import time
 
+from ensemble import Ensemble
 from load import OPEN
 from wire import Closed, Session
 
@@ -26,49 +23,24 @@ STEPS = [("123", ""), ("12345", ""), ("123", "45"), ("345", "12")]
 
 
 class Servers:
+    """Five servers, named by their ids. Each gets its list of members when it starts."""
+
     def __init__(self, program):
-        self.program, self.dir = program, tempfile.mkdtemp(prefix="quorate-members-")
-        held = [socket.socket() for _ in range(26)]
-        for each in held:
-            each.bind(("127.0.0.1", 0))
-        ports = [each.getsockname()[1] for each in held]
-        for each in held:
-            each.close()
-        self.clients = dict(zip("12345", ports))
-        self.quorum = dict(zip("12345", zip(ports[5:10], ports[10:15])))
-        self.admin = dict(zip("12345", ports[15:20]))
-        self.spare = list(zip(ports[20:23], ports[23:]))
-        self.processes = {}
+        ensemble = Ensemble(program, 5)
+        self.program, self.dir, self.processes = program, ensemble.dir, {}
+        self.by_id = dict(zip("12345", ensemble.servers))
+        self.clients = dict(zip("12345", ensemble.clients))
 
     def start(self, server, voters, observers, more="admin.enableServer=false\n"):
         """Edits the configuration of a server and starts it. Stops it first if it runs."""
-        if server in self.processes:
-            self.processes[server].send_signal(signal.SIGTERM)
-            self.processes[server].wait(30)
-        data = os.path.join(self.dir, server, "data")
-        if not os.path.exists(data):
-            os.makedirs(data)
-            with open(os.path.join(data, "myid"), "w") as file:
-                file.write(server)
-        config = os.path.join(self.dir, server, "zoo.cfg")
-        with open(config, "w") as file:
-            file.write(f"tickTime=500\ninitLimit=10\nsyncLimit=5\ndataDir={data}\n")
-            file.write(f"clientPort={self.clients[server]}\n{more}")
-            file.write("peerType=observer\n" if server in observers else "")
-            for each in sorted(voters + observers):
-                election = ":observer" if each in observers else ""
-                file.write("server.{}=127.0.0.1:{}:{}{}\n".format(each, *self.quorum[each], election))
-        with open(os.path.join(self.dir, server, "log"), "ab") as log:
-            self.processes[server] = subprocess.Popen([self.program, "server", config], stdout=log, stderr=log)
+        self.by_id[server].stop()
+        kind = "peerType=observer\n" if server in observers else ""
+        lines = [self.by_id[each].line(each in observers) for each in sorted(voters + observers)]
+        self.by_id[server].configure(f"tickTime=500\ninitLimit=10\nsyncLimit=5\n{more}{kind}", lines)
+        self.processes[server] = self.by_id[server].start(self.program)
 
     def mode(self, server):
-        try:
-            with socket.create_connection(("127.0.0.1", self.clients[server]), 5) as asked:
-                asked.sendall(b"srvr")
-                text = b"".join(iter(lambda: asked.recv(4096), b"")).decode()
-        except OSError:
-            return None
-        return next((line[6:] for line in text.splitlines() if line.startswith("Mode: ")), None)
+        return self.by_id[server].mode()
 
     def wait(self, servers, seconds, expected=lambda modes: all(modes.values())):
         end = time.monotonic() + seconds

@@ -25,10 +25,10 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+from ensemble import free_ports
 from import_zookeeper import SUPER_DIGEST, check, compare, dump, fill, resume, start, start_zookeeper
 from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
-from kazoo_ensemble import free_ports
 
 SERVERS = range(3)
 WRITERS = 8

@@ -39,7 +39,7 @@ def change_members(servers):
     expect_members(address, "23")
 
     program = os.path.join(os.path.dirname(os.path.abspath(__file__)), "CuratorReconfig.java")
-    line = "server.1=127.0.0.1:{}:{}".format(*servers.quorum["1"])
+    line = servers.by_id["1"].line()
     subprocess.run(["java", "-cp", ":".join(CLASSPATH), program, address, SUPERUSER, line], check=True)
     expect_members(address, "123")
     check_writes(servers, [writer], "1")

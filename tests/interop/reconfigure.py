@@ -16,6 +16,7 @@ import subprocess
 import threading
 import time
 
+from ensemble import free_ports
 from load import OPEN
 from members import Servers, Writes, check_writes
 from wire import Closed, Session
@@ -67,12 +68,12 @@ class Ensemble(Servers):
         self.writers, self.ephemerals = {}, None
 
     def line(self, server):
-        return "server.{}=127.0.0.1:{}:{}".format(server, *self.quorum[server])
+        return self.by_id[server].line()
 
     def run(self, *servers, members):
         """Starts servers. Each has these members in its configuration."""
         for server in servers:
-            self.start(server, members, "", f"standaloneEnabled=false\nadmin.serverPort={self.admin[server]}\n")
+            self.start(server, members, "", "standaloneEnabled=false\n")
             if server not in self.writers:
                 self.writers[server] = Writes(server, self.clients[server])
 
@@ -122,7 +123,7 @@ def main():
     ensemble.step("a killed server is replaced", lambda: ensemble.command("2", "replace", "3", ensemble.line("5")), "24")
 
     for server in "245":
-        ensemble.quorum[server] = ensemble.spare.pop()
+        ensemble.by_id[server].quorum, ensemble.by_id[server].election = free_ports(2)
         others = "245".replace(server, "")
 
         def move(server=server, others=others):

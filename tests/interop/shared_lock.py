@@ -16,7 +16,8 @@ import threading
 import time
 import uuid
 
-from kazoo_ensemble import DEADLINE, Client, Ensemble, check, until
+from ensemble import Ensemble
+from kazoo_ensemble import DEADLINE, SETTINGS, Client, check, stop_cleanly, until
 
 PATH = "/shared"
 ROUNDS = 8
@@ -149,10 +150,9 @@ def main():
     arguments.add_argument("--program", default="target/debug/quorate")
     arguments.add_argument("--with-lock", default="target/debug/examples/with_lock")
     arguments = arguments.parse_args()
-    ensemble, failed = Ensemble(os.path.abspath(arguments.program)), True
+    ensemble, failed = Ensemble(os.path.abspath(arguments.program), settings=SETTINGS), True
     try:
-        for n in range(3):
-            ensemble.start(n)
+        ensemble.start_all()
         until("all servers serve", ensemble.all_serve)
         quorate = Quorate(os.path.abspath(arguments.with_lock), ensemble)
         clients = [Client(ensemble, n) for n in range(3)]
@@ -168,7 +168,7 @@ def main():
         for client in clients:
             client.stop()
             client.close()
-        ensemble.stop()
+        stop_cleanly(ensemble)
         failed = False
     finally:
         ensemble.close(failed)
