@@ -210,6 +210,57 @@ mod storage {
     }
 }
 
+#[cfg(feature = "tokio")]
+pub(crate) mod tcp {
+    use std::collections::BTreeMap;
+    use std::net::SocketAddr;
+
+    use crate::transport::tcp::{ConnectionRefusal, LinkError, Security, TcpConfig, TransportError};
+    use crate::types::{ClusterId, ServerId};
+
+    #[deprecated = "use `ConnectionRefusal`"]
+    pub type Refusal = ConnectionRefusal;
+
+    #[doc(hidden)]
+    impl ConnectionRefusal {
+        #[deprecated = "use `WrongServer`"]
+        pub const Addressee: Self = Self::WrongServer;
+        #[deprecated = "use `WrongCertificate`"]
+        pub const Identity: Self = Self::WrongCertificate;
+        #[deprecated = "use `SameId`"]
+        pub const OwnNumber: Self = Self::SameId;
+    }
+
+    #[doc(hidden)]
+    impl LinkError {
+        #[deprecated = "use `NotLoopback`"]
+        pub fn Exposed(address: SocketAddr) -> Self {
+            Self::NotLoopback(address)
+        }
+    }
+
+    #[doc(hidden)]
+    impl TcpConfig {
+        #[deprecated = "use `from_peers`"]
+        pub fn among(
+            peers: BTreeMap<ServerId, String>,
+            cluster: ClusterId,
+            server: ServerId,
+            security: Security,
+        ) -> Result<Self, TransportError> {
+            Self::from_peers(peers, cluster, server, security)
+        }
+    }
+
+    #[doc(hidden)]
+    impl TransportError {
+        #[deprecated = "use `NotLoopback`"]
+        pub fn Exposed(address: SocketAddr) -> Self {
+            Self::NotLoopback(address)
+        }
+    }
+}
+
 pub(crate) mod tree {
     use crate::tree::{OutstandingChanges, Tree};
     use crate::types::{WallTime, ZnodePath};

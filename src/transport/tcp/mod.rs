@@ -47,6 +47,9 @@ pub use self::config::{Security, TcpConfig, TcpLimits, TlsConfig};
 pub use self::error::{ConnectionRefusal, LinkError, TransportError};
 pub(crate) use self::handshakes::HandshakeThreads;
 
+#[doc(hidden)]
+pub use crate::deprecated::tcp::*;
+
 /// How many connections may wait to be accepted.
 const BACKLOG: u32 = 1024;
 
@@ -260,6 +263,10 @@ impl Transport for TcpTransport {
     /// Returns a peer that was connected, has no open connection to this server any more, and refuses new ones.
     async fn next_gone(&self) -> ServerId {
         self.shared.gone_peers.next().await
+    }
+
+    async fn gone(&self) -> ServerId {
+        self.next_gone().await
     }
 }
 
