@@ -8,7 +8,7 @@ use super::{BackupError, BackupFacts, FoundingOptions, check, file};
 
 use crate::node::StatePart;
 use crate::storage::fs::FileSystem;
-use crate::storage::{FileStorage, FileStorageOptions, IfEmpty, Storage, StorageError};
+use crate::storage::{FileStorage, FileStorageOptions, IfEmpty, Storage, StorageError, has_format_1};
 use crate::types::{
     DiskState, EnsembleId, Epoch, LogEntry, LogOp, Membership, SnapshotChunk, VoterList, WriteBatch, Zxid,
 };
@@ -85,6 +85,10 @@ impl NewEnsemble {
     /// Returns an error if the directory contains a server's data. In that case the directory is unchanged.
     pub fn begin(into: Arc<dyn FileSystem>, options: &FileStorageOptions) -> Result<Self, BackupError> {
         let location = into.display("");
+        // Opening the storage would convert such data.
+        if has_format_1(&*into, options)? {
+            return Err(BackupError::NotEmpty(location));
+        }
         let options =
             FileStorageOptions { if_empty: IfEmpty::SyncBeforeVoting, reserve: 0, ..options.clone() };
         let storage = FileStorage::open_inline(into, options)?;

@@ -18,8 +18,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use thiserror::Error;
 
-pub(crate) use file::complete_records;
 pub use file::{FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy, removed_entries_file_name};
+pub(crate) use file::{complete_records, has_format_1};
 pub use memory::MemoryStorage;
 
 use crate::types::{LogEntry, Recovered, SnapshotChunk, VersionRange, WriteBatch, Zxid};
@@ -179,6 +179,26 @@ pub enum StorageError {
         found: u16,
         /// The versions that this release reads.
         readable: VersionRange,
+    },
+    /// An intact file of an earlier release has content that cannot be converted. Nothing was changed.
+    #[error(
+        "{file} was written by an older release, and cannot be converted: {what}. Nothing was changed. Start the older release \
+         again, or move this server's data away if the other servers have converted theirs"
+    )]
+    Unconvertible {
+        /// The file.
+        file: String,
+        /// What cannot be converted.
+        what: String,
+    },
+    /// A file in format 1 is in a directory that has a later format. Nothing was changed.
+    #[error(
+        "{file} was written by an older release, but the file `control` was not. Nothing was changed. Put back either all \
+         files of the older release, or all files of the newer one"
+    )]
+    MixedFormats {
+        /// The file in format 1.
+        file: String,
     },
     /// This server's history contradicts that of the quorum, and a person has to choose between them. Nothing was
     /// removed.

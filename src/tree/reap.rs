@@ -2,6 +2,7 @@ use std::time::Duration;
 
 use crate::types::{Txn, WallTime, ZnodePath, Zxid};
 
+use super::digest;
 use super::limits::LISTED_LEN;
 use super::limits::TreeLimits;
 use super::node::{Kind, Node, NodeId};
@@ -73,6 +74,21 @@ impl Tree {
         }
         outstanding.record_delete(self, zxid, path, &view);
         Some(Txn::Delete { path: path.clone() })
+    }
+
+    /// Ends the grace period of the containers whose children `multi` has just deleted.
+    pub(crate) fn skip_grace(&mut self, multi: &Txn) {
+        let Txn::Multi(operations) = multi else { return };
+        for operation in operations {
+            if let Txn::Delete { path } | Txn::DeleteTree { path } = operation
+                && let Some(parent) = path.parent_str().and_then(|parent| self.find(parent))
+                && matches!(self.slab.get(parent).kind(), Kind::Container(_))
+            {
+                self.edit(parent, digest::stat_hash, |node, _| {
+                    node.extra_mut().kind = Kind::Container(WallTime::default());
+                });
+            }
+        }
     }
 }
 

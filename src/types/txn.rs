@@ -41,6 +41,13 @@ pub struct Origin {
     pub number: u64,
 }
 
+impl Origin {
+    /// Marks a multi that was converted from file format 1. No connection waits for it, and its deletions do not start the
+    /// grace period of a container.
+    pub(crate) const CONVERTED: Self =
+        Self { server: ServerId::new(u64::MAX), client: ClientId::new(u64::MAX), number: u64::MAX };
+}
+
 /// The request id of a write, and which answers the client has received.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct NumberedRequest {

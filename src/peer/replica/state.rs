@@ -1,7 +1,7 @@
 use crate::session::{Sessions, WriteStatus};
 use crate::tree::{Tree, TreeLimits};
 use crate::types::{
-    Change, ErrorCode, Lineage, Refusal, SeededRng, SessionId, Transaction, Txn, WriteResult, Zxid,
+    Change, ErrorCode, Lineage, Origin, Refusal, SeededRng, SessionId, Transaction, Txn, WriteResult, Zxid,
 };
 
 use super::super::{Limits, PeerConfig};
@@ -95,6 +95,9 @@ impl ReplicatedState {
             }
             txn => self.tree.apply(zxid, session, transaction.time, txn, changes),
         };
+        if transaction.origin == Some(Origin::CONVERTED) {
+            self.tree.skip_grace(&transaction.txn);
+        }
         if let Some(request) = transaction.request {
             self.sessions.record(session, request, zxid, result.clone());
         }

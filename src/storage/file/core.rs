@@ -14,7 +14,7 @@ use super::segment::segment_name;
 use super::snapshot::{
     SnapshotIdentity, SnapshotReader, SnapshotWriter, UNFINISHED, received_name, snapshot_name, snapshot_zxid,
 };
-use super::{FileStorageOptions, io_error, recovery};
+use super::{FileStorageOptions, format_1, io_error, recovery};
 use crate::storage::fs::{DirLock, File, FileSystem};
 use crate::storage::memory::chunk_refused;
 use crate::storage::{StorageError, outline::Outline};
@@ -67,6 +67,9 @@ impl Core {
     }
 
     pub(super) fn format(&self) -> Result<(), StorageError> {
+        if format_1::has_format_1(&*self.fs, &self.options)? {
+            return Err(StorageError::NotEmpty(self.location()));
+        }
         recovery::format(self.fs.clone(), &self.options)
     }
 
@@ -76,6 +79,7 @@ impl Core {
         if log.is_some() {
             return Err(StorageError::Refused("the storage was already recovered".to_owned()));
         }
+        self.poison_on_error(format_1::convert(&self.fs, &self.options))?;
         let (opened, recovered) = self.poison_on_error(recovery::recover(self.fs.clone(), &self.options))?;
         *self.index.lock() = Some(opened.index.clone());
         *log = Some(opened);

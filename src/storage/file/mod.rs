@@ -10,6 +10,8 @@
 //! | `removed-<zxid>-<zxid>` | entries that were removed from the log because a leader did not have them; the last eight files are kept |
 //! | `acknowledged` | how far each voter has acknowledged; a hint that may be missing |
 //! | `snapshot.new`, `control.new` | unfinished files |
+//! | `*.format-1` | the files of the release e7dac91, kept after their conversion and no longer read |
+//! | `*.converted`, `control.converting` | files of an unfinished conversion |
 //! | `reserve` | takes up space that the log can use when the disk is full |
 //! | `lock` | locked while the storage is open |
 //!
@@ -22,6 +24,7 @@
 mod acknowledged;
 mod control;
 mod core;
+mod format_1;
 mod index;
 mod log;
 mod options;
@@ -51,6 +54,7 @@ use super::fs::{FileSystem, OsFileSystem};
 use super::{Storage, StorageError};
 use crate::types::{LogEntry, LogOp, Recovered, SnapshotChunk, WriteBatch, Zxid};
 
+pub(crate) use format_1::has_format_1;
 pub use options::{FileStorageOptions, IfEmpty, RecoveryPolicy};
 pub use removed::removed_entries_file_name;
 pub(crate) use scan::complete_records;
@@ -125,7 +129,7 @@ impl FileStorage {
     }
 
     /// Opens and locks the directory at `dir`. Creates it if it does not exist. Its data is read and validated later,
-    /// by [`recover`](Storage::recover).
+    /// by [`recover`](Storage::recover). That call also converts the files of the release e7dac91, and keeps the old ones.
     ///
     /// # Errors
     ///

@@ -7,6 +7,7 @@ mod conformance;
 mod descriptors;
 mod flips;
 mod format;
+mod format_1;
 mod history;
 mod new_ensemble;
 mod properties;
