@@ -26,14 +26,19 @@ impl Client {
     }
 
     pub(crate) async fn try_connect(port: u16) -> Option<Self> {
+        Self::try_resume(port, SessionId::NONE, [0; 16]).await
+    }
+
+    /// Resumes a session, or opens a new one if `session` is `NONE`.
+    pub(crate) async fn try_resume(port: u16, session: SessionId, password: [u8; 16]) -> Option<Self> {
         let stream = TcpStream::connect(("127.0.0.1", port)).await.ok()?;
         let mut client = Self { stream, xid: 0 };
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: 0,
             timeout: SESSION_TIMEOUT,
-            session: SessionId::NONE,
-            password: Some(Bytes::from_static(&[0; 16])),
+            session,
+            password: Some(Bytes::copy_from_slice(&password)),
             read_only: Some(false),
         };
         let mut frame = BytesMut::new();

@@ -21,6 +21,7 @@ mod output;
 mod process;
 mod reference;
 mod refusals;
+mod releases;
 mod shell;
 mod tls;
 mod transcript;
