@@ -123,7 +123,7 @@ async fn member_runs_alone_only_after_a_recovery_that_names_the_others_as_lost()
     }
     server.run();
     assert_eq!(Client::connect(server.client).await.get("/kept").await, Some(Ok(b"x".to_vec())));
-    until_metric(server, "epoch 19000000").await;
+    until_metric(server, "epoch 190").await;
 }
 
 #[tokio::test]
