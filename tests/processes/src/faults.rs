@@ -104,8 +104,9 @@ impl<'a> Faults<'a> {
             server.free_disk()?;
             server.signal(Signal::CONT)?;
         }
-        let may_stop =
-            |id, words: &str| self.filled.contains(&id) && words.contains("the disk is full; free some space");
+        let may_stop = |id, words: &str| {
+            self.filled.contains(&id) && words.contains("the disk is full; free some space")
+        };
         if let Some(change) = self.change.take() {
             change.finish(self.ensemble, self.clients, may_stop)?;
             self.activity.member_changes += 1;
