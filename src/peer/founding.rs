@@ -56,7 +56,7 @@ struct Claim {
 /// The kinds of data that a server can have, from worst to best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Standing {
-    /// No data that names an ensemble.
+    /// No data.
     Empty,
     /// Restored data, from which no ensemble was founded as far as the server knows.
     Copy,
@@ -119,11 +119,21 @@ fn epoch_by_clock(now: WallTime) -> Epoch {
 }
 
 impl Peer {
-    fn verdict(&self) -> Verdict {
+    /// Returns the ensemble that this server's votes claim.
+    pub(super) fn own_claim(&self) -> Option<EnsembleId> {
         let zab = &self.core.zab;
+        zab.ensemble().or((zab.tip() > Zxid::ZERO).then_some(EnsembleId::UNNAMED))
+    }
+
+    /// Returns whether this server must not work with one that claims `other`.
+    pub(super) fn is_foreign(&self, other: Option<EnsembleId>) -> bool {
+        self.own_claim().zip(other).is_some_and(|(own, other)| own.is_foreign_to(other))
+    }
+
+    fn verdict(&self) -> Verdict {
         decide(
-            zab.ensemble(),
-            zab.membership().ensemble,
+            self.own_claim(),
+            self.core.zab.membership().ensemble,
             self.listed_claims().filter_map(|(_, claim)| claim.ensemble),
         )
     }
@@ -157,16 +167,16 @@ impl Peer {
     }
 
     /// Returns this server's history for an election, or `None` if it must not vote. A server that may have lost data
-    /// votes only for a founder with a copy, because that copy is meant to replace what was lost.
+    /// votes only for a founder with a copy, because that copy is meant to replace what was lost. It then shows no history,
+    /// so that no founder votes for it.
     pub(super) fn candidate(&self) -> Option<Vote> {
         let zab = &self.core.zab;
-        let is_for_copy =
-            || matches!(self.verdict(), Verdict::Found(Standing::Copy) | Verdict::Defer(Standing::Copy));
-        (!zab.may_have_lost_data() || is_for_copy()).then(|| Vote {
-            epoch: zab.current_epoch(),
-            zxid: zab.tip(),
-            sid: self.core.config.server,
-        })
+        let sid = self.core.config.server;
+        if !zab.may_have_lost_data() {
+            return Some(Vote { epoch: zab.current_epoch(), zxid: zab.tip(), sid });
+        }
+        matches!(self.verdict(), Verdict::Found(Standing::Copy) | Verdict::Defer(Standing::Copy))
+            .then_some(Vote { epoch: Epoch::ZERO, zxid: Zxid::ZERO, sid })
     }
 
     /// Returns what keeps this server from leading.
@@ -230,7 +240,7 @@ impl Peer {
     /// Returns what an operator has to know about the data of the other servers.
     pub(super) fn founding_problem(&self, now: Time) -> Option<Problem> {
         let (zab, verdict) = (&self.core.zab, self.verdict());
-        let is_foreign = |claim: &Claim| zab.is_foreign(claim.ensemble) && now < claim.at + FOREIGN_MEMORY;
+        let is_foreign = |claim: &Claim| self.is_foreign(claim.ensemble) && now < claim.at + FOREIGN_MEMORY;
         let with = |is: &dyn Fn(ServerId, &Claim) -> bool| {
             let claims = self.founding.claims.iter().filter(|(server, claim)| is(**server, claim));
             Some(claims.map(|(server, _)| *server).collect::<Vec<_>>()).filter(|servers| !servers.is_empty())
@@ -241,7 +251,8 @@ impl Peer {
                     let is_new = claim
                         .candidate
                         .is_some_and(|vote| (vote.epoch, vote.zxid) == (Epoch::ZERO, Zxid::ZERO));
-                    is_new && zab.membership().disks.contains_key(&server) && !self.is_serving()
+                    let is_recent = claim.at >= self.looking_since && !self.is_serving();
+                    is_new && is_recent && zab.membership().disks.contains_key(&server)
                 };
                 let other =
                     with(&|_, claim| is_foreign(claim)).map(|servers| Problem::OtherEnsemble { servers });

@@ -16,6 +16,7 @@ use twox_hash::XxHash3_64;
 
 use crate::tree::Tree;
 use crate::types::{Caller, Identity, Membership, Permissions, ServerId, SessionId, Time, ZnodePath, Zxid};
+use crate::zab::Zab;
 
 use super::{Ensemble, Message, Output, Peer, PeerConfig};
 
@@ -181,15 +182,18 @@ impl Members {
     }
 
     /// Reads the members from the znodes `CONFIG` and `NEXT`.
-    fn read(&mut self, config: &PeerConfig, tree: &Tree, membership: &Membership) {
+    fn read(&mut self, config: &PeerConfig, tree: &Tree, zab: &Zab) {
+        let membership = zab.membership();
         let text = |path| tree.data(path).and_then(|data| String::from_utf8(data.to_vec()).ok());
         let stat = tree.lookup(CONFIG).map(|(stat, _)| stat);
         let next = text(NEXT).and_then(|text| Ensemble::from_stored(&text).ok());
         let stored =
             text(CONFIG).zip(stat).and_then(|(text, stat)| Configuration::parse(&text, stat.version));
-        let stored = stored.map(Arc::new);
-        // After a backup was restored, or the server left its ensemble, ZAB's voters differ from those listed in the
-        // znodes. The content of `/zookeeper/config` is then ignored.
+        // Restored data lists the old ensemble, whose servers may still run at those addresses.
+        let is_restored = membership.ensemble.is_some_and(|id| id.origin().is_some());
+        let is_old = |stored: &Configuration| stored.version.epoch().after_restore() <= zab.accepted_epoch();
+        let stored = stored.filter(|stored| !(is_restored && is_old(stored))).map(Arc::new);
+        // The list is also ignored if it does not have the voters that ZAB counts.
         let Membership { voters, previous, .. } = membership;
         let decides = |members: &Ensemble| {
             let listed = members.voters();
@@ -252,7 +256,7 @@ impl Peer {
         let is_serving = self.is_serving();
         let members = &mut self.core.members;
         let (before, guests_before) = (Arc::clone(&members.known), members.notes.guests.clone());
-        members.read(&self.core.config, &self.core.state.tree, self.core.zab.membership());
+        members.read(&self.core.config, &self.core.state.tree, &self.core.zab);
         let leader = self.core.zab.leader().filter(|leader| members.known.member(*leader).is_none());
         if !is_serving || leader.is_some() {
             // Keep the servers that were known before, because the leader may be one of them. Either the znodes are

@@ -23,8 +23,7 @@ impl Peer {
         match message {
             Message::Election { ensemble, notification, .. } => {
                 let is_heeded = self.record_claim(from, ensemble, &notification);
-                let foreign =
-                    self.core.zab.ensemble().zip(ensemble).filter(|(own, other)| own.is_foreign_to(*other));
+                let foreign = self.own_claim().zip(ensemble).filter(|_| self.is_foreign(ensemble));
                 if let Some((own, other)) = foreign {
                     self.election.forget(self.core.now.time, from);
                     self.report_other_ensemble(from, own, other);
@@ -155,7 +154,7 @@ impl Peer {
     }
 
     pub(super) fn send_notification(&mut self, to: ServerId, notification: Notification) {
-        let (ensemble, members) = (self.core.zab.ensemble(), self.core.members.version);
+        let (ensemble, members) = (self.own_claim(), self.core.members.version);
         let message = Message::Election { ensemble, members, notification };
         self.core.emit(Output::Send { to, lane: message.lane(), message });
     }

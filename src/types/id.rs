@@ -79,6 +79,9 @@ impl fmt::Debug for ClusterId {
 pub struct EnsembleId(u64);
 
 impl EnsembleId {
+    /// What a server claims if it has a history, but no id: the release that wrote the data had none, or the id was lost.
+    /// No ensemble has this id.
+    pub(crate) const UNNAMED: Self = Self(0);
     const FROM_COPY: u64 = 1 << 63;
     const LOWER_HALF: u64 = u32::MAX as u64;
 
@@ -119,6 +122,9 @@ impl EnsembleId {
 
     /// Returns whether servers with these two ids must not work together.
     pub(crate) fn is_foreign_to(self, other: Self) -> bool {
+        if self == Self::UNNAMED || other == Self::UNNAMED {
+            return self.is_copy() || other.is_copy();
+        }
         self != other && self.origin() != Some(other) && other.origin() != Some(self)
     }
 }

@@ -9,6 +9,10 @@ use serde::{Deserialize, Serialize};
 pub struct Epoch(u32);
 
 impl Epoch {
+    /// How many epochs a restored ensemble skips. The old ensemble may have had more elections after the backup. The zxids
+    /// of those epochs are never reused, so servers can recognise a client that has seen lost transactions.
+    const SKIPPED: u32 = 1 << 20;
+
     /// The epoch of a server that has never followed a leader.
     pub const ZERO: Self = Self(0);
 
@@ -31,6 +35,11 @@ impl Epoch {
             Some(number) => Some(Self(number)),
             None => None,
         }
+    }
+
+    /// Returns the lowest epoch of a server whose data was restored from this epoch.
+    pub(crate) const fn after_restore(self) -> Self {
+        Self(self.0.saturating_add(Self::SKIPPED))
     }
 }
 

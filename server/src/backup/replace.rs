@@ -14,7 +14,8 @@ const RENAMING: &str = "quorate.renaming";
 
 /// What an operator does after the data of one server of an ensemble was replaced.
 const NEXT_STEPS: &str = "The new ensemble serves once a majority of its voters runs. Stop the other servers, and move their old data \
-                          away. Then start all: servers without data get it from this one.\n";
+                          away. Set db.autocreate=false on those without data, or they may found an empty ensemble. Then \
+                          start all: they get the data from this server.\n";
 
 /// Replaces the data of a stopped server. `create` writes the new data to directories beside the current ones. Then the
 /// new directories are renamed to take the place of the current ones. The old data is kept. Returns a message for the

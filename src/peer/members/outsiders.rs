@@ -25,7 +25,7 @@ impl Peer {
         match message {
             Message::Election { ensemble, members, notification } if notification.wants_answer => {
                 // Never send the members to a server of another ensemble: it would adopt them.
-                let is_foreign = self.core.zab.is_foreign(*ensemble);
+                let is_foreign = self.is_foreign(*ensemble);
                 if *members < self.core.members.version && !is_foreign {
                     self.send_members(from);
                 }

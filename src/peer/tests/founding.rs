@@ -7,7 +7,7 @@ use futures::executor::block_on;
 use super::basics::give_history;
 use super::cluster::{Cluster, sid};
 use super::members::{change, list, voter};
-use crate::peer::{MemberChange, Peer, PeerConfig, PeerError, PeerEvent, Problem};
+use crate::peer::{Ensemble, MemberChange, Peer, PeerConfig, PeerError, PeerEvent, Problem};
 use crate::storage::{MemoryStorage, Storage};
 use crate::types::{
     ClusterId, CreateMode, EnsembleId, Epoch, LogOp, Membership, ServerId, VoterList, WriteBatch,
@@ -20,12 +20,18 @@ const LONG: Duration = Duration::from_secs(15);
 fn give_copy(cluster: &mut Cluster, server: u64, nodes: u32) {
     cluster.set_disk(sid(server), MemoryStorage::new());
     give_history(cluster, sid(server), nodes);
+    turn_into_copy(cluster, server, nodes);
+}
+
+/// Marks the data of a stopped server as the copy with this number.
+fn turn_into_copy(cluster: &mut Cluster, server: u64, number: u32) {
     let membership = Membership {
-        ensemble: Some(EnsembleId::of_copy(u64::from(nodes) << 32)),
+        ensemble: Some(EnsembleId::of_copy(u64::from(number) << 32)),
+        voters: list(&[1, 2, 3]),
         previous: Some(VoterList::default()),
         ..Membership::default()
     };
-    let epoch = Epoch::new(1_000);
+    let epoch = Epoch::new(9).after_restore();
     let ops = vec![LogOp::AcceptedEpoch(epoch), LogOp::Membership(membership), LogOp::CurrentEpoch(epoch)];
     block_on(cluster.disk(sid(server)).write(WriteBatch { ops })).unwrap();
 }
@@ -222,6 +228,7 @@ fn copy_founds_nothing_while_a_server_has_the_old_data() {
     let mut cluster = Cluster::running(3);
     create(&mut cluster, 1, "/old");
     stop(&mut cluster, &[1, 2]);
+    cluster.run_for(LONG);
     give_copy(&mut cluster, 1, 5);
     cluster.set_disk(sid(2), MemoryStorage::with_lost_data());
     start(&mut cluster, &[1, 2]);
@@ -233,6 +240,64 @@ fn copy_founds_nothing_while_a_server_has_the_old_data() {
     cluster.start(sid(3));
     assert_eq!(serving(&mut cluster, &[1, 2, 3]), [1, 2, 3]);
     assert!(has(&cluster, 3, "/n5"));
+}
+
+#[test]
+fn copy_without_a_vote_does_not_keep_the_others_from_founding() {
+    let mut cluster = Cluster::new(3);
+    (1..=3).for_each(|server| give_copy(&mut cluster, server, 5));
+    cluster.releases.insert(sid(3), |config| config.set_waits_for_sync(true));
+    cluster.start_all();
+    assert_eq!(serving(&mut cluster, &[1, 2, 3]), [1, 2, 3]);
+}
+
+#[test]
+fn history_without_an_id_outranks_empty_servers_and_copies() {
+    for has_copy in [false, true] {
+        let mut cluster = Cluster::new(3);
+        give_history(&mut cluster, sid(1), 7);
+        cluster.lost_disks.insert(sid(1));
+        if has_copy {
+            give_copy(&mut cluster, 2, 5);
+        }
+        cluster.start_all();
+        assert_eq!(serving(&mut cluster, &[1, 2, 3]), [0; 0]);
+        assert_eq!(problems(&cluster, 2), [Problem::EnsembleExists { servers: sids(&[1]) }]);
+    }
+}
+
+#[test]
+fn first_leader_that_is_cut_off_does_not_take_its_followers_for_emptied() {
+    let mut cluster = Cluster::running(3);
+    create(&mut cluster, 1, "/a");
+    cluster.isolate(sid(3));
+    assert_eq!(serving(&mut cluster, &[1, 2, 3]), [1, 2]);
+    assert_eq!(problems(&cluster, 3), []);
+}
+
+#[test]
+fn restored_servers_use_their_own_addresses_and_not_those_in_the_backup() {
+    let at = |host: &str| -> Ensemble {
+        (1..=3).map(|n| format!("server.{n}={host}{n}:1:2,")).collect::<String>().parse().unwrap()
+    };
+    let mut cluster = Cluster::of(at("first")).run();
+    cluster.run_for(LONG);
+    let admin = cluster.connect_admin(sid(1));
+    change(&mut cluster, admin, MemberChange::add(at("moved"))).unwrap();
+    stop(&mut cluster, &[1, 2, 3]);
+    turn_into_copy(&mut cluster, 1, 7);
+    for server in 1..=3 {
+        cluster.lists.insert(sid(server), at("new"));
+    }
+    for server in [2, 3] {
+        cluster.set_disk(sid(server), MemoryStorage::with_lost_data());
+    }
+    cluster.start_all();
+    cluster.run_until("the new list is stored", |cluster| {
+        let members = [1, 2, 3].map(|server| cluster.status(sid(server)).members.to_string());
+        assert!(members.iter().all(|list| !list.contains("moved")), "{members:?}");
+        cluster.peer(sid(2)).core.members.current.is_some()
+    });
 }
 
 #[test]

@@ -108,6 +108,8 @@ fn mode_is_the_role_of_the_server_or_standalone() {
     let alone = ServerReport { servers: 1, voters: 1, ..report(Role::Leading) };
     assert!(response(Word::Srvr, &alone, &NoHostFacts).contains("\nMode: standalone\n"));
     assert!(response(Word::Mntr, &alone, &NoHostFacts).contains("\nzk_server_state\tstandalone\n"));
+    let guest = ServerReport { servers: 1, voters: 1, ..report(Role::Observing) };
+    assert!(response(Word::Srvr, &guest, &NoHostFacts).contains("\nMode: observer\n"));
 }
 
 #[test]

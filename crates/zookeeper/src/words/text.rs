@@ -54,7 +54,7 @@ pub fn response(word: Word, report: &ServerReport, host: &dyn HostFacts) -> Stri
 fn mode(report: &ServerReport, status: &Status) -> String {
     if status.read_only {
         "read-only".to_owned()
-    } else if report.servers <= 1 {
+    } else if report.servers <= 1 && status.role == Role::Leading {
         "standalone".to_owned()
     } else {
         status.role.to_string()
