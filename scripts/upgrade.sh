@@ -1,18 +1,31 @@
 #!/usr/bin/env bash
-# Upgrades a running ensemble from an earlier commit to target/debug/quorate, goes back, and upgrades again.
+# Upgrades running ensembles from the earlier releases to target/debug/quorate, while clients write.
 #
 #   cargo build -p quorate-server && scripts/upgrade.sh [COMMIT [OPTION…]]
 #
-# The default COMMIT is the one that brought versioned formats to the main branch. Replace it only with a release. The options are
-# passed to tests/interop/upgrade.py.
+# From the last release, the servers are upgraded one by one, go back, and are upgraded again. From e7dac91, all servers are stopped
+# and then started with the new program. With a COMMIT, only the upgrade from that commit runs, and the options are passed to its script.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-old=${1:-92bbf7fe053854e86af9479ae8be5187ae78dad2}
-sources=target/upgrade/sources
-rm -rf "$sources"
-mkdir -p "$sources"
-# With -m the files get the current time. Otherwise cargo would reuse the build of a later commit.
-git archive "$old" | tar -x -m -C "$sources"
-cargo build -p quorate-server --locked --manifest-path "$sources/Cargo.toml" --target-dir target/upgrade/build
-exec python3 tests/interop/upgrade.py --old target/upgrade/build/debug/quorate --new target/debug/quorate "${@:2}"
+last_release=2886e264
+first_release=e7dac91
+
+upgrade() {
+    local old
+    old=$(scripts/build-release.sh "$1")
+    printf '\n== from %s ==\n' "$1"
+    local programs=(--old "$old/quorate" --new target/debug/quorate)
+    if git merge-base --is-ancestor "$1" "$first_release"; then
+        python3 tests/interop/upgrade_all_at_once.py "${programs[@]}" "${@:2}"
+    else
+        python3 tests/interop/upgrade.py "${programs[@]}" --with-lock "$old/with_lock" "${@:2}"
+    fi
+}
+
+if [ $# -gt 0 ]; then
+    upgrade "$@"
+else
+    upgrade "$last_release"
+    upgrade "$first_release"
+fi

@@ -1,11 +1,13 @@
 #!/usr/bin/env python3
 """Upgrades three servers to another release one after the other, and then goes back in the same way, while clients write.
 
-    tests/interop/upgrade.py --old OTHER/quorate --new target/debug/quorate
+    tests/interop/upgrade.py --old OTHER/quorate --new target/debug/quorate --with-lock OTHER/with_lock
 
 `scripts/upgrade.sh` builds the old program from git. For comparison, all servers are first restarted without an upgrade.
 
 * After each restart, every server must resume a live session and refuse a closed session.
+* After each restart, the remote clients of both releases (`quorate dump`) must read from the restarted server.
+* `with_lock`, a remote client of the old release, must keep its lock through all restarts.
 * A restart may cause one election at most, and the longest pause must be below `--limit`.
 * At the end, every server must have all acknowledged writes and the ephemeral node of each writer.
 
@@ -17,6 +19,7 @@ import atexit
 import shutil
 import signal
 import struct
+import subprocess
 import threading
 import time
 
@@ -26,6 +29,8 @@ from wire import Closed, Session
 
 EPHEMERAL = 1
 CLOSE_SESSION = -11
+# Sessions are so long that the holder keeps its lock on a busy machine. With snapshots, each release also reads those of the other.
+SETTINGS = "admin.enableServer=false\nsnapCount=1000\nminSessionTimeout=120000\nmaxSessionTimeout=120000\n"
 
 
 def resume(session, port, last_zxid=0):
@@ -56,6 +61,8 @@ class Writer(threading.Thread):
                     self.epochs.add(reply.zxid >> 32)
                     self.longest, self.last = max(self.longest, time.monotonic() - self.last), time.monotonic()
                     self.done.append(f"{self.name}-{number}")
+                    # Leaves processor time for the server that restarts.
+                    time.sleep(0.005)
             except (OSError, Closed, struct.error):
                 connection = None
                 self.ports.append(self.ports.pop(0))
@@ -81,10 +88,26 @@ def check_sessions(ports):
         assert resume(session, port).id == 0, f"the server at port {port} resumed a closed session"
 
 
+def check_dump(program, port):
+    """Reads the ephemeral node of a writer with the remote client of `program`."""
+    dump = subprocess.run([program, "dump", "--server", f"127.0.0.1:{port}", "/w0"], capture_output=True, text=True, timeout=120)
+    assert '"/w0"' in dump.stdout, f"{program} could not read from the server at port {port}: {dump.stderr}"
+
+
+def hold_lock(with_lock, ports):
+    """Returns a process that holds a lock until its input is closed."""
+    hosts = ",".join(f"127.0.0.1:{port}" for port in ports)
+    holder = subprocess.Popen([with_lock, hosts, "/lock", "sh", "-c", "echo held; cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    atexit.register(holder.kill)
+    assert holder.stdout.readline() == b"held\n", "the lock was not acquired"
+    return holder
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--old", required=True)
     parser.add_argument("--new", default="target/release/quorate")
+    parser.add_argument("--with-lock", help="the example `with_lock` of the old release")
     parser.add_argument("--limit", type=float, default=30.0, help="the longest pause of any client, in seconds")
     arguments = parser.parse_args()
     servers = Servers(arguments.old)
@@ -101,10 +124,11 @@ def main():
         return len(set().union(*(writer.epochs for writer in writers)))
 
     for server in "123":
-        servers.start(server, "123", "")
+        servers.start(server, "123", "", SETTINGS)
     await_serving()
     ports = [servers.clients[server] for server in "123"]
     writers = [Writer(f"w{number}", ports[number:] + ports[:number]) for number in range(3)]
+    holder = arguments.with_lock and hold_lock(arguments.with_lock, ports)
     up_and_down = [("upgrade", arguments.new), ("downgrade", arguments.old)]
     steps = [("restart", arguments.old, "last")] + [(*step, leader) for leader in ["last", "first"] for step in up_and_down]
     for step, program, leader in steps + [("upgrade", arguments.new, "last")]:
@@ -113,19 +137,20 @@ def main():
         for writer in writers:
             writer.longest = 0.0
         for server in sorted("123", key=lambda server: servers.mode(server) == "leader", reverse=leader == "first"):
-            if program == arguments.old:
-                # The old program lets a connecting client wait until it has read its log. So let the clients move first.
-                servers.processes[server].terminate()
-                servers.processes[server].wait(30)
-                count_epochs()
-            servers.start(server, "123", "")
+            servers.start(server, "123", "", SETTINGS)
             await_serving()
             epochs.append(count_epochs())
             check_sessions(ports)
+            for client in (arguments.old, arguments.new):
+                check_dump(client, servers.clients[server])
         elections = [after - before for before, after in zip(epochs, epochs[1:])]
         longest = max(writer.longest for writer in writers)
         print(f"{step}, leader {leader}: longest pause {longest * 1000:.0f} ms, elections per restart {elections}", flush=True)
         assert max(elections) <= 1, "a restart caused more than one election"
+    if holder:
+        assert holder.poll() is None, "the holder has lost its lock"
+        holder.stdin.close()
+        assert holder.wait(120) == 0, "the holder could not release its lock"
     for writer in writers:
         writer.stops = True
         writer.join()

@@ -1,0 +1,29 @@
+#!/usr/bin/env bash
+# Builds the programs of an earlier release from the git history, and prints the folder that has them: `quorate`, and the example
+# `with_lock` if the release has it. Each release is built once, unoptimised. All releases share their dependencies.
+#
+#   scripts/build-release.sh COMMIT
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+commit=$(git rev-parse --verify "${1:?usage: scripts/build-release.sh COMMIT}^{commit}")
+home=$PWD/target/releases
+programs=$home/$commit
+if [ ! -x "$programs/quorate" ]; then
+    sources=$home/sources
+    rm -rf "$sources"
+    mkdir -p "$sources" "$programs"
+    # With -m the files get the current time. Otherwise cargo would reuse the build of another commit.
+    git archive "$commit" | tar -x -m -C "$sources"
+    export CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0
+    build=(cargo build --locked --manifest-path "$sources/Cargo.toml" --target-dir "$home/build" -p quorate-server --bin quorate)
+    if [ -f "$sources/examples/with_lock.rs" ]; then
+        "${build[@]}" -p quorate-examples --example with_lock --features quorate-examples/tokio
+        cp "$home/build/debug/examples/with_lock" "$programs"
+    else
+        "${build[@]}"
+    fi
+    # The program marks the folder as complete, so it is moved last.
+    mv "$home/build/debug/quorate" "$programs"
+fi
+echo "$programs"
