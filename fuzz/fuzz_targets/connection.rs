@@ -1,3 +1,5 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| quorate_fuzz::connection(input));
+use quorate_fuzz::CONNECTION;
+
+libfuzzer_sys::fuzz_target!(init: CONNECTION.write_seeds(), |input: &[u8]| CONNECTION.run(input));

@@ -1,3 +1,5 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| quorate_fuzz::log_file(input));
+use quorate_fuzz::LOG_FILE;
+
+libfuzzer_sys::fuzz_target!(init: LOG_FILE.write_seeds(), |input: &[u8]| LOG_FILE.run(input));

@@ -1,3 +1,5 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| quorate_fuzz::peer_message(input));
+use quorate_fuzz::PEER_MESSAGE;
+
+libfuzzer_sys::fuzz_target!(init: PEER_MESSAGE.write_seeds(), |input: &[u8]| PEER_MESSAGE.run(input));

@@ -1,3 +1,5 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| quorate_fuzz::record(input));
+use quorate_fuzz::RECORD;
+
+libfuzzer_sys::fuzz_target!(init: RECORD.write_seeds(), |input: &[u8]| RECORD.run(input));

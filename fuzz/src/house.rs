@@ -1,7 +1,6 @@
 //! Input from outside of the client protocol: messages of other servers, and a damaged log file.
 
 use std::fs;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures::executor::block_on;
@@ -10,6 +9,8 @@ use quorate::storage::{FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy,
 use quorate::types::{DiskState, LeadershipId, LogEntry, LogOp, Recovered, WriteBatch};
 use quorate::{ClusterId, Epoch, Now, ServerId, Time, WallTime, Zxid, codec};
 
+use crate::input::Scratch;
+
 /// Sends arbitrary messages to a server of an ensemble of three. It must neither panic nor produce outputs without end.
 ///
 /// In `input`, the id of the sender and the length come before each message. An empty message is a timeout.
@@ -17,7 +18,7 @@ use quorate::{ClusterId, Epoch, Now, ServerId, Time, WallTime, Zxid, codec};
 /// # Panics
 ///
 /// If the server does one of the two.
-pub fn peer_message(mut input: &[u8]) {
+pub(crate) fn peer_message(mut input: &[u8]) {
     let server = ServerId::new(1);
     let config =
         PeerConfig::new(ClusterId::new(1), server, Ensemble::majority([1, 2, 3].map(ServerId::new)), [7; 32]);
@@ -66,13 +67,13 @@ fn drain(peer: &mut Peer, now: Now) {
 /// # Panics
 ///
 /// If the storage does neither.
-pub fn log_file(input: &[u8]) {
-    static NEXT: AtomicU64 = AtomicU64::new(0);
+pub(crate) fn log_file(input: &[u8]) {
     let [high, low, damage @ ..] = input else { return };
-    let number = NEXT.fetch_add(1, Ordering::Relaxed);
-    let dir = std::env::temp_dir().join(format!("quorate-fuzz-{}-{number}", std::process::id()));
+    let scratch = Scratch::new();
+    let dir = scratch.path("data");
     let mut options = FileStorageOptions::new(ClusterId::new(1), ServerId::new(1), IfEmpty::Refuse);
     (options.recovery, options.preallocate) = (RecoveryPolicy::Resynchronise, 512);
+    options.reserve = 0;
     FileStorage::format(&dir, &options).expect("the directory is new");
     let recover = || {
         let storage = FileStorage::open(&dir, options.clone()).expect("no other process uses the directory");
@@ -81,7 +82,8 @@ pub fn log_file(input: &[u8]) {
     let (storage, _) = recover().expect("the log is intact");
     let entry = |counter: u32| LogEntry {
         zxid: Zxid::new(Epoch::new(1), counter),
-        leadership: LeadershipId::new(1), payload: Bytes::from(vec![counter as u8; counter as usize * 9]),
+        leadership: LeadershipId::new(1),
+        payload: Bytes::from(vec![counter as u8; counter as usize * 9]),
     };
     let ops = vec![LogOp::AcceptedEpoch(Epoch::new(1)), LogOp::Append((1..=20).map(entry).collect())];
     block_on(storage.write(WriteBatch { ops })).expect("the disk has space");
@@ -95,5 +97,4 @@ pub fn log_file(input: &[u8]) {
     if let Ok((_storage, found)) = recover() {
         assert!(found.log.iter().zip(1..).all(|(kept, counter)| *kept == entry(counter)), "{found:?}");
     }
-    fs::remove_dir_all(dir).expect("the directory exists");
 }

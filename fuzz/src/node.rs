@@ -3,12 +3,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate::node::Delivery;
 use quorate::peer::{Answer, CloseReason, Connected, Reply, Request};
-use quorate_zookeeper::words::WordSet;
-use quorate_zookeeper::{ClientConnection, ConnectionEvent, ConnectionOptions};
 use quorate::types::{
     Acl, ClientId, Identity, Password, Read, ReadResult, SessionId, Stat, Time, WallTime, Write, WriteResult,
     ZnodePath, Zxid,
 };
+use quorate_zookeeper::words::WordSet;
+use quorate_zookeeper::{ClientConnection, ConnectionEvent, ConnectionOptions};
 
 /// The host of a client connection. Its node accepts every request.
 pub(crate) struct Host {

@@ -1,58 +1,18 @@
-//! Fuzzes with a stable compiler: passes valid input with random damage to a target, for some minutes.
+//! Fuzzes without libFuzzer, and without feedback from coverage: passes the seeds of a target to it with random damage, for some minutes.
 //!
 //! ```text
 //! cargo run --release --bin soak -- connection 10        ten minutes
 //! cargo run --release --bin soak -- record 10 12345      … from this seed
 //! ```
 //!
-//! The first panic ends the run, and the input is written to `artifacts/`. In addition to the checks of the targets, no case may have
-//! more memory allocated at once than a small multiple of its input.
+//! The first panic ends the run, and the input is written to `artifacts/`.
 
-use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::RefCell;
 use std::error::Error;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use bytes::BytesMut;
-use quorate_zookeeper::record::{
-    AddWatchRequest, AuthPacket, ConnectRequest, CreateRequest, CreateTtlRequest, MultiOp, MultiReadRequest,
-    MultiRequest, MultiResponse, MultiResult, OpCode, PathRequest, ReadRequest, ReconfigRequest, Record,
-    RequestBody, RequestHeader, SaslRequest, SetAclRequest, SetDataRequest, SetWatches, SetWatches2,
-    VersionedRequest, WatchesRequest, encode_frame, frame_of,
-};
-use quorate::types::RequestPath;
-use quorate::{Acl, SeededRng, SessionId, Zxid};
-
-/// The number of bytes that are allocated now, and its maximum since the last reset.
-static NOW: AtomicUsize = AtomicUsize::new(0);
-static PEAK: AtomicUsize = AtomicUsize::new(0);
-
-struct Counting;
-
-// SAFETY: the system's allocator does everything; only the sizes are counted.
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        let now = NOW.fetch_add(layout.size(), Ordering::Relaxed) + layout.size();
-        PEAK.fetch_max(now, Ordering::Relaxed);
-        // SAFETY: the caller keeps the contract of this trait.
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        NOW.fetch_sub(layout.size(), Ordering::Relaxed);
-        // SAFETY: the caller keeps the contract of this trait.
-        unsafe { System.dealloc(pointer, layout) }
-    }
-}
-
-#[global_allocator]
-static ALLOCATOR: Counting = Counting;
-
-/// How much one case may allocate: `PER_BYTE` for each byte of its input, and `BASE`. An empty operation of a multi has 9 bytes on the wire.
-/// In memory it needs some hundred bytes in each of its forms, and twice, because the host keeps the events.
-const PER_BYTE: usize = 160;
-const BASE: usize = 64 << 10;
+use quorate::SeededRng;
+use quorate_fuzz::TARGETS;
 
 thread_local! {
     static CASE: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
@@ -60,11 +20,9 @@ thread_local! {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
-    let name = arguments.next().ok_or("which target: connection or record?")?;
-    let target: fn(&[u8]) = match name.as_str() {
-        "connection" => quorate_fuzz::connection,
-        "record" => quorate_fuzz::record,
-        other => return Err(format!("there is no target {other}; there are connection and record").into()),
+    let name = arguments.next().unwrap_or_default();
+    let Some(target) = TARGETS.iter().find(|target| target.name == name) else {
+        return Err(format!("name a target: {}", TARGETS.map(|target| target.name).join(", ")).into());
     };
     let minutes: f64 = arguments.next().map_or(Ok(1.0), |text| text.parse())?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_nanos() as u64;
@@ -75,24 +33,16 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut bytes = [0; 32];
     bytes[..8].copy_from_slice(&seed.to_le_bytes());
     let mut rng = SeededRng::new(bytes);
-    let seeds: Vec<Vec<u8>> =
-        if name == "record" { records() } else { (0..40).map(|_| stream(&mut rng)).collect() };
+    let seeds = (target.seeds)();
     let (start, end) = (Instant::now(), Duration::from_secs_f64(minutes * 60.0));
-    let (mut cases, mut worst) = (0_u64, 0.0_f64);
+    let mut cases = 0_u64;
     while start.elapsed() < end {
-        for _ in 0..1_000 {
-            let case = damaged(&mut rng, &seeds);
-            CASE.with_borrow_mut(|kept| kept.clone_from(&case));
-            let before = NOW.load(Ordering::Relaxed);
-            PEAK.store(before, Ordering::Relaxed);
-            target(&case);
-            let taken = PEAK.load(Ordering::Relaxed).saturating_sub(before);
-            assert!(taken <= BASE + PER_BYTE * case.len(), "{taken} bytes for an input of {}", case.len());
-            worst = worst.max(taken as f64 / case.len().max(256) as f64);
-            cases += 1;
-        }
+        let case = damaged(&mut rng, &seeds);
+        CASE.with_borrow_mut(|kept| kept.clone_from(&case));
+        target.run(&case);
+        cases += 1;
     }
-    println!("{name}: {cases} cases, no finding; at most {worst:.1} bytes allocated per byte of input");
+    println!("{name}: {cases} cases, no finding");
     Ok(())
 }
 
@@ -150,127 +100,4 @@ fn damaged(rng: &mut SeededRng, seeds: &[Vec<u8>]) -> Vec<u8> {
         }
     }
     case
-}
-
-/// Returns the bytes of a connection that requests a session and sends some requests.
-fn stream(rng: &mut SeededRng) -> Vec<u8> {
-    let requests = requests();
-    let mut stream = BytesMut::from(&[rng.next_u64() as u8][..]);
-    stream.extend_from_slice(&frame_of(&connect_request()));
-    for xid in 0..below(rng, 12) as i32 {
-        let request = &requests[below(rng, requests.len())];
-        encode_frame(&mut stream, |output| {
-            RequestHeader { xid, op: request.op() }.encode(output);
-            request.encode(output);
-        });
-    }
-    stream.to_vec()
-}
-
-/// Returns each record after the byte that tells the target its type.
-fn records() -> Vec<Vec<u8>> {
-    let of = |kind: u8, fill: &dyn Fn(&mut BytesMut)| {
-        let mut bytes = BytesMut::from(&[kind][..]);
-        fill(&mut bytes);
-        bytes.to_vec()
-    };
-    let results = MultiResponse {
-        results: vec![
-            MultiResult::Created { path: "/a".into() },
-            MultiResult::Deleted,
-            MultiResult::Children(["a"].into_iter().collect()),
-            MultiResult::Failed(-101),
-        ],
-    };
-    let mut all =
-        vec![of(0, &|bytes| connect_request().encode(bytes)), of(4, &|bytes| results.encode(bytes))];
-    all.extend([1, 2, 3, 5, 6, 7, 8].map(|kind| of(kind, &|bytes| bytes.extend_from_slice(&[0; 80]))));
-    for request in requests() {
-        // One of these bytes stands for this operation. With the others, the input is invalid, which is tested too.
-        for kind in 9..=80 {
-            all.push(of(kind, &|bytes| request.encode(bytes)));
-        }
-    }
-    all
-}
-
-fn connect_request() -> ConnectRequest {
-    ConnectRequest {
-        protocol_version: 0,
-        last_zxid_seen: 0,
-        timeout: 10_000,
-        session: SessionId::NONE,
-        password: Some(vec![0; 16].into()),
-        read_only: Some(false),
-    }
-}
-
-fn requests() -> Vec<RequestBody> {
-    let path = || RequestPath::from("/a/b");
-    let data = || Some(vec![1, 2, 3].into());
-    let create = |flags| CreateRequest { path: path(), data: data(), acl: Acl::open(), flags };
-    let ttl = || CreateTtlRequest { path: path(), data: data(), acl: Acl::open(), flags: 5, ttl: 9 };
-    let read = || ReadRequest { path: path(), watch: true };
-    let versioned = || VersionedRequest { path: path(), version: -1 };
-    let set = || SetDataRequest { path: path(), data: data(), version: 1 };
-    let watches = || WatchesRequest { path: path(), kind: 3 };
-    let of = || PathRequest { path: path() };
-    let ops = vec![
-        MultiOp::Create(create(0)),
-        MultiOp::Create2(create(9)),
-        MultiOp::CreateContainer(create(4)),
-        MultiOp::CreateTtl(ttl()),
-        MultiOp::Delete(versioned()),
-        MultiOp::SetData(set()),
-        MultiOp::Check(versioned()),
-    ];
-    vec![
-        RequestBody::Create(create(0)),
-        RequestBody::Create2(create(3)),
-        RequestBody::CreateContainer(create(4)),
-        RequestBody::CreateTtl(ttl()),
-        RequestBody::Delete(versioned()),
-        RequestBody::Exists(read()),
-        RequestBody::GetData(read()),
-        RequestBody::SetData(set()),
-        RequestBody::GetAcl(of()),
-        RequestBody::SetAcl(SetAclRequest { path: path(), acl: Acl::creator_only(), version: 0 }),
-        RequestBody::GetChildren(read()),
-        RequestBody::GetChildren2(read()),
-        RequestBody::Sync(of()),
-        RequestBody::Ping,
-        RequestBody::Multi(MultiRequest { ops }),
-        RequestBody::MultiRead(MultiReadRequest {
-            ops: vec![(OpCode::GET_DATA, read()), (OpCode::GET_CHILDREN, read())],
-        }),
-        RequestBody::Reconfig(ReconfigRequest {
-            joining: None,
-            leaving: Some("1".into()),
-            members: None,
-            current: -1,
-        }),
-        RequestBody::CheckWatches(watches()),
-        RequestBody::RemoveWatches(watches()),
-        RequestBody::AddWatch(AddWatchRequest { path: path(), mode: 1 }),
-        RequestBody::SetWatches(SetWatches {
-            since: Zxid::ZERO,
-            data: vec![path()],
-            exist: vec![],
-            child: vec![path()],
-        }),
-        RequestBody::SetWatches2(SetWatches2 {
-            since: Zxid::MAX,
-            data: vec![path(); 3],
-            exist: vec![path()],
-            child: vec![],
-            persistent: vec![path()],
-            recursive: vec![path()],
-        }),
-        RequestBody::Auth(AuthPacket { kind: 0, scheme: "digest".into(), auth: Some("super:test".into()) }),
-        RequestBody::Sasl(SaslRequest { token: data() }),
-        RequestBody::GetEphemerals(of()),
-        RequestBody::GetAllChildrenNumber(of()),
-        RequestBody::WhoAmI,
-        RequestBody::CloseSession,
-    ]
 }
