@@ -369,7 +369,7 @@ def seven_deep(session, number):
     """Creates a node whose children have paths of eight elements."""
     path = own(session, number)
     for _ in range(6):
-        path += "/d"
+        path += "/e"
         session.call("create", path, b"", OPEN, 0)
     return path
 
