@@ -8,6 +8,7 @@ use futures::StreamExt as _;
 use futures::channel::mpsc::UnboundedReceiver;
 
 use super::machine::{DriverAction, SessionMachine, error_of};
+use super::members::SentChanges;
 use super::shared::Shared;
 use super::watch::Dropped;
 use super::{ClientError, ClientOptions, SessionState};
@@ -54,6 +55,7 @@ pub struct ClientDriver {
     /// The time that [`report_validity`](Self::report_validity) last passed to the `Client` handles.
     valid_until: Option<Time>,
     alarm: Alarm,
+    sent_changes: SentChanges,
 }
 
 /// The final state of a session, and the error with which its calls fail.
@@ -101,6 +103,7 @@ impl ClientDriver {
             last_heartbeat: now,
             valid_until: None,
             alarm: Alarm::default(),
+            sent_changes: SentChanges::default(),
         }
     }
 
@@ -390,7 +393,8 @@ impl ClientDriver {
                 Poll::Ready(Err(_)) => break,
                 Poll::Ready(Ok(())) => {}
             }
-            let Some((tag, request)) = self.session.next_request() else { break };
+            let Some((tag, mut request)) = self.session.next_request() else { break };
+            self.sent_changes.prevent_second_run(tag, &mut request);
             any = true;
             if requests.start_send(tag, request).is_err() {
                 break;

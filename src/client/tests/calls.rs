@@ -7,10 +7,10 @@ use futures::FutureExt as _;
 use super::super::{Client, ClientError, ClientOptions, NodeData};
 use super::world::{TIMEOUT, World, number, set, set_of, stat, zxid};
 
-use crate::peer::{Answer, CloseReason, ReadLevel, Request};
+use crate::peer::{Answer, CloseReason, MemberChange, ReadLevel, Request};
 use crate::types::{
     ChildCursor, CreateMode, Credentials, ErrorCode, ExpectedVersion, Identity, Lifetime, Read, ReadResult,
-    Refusal, Write, WriteResult, ZnodePath,
+    Refusal, ServerId, Stat, Write, WriteResult, ZnodePath, Zxid,
 };
 
 #[test]
@@ -399,4 +399,40 @@ fn client_without_servers_or_window_is_rejected() {
 fn refusals_of_a_multi_name_the_operation() {
     let refusal = Refusal { code: ErrorCode::NoNode, operation: Some(2) };
     assert!(ClientError::from(refusal).is(ErrorCode::NoNode));
+}
+
+#[test]
+fn change_of_the_members_is_begun_again_only_if_no_other_came_in_between() {
+    // The client has seen zxid 5 when it asks for the change.
+    for (last_change, is_begun_again) in [(zxid(5), true), (zxid(6), false)] {
+        let mut world = World::new();
+        let mut link = world.attach();
+        link.zxid = 5;
+        world.issue(world.client.set("/a", "x"));
+        let (tag, _) = link.requests().remove(0);
+        link.answer(tag, set());
+        world.run();
+        let change = MemberChange::remove([ServerId::new(2)]);
+        let with = |expected| Request::ChangeMembers(MemberChange { expected, ..change.clone() });
+        let outcome = world.issue(world.client.change_members(change.clone()));
+        assert_eq!(link.requests().remove(0).1, with(None));
+
+        link.close(CloseReason::NotServing);
+        world.advance(TIMEOUT / 9);
+        let mut link = world.attach();
+        let (tag, resent) = link.requests().remove(0);
+        assert_eq!(resent, with(Some(Zxid::from_u64(u64::MAX))));
+        link.refuse(tag, ErrorCode::BadVersion);
+        world.run();
+        let (tag, _) = link.requests().remove(0);
+        let stat = Stat { mzxid: last_change, version: 3, ..stat() };
+        link.answer(tag, Answer::Found(ReadResult::Data { data: Some("server.2=participant".into()), stat }));
+        world.run();
+        let requests: Vec<_> = link.requests().into_iter().map(|(_, request)| request).collect();
+        if is_begun_again {
+            assert_eq!(requests, [with(Some(last_change))]);
+        } else {
+            assert!(requests.is_empty() && outcome.take().unwrap().unwrap_err().is(ErrorCode::BadVersion));
+        }
+    }
 }
