@@ -24,6 +24,14 @@ need_prebuilt_cargo_program() {
     need_cargo_program "$@"
 }
 
+# need_debian_program PROGRAM PACKAGE: installs a missing program, if root runs this on Debian. The caller skips what it cannot run.
+need_debian_program() {
+    PATH=$PATH:/usr/sbin:/sbin command -v "$1" >/dev/null && return
+    [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null || return 0
+    step apt-get update --quiet
+    step env DEBIAN_FRONTEND=noninteractive apt-get install --quiet --yes --no-install-recommends "$2"
+}
+
 has_python() { command -v python3 >/dev/null && python3 -c 'import ensurepip' 2>/dev/null; }
 
 # Sets `python` to an interpreter that has kazoo, ruff and mypy.
