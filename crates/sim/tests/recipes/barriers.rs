@@ -6,7 +6,7 @@ use quorate::SeededRng;
 use quorate::recipes::{Barrier, DoubleBarrier, RecipeError, contenders};
 use quorate_sim::{Process, World};
 
-use crate::support::{assert_nothing_left, check, dropped_after, options};
+use crate::support::{SEEDS, assert_nothing_left, check, dropped_after, options};
 
 const PATH: &str = "/app/barrier";
 
@@ -24,7 +24,7 @@ async fn disturb(world: &World, processes: &[Process]) {
 
 #[test]
 fn rcp_36_clients_wait_until_the_barrier_is_removed() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (client, passed) = (world.client(), Arc::new(AtomicUsize::new(0)));
         let barrier = Barrier::new(&client, PATH).unwrap();
         barrier.create().await.unwrap();
@@ -55,7 +55,7 @@ fn rcp_36_clients_wait_until_the_barrier_is_removed() {
 
 #[test]
 fn client_that_stops_waiting_at_a_barrier_leaves_no_watch() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let client = world.client();
         let barrier = Barrier::new(&client, PATH).unwrap();
         barrier.create().await.unwrap();
@@ -71,7 +71,7 @@ fn client_that_stops_waiting_at_a_barrier_leaves_no_watch() {
 
 #[test]
 fn rcp_36_group_enters_when_it_is_complete_and_leaves_when_all_have_finished() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         const COUNT: usize = 3;
         let (arrived, finished) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
         let processes = [(); COUNT].map(|()| world.process());
@@ -102,7 +102,7 @@ fn rcp_36_group_enters_when_it_is_complete_and_leaves_when_all_have_finished() {
 
 #[test]
 fn rcp_36_surplus_clients_wait_for_the_next_group() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let inside = Arc::new(Mutex::new((0, 0)));
         let runs = [(); 6].map(|()| {
             let (world, inside) = (world.clone(), Arc::clone(&inside));
@@ -130,7 +130,7 @@ fn rcp_36_surplus_clients_wait_for_the_next_group() {
 
 #[test]
 fn members_that_vanish_at_any_await_hold_nobody_back() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let clients = [(); 2].map(|()| world.client());
         let [one, other] = clients.each_ref().map(|client| DoubleBarrier::new(client, PATH, 2).unwrap());
         for polls in 0..12 {
@@ -157,7 +157,7 @@ fn members_that_vanish_at_any_await_hold_nobody_back() {
 
 #[test]
 fn double_barrier_reports_what_others_did_to_its_nodes() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let client = world.client();
         let barrier = DoubleBarrier::new(&client, PATH, 2).unwrap();
         let delete = async {

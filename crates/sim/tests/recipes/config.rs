@@ -4,7 +4,7 @@ use serde::Deserialize;
 use quorate::recipes::{Config, RecipeError};
 use quorate_sim::World;
 
-use crate::support::check;
+use crate::support::{SEEDS, check};
 
 #[derive(PartialEq, Debug, Deserialize)]
 struct Limits {
@@ -13,7 +13,7 @@ struct Limits {
 
 #[test]
 fn last_good_configuration_stays_while_the_new_one_cannot_be_decoded() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (client, writer) = (world.client(), world.client());
         let initial = Limits { connections: 1 };
         let (limits, mut changes) = Config::open(&client, "/limits", initial).await.unwrap();

@@ -5,12 +5,12 @@ use quorate::recipes::{Group, Instances, RecipeError, Registry};
 use quorate_sim::World;
 
 use crate::support::{
-    assert_nothing_left, check, check_with, open, options, short_lived_containers, watched_paths,
+    SEEDS, assert_nothing_left, check, check_with, open, options, short_lived_containers, watched_paths,
 };
 
 #[test]
 fn members_are_known_in_the_order_in_which_they_joined() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (client, process) = (world.client(), world.process());
         let mut members = Group::new(&client, "/group").unwrap().members();
         assert_eq!(members.current().await.unwrap(), []);
@@ -39,7 +39,7 @@ fn members_are_known_in_the_order_in_which_they_joined() {
 
 #[test]
 fn members_are_right_after_events_were_lost() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let reader = world.process().client_with(ClientOptions { watch_buffer: 1, ..options() });
         let group = Group::new(&world.client(), "/group").unwrap();
         let mut members = Group::new(&reader, "/group").unwrap().members();
@@ -62,7 +62,7 @@ fn members_are_right_after_events_were_lost() {
 
 #[test]
 fn known_members_are_returned_while_the_client_is_disconnected() {
-    check(0..3, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (process, group) = (world.process(), Group::new(&world.client(), "/group").unwrap());
         let client = process.client();
         let _ann = group.join(&"ann").await.unwrap();
@@ -81,7 +81,7 @@ fn known_members_are_returned_while_the_client_is_disconnected() {
 
 #[test]
 fn rcp_46_members_watch_nothing_and_one_watch_shows_them_all() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let group = Group::new(&world.client(), "/group").unwrap();
         let mut joined = Vec::new();
         for number in 0..10 {
@@ -105,7 +105,7 @@ async fn chosen(instances: &mut Instances) -> String {
 
 #[test]
 fn registry_shares_its_instances_with_curator_and_chooses_between_them() {
-    check_with(0..1, &short_lived_containers(), async |world: World| {
+    check_with(SEEDS, &short_lived_containers(), async |world: World| {
         let (client, process) = (world.client(), world.process());
         let registry = Registry::new(&client, "/services").unwrap();
         let mut mail = registry.instances("mail").unwrap();
@@ -161,7 +161,7 @@ fn registry_shares_its_instances_with_curator_and_chooses_between_them() {
 
 #[test]
 fn data_of_another_type_is_an_error_of_that_member_only() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let group = Group::new(&world.client(), "/group").unwrap();
         let _joined = (group.join(&1).await.unwrap(), group.join(&"two").await.unwrap());
         let mut members = group.members();

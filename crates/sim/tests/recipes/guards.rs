@@ -10,7 +10,7 @@ use quorate::client::Client;
 use quorate::recipes::{Lock, MultiLock, RecipeError, RwLock, Semaphore};
 use quorate_sim::World;
 
-use crate::support::{assert_nothing_left, check, dropped_after};
+use crate::support::{SEEDS, assert_nothing_left, check, dropped_after};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Recipe {
@@ -88,7 +88,7 @@ async fn interrupt(world: &World, recipe: Recipe, client: &Client, how: How, aft
 
 #[test]
 fn rcp_11_release_while_disconnected_is_done_after_the_reconnect() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         for recipe in RECIPES {
             let (process, other) = (world.process(), world.client());
             let client = process.client();
@@ -108,7 +108,7 @@ fn rcp_11_release_while_disconnected_is_done_after_the_reconnect() {
 
 #[test]
 fn rcp_12_future_that_is_dropped_at_any_await_leaves_nothing() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (client, other) = (world.client(), world.client());
         for recipe in RECIPES {
             for how in [How::Wait, How::Try] {
@@ -124,7 +124,7 @@ fn rcp_12_future_that_is_dropped_at_any_await_leaves_nothing() {
 
 #[test]
 fn rcp_13_attempt_that_takes_too_long_leaves_nothing() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (client, other) = (world.client(), world.client());
         for recipe in RECIPES {
             let held = recipe.block(&other).await;
@@ -142,7 +142,7 @@ fn rcp_13_attempt_that_takes_too_long_leaves_nothing() {
 
 #[test]
 fn rcp_14_try_while_disconnected_leaves_nothing() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         for recipe in RECIPES {
             // Acquire once to create the parents, so that the attempt below needs only one request.
             drop(recipe.acquire(&world.client(), How::Wait).await.unwrap());
@@ -160,7 +160,7 @@ fn rcp_14_try_while_disconnected_leaves_nothing() {
 
 #[test]
 fn rcp_17_interrupted_attempt_does_not_disturb_the_next() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let client = world.client();
         for recipe in RECIPES {
             interrupt(&world, recipe, &client, How::Wait, async || {
@@ -174,7 +174,7 @@ fn rcp_17_interrupted_attempt_does_not_disturb_the_next() {
 
 #[test]
 fn rcp_22_holder_that_panics_releases_everything() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let client = world.client();
         for recipe in RECIPES {
             let work = async {

@@ -10,7 +10,9 @@ use quorate::types::Time;
 use quorate::{ExpectedVersion, SeededRng, Zxid};
 use quorate_sim::{Fault, JoinHandle, Process, SimServer, World, WorldConfig};
 
-use crate::support::{TIMEOUT, assert_nothing_left, check, check_with, dropped_after, inject_fault, options};
+use crate::support::{
+    SEEDS, TIMEOUT, assert_nothing_left, check, check_with, dropped_after, inject_fault, options,
+};
 
 const PATH: &str = "/app/leader";
 
@@ -92,7 +94,7 @@ fn candidate(
 
 #[test]
 fn onlooker_sees_the_candidates_lead_in_the_order_of_arrival() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (terms, onlooker) = (Terms::default(), world.client());
         let mut leaders = leadership(&onlooker).leaders();
         assert_eq!(leaders.next().await, Ok(None));
@@ -116,7 +118,7 @@ fn onlooker_sees_the_candidates_lead_in_the_order_of_arrival() {
 
 #[test]
 fn leader_and_candidate_whose_nodes_are_deleted_become_candidates_again() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (process, other, terms) = (world.process(), world.client(), Terms::default());
         let client = process.client();
         let ended = leadership(&client).lead(ready).await.unwrap();
@@ -138,7 +140,7 @@ fn leader_and_candidate_whose_nodes_are_deleted_become_candidates_again() {
 
 #[test]
 fn paused_leader_does_no_further_step_after_its_term() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (process, other, terms) = (world.process(), world.process(), Terms::default());
         let worked = Arc::new(Mutex::new(Time::ZERO));
         let (leads, clock, last) =
@@ -161,7 +163,7 @@ fn paused_leader_does_no_further_step_after_its_term() {
 
 #[test]
 fn leader_that_is_cut_off_stops_before_another_leads_although_clocks_drift() {
-    check(0..3, async |world: World| {
+    check(SEEDS, async |world: World| {
         // The servers' clocks are 10 % fast and the client's is 10 % slow: only the ratio matters.
         for server in world.servers() {
             world.apply(Fault::ClockRate(server.id(), 1_000_000 * 11 / 9));
@@ -215,7 +217,7 @@ fn terms_go_on_when_the_host_of_a_server_dies() {
 
 #[test]
 fn rcp_06_candidate_behind_one_that_gave_up_waits_for_the_leader() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (client, terms) = (world.client(), Terms::default());
         let processes = [(); 2].map(|()| world.process());
         candidate(&world, &processes[0], &processes[0].client(), &terms, 3 * SECOND);
@@ -237,7 +239,7 @@ fn rcp_06_candidate_behind_one_that_gave_up_waits_for_the_leader() {
 
 #[test]
 fn rcp_08_leader_behind_an_isolated_server_stops_before_another_leads() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (process, other, terms) = (world.process(), world.process(), Terms::default());
         let leader = world.leader().await.id();
         let isolated = world.servers().into_iter().find(|server| server.id() != leader).unwrap();
@@ -256,7 +258,7 @@ fn rcp_08_leader_behind_an_isolated_server_stops_before_another_leads() {
 
 #[test]
 fn rcp_15_candidacy_that_is_dropped_at_any_await_leaves_nothing() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let client = world.client();
         for is_held in [false, true] {
             // A lock at the same path keeps the candidate waiting.
@@ -279,7 +281,7 @@ fn rcp_15_candidacy_that_is_dropped_at_any_await_leaves_nothing() {
 
 #[test]
 fn rcp_16_leadership_is_released_when_the_result_is_returned() {
-    check(0..3, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (process, other) = (world.process(), world.client());
         let client = process.client();
         let work = |_| {
@@ -293,7 +295,7 @@ fn rcp_16_leadership_is_released_when_the_result_is_returned() {
 
 #[test]
 fn rcp_21_result_is_returned_before_another_leads_even_if_the_release_is_stuck() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (process, other, terms) = (world.process(), world.process(), Terms::default());
         let client = process.client_with(options());
         let work = |_| {
@@ -311,7 +313,7 @@ fn rcp_21_result_is_returned_before_another_leads_even_if_the_release_is_stuck()
 
 #[test]
 fn rcp_23_grace_counts_from_the_sending_of_the_last_confirmed_heartbeat() {
-    check(0..3, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (process, terms) = (world.process(), Terms::default());
         let client = process.client_with(options());
         candidate(&world, &process, &client, &terms, 100 * SECOND);
@@ -327,7 +329,7 @@ fn rcp_23_grace_counts_from_the_sending_of_the_last_confirmed_heartbeat() {
 
 #[test]
 fn rcp_25_leadership_ends_in_time_when_no_server_answers() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (process, terms) = (world.process(), Terms::default());
         candidate(&world, &process, &process.client_with(options()), &terms, 100 * SECOND);
         terms.begun(&world, 1).await;
@@ -339,7 +341,7 @@ fn rcp_25_leadership_ends_in_time_when_no_server_answers() {
 
 #[test]
 fn rcp_26_candidacy_and_term_end_with_the_session_as_an_error() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (processes, terms) = ([(); 2].map(|()| world.process()), Terms::default());
         let mut runs = Vec::new();
         for process in &processes {
@@ -359,7 +361,7 @@ fn rcp_26_candidacy_and_term_end_with_the_session_as_an_error() {
 
 #[test]
 fn rcp_27_each_term_of_one_session_has_its_own_node_and_token() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (process, terms) = (world.process(), Terms::default());
         let client = process.client_with(options());
         candidate(&world, &process, &client, &terms, SECOND / 10).await.unwrap().unwrap();
@@ -381,7 +383,7 @@ fn rcp_27_each_term_of_one_session_has_its_own_node_and_token() {
 
 #[test]
 fn rcp_28_term_goes_on_without_renewal_while_leaders_of_the_quorum_change() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (process, terms) = (world.process(), Terms::default());
         let run = candidate(&world, &process, &process.client(), &terms, 40 * SECOND);
         for _ in 0..3 {
@@ -395,7 +397,7 @@ fn rcp_28_term_goes_on_without_renewal_while_leaders_of_the_quorum_change() {
 
 #[test]
 fn rcp_29_next_term_begins_at_once_after_a_release() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (process, terms) = (world.process(), Terms::default());
         let client = process.client();
         for _ in 0..3 {
@@ -410,7 +412,7 @@ fn rcp_29_next_term_begins_at_once_after_a_release() {
 /// Clients take turns as leader. Meanwhile, they are cut off and lose their sessions, and the ensemble's leader is restarted.
 #[test]
 fn rcp_30_terms_of_many_candidates_never_overlap() {
-    check(0..2, async |world: World| {
+    check(SEEDS, async |world: World| {
         let terms = Terms::default();
         let processes = [(); 4].map(|()| world.process());
         let leader = Arc::new(AtomicU64::new(0));
@@ -469,7 +471,7 @@ fn rcp_31_term_begins_after_its_node_is_committed() {
 
 #[test]
 fn rcp_38_leader_that_vanishes_while_it_is_read_is_no_error() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (onlooker, done) = (world.client(), Arc::new(Mutex::new(0)));
         for _ in 0..3 {
             let (leads, done) = (leadership(&world.client()), Arc::clone(&done));

@@ -8,11 +8,11 @@ use quorate::recipes::{Lock, Loss, RecipeError, contenders};
 use quorate::{ErrorCode, ExpectedVersion, Refusal, SeededRng, Zxid};
 use quorate_sim::World;
 
-use crate::support::{Referee, assert_nothing_left, check, is_lost_within, options, take_turns};
+use crate::support::{Referee, SEEDS, assert_nothing_left, check, is_lost_within, options, take_turns};
 
 #[test]
 fn holders_follow_in_the_order_of_arrival_with_growing_tokens() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let client = world.client();
         let lock = Lock::new(&client, "/locks/a").unwrap();
         let first = lock.clone().named("ann").acquire().await.unwrap();
@@ -43,7 +43,7 @@ fn holders_follow_in_the_order_of_arrival_with_growing_tokens() {
 
 #[test]
 fn hand_over_wakes_only_the_next_of_100_contenders_and_costs_five_messages() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let lock = || Lock::new(&world.client(), "/locks/a").unwrap();
         let first = lock().acquire().await.unwrap();
         let contend = async |lock: Lock| lock.acquire().await.unwrap().release().await.unwrap();
@@ -64,7 +64,7 @@ fn hand_over_wakes_only_the_next_of_100_contenders_and_costs_five_messages() {
 
 #[test]
 fn rcp_24_holder_is_notified_by_its_own_clock_before_another_can_hold_the_lock() {
-    check(0..3, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (process, other) = (world.process(), world.client());
         let lock = Lock::new(&process.client_with(options()), "/locks/a").unwrap();
         let guard = lock.acquire().await.unwrap();
@@ -85,7 +85,7 @@ fn rcp_24_holder_is_notified_by_its_own_clock_before_another_can_hold_the_lock()
 
 #[test]
 fn holder_is_notified_if_its_node_is_deleted() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let client = world.client();
         let guard = Lock::new(&client, "/locks/a").unwrap().acquire().await.unwrap();
         world.client().delete(guard.path()).await.unwrap();
@@ -99,7 +99,7 @@ fn holder_is_notified_if_its_node_is_deleted() {
 
 #[test]
 fn at_most_one_client_believes_that_it_holds_the_lock() {
-    check(0..2, async |world: World| {
+    check(SEEDS, async |world: World| {
         let referee = Referee::default();
         let turn = move |number, client: Client, duration| {
             let referee = referee.clone();
@@ -117,7 +117,7 @@ fn at_most_one_client_believes_that_it_holds_the_lock() {
 
 #[test]
 fn rcp_01_node_of_the_previous_session_does_not_give_the_lock_to_the_new_one() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let process = world.process();
         let lock = |client: &Client| Lock::new(client, "/locks/a").unwrap().named("the same name");
         let before = lock(&process.client_with(options())).acquire().await.unwrap();
@@ -134,7 +134,7 @@ fn rcp_01_node_of_the_previous_session_does_not_give_the_lock_to_the_new_one() {
 
 #[test]
 fn rcp_02_session_that_dies_between_create_and_answer_does_not_hold_the_lock() {
-    check(0..3, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (process, other) = (world.process(), world.client());
         let client = process.client_with(options());
         client.connected().await.unwrap();
@@ -155,7 +155,7 @@ fn rcp_02_session_that_dies_between_create_and_answer_does_not_hold_the_lock() {
 
 #[test]
 fn rcp_03_node_is_created_once_however_often_the_connection_breaks() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (process, other) = (world.process(), world.client());
         let client = process.client();
         let mut rng = SeededRng::seed_from_u64(world.seed());
@@ -178,7 +178,7 @@ fn rcp_03_node_is_created_once_however_often_the_connection_breaks() {
 
 #[test]
 fn rcp_04_client_that_waits_keeps_its_one_node_over_reconnects() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (process, other) = (world.process(), world.client());
         let held = Lock::new(&other, "/locks/a").unwrap().acquire().await.unwrap();
         let lock = Lock::new(&process.client(), "/locks/a").unwrap();
@@ -198,7 +198,7 @@ fn rcp_04_client_that_waits_keeps_its_one_node_over_reconnects() {
 
 #[test]
 fn rcp_05_contenders_that_come_and_go_leave_the_nodes_of_others() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (first, second) = (world.client(), world.client());
         let held = Lock::new(&first, "/locks/a").unwrap().acquire().await.unwrap();
         let lock = Lock::new(&second, "/locks/a").unwrap();
@@ -224,7 +224,7 @@ fn rcp_05_contenders_that_come_and_go_leave_the_nodes_of_others() {
 
 #[test]
 fn rcp_09_guard_ends_with_its_session_though_another_client_of_the_process_lives() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let process = world.process();
         let (client, other) = (process.client(), process.client());
         let guard = Lock::new(&client, "/locks/a").unwrap().acquire().await.unwrap();
@@ -257,7 +257,7 @@ impl Account {
 
 #[test]
 fn rcp_10_holder_that_was_paused_is_refused_by_its_token() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let account = Arc::new(Mutex::new(Account::default()));
         let process = world.process();
         let (client, clock) = (process.client_with(options()), process.client().clock().clone());
@@ -280,7 +280,7 @@ fn rcp_10_holder_that_was_paused_is_refused_by_its_token() {
 
 #[test]
 fn rcp_18_lock_can_be_acquired_again_after_it_was_lost() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let lock = Lock::new(&world.client(), "/locks/a").unwrap();
         for _ in 0..3 {
             let guard = lock.acquire().await.unwrap();
@@ -292,7 +292,7 @@ fn rcp_18_lock_can_be_acquired_again_after_it_was_lost() {
 
 #[test]
 fn rcp_19_write_is_checked_even_if_the_caller_ignores_the_given_transaction() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let client = world.client();
         let guard = Lock::new(&client, "/locks/a").unwrap().acquire().await.unwrap();
         assert_eq!(guard.write(|_| client.multi()).await, Ok(Vec::new()));
@@ -307,7 +307,7 @@ fn rcp_19_write_is_checked_even_if_the_caller_ignores_the_given_transaction() {
 
 #[test]
 fn rcp_20_many_attempts_of_one_client_get_the_lock_one_after_the_other() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let lock = Lock::new(&world.client(), "/locks/a").unwrap();
         let referee = Referee::default();
         let turn = async |number| {

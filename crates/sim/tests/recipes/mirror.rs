@@ -10,7 +10,7 @@ use quorate::recipes::{Mirror, MirrorChange, MirrorChanges, RecipeError};
 use quorate::{CreateMode, SeededRng, ZnodePath, Zxid};
 use quorate_sim::{Process, World, WorldConfig};
 
-use crate::support::{assert_nothing_left, check, check_with, dropped_after, options};
+use crate::support::{SEEDS, assert_nothing_left, check, check_with, dropped_after, options};
 
 /// Returns a configuration in which servers remember only a few changes for clients that reconnect.
 fn forgetful() -> WorldConfig {
@@ -94,7 +94,7 @@ fn replay(Replay { copy, created }: &mut Replay, change: MirrorChange) {
 /// remember.
 #[test]
 fn rcp_42_each_change_is_reported_once_and_the_copy_ends_like_the_original() {
-    check_with(0..2, &forgetful(), async |world: World| {
+    check_with(SEEDS, &forgetful(), async |world: World| {
         let (process, writer) = (world.process(), world.client());
         let client = process.client_with(ClientOptions { watch_buffer: 8, ..options() });
         let (mirror, mut changes) = Mirror::of_tree(&client, "/app").await.unwrap();
@@ -139,7 +139,7 @@ fn rcp_42_each_change_is_reported_once_and_the_copy_ends_like_the_original() {
 
 #[test]
 fn rcp_39_node_that_was_deleted_and_created_again_is_reported_though_it_looks_the_same() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (process, writer) = (world.process(), world.client());
         let client = process.client();
         writer.create("/app", "same").await.unwrap();
@@ -160,7 +160,7 @@ fn rcp_39_node_that_was_deleted_and_created_again_is_reported_though_it_looks_th
 /// The test lowers the version by recreating the node. A version can also decrease by wrapping around after 2^31 changes.
 #[test]
 fn rcp_45_data_with_a_smaller_version_is_still_taken() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (process, writer) = (world.process(), world.client());
         let client = process.client();
         writer.create("/app", "0").await.unwrap();
@@ -181,7 +181,7 @@ fn rcp_45_data_with_a_smaller_version_is_still_taken() {
 /// This test also passes with 66,000 children, but then takes too long.
 #[test]
 fn rcp_40_children_are_read_in_pages() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let client = world.client();
         client.create("/many", "").await.unwrap();
         for thousand in 0..3 {
@@ -199,7 +199,7 @@ fn rcp_40_children_are_read_in_pages() {
 
 #[test]
 fn rcp_41_root_may_be_missing_vanish_and_come_back() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let writer = world.client();
         let (mirror, mut changes) = Mirror::of_children(&world.client(), "/app").await.unwrap();
         assert!(mirror.nodes().is_empty() && mirror.is_synced());
@@ -220,7 +220,7 @@ fn rcp_41_root_may_be_missing_vanish_and_come_back() {
 
 #[test]
 fn rcp_43_mirror_reports_when_it_is_synced_again() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (process, writer) = (world.process(), world.client());
         let client = process.client();
         let (mirror, mut changes) = Mirror::of_tree(&client, "/app").await.unwrap();
@@ -237,7 +237,7 @@ fn rcp_43_mirror_reports_when_it_is_synced_again() {
 
 #[test]
 fn rcp_44_mirror_reads_again_if_it_missed_more_than_the_servers_remember() {
-    check_with(0..1, &forgetful(), async |world: World| {
+    check_with(SEEDS, &forgetful(), async |world: World| {
         let (process, writer) = (world.process(), world.client());
         let client = process.client();
         for path in ["/app", "/app/gone"] {
@@ -262,7 +262,7 @@ fn rcp_44_mirror_reads_again_if_it_missed_more_than_the_servers_remember() {
 
 #[test]
 fn mirror_ends_with_its_session_and_leaves_no_watch() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let client = world.client();
         for polls in 0..30 {
             let opened = dropped_after(&world, polls, Mirror::of_tree(&client, "/app")).await;

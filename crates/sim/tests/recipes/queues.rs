@@ -8,7 +8,7 @@ use quorate::{CreateMode, ErrorCode, SeededRng};
 use quorate_sim::{Process, World};
 
 use crate::support::{
-    TIMEOUT, assert_nothing_left, check, check_with, dropped_after, options, short_lived_containers,
+    SEEDS, TIMEOUT, assert_nothing_left, check, check_with, dropped_after, options, short_lived_containers,
 };
 
 fn queue(client: &Client) -> Queue {
@@ -25,7 +25,7 @@ async fn next(consumer: &mut Consumer) -> String {
 
 #[test]
 fn items_follow_by_priority_then_arrival_and_not_before_they_are_due() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let client = world.client();
         let queue = queue(&client);
         let started = world.now();
@@ -51,7 +51,7 @@ fn items_follow_by_priority_then_arrival_and_not_before_they_are_due() {
 
 #[test]
 fn rcp_48_returned_item_keeps_its_name_and_its_turn() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (client, process) = (world.client(), world.process());
         let queue = queue(&client);
         queue.put("1").await.unwrap();
@@ -79,7 +79,7 @@ fn rcp_48_returned_item_keeps_its_name_and_its_turn() {
 
 #[test]
 fn rcp_48_bound_is_kept_although_many_clients_add_items_at_once() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let client = world.client();
         let bounded = queue(&client).with_bound(7);
         let queues: Vec<_> = (0..5).map(|_| queue(&world.client()).with_bound(7)).collect();
@@ -97,7 +97,7 @@ fn rcp_48_bound_is_kept_although_many_clients_add_items_at_once() {
 
 #[test]
 fn rcp_47_consumer_continues_after_a_long_disconnect_and_without_its_containers() {
-    check_with(0..1, &short_lived_containers(), async |world: World| {
+    check_with(SEEDS, &short_lived_containers(), async |world: World| {
         let (client, process) = (world.client(), world.process());
         let slow = process.client_with(ClientOptions { watch_buffer: 1, ..options() });
         let consumer = queue(&slow).consumer();
@@ -132,7 +132,7 @@ fn rcp_47_consumer_continues_after_a_long_disconnect_and_without_its_containers(
 
 #[test]
 fn future_that_is_dropped_at_any_await_takes_nothing() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let client = world.client();
         let queue = queue(&client);
         queue.put("1").await.unwrap();
@@ -151,7 +151,7 @@ fn future_that_is_dropped_at_any_await_takes_nothing() {
 
 #[test]
 fn results_are_written_with_the_end_of_the_item_and_not_if_it_was_lost() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (client, other) = (world.client(), world.client());
         let queue = queue(&client);
         queue.put("1").await.unwrap();
@@ -190,7 +190,7 @@ async fn work(world: World, process: Process, mut rng: SeededRng) {
 
 #[test]
 fn each_item_is_finished_exactly_once_although_consumers_and_servers_fail() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let client = world.client();
         client.create("/done", "").await.unwrap();
         let mut rng = SeededRng::seed_from_u64(world.seed());

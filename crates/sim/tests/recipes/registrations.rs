@@ -9,7 +9,8 @@ use quorate::{SeededRng, WatchEventKind};
 use quorate_sim::{JoinHandle, Process, World};
 
 use crate::support::{
-    TIMEOUT, assert_nothing_left, check, check_with, dropped_after, open, options, short_lived_containers,
+    SEEDS, TIMEOUT, assert_nothing_left, check, check_with, dropped_after, open, options,
+    short_lived_containers,
 };
 
 const PATH: &str = "/servers/a";
@@ -25,7 +26,7 @@ async fn text(client: &Client) -> String {
 
 #[test]
 fn registration_has_its_newest_data_after_its_session_was_lost() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (process, client) = (world.process(), world.client());
         let (registration, driver) = register(&process, "1");
         registration.set("2").await.unwrap();
@@ -47,7 +48,7 @@ fn registration_has_its_newest_data_after_its_session_was_lost() {
 
 #[test]
 fn registration_ends_with_the_reason_if_no_client_can_be_opened() {
-    check(0..3, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (process, client) = (world.process(), world.client());
         let mut first = Some(process.client_with(options()));
         let open = move || ready(first.take().ok_or(ClientError::NoServers));
@@ -64,7 +65,7 @@ fn registration_ends_with_the_reason_if_no_client_can_be_opened() {
 
 #[test]
 fn rcp_07_restarted_process_replaces_its_old_registration_at_once_and_keeps_it() {
-    check(0..2, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (old, new, client) = (world.process(), world.process(), world.client());
         let mut rng = SeededRng::seed_from_u64(world.seed());
         let (old_registration, old_driver) = register(&old, "old");
@@ -101,7 +102,7 @@ fn update_of_a_replaced_registration_does_not_change_the_new_one() {
 
 #[test]
 fn node_of_another_kind_is_left_alone() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let client = world.client();
         client.create(PATH, "persistent").with_parents().await.unwrap();
         let (registration, driver) = register(&world.process(), "new");
@@ -113,7 +114,7 @@ fn node_of_another_kind_is_left_alone() {
 
 #[test]
 fn rcp_49_update_deletes_nothing_and_a_removed_registration_does_not_come_back() {
-    check(0..2, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (process, client) = (world.process(), world.client());
         let mut rng = SeededRng::seed_from_u64(world.seed());
         let mut events = client.watch(PATH).recursive().await.unwrap();
@@ -140,7 +141,7 @@ fn rcp_49_update_deletes_nothing_and_a_removed_registration_does_not_come_back()
 
 #[test]
 fn rcp_50_driver_that_is_dropped_at_any_await_leaves_no_nodes_no_parents_and_no_watches() {
-    check_with(0..1, &short_lived_containers(), async |world: World| {
+    check_with(SEEDS, &short_lived_containers(), async |world: World| {
         let (process, client) = (world.process(), world.client());
         for polls in 0..15 {
             let (_registration, driver) = Registration::new(open(&process), PATH, "1").unwrap();

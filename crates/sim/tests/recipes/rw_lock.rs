@@ -4,7 +4,7 @@ use quorate::client::Client;
 use quorate::recipes::{Loss, RecipeError, RwLock, contenders};
 use quorate_sim::World;
 
-use crate::support::{Referee, assert_nothing_left, check, dropped_after, is_lost_within, take_turns};
+use crate::support::{Referee, SEEDS, assert_nothing_left, check, dropped_after, is_lost_within, take_turns};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -14,7 +14,7 @@ fn lock(client: &Client) -> RwLock {
 
 #[test]
 fn readers_share_the_lock_and_exclude_writers() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (client, other) = (world.client(), world.client());
         let first = lock(&client).named("ann").read().await.unwrap();
         let second = lock(&other).named("bob").try_read().await.unwrap().unwrap();
@@ -33,7 +33,7 @@ fn readers_share_the_lock_and_exclude_writers() {
 
 #[test]
 fn rcp_32_reader_waits_only_for_writers_that_came_before_it() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (client, other) = (world.client(), world.client());
         let writer = lock(&client).write().await.unwrap();
         let reader = lock(&other);
@@ -52,7 +52,7 @@ fn rcp_32_reader_waits_only_for_writers_that_came_before_it() {
 
 #[test]
 fn rcp_33_client_that_holds_the_lock_waits_for_itself() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let lock = lock(&world.client());
         let writer = lock.write().await.unwrap();
         assert!(lock.try_write().await.unwrap().is_none() && lock.try_read().await.unwrap().is_none());
@@ -65,7 +65,7 @@ fn rcp_33_client_that_holds_the_lock_waits_for_itself() {
 
 #[test]
 fn rcp_34_downgrade_lets_no_waiting_writer_in() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (client, other) = (world.client(), world.client());
         let writer = lock(&client).named("ann").write().await.unwrap();
         let token = writer.token();
@@ -89,7 +89,7 @@ fn rcp_34_downgrade_lets_no_waiting_writer_in() {
 
 #[test]
 fn downgrade_lets_waiting_readers_in() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (client, other) = (world.client(), world.client());
         let writer = lock(&client).write().await.unwrap();
         let waiting = lock(&other);
@@ -104,7 +104,7 @@ fn downgrade_lets_waiting_readers_in() {
 
 #[test]
 fn downgrade_that_fails_or_is_dropped_at_any_await_releases_the_lock() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let client = world.client();
         for polls in 0..5 {
             let writer = lock(&client).write().await.unwrap();
@@ -123,7 +123,7 @@ fn downgrade_that_fails_or_is_dropped_at_any_await_releases_the_lock() {
 /// Simulates Curator and kazoo clients by creating lock nodes with the names that these libraries use.
 #[test]
 fn locks_of_curator_and_kazoo_are_respected() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (client, other) = (world.client(), world.client());
         client.create("/locks/rw", "").with_parents().await.unwrap();
         for (name, excludes_readers) in [
@@ -144,7 +144,7 @@ fn locks_of_curator_and_kazoo_are_respected() {
 
 #[test]
 fn no_client_believes_that_it_can_write_while_others_hold_the_lock() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let referee = Referee::default();
         let turn = move |number, client: Client, duration: Duration| {
             let referee = referee.clone();

@@ -5,7 +5,7 @@ use quorate::recipes::{RecipeError, Semaphore, contenders};
 use quorate::{SeededRng, ZnodePath};
 use quorate_sim::World;
 
-use crate::support::{Referee, assert_nothing_left, check, is_lost_within, take_turns, watched_paths};
+use crate::support::{Referee, SEEDS, assert_nothing_left, check, is_lost_within, take_turns, watched_paths};
 
 fn semaphore(client: &Client) -> Semaphore {
     Semaphore::new(client, "/permits", 2).unwrap()
@@ -13,7 +13,7 @@ fn semaphore(client: &Client) -> Semaphore {
 
 #[test]
 fn clients_wait_in_order_and_only_the_first_watches_the_permits() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let client = world.client();
         let first = semaphore(&client).named("ann").acquire().await.unwrap();
         let second = semaphore(&client).named("bob").try_acquire().await.unwrap().unwrap();
@@ -45,7 +45,7 @@ fn clients_wait_in_order_and_only_the_first_watches_the_permits() {
 
 #[test]
 fn rcp_35_no_permit_is_lost_or_added_by_reconnects() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (process, other) = (world.process(), world.client());
         let client = process.client();
         let mut rng = SeededRng::seed_from_u64(world.seed());
@@ -74,7 +74,7 @@ fn rcp_35_no_permit_is_lost_or_added_by_reconnects() {
 
 #[test]
 fn client_whose_node_is_deleted_while_it_waits_gets_an_error() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let client = world.client();
         let held = Semaphore::new(&client, "/permits", 1).unwrap().acquire().await.unwrap();
         let waiting = Semaphore::new(&client, "/permits", 1).unwrap();
@@ -90,7 +90,7 @@ fn client_whose_node_is_deleted_while_it_waits_gets_an_error() {
 
 #[test]
 fn clients_never_believe_that_they_have_more_permits_than_there_are() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let referee = Referee::default();
         let turn = move |number, client: Client, duration| {
             let referee = referee.clone();

@@ -4,11 +4,11 @@ use quorate::recipes::{Lock, Loss, MultiLock, RecipeError, contenders};
 use quorate::{ExpectedVersion, SeededRng};
 use quorate_sim::World;
 
-use crate::support::{assert_nothing_left, check};
+use crate::support::{SEEDS, assert_nothing_left, check};
 
 #[test]
 fn clients_that_list_the_locks_in_different_orders_do_not_deadlock() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let lists: [&[&str]; 4] =
             [&["/l/a", "/l/b", "/l/c"], &["/l/c", "/l/a"], &["/l/b", "/l/a", "/l/b"], &[]];
         let mut rng = SeededRng::seed_from_u64(world.seed());
@@ -33,7 +33,7 @@ fn clients_that_list_the_locks_in_different_orders_do_not_deadlock() {
 
 #[test]
 fn all_locks_are_held_or_none() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (client, other) = (world.client(), world.client());
         let locks = MultiLock::new(&client, ["/l/b", "/l/a"]).unwrap().named("ann");
         let held = Lock::new(&other, "/l/b").unwrap().acquire().await.unwrap();
@@ -55,7 +55,7 @@ fn all_locks_are_held_or_none() {
 
 #[test]
 fn lock_that_is_lost_while_the_client_waits_for_the_next_is_noticed() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (client, other) = (world.client(), world.client());
         let held = Lock::new(&other, "/l/b").unwrap().acquire().await.unwrap();
         let locks = MultiLock::new(&client, ["/l/a", "/l/b"]).unwrap();

@@ -14,6 +14,9 @@ use quorate::recipes::{Loss, RecipeError};
 use quorate::{SeededRng, ZnodePath};
 use quorate_sim::{Process, World, WorldConfig};
 
+/// The seeds of a test. Each seed gives other delays, and so another order of events.
+pub(crate) const SEEDS: Range<u64> = 0..4;
+
 /// The session timeout of the clients in these tests.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -4,11 +4,11 @@ use quorate::SeededRng;
 use quorate::recipes::{Counter, RecipeError, SharedValue};
 use quorate_sim::World;
 
-use crate::support::{check, options};
+use crate::support::{SEEDS, check, options};
 
 #[test]
 fn each_addition_counts_once_though_connections_and_leaders_are_lost() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let processes: Vec<_> = (0..4).map(|_| world.process()).collect();
         let adders = processes.iter().map(|process| {
             let counter = Counter::new(&process.client_with(options()), "/app/count").unwrap();
@@ -41,7 +41,7 @@ fn each_addition_counts_once_though_connections_and_leaders_are_lost() {
 
 #[test]
 fn rcp_37_counter_continues_though_its_parents_are_deleted_again_and_again() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let (counter, other) = (Counter::new(&world.client(), "/a/b/count").unwrap(), world.client());
         let (clock, mut rng) = (world.clone(), SeededRng::seed_from_u64(world.seed()));
         world.spawn(async move {
@@ -60,7 +60,7 @@ fn rcp_37_counter_continues_though_its_parents_are_deleted_again_and_again() {
 
 #[test]
 fn foreign_data_and_sums_that_are_too_large_are_refused() {
-    check(0..1, async |world: World| {
+    check(SEEDS, async |world: World| {
         let client = world.client();
         let (value, counter) =
             (SharedValue::new(&client, "/a").unwrap(), Counter::new(&client, "/a").unwrap());
