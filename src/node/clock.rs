@@ -7,11 +7,15 @@ use std::sync::Arc;
 use std::sync::Weak;
 use std::task::{Context, Poll, Waker};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::types::{Now, Time, WallTime};
+
+/// The longest wait of the timer thread. Its waits do not count suspended time, so after a resume it notices a
+/// deadline this much later at most.
+const LONGEST_WAIT: Duration = Duration::from_millis(100);
 
 /// The future that [`Clock::sleep_until`] returns.
 pub type Sleep = Pin<Box<dyn Future<Output = ()> + Send + 'static>>;
@@ -25,6 +29,9 @@ pub type Sleep = Pin<Box<dyn Future<Output = ()> + Send + 'static>>;
 /// 2. The future of `sleep_until` is ready as soon as `now().time` has reached the deadline, and not before. If the deadline has
 ///    passed, it is ready at once.
 /// 3. Dropping that future ends the wait and releases everything that belongs to it.
+///
+/// A client's [lease](crate::client::Client::valid_until) is only as good as its clock. So `now().time` should run
+/// within 10 % of the true rate, and should count the time during which the machine is suspended.
 pub trait Clock: Send + Sync {
     /// Returns the monotonic time and the wall clock, read together.
     fn now(&self) -> Now;
@@ -34,6 +41,8 @@ pub trait Clock: Send + Sync {
 }
 
 /// The system's clocks, and one thread that wakes sleeping tasks. Works with any async runtime, and without one.
+///
+/// On Linux and macOS, it counts the time during which the machine is suspended.
 ///
 /// Cheap to clone; clones share the start time and the thread. The thread ends when the last clone and the last sleep are dropped.
 #[derive(Clone)]
@@ -48,9 +57,13 @@ impl SystemClock {
     ///
     /// Returns an error if the operating system cannot start a thread.
     pub fn new() -> io::Result<Self> {
-        #[expect(clippy::disallowed_methods, reason = "`SystemClock` must read the real clock")]
-        let zero = Instant::now();
-        let timers = Arc::new(Timers { zero, table: Mutex::new(Table::default()), changed: Condvar::new() });
+        Self::reading(uptime)
+    }
+
+    /// Creates a clock whose monotonic time comes from `read`.
+    fn reading(read: fn() -> Duration) -> io::Result<Self> {
+        let timers =
+            Arc::new(Timers { read, zero: read(), table: Mutex::default(), changed: Condvar::new() });
         let for_thread = Arc::clone(&timers);
         thread::Builder::new().name("quorate-clock".into()).spawn(move || for_thread.run())?;
         Ok(Self { handle: Arc::new(Handle { timers }) })
@@ -107,7 +120,8 @@ impl Drop for Handle {
 }
 
 struct Timers {
-    zero: Instant,
+    read: fn() -> Duration,
+    zero: Duration,
     table: Mutex<Table>,
     changed: Condvar,
 }
@@ -121,7 +135,8 @@ struct Table {
 
 impl Timers {
     fn time(&self) -> Time {
-        Time::from_micros(u64::try_from(self.zero.elapsed().as_micros()).unwrap_or(u64::MAX))
+        let elapsed = (self.read)().saturating_sub(self.zero);
+        Time::from_micros(u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX))
     }
 
     /// Runs the thread: sleeps until the next deadline, then wakes the tasks that are due.
@@ -146,12 +161,31 @@ impl Timers {
             match table.sleepers.keys().next() {
                 None => self.changed.wait(&mut table),
                 Some((deadline, _)) => {
-                    let duration = deadline.since(now);
+                    let duration = deadline.since(now).min(LONGEST_WAIT);
                     self.changed.wait_for(&mut table, duration);
                 }
             }
         }
     }
+}
+
+/// Returns the time since an arbitrary start, including the time during which the machine was suspended. `Instant` leaves
+/// that time out, so a holder that resumes would still trust its lease.
+#[cfg(any(target_os = "linux", target_os = "macos"))]
+fn uptime() -> Duration {
+    #[cfg(target_os = "linux")]
+    let clock = rustix::time::ClockId::Boottime;
+    #[cfg(target_os = "macos")]
+    let clock = rustix::time::ClockId::Monotonic;
+    Duration::try_from(rustix::time::clock_gettime(clock)).unwrap_or_default()
+}
+
+/// Returns the time since an arbitrary start.
+#[cfg(not(any(target_os = "linux", target_os = "macos")))]
+fn uptime() -> Duration {
+    #[expect(clippy::disallowed_methods, reason = "`SystemClock` must read the real clock")]
+    static START: std::sync::LazyLock<std::time::Instant> = std::sync::LazyLock::new(std::time::Instant::now);
+    START.elapsed()
 }
 
 struct Sleeper {
@@ -206,6 +240,7 @@ impl Drop for Sleeper {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
     use std::task::Wake;
 
     use futures::executor::block_on;
@@ -238,6 +273,27 @@ mod tests {
             Either::Right(_) => {}
             Either::Left(_) => unreachable!("an hour has not passed"),
         }
+    }
+
+    #[test]
+    fn sleep_ends_after_a_suspension_that_passed_its_deadline() {
+        /// Shows 0 until the timer thread has begun to wait for the sleep, and two days from then on.
+        fn read() -> Duration {
+            let is_timer = thread::current().name() == Some("quorate-clock");
+            let was_suspended = SUSPENDED.fetch_or(is_timer && ASLEEP.load(SeqCst), SeqCst);
+            Duration::from_secs(if was_suspended { 48 * 3_600 } else { 0 })
+        }
+        static ASLEEP: AtomicBool = AtomicBool::new(false);
+        static SUSPENDED: AtomicBool = AtomicBool::new(false);
+
+        let clock = SystemClock::reading(read).unwrap();
+        let mut sleep = clock.sleep_until(Time::ZERO + Duration::from_secs(24 * 3_600));
+        block_on(std::future::poll_fn(|context| {
+            let polled = sleep.as_mut().poll(context);
+            ASLEEP.store(true, SeqCst);
+            polled
+        }));
+        assert_eq!(clock.now().time, Time::ZERO + Duration::from_secs(48 * 3_600));
     }
 
     #[test]
