@@ -96,6 +96,8 @@ pub struct Client {
     handle: Arc<Handle>,
     /// The timeout of each call, if it has one.
     timeout: Option<Duration>,
+    /// The ACL of the nodes that it creates, if they are not open to everyone.
+    default_acl: Option<Acl>,
 }
 
 /// Shared by all clones of a client. Dropping it closes the session.
@@ -147,7 +149,8 @@ impl Client {
             session,
             dropped_receiver,
         );
-        Ok((Self { handle: Arc::new(Handle { shared, options, clock, dropped }), timeout: None }, driver))
+        let handle = Arc::new(Handle { shared, options, clock, dropped });
+        Ok((Self { handle, timeout: None, default_acl: None }, driver))
     }
 
     /// Returns a client that shares this session. Its calls fail with [`TimedOut`](ClientError::TimedOut) if there is no
@@ -171,6 +174,27 @@ impl Client {
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self { timeout: Some(timeout), ..self.clone() }
+    }
+
+    /// Returns a client that shares this session, and gives `acl` to each node that it creates, unless the call names
+    /// another ACL. That includes the nodes of [recipes](crate::recipes), and their missing parents.
+    ///
+    /// A node does not inherit the ACL of its parent. So without a default ACL, everyone can read and delete the nodes of
+    /// a lock or a queue, even below a protected node. Nodes that exist already keep their ACL.
+    ///
+    /// ```
+    /// # use quorate::{Acl, Client};
+    /// # use quorate::recipes::{Lock, RecipeError};
+    /// # async fn example(client: Client) -> Result<(), RecipeError> {
+    /// client.add_auth("digest", "billing:secret").await?;
+    /// let private = client.with_default_acl(Acl::creator_only());
+    /// let guard = Lock::new(&private, "/billing/lock")?.acquire().await?;
+    /// # guard.release().await
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn with_default_acl(&self, acl: Acl) -> Self {
+        Self { default_acl: Some(acl), ..self.clone() }
     }
 
     /// Waits until the client is connected to a server and has a session. Returns the session id.

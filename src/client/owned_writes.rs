@@ -6,7 +6,7 @@ use super::call::Call;
 use super::queued_call::Operation;
 use super::{Client, ClientError, OwnedNode};
 
-use crate::types::{Acl, CreateMode, ExpectedVersion, RequestPath, Write};
+use crate::types::{CreateMode, ExpectedVersion, RequestPath, Write};
 
 impl Client {
     /// Returns a new id, unique within this client.
@@ -16,7 +16,7 @@ impl Client {
 
     /// Creates a node that is deleted when the result is dropped. `mode` is one of the ephemeral modes.
     pub(crate) fn create_owned(&self, path: RequestPath, data: &[u8], mode: CreateMode) -> Call<OwnedNode> {
-        self.own(create(path, data, mode))
+        self.own(create(self, path, data, mode))
     }
 
     /// Executes `write`, which creates one node.
@@ -44,7 +44,7 @@ impl OwnedNode {
         data: &[u8],
     ) -> Result<Self, ClientError> {
         let delete = Write::Delete { path: (&self.created().path).into(), expected: ExpectedVersion::Any };
-        let create = create(path, data, CreateMode::EPHEMERAL);
+        let create = create(client, path, data, CreateMode::EPHEMERAL);
         let new = client.own(Write::Multi(vec![delete, create])).await?;
         // The transaction has already deleted the old node.
         self.forget();
@@ -52,6 +52,6 @@ impl OwnedNode {
     }
 }
 
-fn create(path: RequestPath, data: &[u8], mode: CreateMode) -> Write {
-    Write::Create { path, data: Some(Bytes::copy_from_slice(data)), acl: Acl::open(), mode }
+fn create(client: &Client, path: RequestPath, data: &[u8], mode: CreateMode) -> Write {
+    Write::Create { path, data: Some(Bytes::copy_from_slice(data)), acl: client.default_acl(), mode }
 }

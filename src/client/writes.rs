@@ -13,7 +13,8 @@ use crate::types::{
     ZnodePath,
 };
 
-/// A create request. Sent when awaited. By default the node is persistent, and open to everyone.
+/// A create request. Sent when awaited. By default the node is persistent, and has the client's
+/// [default ACL](Client::with_default_acl).
 #[must_use = "nothing is created unless it is awaited"]
 #[derive(Debug)]
 pub struct Create {
@@ -32,7 +33,7 @@ impl Create {
             client: client.clone(),
             path,
             data: Some(Bytes::copy_from_slice(data)),
-            acl: Acl::open(),
+            acl: client.default_acl(),
             mode: CreateMode::PERSISTENT,
             parents: false,
             error: None,
@@ -71,7 +72,7 @@ impl Create {
         Self { mode, ..self }
     }
 
-    /// Sets the ACL. By default everyone has all permissions.
+    /// Sets the ACL. Without this or a [default ACL](Client::with_default_acl), everyone has all permissions.
     pub fn acl(self, acl: Acl) -> Self {
         Self { acl, ..self }
     }
@@ -310,10 +311,11 @@ impl Multi {
         Self { client: client.clone(), writes: Vec::new() }
     }
 
-    /// Creates a node that is open to everyone.
+    /// Creates a node with the client's [default ACL](Client::with_default_acl).
     pub fn create(self, path: impl Into<RequestPath>, data: impl AsRef<[u8]>, mode: CreateMode) -> Self {
         let (path, data) = (path.into(), Some(Bytes::copy_from_slice(data.as_ref())));
-        self.write(Write::Create { path, data, acl: Acl::open(), mode })
+        let acl = self.client.default_acl();
+        self.write(Write::Create { path, data, acl, mode })
     }
 
     /// Replaces a node's data.
@@ -406,7 +408,11 @@ impl Client {
     /// after its last child was deleted.
     pub(crate) async fn create_containers(&self, path: &ZnodePath) -> Result<(), ClientError> {
         let mode = CreateMode { lifetime: Lifetime::Container, sequential: false };
-        create_path(self, path.clone(), &Acl::open(), mode).await
+        create_path(self, path.clone(), &self.default_acl(), mode).await
+    }
+
+    pub(super) fn default_acl(&self) -> Acl {
+        self.default_acl.clone().unwrap_or_else(Acl::open)
     }
 }
 

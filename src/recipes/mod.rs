@@ -23,6 +23,8 @@
 //! A holder that was paused, or cut off from the servers, may continue to work after it has lost the lock. No lock can
 //! prevent that. So pass the guard's [token](Guard::token) to whatever the lock protects, or write through the
 //! [guard](Guard::write).
+//!
+//! Recipes give the client's [default ACL](crate::client::Client::with_default_acl) to their nodes and to missing parents.
 
 mod barrier;
 mod config;

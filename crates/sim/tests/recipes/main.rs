@@ -8,6 +8,7 @@
     reason = "a test fails by panicking"
 )]
 
+mod acls;
 mod barriers;
 mod config;
 mod groups;
