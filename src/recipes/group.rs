@@ -10,6 +10,7 @@ use crate::client::{Client, NodeData};
 use crate::types::{PathError, SessionId, ZnodePath, Zxid};
 
 use super::place::{MEMBER, Place};
+use super::resumable::Resumable;
 use super::{Guard, Mirror, MirrorChanges, RecipeError};
 
 /// A group that clients can join, and whose members they can list. Each member has data, which serde writes as JSON.
@@ -65,6 +66,7 @@ impl Group {
             client: self.client.clone(),
             path: self.path.clone(),
             mirror: None,
+            opening: Resumable::default(),
             is_stale: false,
             members: Vec::new(),
         }
@@ -112,6 +114,7 @@ pub struct Members {
     path: ZnodePath,
     /// Caches the members' nodes. `None` before the first use, and after an error.
     mirror: Option<(Mirror, MirrorChanges)>,
+    opening: Resumable<Result<(Mirror, MirrorChanges), RecipeError>>,
     /// Whether the mirror has changed since `members` was read from it.
     is_stale: bool,
     members: Vec<GroupMember>,
@@ -130,7 +133,7 @@ impl Members {
     }
 
     /// Waits until the member list differs from the last list returned, then returns the new list. The first call waits until
-    /// there is a member.
+    /// there is a member. Dropping the future loses no change.
     ///
     /// # Errors
     ///
@@ -146,7 +149,9 @@ impl Members {
             Some(mirror) => mirror,
             None => {
                 self.is_stale = true;
-                self.mirror.insert(Mirror::of_children(&self.client, &self.path).await?)
+                let (client, path) = (self.client.clone(), self.path.clone());
+                let open = || async move { Mirror::of_children(&client, &path).await };
+                self.mirror.insert(self.opening.run(open).await?)
             }
         };
         let is_stale = &mut self.is_stale;

@@ -1,12 +1,18 @@
+use std::future::IntoFuture as _;
 use std::pin::pin;
+use std::time::Duration;
 
-use futures::future::{Either, select};
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Either, Shared, join, select};
 
-use crate::client::{Client, ClientError, Multi};
-use crate::types::{ErrorCode, Refusal, WriteResult, ZnodePath, Zxid};
+use crate::client::{Client, ClientError, Created, Multi, WatchItem};
+use crate::types::{ErrorCode, Refusal, WatchEventKind, WriteResult, ZnodePath, Zxid};
 
 use super::RecipeError;
-use super::place::{Place, wait_until_deleted};
+use super::place::Place;
+
+/// How often a guard looks for its node while it cannot watch it.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Something that this client holds, such as a lock, a permit or a membership. Dropping the guard releases it: the
 /// client's driver deletes the guard's node in the background, after reconnecting if necessary.
@@ -17,6 +23,8 @@ use super::place::{Place, wait_until_deleted};
 pub struct Guard {
     place: Place,
     token: Zxid,
+    /// Waits for the loss, and then keeps it. All calls of `lost` share this future, and therefore one watch.
+    loss: Shared<BoxFuture<'static, Loss>>,
 }
 
 /// Why a [`Guard`] was lost.
@@ -32,14 +40,15 @@ pub enum Loss {
 
 impl Guard {
     pub(super) fn new(place: Place) -> Self {
-        Self { token: place.created_at(), place }
+        let loss = loss(place.client().without_timeout(), place.node().clone()).boxed().shared();
+        Self { token: place.node().stat.czxid, place, loss }
     }
 
     /// Replaces the guard's node by one with `to` instead of `from` in its name, in one transaction. The new node has
     /// the same place in line. The guard keeps its fencing token, which therefore stays smaller than the tokens of the
     /// waiting contenders.
     pub(super) async fn change_kind(self, from: &str, to: &str, name: &str) -> Result<Self, RecipeError> {
-        Ok(Self { place: self.place.change_kind(from, to, name).await?, token: self.token })
+        Ok(Self { token: self.token, ..Self::new(self.place.change_kind(from, to, name).await?) })
     }
 
     /// Returns the fencing token, a number that is larger for each later holder.
@@ -77,15 +86,14 @@ impl Guard {
         self.place.path()
     }
 
-    /// Waits until the guard is lost. If no server answers, the guard is considered lost once the session timeout has
-    /// passed on the client's clock. Stop working when this completes: from then on, another client may hold the lock.
+    /// Waits until the guard is lost. If no server answers, the guard is considered lost once the
+    /// [lease](Client::valid_until) has run out. Stop working when this completes: from then on, another client may hold
+    /// the lock.
+    ///
+    /// The first call begins to watch the guard's node, and the watch stays when the future is dropped. So each turn of a
+    /// `select!` loop may call this anew. A loss is final: later calls return it at once, even if the session has survived.
     pub async fn lost(&self) -> Loss {
-        let session = pin!(self.place.client().session_lost());
-        let removed = pin!(self.removed());
-        match select(session, removed).await {
-            Either::Left(_) => Loss::Session,
-            Either::Right((loss, _)) => loss,
-        }
+        self.loss.clone().await
     }
 
     /// Writes in one transaction, only if the guard is still held.
@@ -116,15 +124,33 @@ impl Guard {
     pub async fn release(self) -> Result<(), RecipeError> {
         self.place.leave().await
     }
+}
 
-    async fn removed(&self) -> Loss {
-        let client = self.place.client().without_timeout();
-        if wait_until_deleted(&client, self.path()).await.is_ok() {
-            return Loss::Removed;
+/// Waits until the lease has run out, or `node` is gone.
+async fn loss(client: Client, node: Created) -> Loss {
+    match select(pin!(client.session_lost()), pin!(removal(&client, &node))).await {
+        Either::Left(_) => Loss::Session,
+        Either::Right(_) => Loss::Removed,
+    }
+}
+
+/// Waits until `node` is gone, even if another node has taken its path. Never gives up: if the servers refuse the watch or
+/// the read, tries again.
+async fn removal(client: &Client, node: &Created) {
+    loop {
+        // A persistent watch reports when events were withheld, which a one-shot watch does not.
+        let watch = client.watch(&node.path).into_future();
+        match join(watch, client.exists(&node.path).into_future()).await {
+            (_, Ok(stat)) if stat.is_none_or(|stat| stat.czxid != node.stat.czxid) => return,
+            (Ok(mut watch), Ok(_)) => {
+                while let Some(WatchItem::Event(event)) = watch.next().await {
+                    if event.kind == WatchEventKind::Deleted {
+                        return;
+                    }
+                }
+            }
+            _ => client.clock().sleep_until(client.clock().now().time + POLL_INTERVAL).await,
         }
-        // Watching the node has failed, so only the loss of the session can still be detected.
-        client.session_lost().await;
-        Loss::Session
     }
 }
 

@@ -9,6 +9,7 @@ use crate::types::{ErrorCode, PathError, WriteResult, ZnodePath, Zxid};
 
 use super::guard::write_while_held;
 use super::place::{LOCK, if_exists, names, sorted};
+use super::resumable::Resumable;
 use super::{Contender, Guard, Lock, RecipeError};
 
 /// The pause after the quorum has refused a candidate because of overload.
@@ -100,7 +101,7 @@ impl Leadership {
     #[must_use]
     pub fn leaders(&self) -> Leaders {
         let Lock { client, path, .. } = self.lock.clone();
-        Leaders { client, path, reported: None, change: None }
+        Leaders { client, path, reported: None, change: None, reading: Resumable::default() }
     }
 }
 
@@ -165,13 +166,14 @@ pub struct Leaders {
     reported: Option<Option<Contender>>,
     /// Fires when the leader may have changed.
     change: Option<OneShotWatch>,
+    reading: Resumable<Result<(Option<Contender>, OneShotWatch), RecipeError>>,
 }
 
 impl Leaders {
     /// Returns the leader. Each call after the first waits until the leader changes. `None` means that there is no
     /// candidate. If the leader changes several times in quick succession, only the latest leader is certain to be reported.
     ///
-    /// Dropping the future does not lose a change of leader.
+    /// Dropping the future does not lose a change of leader: the next call continues where this one stopped.
     ///
     /// # Errors
     ///
@@ -183,7 +185,8 @@ impl Leaders {
                 self.change = None;
                 changed?;
             }
-            let (leader, change) = self.read().await?;
+            let (leader, change) =
+                self.reading.run(|| Self::read(self.client.clone(), self.path.clone())).await?;
             self.change = Some(change);
             if self.reported.as_ref() != Some(&leader) {
                 self.reported = Some(leader.clone());
@@ -193,8 +196,8 @@ impl Leaders {
     }
 
     /// Returns the leader, and a watch that fires when the leader may have changed.
-    async fn read(&self) -> Result<(Option<Contender>, OneShotWatch), RecipeError> {
-        let Self { client, path, .. } = self;
+    async fn read(client: Client, path: ZnodePath) -> Result<(Option<Contender>, OneShotWatch), RecipeError> {
+        let (client, path) = (&client, &path);
         loop {
             // Only the leader's node is watched, so candidates can come and go unnoticed.
             if let Some((_, name)) = sorted(&names(client, path).await?, LOCK).first() {

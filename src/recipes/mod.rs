@@ -18,7 +18,13 @@
 //! | [`Queue`] | items that are each processed at least once, by priority, with delays and a bound |
 //!
 //! A client that holds a lock, a permit or a membership has a [`Guard`] for it. Dropping the guard releases the
-//! resource in the background. Dropping a future before it is complete leaves no ephemeral node or watch behind.
+//! resource in the background. Dropping a future before it is complete leaves no ephemeral node behind, and no watch
+//! that outlives the guard or view to which the future belongs.
+//!
+//! A `select!` in a loop drops its futures in each turn. Futures that *report* something continue where the last one
+//! stopped, so they can be created anew in each turn: `lost`, `next`, `changed`, `current`. Futures that *request* something
+//! give up when they are dropped, and the next one starts over: `acquire`, `lead`, `take`, `enter`, `wait`, `registered`,
+//! and all writes. Create such a future once, and `pin!` it outside the loop.
 //!
 //! A holder that was paused, or cut off from the servers, may continue to work after it has lost the lock. No lock can
 //! prevent that. So pass the guard's [token](Guard::token) to whatever the lock protects, or write through the
@@ -41,6 +47,7 @@ mod place;
 mod queue;
 mod registration;
 mod registry;
+mod resumable;
 mod rw_lock;
 mod semaphore;
 mod several;

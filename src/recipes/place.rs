@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::TryStreamExt as _;
 use futures::future::{Either, select};
 
-use crate::client::{Client, ClientError, NodeData, OwnedNode};
+use crate::client::{Client, ClientError, Created, NodeData, OwnedNode};
 use crate::types::{CreateMode, ErrorCode, SessionId, WatchEventKind, ZnodePath, Zxid};
 
 use super::RecipeError;
@@ -217,9 +217,9 @@ impl Place {
         &self.node.created().path
     }
 
-    /// Returns the zxid that created the node.
-    pub(super) fn created_at(&self) -> Zxid {
-        self.node.created().stat.czxid
+    /// Returns the contender's own node, as it was created.
+    pub(super) fn node(&self) -> &Created {
+        self.node.created()
     }
 
     /// Deletes the node, and waits until that is done.

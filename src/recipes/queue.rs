@@ -183,6 +183,7 @@ impl Entry {
 
 impl Consumer {
     /// Waits until an item is due and no other consumer holds it, then takes it. If the future is dropped, no item is taken.
+    /// So keep the future across the turns of a `select!` loop: each new one needs two round trips.
     ///
     /// # Errors
     ///

@@ -19,6 +19,7 @@ mod mirror;
 mod queues;
 mod registrations;
 mod rw_lock;
+mod select_loops;
 mod semaphore;
 mod several;
 mod support;
