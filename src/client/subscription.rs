@@ -8,7 +8,8 @@ pub enum WatchItem {
     /// A change.
     Event(WatchEvent),
     /// Events up to the zxid `through` may be missing: the client was disconnected for longer than the servers remember
-    /// changes, or the reader was too slow. Read the state again. The stream continues with the events after `through`.
+    /// changes, the reader was too slow, the client has gained or lost READ permission for a watched node, or it has
+    /// added credentials. Read the state again. The stream continues with the events after `through`.
     Lost {
         /// The last zxid whose events may be missing.
         through: Zxid,
@@ -39,6 +40,10 @@ impl Subscription {
     /// Returns the zxid after which the stream needs events.
     pub(super) fn since(&self) -> Zxid {
         self.since
+    }
+
+    pub(super) fn is_live(&self) -> bool {
+        self.is_live
     }
 
     /// Returns the kind of server-side watch that implements this subscription.

@@ -61,6 +61,12 @@ impl Subscriptions {
         self.all.values_mut().for_each(|subscription| subscription.disconnected(events_through));
     }
 
+    /// Reports a gap to all streams: up to `now`, they have missed the events that only the new identity may see.
+    pub(super) fn identity_added(&mut self, now: Zxid) {
+        let live = self.all.values_mut().filter(|subscription| subscription.is_live());
+        live.for_each(|subscription| subscription.restarted(now));
+    }
+
     /// Ends all streams.
     pub(super) fn end(&mut self) {
         self.by_path.clear();

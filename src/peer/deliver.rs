@@ -93,6 +93,7 @@ impl Peer {
 
     /// Applies a transaction. Watch events are sent before the answers that show the new state.
     fn apply(&mut self, zxid: Zxid, transaction: &Transaction, len: usize) {
+        self.clients.handle_acl_changes(&mut self.core, zxid, &transaction.txn);
         let outcome = self.replica.apply(&mut self.core, zxid, transaction, len);
         if self.replica.changes.iter().any(|change| concerns_members(&change.path)) {
             // Persist the commit point, so that a restart applies this change again. The restarted server needs the

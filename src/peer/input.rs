@@ -213,13 +213,14 @@ pub enum WatchRequest {
     },
     /// Registers a persistent watch. [`Answer::Resumed`](super::Answer::Resumed) contains the events after `since`. If
     /// the server no longer remembers them, it answers [`Answer::Compacted`](super::Answer::Compacted) and registers no
-    /// watch.
+    /// watch. It does the same if the client has gained or lost READ permission for a watched node since. When that
+    /// happens later, the server closes the connection. So no gap in the events goes unnoticed.
     Resume {
         /// The path to watch.
         path: RequestPath,
         /// Whether to watch the subtree too.
         mode: WatchMode,
-        /// The last zxid whose events the owner of the watch has seen.
+        /// The last zxid whose events the owner of the watch has seen. [`Zxid::MAX`] starts a new watch.
         since: Zxid,
     },
 }

@@ -20,7 +20,7 @@ use super::mirror_updater::{Scope, Updater};
 ///
 /// [`MirrorChanges`] keeps the copy up to date, but only while you poll that stream. The root of the copy need not exist, and can
 /// be deleted and created again. The client must be allowed to read the root; other nodes that it may not read are left
-/// out.
+/// out. The copy follows changes of these permissions. If the root becomes unreadable, the stream ends with an error.
 ///
 /// ```
 /// # use quorate::client::Client;

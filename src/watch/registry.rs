@@ -225,6 +225,11 @@ impl Watches {
         !self.kinds(client, path).intersection(selected_by(target)).is_empty()
     }
 
+    /// Returns the clients whose persistent watches cover the node at `path`. A client may appear several times.
+    pub(crate) fn persistent_watchers(&self, path: &ZnodePath) -> impl Iterator<Item = ClientId> {
+        self.persistent.get(path.as_str()).into_iter().flatten().chain(self.recursive.subtrees(path.as_str()))
+    }
+
     /// Returns the number of watches: one for each client, path and kind.
     #[must_use]
     pub fn count(&self) -> usize {

@@ -9,7 +9,9 @@ use super::super::watch::OneShotKind;
 use super::{CallBody, DriverAction, PendingCall, SessionMachine, take_missed, watched_by};
 
 use crate::peer::{Answer, Reply, Request, WatchRequest};
-use crate::types::{Credentials, NumberedRequest, Refusal, RequestPath, WatchTarget, Write, WriteResult};
+use crate::types::{
+    Credentials, NumberedRequest, Refusal, RequestPath, WatchTarget, Write, WriteResult, Zxid,
+};
 
 /// Servers keep the answer to a write until a later write of the session acknowledges it. If more than this many
 /// answers are unacknowledged and no write is pending, the client sends an empty write to acknowledge them.
@@ -151,7 +153,10 @@ impl SessionMachine {
                 }
             }
             (Chore::Resume(id), Ok(Answer::Compacted { .. })) => self.chores.push_front(Chore::Add(id)),
-            (Chore::Resume(id) | Chore::Add(id), Ok(_)) => {
+            (Chore::Add(id), Ok(_)) => {
+                self.subscription(id, |subscription| subscription.restarted(reply.zxid))
+            }
+            (Chore::Resume(id), Ok(_)) => {
                 self.subscription(id, |subscription| match missed {
                     Some(missed) => subscription.resumed(missed, reply.zxid),
                     None => subscription.restarted(reply.zxid),
@@ -190,11 +195,12 @@ impl SessionMachine {
     }
 }
 
-/// Returns the request that registers a persistent watch.
+/// Returns the request that registers a persistent watch. A new watch is resumed too, because the server reports changes
+/// of permissions only to clients that resume watches.
 pub(super) fn watch_request(subscription: &Subscription, start: WatchStart) -> WatchRequest {
     let (path, mode) = (subscription.path.clone(), subscription.mode);
     match start {
-        WatchStart::Now => WatchRequest::Add { path, mode },
+        WatchStart::Now => WatchRequest::Resume { path, mode, since: Zxid::MAX },
         WatchStart::After(since) => WatchRequest::Resume { path, mode, since },
     }
 }

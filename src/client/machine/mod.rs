@@ -517,6 +517,7 @@ impl SessionMachine {
                 if !self.credentials.contains(&credentials) =>
             {
                 self.credentials.push(credentials);
+                self.subscriptions.identity_added(reply.zxid);
             }
             (CallBody::Request(Request::CloseSession), Ok(_)) => {
                 action = DriverAction::End(SessionState::Closed);

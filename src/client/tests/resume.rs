@@ -140,7 +140,7 @@ impl Model {
         let now = zxid(self.position);
         let mut answer = Answer::Done;
         match request {
-            Request::Watch(WatchRequest::Add { .. }) => {
+            Request::Watch(WatchRequest::Resume { since: Zxid::MAX, .. }) => {
                 self.watched = true;
                 if let Some(reader) = self.readers.iter_mut().find(|reader| reader.tag == tag) {
                     reader.start.get_or_insert(now);

@@ -288,7 +288,10 @@ fn many_watches_are_restored_in_pieces_of_bounded_size() {
 fn subscribe(world: &mut World, link: &mut ServerLink, at: u32) -> WatchStream {
     let stream = world.issue(world.client.watch("/a").recursive());
     let requests = watch_requests(link);
-    assert_eq!(requests[0].1, WatchRequest::Add { path: "/a".into(), mode: WatchMode::PersistentRecursive });
+    assert_eq!(
+        requests[0].1,
+        WatchRequest::Resume { path: "/a".into(), mode: WatchMode::PersistentRecursive, since: Zxid::MAX }
+    );
     link.zxid = at;
     link.answer(requests[0].0, Answer::Done);
     world.run();
@@ -395,7 +398,7 @@ fn scn_63_watch_that_cannot_resume_reports_lost_events_and_continues() {
     link.answer(tag, Answer::Compacted { through: zxid(500) });
     world.run();
     let requests = watch_requests(&mut link);
-    assert!(matches!(requests[0].1, WatchRequest::Add { .. }));
+    assert!(matches!(requests[0].1, WatchRequest::Resume { since: Zxid::MAX, .. }));
     assert!(items(&mut stream).is_empty());
     link.zxid = 901;
     link.answer(requests[0].0, Answer::Done);

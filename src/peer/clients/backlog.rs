@@ -107,6 +107,7 @@ impl Clients {
 
     /// Removes the watches of a disconnected client. If there are many, the rest is removed in later steps.
     pub(super) fn forget_watches(&mut self, core: &mut Core, client: ClientId) {
+        self.access.resuming.remove(&client);
         self.backlog.renew_budget(core.now.time);
         self.watches.forget_client_lazily(client);
         self.backlog.cleanups_left = self.clean_up_watches(core, self.backlog.cleanups_left);

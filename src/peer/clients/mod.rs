@@ -1,5 +1,6 @@
 //! The clients that are attached to this server (connected, and with a session): their requests, watches and heartbeats.
 
+mod access;
 mod backlog;
 mod connecting;
 mod event_lists;
@@ -19,6 +20,7 @@ use super::core::Core;
 use super::replica::ApplyOutcome;
 use super::{CloseReason, Connected, Output};
 
+use access::AccessChanges;
 use backlog::Backlog;
 use expensive_in_flight::ExpensiveInFlight;
 use heartbeats::Heartbeats;
@@ -33,6 +35,7 @@ pub(super) struct Clients {
     table: ClientTable,
     watches: Watches,
     recent: RecentChanges,
+    access: AccessChanges,
     pending_events: Option<Box<PendingEvents>>,
     watch_load: WatchLoad,
     backlog: Backlog,
@@ -50,6 +53,7 @@ impl Clients {
             table: ClientTable::default(),
             watches: Watches::new(),
             recent,
+            access: AccessChanges::default(),
             pending_events: None,
             watch_load: WatchLoad::default(),
             backlog: Backlog::new(core.now.time, limits.answer_work),

@@ -95,7 +95,9 @@ impl Clients {
     pub(super) fn watch_cost(&self, request: &WatchRequest) -> u64 {
         match request {
             WatchRequest::Add { .. } | WatchRequest::Remove { .. } | WatchRequest::Check { .. } => 0,
-            WatchRequest::Resume { since, .. } => self.recent.count_after(*since) as u64,
+            WatchRequest::Resume { since, .. } => {
+                (self.recent.count_after(*since) + self.access.count_after(*since)) as u64
+            }
             WatchRequest::Restore { data, exist, child, persistent, recursive, .. } => {
                 let paths: usize =
                     [data, exist, child, persistent, recursive].into_iter().map(Vec::len).sum();
@@ -130,6 +132,10 @@ impl Clients {
     ) -> Result<Answer, ErrorCode> {
         self.check_watch_limits(&core.config.limits, client, 1, path.as_str().len())?;
         let path = parse(path)?;
+        self.access.resuming.insert(client);
+        if let Some(zxid) = self.last_interruption(client, &path, mode, since) {
+            return Ok(Answer::Compacted { through: zxid.max(self.recent.compacted_through()) });
+        }
         let table = &self.table;
         let mut permits = |acl: &Acl| may_read(table, client, acl);
         match self.recent.replay(path.as_str(), mode, since, &mut permits) {
@@ -170,7 +176,7 @@ impl Clients {
 }
 
 /// Returns whether the client may be notified of changes to a node with this ACL.
-fn may_read(table: &ClientTable, client: ClientId, acl: &Acl) -> bool {
+pub(super) fn may_read(table: &ClientTable, client: ClientId, acl: &Acl) -> bool {
     table.get(client).is_some_and(|client| {
         let keys = client.identity_keys.iter().copied();
         acl.permits_with_keys(Permissions::READ, &client.caller.identities, keys)
