@@ -36,12 +36,13 @@ Examples:
   quorate up                    Run three servers on this machine, for development
 
 A zoo.cfg for one server:
-  tickTime=2000
+  tickTime=500
+  maxSessionTimeout=40000
   dataDir=/var/lib/quorate
   clientPort=2181
 
 For an ensemble of three, add these lines on every server, and write each server's own id to its dataDir/myid:
-  initLimit=10
+  initLimit=40
   syncLimit=5
   server.1=zk1.example:2888:3888
   server.2=zk2.example:2888:3888
