@@ -5,7 +5,8 @@ use super::queued_call::OutcomeSender;
 use super::watch::Dropped;
 use super::{ClientError, Created};
 
-use crate::types::RequestPath;
+use crate::peer::Request;
+use crate::types::{Condition, Conditions, ExpectedVersion, Write};
 
 /// An ephemeral node that is deleted when this value is dropped.
 ///
@@ -48,11 +49,20 @@ impl OwnedNode {
         self.dropped = None;
     }
 
+    /// Returns the write that deletes this node, and its conditions. Another client may have deleted the node and taken its
+    /// path, and that client's node must stay.
+    pub(super) fn deletion(&self) -> (Write, Conditions) {
+        let Created { path, stat } = &self.created;
+        let delete = Write::Delete { path: path.into(), expected: ExpectedVersion::Any };
+        (delete, Conditions::default().with(0, Condition::CreatedAt(stat.czxid)))
+    }
+
     fn release(&mut self, done: Option<OutcomeSender>) {
         if let Some(dropped) = self.dropped.take() {
-            let path = RequestPath::from(&self.created.path);
+            let (delete, conditions) = self.deletion();
+            let delete = Request::write_if(delete, conditions, None);
             // Fails only if the driver was dropped. Then the session expires by itself.
-            let _sent = dropped.unbounded_send(Dropped::Node { path, done });
+            let _sent = dropped.unbounded_send(Dropped::Node { delete, done });
         }
     }
 }

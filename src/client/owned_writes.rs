@@ -6,7 +6,8 @@ use super::call::Call;
 use super::queued_call::Operation;
 use super::{Client, ClientError, OwnedNode};
 
-use crate::types::{CreateMode, ExpectedVersion, RequestPath, Write};
+use crate::peer::Request;
+use crate::types::{Conditions, CreateMode, RequestPath, Write};
 
 impl Client {
     /// Returns a new id, unique within this client.
@@ -16,12 +17,13 @@ impl Client {
 
     /// Creates a node that is deleted when the result is dropped. `mode` is one of the ephemeral modes.
     pub(crate) fn create_owned(&self, path: RequestPath, data: &[u8], mode: CreateMode) -> Call<OwnedNode> {
-        self.own(create(self, path, data, mode))
+        self.own(create(self, path, data, mode), Conditions::default())
     }
 
     /// Executes `write`, which creates one node.
-    fn own(&self, write: Write) -> Call<OwnedNode> {
-        Call::new(self.clone(), Operation::Own(write), |outcome| match (outcome.result, outcome.owned) {
+    fn own(&self, write: Write, conditions: Conditions) -> Call<OwnedNode> {
+        let operation = Operation::Own(Request::write_if(write, conditions, None));
+        Call::new(self.clone(), operation, |outcome| match (outcome.result, outcome.owned) {
             (Ok(_), Some(owned)) => Ok(owned),
             (Err(refusal), _) => Err(refusal.into()),
             (Ok(_), None) => Err(ClientError::UnexpectedAnswer),
@@ -43,9 +45,9 @@ impl OwnedNode {
         path: RequestPath,
         data: &[u8],
     ) -> Result<Self, ClientError> {
-        let delete = Write::Delete { path: (&self.created().path).into(), expected: ExpectedVersion::Any };
+        let (delete, conditions) = self.deletion();
         let create = create(client, path, data, CreateMode::EPHEMERAL);
-        let new = client.own(Write::Multi(vec![delete, create])).await?;
+        let new = client.own(Write::Multi(vec![delete, create]), conditions).await?;
         // The transaction has already deleted the old node.
         self.forget();
         Ok(new)

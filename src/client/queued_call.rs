@@ -26,13 +26,12 @@ pub(super) struct QueuedCall {
 
 impl QueuedCall {
     pub(super) fn new(operation: Operation) -> (Self, OutcomeReceiver) {
-        let size = match &operation {
-            // An oversized write counts as 0 bytes, because the server refuses it at once.
-            Operation::Request(Request::Write { write, .. }) | Operation::Own(write) => {
-                check_write_size(write, &[]).unwrap_or(0)
-            }
-            _ => 0,
+        let write = match &operation {
+            Operation::Request(request) | Operation::Own(request) => request.as_write(),
+            Operation::Subscribe(..) => None,
         };
+        // An oversized write counts as 0 bytes, because the server refuses it at once.
+        let size = write.and_then(|write| check_write_size(write, &[]).ok()).unwrap_or(0);
         let (answer, receiver) = oneshot::channel();
         (Self { operation, size, answer }, receiver)
     }
@@ -40,10 +39,10 @@ impl QueuedCall {
     /// Returns an upper limit for the size of the answer that the servers keep until the client acknowledges it, in bytes.
     pub(super) fn kept_answer_len(&self) -> usize {
         match &self.operation {
-            Operation::Request(Request::Write { write, .. }) | Operation::Own(write) => {
-                expected_answer_len(write)
+            Operation::Request(request) | Operation::Own(request) => {
+                request.as_write().map_or(0, expected_answer_len)
             }
-            _ => 0,
+            Operation::Subscribe(..) => 0,
         }
     }
 }
@@ -54,7 +53,7 @@ pub(super) enum Operation {
     /// A request to the server. A write gets its request id later, from the `SessionMachine`.
     Request(Request),
     /// The creation of a node that is deleted when the [`OwnedNode`] is dropped.
-    Own(Write),
+    Own(Request),
     /// A persistent watch, and its id.
     Subscribe(Subscription, u64, WatchStart),
 }

@@ -11,6 +11,7 @@ use super::mailbox::Mailbox;
 use super::queued_call::OutcomeSender;
 use super::{ClientError, WatchItem};
 
+use crate::peer::Request;
 use crate::types::{RequestPath, WatchEvent, WatchEventKind, WatchTarget, Zxid};
 
 /// A one-shot watch, as a future. It resolves with the first change after the read that registered it, and survives
@@ -86,8 +87,9 @@ pub(super) enum Dropped {
     OneShot(OneShotKind, RequestPath),
     /// The persistent watch with this id.
     Stream(u64),
-    /// The node of an [`OwnedNode`](super::owned_node::OwnedNode). `done` receives the outcome, if a caller waits.
-    Node { path: RequestPath, done: Option<OutcomeSender> },
+    /// An [`OwnedNode`](super::owned_node::OwnedNode), with the request that deletes its node. `done` receives the outcome,
+    /// if a caller waits.
+    Node { delete: Request, done: Option<OutcomeSender> },
 }
 
 /// The kinds of one-shot watches. Which one a read registers depends on the read and its result.

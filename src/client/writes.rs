@@ -7,10 +7,10 @@ use super::call::Call;
 use super::queued_call::{CallOutcome, Operation};
 use super::{Client, ClientError, Created};
 
-use crate::peer::Answer;
+use crate::peer::{Answer, Request};
 use crate::types::{
-    Acl, CreateMode, ErrorCode, ExpectedVersion, Lifetime, RequestPath, Stat, Ttl, Write, WriteResult,
-    ZnodePath,
+    Acl, Condition, Conditions, CreateMode, ErrorCode, ExpectedVersion, Lifetime, RequestPath, Stat, Ttl,
+    Write, WriteResult, ZnodePath, Zxid,
 };
 
 /// A create request. Sent when awaited. By default the node is persistent, and has the client's
@@ -304,11 +304,12 @@ impl IntoFuture for DeleteTree {
 pub struct Multi {
     client: Client,
     writes: Vec<Write>,
+    conditions: Conditions,
 }
 
 impl Multi {
     pub(super) fn new(client: &Client) -> Self {
-        Self { client: client.clone(), writes: Vec::new() }
+        Self { client: client.clone(), writes: Vec::new(), conditions: Conditions::default() }
     }
 
     /// Creates a node with the client's [default ACL](Client::with_default_acl).
@@ -345,10 +346,21 @@ impl Multi {
         self
     }
 
-    /// Adds checks that these nodes exist. The checks run before all other writes.
-    pub(crate) fn only_if_exist(mut self, nodes: &[&ZnodePath]) -> Self {
-        let check = |path: &&ZnodePath| Write::Check { path: (*path).into(), expected: ExpectedVersion::Any };
-        self.writes = nodes.iter().map(check).chain(self.writes).collect();
+    /// Makes the operation that was added last fail with [`NoNode`](ErrorCode::NoNode), unless its node is the one that was
+    /// created at `czxid`. Servers of a release without [conditions](Condition) ignore this.
+    pub(crate) fn if_created_at(self, czxid: Zxid) -> Self {
+        let last = self.writes.len().saturating_sub(1);
+        Self { conditions: self.conditions.with(last, Condition::CreatedAt(czxid)), ..self }
+    }
+
+    /// Adds the operations of `other`.
+    pub(crate) fn followed_by(mut self, other: Self) -> Self {
+        for (index, write) in other.writes.into_iter().enumerate() {
+            if let Some(condition) = other.conditions.of(index) {
+                self.conditions = self.conditions.with(self.writes.len(), condition);
+            }
+            self.writes.push(write);
+        }
         self
     }
 }
@@ -358,7 +370,7 @@ impl IntoFuture for Multi {
     type IntoFuture = Call<Vec<WriteResult>>;
 
     fn into_future(self) -> Call<Vec<WriteResult>> {
-        write(self.client, Write::Multi(self.writes), |written| match written {
+        write_if(self.client, Write::Multi(self.writes), self.conditions, |written| match written {
             WriteResult::Multi(results) => Some(results),
             _ => None,
         })
@@ -404,6 +416,19 @@ async fn create_path(
 }
 
 impl Client {
+    /// Replaces the data of the node that had `stat`, unless it has changed since. Fails with
+    /// [`BadVersion`](ErrorCode::BadVersion) if it has other data, and with [`NoNode`](ErrorCode::NoNode) if it was deleted,
+    /// even if another node has taken its path.
+    pub(crate) fn compare_and_set(&self, path: &ZnodePath, stat: &Stat, data: impl AsRef<[u8]>) -> Call<()> {
+        let data = Some(Bytes::copy_from_slice(data.as_ref()));
+        let set =
+            Write::SetData { path: path.into(), data, expected: ExpectedVersion::Exactly(stat.version) };
+        let conditions = Conditions::default().with(0, Condition::CreatedAt(stat.czxid));
+        write_if(self.clone(), set, conditions, |written| {
+            matches!(written, WriteResult::DataSet(_)).then_some(())
+        })
+    }
+
     /// Creates the node at `path` and its ancestors as containers, if they are missing. The servers delete a container
     /// after its last child was deleted.
     pub(crate) async fn create_containers(&self, path: &ZnodePath) -> Result<(), ClientError> {
@@ -429,7 +454,18 @@ pub(super) fn write<T: 'static>(
     write: Write,
     finish: fn(WriteResult) -> Option<T>,
 ) -> Call<T> {
-    Call::new(client, Operation::write(write), move |outcome: CallOutcome| match outcome.accepted()? {
+    write_if(client, write, Conditions::default(), finish)
+}
+
+/// Executes `write` if the conditions hold. `finish` extracts the result.
+fn write_if<T: 'static>(
+    client: Client,
+    write: Write,
+    conditions: Conditions,
+    finish: fn(WriteResult) -> Option<T>,
+) -> Call<T> {
+    let operation = Operation::Request(Request::write_if(write, conditions, None));
+    Call::new(client, operation, move |outcome: CallOutcome| match outcome.accepted()? {
         Answer::Written(written) => finish(written).ok_or(ClientError::UnexpectedAnswer),
         _ => Err(ClientError::UnexpectedAnswer),
     })

@@ -19,6 +19,8 @@ pub(super) struct Core {
     pub(super) zab: Zab,
     pub(super) state: ReplicatedState,
     pub(super) members: Members,
+    /// The highest feature level that both this server and its leader support, or 0 if the leader has not named one.
+    pub(super) leader_level: u16,
     pub(super) rng: SeededRng,
     /// Encodes messages, which are short-lived. Log entries use a separate encoder. Otherwise a long-lived entry would
     /// share a buffer with messages, and keep that whole buffer allocated.
@@ -42,6 +44,7 @@ impl Core {
             zab: Zab::new(config.zab_config(), recovered, lineage, rng.fork()),
             state: state.unwrap_or_else(|| ReplicatedState::new(&config)),
             members: Members::new(&config.ensemble),
+            leader_level: 0,
             config,
             now,
             rng,

@@ -1,8 +1,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::types::{
-    ClientId, Credentials, Identity, LogEntry, NumberedRequest, Password, PersistId, Read, RequestPath,
-    ServerId, SessionId, SnapshotChunk, WatchMode, WatchTarget, Write, Zxid,
+    ClientId, ConditionalWrite, Conditions, Credentials, Identity, LogEntry, NumberedRequest, Password,
+    PersistId, Read, RequestPath, ServerId, SessionId, SnapshotChunk, WatchMode, WatchTarget, Write, Zxid,
 };
 
 use super::{MemberChange, Message};
@@ -149,6 +149,42 @@ pub enum Request {
     WhoAmI,
     /// Closes the session and deletes its ephemerals.
     CloseSession,
+    /// Like [`Write`](Self::Write), with conditions. If the leader, or the server of a remote client, is of a release without
+    /// conditions, it executes the write without them. So the write should check versions as well.
+    ConditionalWrite(Box<ConditionalWrite>),
+}
+
+impl Request {
+    /// Creates a write with these conditions. Without any, this is a plain [`Write`](Self::Write).
+    #[must_use]
+    pub fn write_if(write: Write, conditions: Conditions, number: Option<NumberedRequest>) -> Self {
+        if conditions.is_empty() {
+            return Self::Write { write, number };
+        }
+        Self::ConditionalWrite(Box::new(ConditionalWrite { write, conditions, number }))
+    }
+
+    /// Returns the change that a write requests, with or without conditions. Returns `None` for other requests.
+    #[must_use]
+    pub fn as_write(&self) -> Option<&Write> {
+        match self {
+            Self::Write { write, .. } => Some(write),
+            Self::ConditionalWrite(conditional) => Some(&conditional.write),
+            _ => None,
+        }
+    }
+
+    /// Removes the conditions of a write, and returns them beside the plain request.
+    #[must_use]
+    pub fn split_conditions(self) -> (Self, Conditions) {
+        match self {
+            Self::ConditionalWrite(conditional) => {
+                let ConditionalWrite { write, conditions, number } = *conditional;
+                (Self::Write { write, number }, conditions)
+            }
+            request => (request, Conditions::default()),
+        }
+    }
 }
 
 /// How recent the answer to a read must be.

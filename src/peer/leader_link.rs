@@ -52,9 +52,11 @@ impl Peer {
         }
         if self.leader.is_some() {
             self.clients.handle_sent(&request);
+            let request = request.for_level(self.core.config.levels.highest);
             self.handle_leader_request(self.core.config.server, request);
             return true;
         }
+        let request = request.for_level(self.core.leader_level);
         let payload = self.core.message_encoder.encode(&request);
         let is_sent = payload.is_ok_and(|payload| self.core.zab.forward(payload).is_ok());
         if is_sent {
@@ -96,7 +98,7 @@ impl Peer {
     }
 
     fn handle_admitted(&mut self, from: ServerId, request: LeaderRequest) {
-        if let (Some(leader), LeaderRequest::Write(write)) = (&mut self.leader, &request) {
+        if let (Some(leader), Some(write)) = (&mut self.leader, request.as_write()) {
             // The previous connection of the session is closed before anything is proposed.
             leader.close_previous_owner(from, write);
             self.send_replies();
@@ -205,6 +207,7 @@ impl Peer {
                 self.clients.confirm(core, client, number);
                 self.release_requests(client);
             }
+            LeaderReply::Supports { level } => core.leader_level = level.min(core.config.levels.highest),
             LeaderReply::SendDigest { zxid } => {
                 if self.replica.open_checkpoint(core, zxid) {
                     self.reach_checkpoint();

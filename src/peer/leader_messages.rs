@@ -6,10 +6,16 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::CodecError;
-use crate::types::{Caller, ClientId, ErrorCode, NumberedRequest, Password, SessionId, Write, Zxid};
+use crate::types::{
+    Caller, ClientId, Conditions, ErrorCode, NumberedRequest, Password, SessionId, Write, Zxid,
+};
 
 use super::MemberChange;
 use super::replica::Digest;
+
+/// The lowest feature level whose servers understand [`LeaderRequest::ConditionalWrite`] and [`LeaderReply::Supports`].
+/// Neither leaves anything new on a disk, so two servers use them as soon as both support the level.
+pub(super) const CONDITIONS_LEVEL: u16 = 3;
 
 /// A request from a server to its leader. Sent in the order of the clients' requests, except that `Touch` and
 /// `Heartbeats` can overtake others.
@@ -38,6 +44,26 @@ pub(super) enum LeaderRequest {
     Digest { zxid: Zxid, digest: Digest },
     /// Reports whether the server's disk is full.
     DiskFull(bool),
+    /// Changes the tree, if the conditions hold.
+    ConditionalWrite(ForwardedWrite, Conditions),
+}
+
+impl LeaderRequest {
+    /// Returns the write, with or without conditions. Returns `None` for other requests.
+    pub(super) fn as_write(&self) -> Option<&ForwardedWrite> {
+        match self {
+            Self::Write(write) | Self::ConditionalWrite(write, _) => Some(write),
+            _ => None,
+        }
+    }
+
+    /// Returns the request in a form that a leader understands if `level` is the highest feature level that it supports.
+    pub(super) fn for_level(self, level: u16) -> Self {
+        match self {
+            Self::ConditionalWrite(write, _) if level < CONDITIONS_LEVEL => Self::Write(write),
+            request => request,
+        }
+    }
 }
 
 /// Returns the sessions that a forwarded request reports as active.
@@ -108,4 +134,6 @@ pub(super) enum LeaderReply {
     SendDigest { zxid: Zxid },
     /// The digest that a quorum has at this zxid.
     QuorumDigest { zxid: Zxid, digest: Digest },
+    /// The highest feature level that the leader supports. It arrives before the server has its first client.
+    Supports { level: u16 },
 }

@@ -66,7 +66,7 @@ impl Peer {
                 // believe that it is connected.
                 clients.refuse_connect(core, client, CloseReason::NotServing);
             }
-            LeaderRequest::Write(write) => {
+            LeaderRequest::Write(write) | LeaderRequest::ConditionalWrite(write, _) => {
                 clients.answer(core, write.client, write.number, Err(ErrorCode::NotReadOnly.into()));
             }
             LeaderRequest::ChangeMembers { client, number, .. } => {

@@ -34,6 +34,7 @@ impl Peer {
             self.core.event(PeerEvent::NotServing);
         }
         self.leader = None;
+        self.core.leader_level = 0;
         self.leader_replies.clear();
         self.replica.handle_leader_lost(&mut self.core);
         self.clients.close_all(&mut self.core);
@@ -96,10 +97,9 @@ impl Peer {
     #[must_use]
     pub fn is_expensive(request: &Request) -> bool {
         match request {
-            Request::Write { write, .. } => expensive_cost(write).is_some(),
             Request::Read { read, .. } => is_expensive_read(read),
             Request::Watch(watch) => is_expensive_watch(watch),
-            _ => false,
+            request => request.as_write().and_then(expensive_cost).is_some(),
         }
     }
 

@@ -57,7 +57,7 @@ impl Barrier {
     }
 
     /// Waits until the barrier does not exist. If any client created the barrier before this call, the call is
-    /// guaranteed to see it. So each call asks the servers anew: keep the future across the turns of a `select!` loop.
+    /// guaranteed to see it. So each call asks the servers again: keep the future across the turns of a `select!` loop.
     ///
     /// # Errors
     ///

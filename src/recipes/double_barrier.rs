@@ -73,10 +73,12 @@ impl DoubleBarrier {
                     wait_until_deleted(client, &path.join(name)?).await?;
                 }
                 (Some((last, _)), None) => {
-                    let set = client.set(path, last.to_string()).version(node.value.stat.version).await;
-                    // `BadVersion` means that another member has already admitted the group.
+                    let set = client.compare_and_set(path, &node.value.stat, last.to_string()).await;
+                    // `BadVersion` means that another member has already admitted the group. `NoNode` means that this
+                    // member was removed, which the next turn reports.
                     if let Err(error) = set
                         && !error.is(ErrorCode::BadVersion)
+                        && !error.is(ErrorCode::NoNode)
                     {
                         return Err(error.into());
                     }

@@ -6,7 +6,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, Either, Shared, join, select};
 
 use crate::client::{Client, ClientError, Created, Multi, WatchItem};
-use crate::types::{ErrorCode, Refusal, WatchEventKind, WriteResult, ZnodePath, Zxid};
+use crate::types::{ErrorCode, ExpectedVersion, Refusal, WatchEventKind, WriteResult, ZnodePath, Zxid};
 
 use super::RecipeError;
 use super::place::Place;
@@ -51,6 +51,11 @@ impl Guard {
         Ok(Self { token: self.token, ..Self::new(self.place.change_kind(from, to, name).await?) })
     }
 
+    /// Returns the guard's node, as it was created.
+    pub(super) fn node(&self) -> &Created {
+        self.place.node()
+    }
+
     /// Returns the fencing token, a number that is larger for each later holder.
     ///
     /// Pass the token to the resource that the lock protects. The resource must refuse tokens smaller than the largest it has
@@ -91,7 +96,7 @@ impl Guard {
     /// the lock.
     ///
     /// The first call begins to watch the guard's node, and the watch stays when the future is dropped. So each turn of a
-    /// `select!` loop may call this anew. A loss is final: later calls return it at once, even if the session has survived.
+    /// `select!` loop may call this again. A loss is final: later calls return it at once, even if the session has survived.
     pub async fn lost(&self) -> Loss {
         self.loss.clone().await
     }
@@ -113,7 +118,7 @@ impl Guard {
     /// was written. If the session has ended, returns [`SessionExpired`](ClientError::SessionExpired); the write may
     /// have been executed before the session ended.
     pub async fn write(&self, add: impl FnOnce(Multi) -> Multi) -> Result<Vec<WriteResult>, RecipeError> {
-        write_while_held(self.place.client(), &[self.path()], add).await
+        write_while_held(self.place.client(), &[self.node()], add).await
     }
 
     /// Releases the guard, and waits until its node is deleted. The node is deleted even if the caller stops waiting.
@@ -154,20 +159,23 @@ async fn removal(client: &Client, node: &Created) {
     }
 }
 
-/// Writes in one transaction, only if all `nodes` exist. These are the nodes of the caller's guards.
+/// Writes in one transaction, only if all `nodes` still exist. These are the nodes of the caller's guards.
 pub(super) async fn write_while_held(
     client: &Client,
-    nodes: &[&ZnodePath],
+    nodes: &[&Created],
     add: impl FnOnce(Multi) -> Multi,
 ) -> Result<Vec<WriteResult>, RecipeError> {
-    match add(client.multi()).only_if_exist(nodes).await {
+    let check = |multi: Multi, node: &&Created| {
+        multi.check(&node.path, ExpectedVersion::Any).if_created_at(node.stat.czxid)
+    };
+    match nodes.iter().fold(client.multi(), check).followed_by(add(client.multi())).await {
         Ok(results) => Ok(results.into_iter().skip(nodes.len()).collect()),
         Err(ClientError::Refused(Refusal { code, operation: Some(operation) })) => {
             // The existence checks come first in the multi. The caller did not add them, so subtract their count from
             // the index of the failed operation.
             let operation = operation as usize;
             match nodes.get(operation) {
-                Some(node) if code == ErrorCode::NoNode => Err(RecipeError::Removed((*node).clone())),
+                Some(node) if code == ErrorCode::NoNode => Err(RecipeError::Removed(node.path.clone())),
                 _ => {
                     let operation = operation.checked_sub(nodes.len()).map(|operation| operation as u32);
                     Err(ClientError::Refused(Refusal { code, operation }).into())

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::{Either, select};
 
-use crate::client::{Client, Multi, OneShotWatch};
+use crate::client::{Client, Created, Multi, OneShotWatch};
 use crate::types::{ErrorCode, PathError, WriteResult, ZnodePath, Zxid};
 
 use super::guard::write_while_held;
@@ -86,7 +86,7 @@ impl Leadership {
                 }
                 guard => guard?,
             };
-            let term = Term { client: client.clone(), path: guard.path().clone(), token: guard.token() };
+            let term = Term { client: client.clone(), node: guard.node().clone(), token: guard.token() };
             if let Some(result) = run_while_held(&guard, async { work(term).await }).await {
                 // Wait for the release, unless the session is lost first. In that case the release continues in the
                 // background.
@@ -122,7 +122,7 @@ async fn run_while_held<T>(guard: &Guard, work: impl Future<Output = T>) -> Opti
 #[derive(Clone, Debug)]
 pub struct Term {
     client: Client,
-    path: ZnodePath,
+    node: Created,
     token: Zxid,
 }
 
@@ -140,7 +140,7 @@ impl Term {
     ///
     /// Returns the same errors as [`Guard::write`].
     pub async fn write(&self, add: impl FnOnce(Multi) -> Multi) -> Result<Vec<WriteResult>, RecipeError> {
-        write_while_held(&self.client, &[&self.path], add).await
+        write_while_held(&self.client, &[&self.node], add).await
     }
 }
 

@@ -22,7 +22,7 @@
 //! that outlives the guard or view to which the future belongs.
 //!
 //! A `select!` in a loop drops its futures in each turn. Futures that *report* something continue where the last one
-//! stopped, so they can be created anew in each turn: `lost`, `next`, `changed`, `current`. Futures that *request* something
+//! stopped, so they can be created again in each turn: `lost`, `next`, `changed`, `current`. Futures that *request* something
 //! give up when they are dropped, and the next one starts over: `acquire`, `lead`, `take`, `enter`, `wait`, `registered`,
 //! and all writes. Create such a future once, and `pin!` it outside the loop.
 //!

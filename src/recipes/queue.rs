@@ -7,7 +7,7 @@ use futures::FutureExt as _;
 use futures::future::{Either, select};
 
 use crate::client::{Client, ClientError, Multi, WatchItem, WatchStream};
-use crate::types::{CreateMode, ErrorCode, ExpectedVersion, PathError, WatchEventKind, ZnodePath};
+use crate::types::{CreateMode, ErrorCode, ExpectedVersion, PathError, WatchEventKind, ZnodePath, Zxid};
 
 use super::place::{Place, if_readable, names};
 use super::{Guard, RecipeError};
@@ -107,12 +107,17 @@ impl Queue {
             let mut multi = self.client.multi();
             if let Some(bound) = self.bound {
                 let stat = self.client.exists(&self.entries).await?;
-                let (version, items) = stat.map_or((0, 0), |stat| (stat.version, stat.num_children));
-                if i64::from(items) >= i64::from(bound) {
+                if i64::from(stat.map_or(0, |stat| stat.num_children)) >= i64::from(bound) {
                     return Err(RecipeError::Full(self.path.clone()));
                 }
-                // This version check fails if another client has added an item since the items were counted.
-                multi = multi.set(&self.entries, "", ExpectedVersion::Exactly(version));
+                let Some(stat) = stat else {
+                    self.client.create_containers(&self.entries).await?;
+                    continue;
+                };
+                // This fails if another client has added an item since the items were counted.
+                multi = multi
+                    .set(&self.entries, "", ExpectedVersion::Exactly(stat.version))
+                    .if_created_at(stat.czxid);
             }
             match multi.create(&path, &data, CreateMode::PERSISTENT_SEQUENTIAL).await {
                 Err(error) if error.is(ErrorCode::NoNode) => {
@@ -290,7 +295,7 @@ impl Consumer {
             self.entries.retain(|entry| entry.name != name);
             return Ok(None);
         };
-        Ok(Some(Item { guard: Guard::new(place), path, data: found.bytes() }))
+        Ok(Some(Item { guard: Guard::new(place), path, created: found.stat.czxid, data: found.bytes() }))
     }
 }
 
@@ -300,6 +305,9 @@ impl Consumer {
 pub struct Item {
     guard: Guard,
     path: ZnodePath,
+    /// The zxid that created the item's node. The path does not identify the item: the numbers of items start again when
+    /// their empty parent is deleted.
+    created: Zxid,
     data: Bytes,
 }
 
@@ -342,7 +350,9 @@ impl Item {
     ///
     /// Returns the same errors as [`done`](Self::done).
     pub async fn done_with(self, add: impl FnOnce(Multi) -> Multi) -> Result<(), RecipeError> {
-        self.guard.write(|multi| add(multi).delete(&self.path, ExpectedVersion::Any)).await.map(drop)
+        let delete =
+            |multi: Multi| multi.delete(&self.path, ExpectedVersion::Any).if_created_at(self.created);
+        self.guard.write(|multi| delete(add(multi))).await.map(drop)
     }
 }
 

@@ -11,7 +11,7 @@ use futures::future::{BoxFuture, Either, select};
 use futures::{FutureExt as _, StreamExt as _};
 
 use crate::client::{Client, ClientError, OneShotWatch};
-use crate::types::{CreateMode, ErrorCode, ExpectedVersion, PathError, SessionId, ZnodePath};
+use crate::types::{CreateMode, ErrorCode, ExpectedVersion, PathError, SessionId, Stat, ZnodePath};
 
 use super::RecipeError;
 
@@ -210,7 +210,7 @@ impl RegistrationState {
                 if owner == session {
                     self.was_registered = true;
                     self.sessions = BTreeSet::from([session]);
-                    self.process_update(client, stat.version, found.watch).await?;
+                    self.process_update(client, &stat, found.watch).await?;
                     continue;
                 }
                 // Another process's node is replaced only at the first registration. If such a node appears later, it
@@ -219,12 +219,14 @@ impl RegistrationState {
                     return Err(RecipeError::Taken(self.path.clone()));
                 }
                 old_version = Some(stat.version);
-                multi = multi.delete(&self.path, ExpectedVersion::Exactly(stat.version));
+                multi = multi
+                    .delete(&self.path, ExpectedVersion::Exactly(stat.version))
+                    .if_created_at(stat.czxid);
             }
             multi = multi.create(&self.path, &self.data, CreateMode::EPHEMERAL);
             if old_version == Some(0) {
                 // The old node had version 0, and so does a new one. Raise the new node's version, so that a late
-                // update meant for the old node fails its version check.
+                // update meant for the old node also fails at servers that check only versions.
                 multi = multi.set(&self.path, &self.data, ExpectedVersion::Any);
             }
             match (multi.await, self.path.parent()) {
@@ -246,7 +248,7 @@ impl RegistrationState {
     async fn process_update(
         &mut self,
         client: &Client,
-        version: i32,
+        stat: &Stat,
         changed: OneShotWatch,
     ) -> Result<(), RecipeError> {
         let Some(update) = &self.update else {
@@ -256,7 +258,7 @@ impl RegistrationState {
             return Ok(());
         };
         let outcome = match &update.data {
-            Some(data) => client.set(&self.path, data).version(version).await.map(drop),
+            Some(data) => client.compare_and_set(&self.path, stat, data).await,
             None => Ok(()),
         };
         match outcome.map_err(RecipeError::from) {

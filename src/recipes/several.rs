@@ -133,7 +133,7 @@ impl MultiGuard {
     ///
     /// Returns the same errors as [`Guard::write`].
     pub async fn write(&self, add: impl FnOnce(Multi) -> Multi) -> Result<Vec<WriteResult>, RecipeError> {
-        let nodes: Vec<_> = self.guards.iter().map(Guard::path).collect();
+        let nodes: Vec<_> = self.guards.iter().map(Guard::node).collect();
         write_while_held(&self.client, &nodes, add).await
     }
 

@@ -8,9 +8,6 @@ use super::place::{create_with_containers, if_exists};
 
 /// A value that several clients change without losing each other's updates.
 ///
-/// Do not delete the node while clients change the value. A new node starts again at version 0. So an update based on
-/// the deleted value could pass the version check and overwrite the new node.
-///
 /// ```
 /// # use quorate::client::Client;
 /// # use quorate::recipes::{RecipeError, SharedValue};
@@ -65,7 +62,7 @@ impl SharedValue {
                 return Ok(None);
             };
             let written = match old {
-                Some(old) => self.client.set(&self.path, &new).version(old.stat.version).await.map(drop),
+                Some(old) => self.client.compare_and_set(&self.path, &old.stat, &new).await,
                 None => {
                     let create = || self.client.create(&self.path, &new);
                     create_with_containers(&self.client, &self.path, create).await.map(drop)

@@ -20,6 +20,7 @@ impl Chroot {
         }
         match request {
             Request::Write { write, .. } => self.enter_write(write),
+            Request::ConditionalWrite(conditional) => self.enter_write(&mut conditional.write),
             Request::Read { read, .. } => self.enter_read(read),
             Request::Watch(watch) => match watch {
                 WatchRequest::Add { path, .. }

@@ -283,7 +283,9 @@ impl RemoteConnector {
     }
 }
 
-fn encode_request(tag: u64, request: Request, version: u16) -> Result<bytes::Bytes, CodecError> {
+/// Encodes a request for a server that speaks this version of the protocol. Version 1 has no conditions.
+pub(super) fn encode_request(tag: u64, request: Request, version: u16) -> Result<bytes::Bytes, CodecError> {
+    let request = if version == 1 { request.split_conditions().0 } else { request };
     if has_too_many_items(&request, version) {
         return Err(CodecError::TooLong(MAX_REQUEST_LEN));
     }

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 
+use super::connector::encode_request;
 use super::message::ClientMessage;
 use crate::codec::format_list::FormatList;
 use crate::node::Delivery;
@@ -10,9 +11,9 @@ use crate::peer::{
     Answer, CloseReason, Connected, MemberChange, ReadLevel, Reply, Request, SessionRequest, WatchRequest,
 };
 use crate::types::{
-    Acl, ChildCursor, ClientId, Credentials, ExpectedVersion, Identity, NumberedRequest, Password, Read,
-    ReadResult, RequestId, ServerId, SessionId, Stat, WallTime, WatchEvent, WatchEventKind, WatchMode,
-    WatchTarget, Write, WriteResult, Zxid,
+    Acl, ChildCursor, ClientId, Condition, Conditions, Credentials, ExpectedVersion, Identity,
+    NumberedRequest, Password, Read, ReadResult, RequestId, ServerId, SessionId, Stat, WallTime, WatchEvent,
+    WatchEventKind, WatchMode, WatchTarget, Write, WriteResult, Zxid,
 };
 
 const ZXID: Zxid = Zxid::from_u64(3);
@@ -40,7 +41,7 @@ fn requests() -> Vec<Request> {
     let number = NumberedRequest { id: RequestId::new(2), acknowledged_below: RequestId::new(1) };
     let write = Write::Check { path: "/a".into(), expected: ExpectedVersion::Exactly(1) };
     vec![
-        Request::Write { write, number: Some(number) },
+        Request::Write { write: write.clone(), number: Some(number) },
         Request::Read { read: Read::Get { path: "/a".into() }, level: ReadLevel::Local, watch: true },
         Request::ChangeMembers(MemberChange::remove([ServerId::new(1)])),
         Request::Watch(WatchRequest::Add { path: "/a".into(), mode: WatchMode::Persistent }),
@@ -51,6 +52,7 @@ fn requests() -> Vec<Request> {
         Request::Authenticate(Credentials::new("a:b")),
         Request::WhoAmI,
         Request::CloseSession,
+        Request::write_if(write, Conditions::default().with(0, Condition::CreatedAt(ZXID)), Some(number)),
     ]
 }
 
@@ -160,4 +162,14 @@ fn existing_formats_are_unchanged() {
     list.add_plain::<WatchMode>();
     list.add_plain::<WatchTarget>();
     list.compare("src/remote/formats.txt");
+}
+
+#[test]
+fn server_of_version_1_gets_a_write_without_its_conditions() {
+    let requests = requests();
+    let conditional =
+        requests.iter().find(|request| matches!(request, Request::ConditionalWrite(_))).unwrap();
+    let encode = |request: &Request, version| encode_request(1, request.clone(), version).unwrap();
+    assert_eq!(encode(conditional, 1), encode(&requests[0], 1));
+    assert_ne!(encode(conditional, 2), encode(&requests[0], 2));
 }

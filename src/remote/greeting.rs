@@ -8,7 +8,7 @@ use crate::types::VersionRange;
 /// bytes.
 pub const GREETING_START: [u8; 4] = *b"QRT-";
 
-/// The protocol for clients. Version 2 allows more items in a request.
+/// The protocol for clients. Version 2 allows more items in a request, and writes with conditions.
 const PROTOCOL: Greeting = Greeting { magic: *b"QRT-user", versions: VersionRange::new(1, 2) };
 
 /// Sends the greeting of a client, and waits until the server has accepted it. Returns the version that both use.

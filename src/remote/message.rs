@@ -28,6 +28,10 @@ const ROOM_FOR_OTHER_FIELDS: usize = 1 << 10;
 pub(super) fn has_too_many_items(request: &Request, version: u16) -> bool {
     let (operations, acl_entries) = match request {
         Request::Write { write, .. } => items_of(write),
+        Request::ConditionalWrite(conditional) => {
+            let (operations, entries) = items_of(&conditional.write);
+            (operations, entries + conditional.conditions.len())
+        }
         Request::Read { read: Read::Multi(reads), .. } => (reads.len(), 0),
         Request::Watch(WatchRequest::Restore { data, exist, child, persistent, recursive, .. }) => {
             ([data, exist, child, persistent, recursive].map(Vec::len).iter().sum(), 0)

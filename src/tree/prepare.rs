@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use crate::types::{
-    Acl, AclEntry, Caller, CreateMode, ErrorCode, ExpectedVersion, Identity, Permissions, Refusal,
-    RequestPath, SessionId, Txn, WallTime, Write, ZnodePath, Zxid, self_and_ancestors,
+    Acl, AclEntry, Caller, Condition, Conditions, CreateMode, ErrorCode, ExpectedVersion, Identity,
+    Permissions, Refusal, RequestPath, SessionId, Txn, WallTime, Write, ZnodePath, Zxid, self_and_ancestors,
 };
 
 use super::acl_rules;
@@ -66,12 +66,33 @@ impl Tree {
         time: WallTime,
         write: &Write,
     ) -> Result<Txn, Refusal> {
+        self.prepare_if(outstanding, caller, zxid, time, write, &Conditions::default())
+    }
+
+    /// Like [`prepare`](Self::prepare), but also checks `conditions`.
+    pub(crate) fn prepare_if(
+        &self,
+        outstanding: &mut OutstandingChanges,
+        caller: &Caller,
+        zxid: Zxid,
+        time: WallTime,
+        write: &Write,
+        conditions: &Conditions,
+    ) -> Result<Txn, Refusal> {
         let work = WorkBudget { left: self.limits.request_work };
-        let mut validator =
-            Validator { tree: self, outstanding, caller, zxid, time, work, has_scanned: false };
+        let mut validator = Validator {
+            tree: self,
+            outstanding,
+            caller,
+            zxid,
+            time,
+            work,
+            has_scanned: false,
+            condition: None,
+        };
         match write {
-            Write::Multi(writes) => validator.multi(writes),
-            write => validator.single(write).map_err(Refusal::from),
+            Write::Multi(writes) => validator.multi(writes, conditions),
+            write => validator.single(write, conditions.of(0)).map_err(Refusal::from),
         }
     }
 
@@ -139,6 +160,7 @@ impl Tree {
         NodeView {
             acl: self.acls.get(node.acl).clone(),
             kind: node.kind(),
+            czxid: node.czxid(),
             version: node.revision().version,
             aversion: node.aversion(),
             created: node.created(),
@@ -158,6 +180,8 @@ struct Validator<'a> {
     work: WorkBudget,
     /// Whether a recursive delete of this write has looked at the outstanding changes.
     has_scanned: bool,
+    /// The condition of the operation that is being checked.
+    condition: Option<Condition>,
 }
 
 /// The number of units that a write may still spend. Applying a write costs about as much as checking it.
@@ -176,7 +200,7 @@ impl WorkBudget {
 
 impl Validator<'_> {
     /// Checks the operations in order. Each one sees the effects of those before it. If one fails, all are undone.
-    fn multi(&mut self, writes: &[Write]) -> Result<Txn, Refusal> {
+    fn multi(&mut self, writes: &[Write], conditions: &Conditions) -> Result<Txn, Refusal> {
         if writes.len() > self.tree.limits.multi_ops {
             return Err(ErrorCode::BadArguments.into());
         }
@@ -193,7 +217,7 @@ impl Validator<'_> {
             let txn = match remaining.checked_sub(data) {
                 Some(left) => {
                     remaining = left;
-                    self.single(write)
+                    self.single(write, conditions.of(index))
                 }
                 None => Err(ErrorCode::BadArguments),
             };
@@ -209,9 +233,11 @@ impl Validator<'_> {
         Ok(Txn::Multi(txns))
     }
 
-    fn single(&mut self, write: &Write) -> Result<Txn, ErrorCode> {
+    fn single(&mut self, write: &Write, condition: Option<Condition>) -> Result<Txn, ErrorCode> {
+        self.condition = condition;
         self.work.spend(OPERATION_COST, path_of(write))?;
         match write {
+            Write::Create { .. } if condition.is_some() => Err(ErrorCode::BadArguments),
             Write::Create { path, data, acl, mode } => self.create(path, data.as_ref(), acl, *mode),
             Write::Delete { path, expected } => self.delete(path, *expected),
             Write::DeleteTree { path, limit } => self.delete_tree(path, *limit),
@@ -260,6 +286,7 @@ impl Validator<'_> {
         let node = NodeView {
             acl: acl.clone(),
             kind: Kind::new(mode.lifetime, self.caller.session),
+            czxid: self.zxid,
             version: 0,
             aversion: 0,
             created: 0,
@@ -329,6 +356,7 @@ impl Validator<'_> {
         let path = path.parse().map_err(|_| ErrorCode::BadArguments)?;
         let node = self.view(path.as_str())?;
         self.require(&node, Permissions::WRITE)?;
+        self.check_condition(&node)?;
         self.require_for_quota(&path)?;
         let growth = Usage::of_node(data.map_or(0, Bytes::len)).minus(Usage::of_node(node.data_len));
         let verdict = self.outstanding.check_quotas(self.tree, path.as_str(), growth);
@@ -353,6 +381,7 @@ impl Validator<'_> {
         let acl = self.finish_acl(acl)?;
         let node = self.view(path.as_str())?;
         self.require(&node, Permissions::ADMIN)?;
+        self.check_condition(&node)?;
         self.require_for_quota(&path)?;
         if !expected.matches(node.aversion) {
             return Err(ErrorCode::BadVersion);
@@ -367,6 +396,7 @@ impl Validator<'_> {
         let path = path.parse().map_err(|_| ErrorCode::BadArguments)?;
         let node = self.view(path.as_str())?;
         self.require(&node, Permissions::READ)?;
+        self.check_condition(&node)?;
         if expected.matches(node.version) { Ok(Txn::Check) } else { Err(ErrorCode::BadVersion) }
     }
 
@@ -377,7 +407,17 @@ impl Validator<'_> {
         let parent = self.view(parent.ok_or(ErrorCode::BadArguments)?)?;
         self.require(&parent, Permissions::DELETE)?;
         let node = self.view(path.as_str())?;
+        self.check_condition(&node)?;
         Ok((path, node))
+    }
+
+    /// Checks the condition of the current operation. Call this after the permission is checked, so that a refusal reveals
+    /// nothing about the node.
+    fn check_condition(&self, node: &NodeView) -> Result<(), ErrorCode> {
+        match self.condition {
+            Some(Condition::CreatedAt(czxid)) if czxid != node.czxid => Err(ErrorCode::NoNode),
+            Some(Condition::CreatedAt(_)) | None => Ok(()),
+        }
     }
 
     fn view(&self, path: &str) -> Result<NodeView, ErrorCode> {

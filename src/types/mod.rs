@@ -4,6 +4,7 @@
 mod acl;
 mod acl_index;
 mod change;
+mod condition;
 mod create_mode;
 mod credentials;
 mod error_code;
@@ -33,6 +34,7 @@ mod zxid;
 pub use acl::{Acl, AclEntry};
 pub(crate) use acl_index::IdentityKey;
 pub use change::{Change, ChangeKind};
+pub use condition::{Condition, ConditionalWrite, Conditions};
 pub use create_mode::{CreateMode, InvalidTtl, Lifetime, Ttl};
 pub use credentials::{Credentials, digest_identity};
 pub use error_code::ErrorCode;

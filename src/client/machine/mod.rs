@@ -19,8 +19,8 @@ use super::{ClientError, Created, SessionState};
 
 use crate::peer::{Answer, CloseReason, Connected, ReadLevel, Reply, Request, SessionRequest};
 use crate::types::{
-    Credentials, ErrorCode, ExpectedVersion, Identity, NumberedRequest, Password, Read, RequestId,
-    RequestPath, SessionId, Time, WatchEvent, WatchTarget, Write, WriteResult, Zxid,
+    Credentials, ErrorCode, Identity, NumberedRequest, Password, Read, RequestId, RequestPath, SessionId,
+    Time, WatchEvent, WatchTarget, WriteResult, Zxid,
 };
 
 /// How many times a call is retried after the quorum refused it with `SessionMoved`.
@@ -87,9 +87,9 @@ struct PendingCall {
 enum CallBody {
     Request(Request),
     /// The creation of a node for an [`OwnedNode`].
-    Own(Write),
+    Own(Request),
     /// The deletion of a node whose [`OwnedNode`] was dropped.
-    Release(RequestPath),
+    Release(Request),
     Subscribe {
         id: u64,
         start: WatchStart,
@@ -206,7 +206,7 @@ impl SessionMachine {
                 self.closing = matches!(request, Request::CloseSession);
                 CallBody::Request(request)
             }
-            Operation::Own(write) => CallBody::Own(write),
+            Operation::Own(request) => CallBody::Own(request),
             Operation::Subscribe(subscription, id, start) => {
                 self.subscriptions.insert(id, subscription);
                 CallBody::Subscribe { id, start }
@@ -226,7 +226,9 @@ impl SessionMachine {
     /// Removes a watch or a node whose owner was dropped.
     pub(super) fn handle_dropped(&mut self, dropped: Dropped) {
         match dropped {
-            Dropped::Node { path, done } => self.release(path, done.unwrap_or_else(|| oneshot::channel().0)),
+            Dropped::Node { delete, done } => {
+                self.release(delete, done.unwrap_or_else(|| oneshot::channel().0))
+            }
             Dropped::OneShot(kind, path) => {
                 if self.one_shots.prune(kind, &path) {
                     self.chores.push_back(Chore::Remove { path, target: kind.target() });
@@ -243,17 +245,17 @@ impl SessionMachine {
 
     /// Deletes the node of a dropped `OwnedNode`. If the session is being closed, sends nothing: the node is ephemeral, so
     /// the close deletes it.
-    fn release(&mut self, path: RequestPath, answer: OutcomeSender) {
+    fn release(&mut self, delete: Request, answer: OutcomeSender) {
         if self.closing {
             drop(answer.send(Err(ClientError::Closed)));
             return;
         }
-        self.add_call(CallBody::Release(path), 0, answer);
+        self.add_call(CallBody::Release(delete), 0, answer);
     }
 
     fn add_call(&mut self, body: CallBody, size: usize, answer: OutcomeSender) {
         let is_write = match &body {
-            CallBody::Request(request) => matches!(request, Request::Write { .. }),
+            CallBody::Request(request) => request.as_write().is_some(),
             CallBody::Own(_) | CallBody::Release(_) => true,
             CallBody::Subscribe { .. } => false,
         };
@@ -325,13 +327,8 @@ impl SessionMachine {
             }
             let number = call.number.map(|id| NumberedRequest { id, acknowledged_below });
             let request = match &call.body {
-                CallBody::Request(Request::Write { write, .. }) | CallBody::Own(write) => {
-                    Request::Write { write: write.clone(), number }
-                }
-                CallBody::Request(request) => request.clone(),
-                CallBody::Release(path) => {
-                    let write = Write::Delete { path: path.clone(), expected: ExpectedVersion::Any };
-                    Request::Write { write, number }
+                CallBody::Request(request) | CallBody::Own(request) | CallBody::Release(request) => {
+                    numbered(request.clone(), number)
                 }
                 CallBody::Subscribe { id, start } => match self.subscriptions.get_mut(*id) {
                     Some(subscription) => Request::Watch(watch_request(subscription, *start)),
@@ -489,9 +486,9 @@ impl SessionMachine {
             (CallBody::Own(_), Ok(Answer::Written(written))) => {
                 owned = created_by(written).map(|created| OwnedNode::new(created, self.dropped.clone()));
             }
-            (CallBody::Release(path), Err(refusal)) if refusal.code == ErrorCode::Throttled => {
+            (CallBody::Release(delete), Err(refusal)) if refusal.code == ErrorCode::Throttled => {
                 // The throttled deletion had no effect. Try again until the node is deleted.
-                self.release(path, call.answer);
+                self.release(delete, call.answer);
                 return DriverAction::Continue;
             }
             (CallBody::Request(Request::Read { read, watch: true, .. }), result) => {
@@ -548,6 +545,14 @@ impl SessionMachine {
         if let Some(subscription) = self.subscriptions.get_mut(id) {
             change(subscription);
         }
+    }
+}
+
+/// Gives a write its request id. Returns other requests unchanged.
+fn numbered(request: Request, number: Option<NumberedRequest>) -> Request {
+    match request.split_conditions() {
+        (Request::Write { write, .. }, conditions) => Request::write_if(write, conditions, number),
+        (request, _) => request,
     }
 }
 

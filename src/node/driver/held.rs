@@ -38,18 +38,22 @@ impl HeldRequests {
     /// for it, or if other writes of its kind (cheap or expensive) are already waiting.
     pub(super) fn must_hold(&self, peer: &Peer, client: ClientId, request: &Request) -> bool {
         match request {
-            Request::Write { .. } if Peer::is_expensive(request) => {
+            Request::Write { .. } | Request::ConditionalWrite(_) if Peer::is_expensive(request) => {
                 !self.expensive.is_empty() || !peer.accepts_expensive_write(client)
             }
-            Request::Write { .. } => !self.cheap.is_empty() || !peer.accepts_writes(),
+            Request::Write { .. } | Request::ConditionalWrite(_) => {
+                !self.cheap.is_empty() || !peer.accepts_writes()
+            }
             _ => Peer::is_expensive(request),
         }
     }
 
     pub(super) fn push(&mut self, held: HeldRequest) {
         let queue = match &held.2 {
-            Request::Write { .. } if Peer::is_expensive(&held.2) => &mut self.expensive,
-            Request::Write { .. } => &mut self.cheap,
+            Request::Write { .. } | Request::ConditionalWrite(_) if Peer::is_expensive(&held.2) => {
+                &mut self.expensive
+            }
+            Request::Write { .. } | Request::ConditionalWrite(_) => &mut self.cheap,
             _ => &mut self.reads,
         };
         queue.push_back(held);

@@ -43,7 +43,7 @@ impl ExpensiveInFlight {
 impl Clients {
     /// Records a request that was sent to the leader.
     pub(in super::super) fn handle_sent(&mut self, request: &LeaderRequest) {
-        if let LeaderRequest::Write(ForwardedWrite { client, number, write, .. }) = request {
+        if let Some(ForwardedWrite { client, number, write, .. }) = request.as_write() {
             self.expensive.add(*client, *number, write);
         }
     }

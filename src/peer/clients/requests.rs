@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::types::{ClientId, ErrorCode, Identity, IdentityKey, Read, ReadResult, Refusal};
+use crate::types::{
+    ClientId, ConditionalWrite, Conditions, ErrorCode, Identity, IdentityKey, NumberedRequest, Read,
+    ReadResult, Refusal, Write,
+};
 
 use super::super::core::Core;
 use super::super::leader_messages::{ForwardedWrite, LeaderRequest};
@@ -39,20 +42,12 @@ impl Clients {
         let is_first = client.queue_is_empty();
         let may_answer = self.pending_events.is_none();
         let leader_request = match request {
-            Request::Write { write, number: request } => {
-                match check_write_size(&write, &client.caller.identities) {
-                    Ok(size) => {
-                        client.await_changes();
-                        let number = client.push(tag, PendingBody::Write(None));
-                        let caller = Arc::clone(&client.caller);
-                        let write = ForwardedWrite { client: id, number, caller, write, request };
-                        Some((LeaderRequest::Write(write), size))
-                    }
-                    Err(refusal) => {
-                        client.push(tag, PendingBody::Ready(Err(refusal)));
-                        None
-                    }
-                }
+            Request::Write { write, number } => {
+                queue_write(client, (id, tag), write, Conditions::default(), number)
+            }
+            Request::ConditionalWrite(conditional) => {
+                let ConditionalWrite { write, conditions, number } = *conditional;
+                queue_write(client, (id, tag), write, conditions, number)
             }
             Request::CloseSession => {
                 let number = client.push(tag, PendingBody::Close(None));
@@ -274,6 +269,28 @@ impl Clients {
         }
         found
     }
+}
+
+/// Queues the write with this client id and tag. Returns the request for the leader and its size, unless the write is refused.
+fn queue_write(
+    client: &mut Client,
+    (id, tag): (ClientId, u64),
+    write: Write,
+    conditions: Conditions,
+    request: Option<NumberedRequest>,
+) -> Option<(LeaderRequest, usize)> {
+    let size = match conditions.fit(&write) {
+        true => check_write_size(&write, &client.caller.identities),
+        false => Err(ErrorCode::BadArguments.into()),
+    };
+    let size = size.map_err(|refusal| client.push(tag, PendingBody::Ready(Err(refusal)))).ok()?;
+    client.await_changes();
+    let number = client.push(tag, PendingBody::Write(None));
+    let write = ForwardedWrite { client: id, number, caller: Arc::clone(&client.caller), write, request };
+    if conditions.is_empty() {
+        return Some((LeaderRequest::Write(write), size));
+    }
+    Some((LeaderRequest::ConditionalWrite(write, conditions), size))
 }
 
 /// The maximum length of an identity, in bytes. This bounds memory use, because each client may add several identities.

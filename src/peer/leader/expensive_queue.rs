@@ -81,7 +81,10 @@ impl ExpensiveQueue {
         request: LeaderRequest,
     ) -> Option<LeaderRequest> {
         let (client, write) = match &request {
-            LeaderRequest::Write(ForwardedWrite { client, write, .. }) => (*client, Some(write)),
+            LeaderRequest::Write(ForwardedWrite { client, write, .. })
+            | LeaderRequest::ConditionalWrite(ForwardedWrite { client, write, .. }, _) => {
+                (*client, Some(write))
+            }
             LeaderRequest::Close { client, .. } => (*client, None),
             _ => return Some(request),
         };

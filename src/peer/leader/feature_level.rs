@@ -1,9 +1,18 @@
-use crate::types::{SessionId, Txn};
+use crate::types::{ServerId, SessionId, Txn, Zxid};
 
 use super::super::core::Core;
+use super::super::leader_messages::{CONDITIONS_LEVEL, LeaderReply};
 use super::Leader;
 
 impl Leader {
+    /// Sends the highest feature level that this server supports to a learner, if the learner understands that message.
+    pub(super) fn announce_level(&mut self, core: &Core, learner: ServerId) {
+        let level = core.config.levels.highest;
+        if core.zab.highest_level_of(learner).is_some_and(|other| other.min(level) >= CONDITIONS_LEVEL) {
+            self.reply(learner, Zxid::ZERO, LeaderReply::Supports { level });
+        }
+    }
+
     /// Raises the feature level, up to `highest_introduced`, if all voters and all connected observers support a higher
     /// one. The new level is at least the lowest level that this server supports. Every member that can join this
     /// leader supports that lowest level, so it needs no check.

@@ -18,8 +18,8 @@ use std::collections::{BTreeSet, VecDeque};
 use crate::codec::Encoder;
 use crate::tree::OutstandingChanges;
 use crate::types::{
-    ClientId, ErrorCode, LoggedTransaction, NumberedRequest, Origin, ServerId, SessionId, Time, Transaction,
-    Txn, Zxid, pop_front_if,
+    ClientId, Conditions, ErrorCode, LoggedTransaction, NumberedRequest, Origin, ServerId, SessionId, Time,
+    Transaction, Txn, Zxid, pop_front_if,
 };
 use crate::zab::Confirmation;
 
@@ -131,11 +131,9 @@ impl Leader {
             LeaderRequest::Resume { client, session, password } => {
                 self.resume_session(core, (from, client), (session, password));
             }
-            LeaderRequest::Write(write) => {
-                let (client, number) = (write.client, write.number);
-                if let Err(code) = self.propose_write(core, from, write) {
-                    self.deny_request(core, from, client, number, code);
-                }
+            LeaderRequest::Write(write) => self.handle_write(core, from, write, &Conditions::default()),
+            LeaderRequest::ConditionalWrite(write, conditions) => {
+                self.handle_write(core, from, write, &conditions)
             }
             LeaderRequest::Close { client, number, session } => {
                 let origin = Origin { server: from, client, number };
@@ -149,7 +147,11 @@ impl Leader {
                     self.deny_request(core, from, client, number, code);
                 }
             }
-            LeaderRequest::ConfiguredMembers(list) => self.record_list(from, &list),
+            LeaderRequest::ConfiguredMembers(list) => {
+                // This is the first request of a server that begins to serve.
+                self.announce_level(core, from);
+                self.record_list(from, &list);
+            }
             LeaderRequest::DiskFull(full) => self.record_disk_full(from, full),
             LeaderRequest::Touch(sessions) => self.touch_sessions(core.now.time, &sessions),
             LeaderRequest::Heartbeats { mut sessions, round } => {

@@ -1,7 +1,7 @@
 //! Validates writes and proposes the resulting transactions.
 
 use crate::tree::cost_of;
-use crate::types::{ErrorCode, Origin, ServerId, Txn};
+use crate::types::{Conditions, ErrorCode, Origin, ServerId, Txn};
 
 use super::super::core::Core;
 use super::super::leader_messages::ForwardedWrite;
@@ -10,16 +10,31 @@ use super::Leader;
 use super::members::check_protected;
 
 impl Leader {
+    /// Proposes the transaction for a write, or denies the request.
+    pub(super) fn handle_write(
+        &mut self,
+        core: &mut Core,
+        from: ServerId,
+        write: ForwardedWrite,
+        conditions: &Conditions,
+    ) {
+        let (client, number) = (write.client, write.number);
+        if let Err(code) = self.propose_write(core, from, write, conditions) {
+            self.deny_request(core, from, client, number, code);
+        }
+    }
+
     /// Validates a write and proposes the resulting transaction, which can be a refusal.
     ///
     /// # Errors
     ///
     /// Returns an error if nothing was proposed.
-    pub(super) fn propose_write(
+    fn propose_write(
         &mut self,
         core: &mut Core,
         from: ServerId,
         write: ForwardedWrite,
+        conditions: &Conditions,
     ) -> Result<(), ErrorCode> {
         let ForwardedWrite { client, number, caller, write, request } = write;
         let session = caller.session;
@@ -56,7 +71,9 @@ impl Leader {
             // The client's server has already checked the size. Check again in case that server is faulty.
             let prepared = check_write_size(&write, &caller.identities)
                 .and_then(|_| check_protected(core, &caller, &write))
-                .and_then(|()| tree.prepare(&mut self.outstanding, &caller, zxid, core.now.wall, &write));
+                .and_then(|()| {
+                    tree.prepare_if(&mut self.outstanding, &caller, zxid, core.now.wall, &write, conditions)
+                });
             // Count the cost only if the write was estimated as expensive. All other writes bypass the queue of expensive
             // writes. If their cost counted too, the queued writes could wait forever.
             if estimate >= MIN_EXPENSIVE {

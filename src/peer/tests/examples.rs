@@ -11,9 +11,10 @@ use crate::peer::replica::Digest;
 use crate::peer::{Ensemble, MemberChange, Message};
 use crate::session::{RecordedAnswer, SessionRecord};
 use crate::types::{
-    Acl, Caller, ClientId, CreateMode, DiskId, DiskRecord, EnsembleId, EntryId, Epoch, ErrorCode,
-    ExpectedVersion, Identity, LeadershipId, Lineage, LogEntry, Membership, NumberedRequest, Password,
-    RequestId, ServerId, SessionId, SnapshotChunk, VersionRange, VoterList, Write, WriteResult, Zxid,
+    Acl, Caller, ClientId, Condition, Conditions, CreateMode, DiskId, DiskRecord, EnsembleId, EntryId, Epoch,
+    ErrorCode, ExpectedVersion, Identity, LeadershipId, Lineage, LogEntry, Membership, NumberedRequest,
+    Password, RequestId, ServerId, SessionId, SnapshotChunk, VersionRange, VoterList, Write, WriteResult,
+    Zxid,
 };
 use crate::zab::{AckEpoch, Body, Join, JoinRefusal, LinkId, Promise, SyncMode, Timeouts, ZabMessage};
 
@@ -135,18 +136,13 @@ pub(super) fn leader_requests() -> Vec<LeaderRequest> {
     let caller = Arc::new(Caller { session: SESSION, identities: vec![Identity::new("ip", "::1")] });
     let other_caller = Arc::clone(&caller);
     let write = Write::Check { path: "/a".into(), expected: ExpectedVersion::Exactly(1) };
+    let write = ForwardedWrite { client: CLIENT, number: 1, caller, write, request: Some(REQUEST) };
     let remove = vec![ServerId::new(3)];
     let change = MemberChange { add: members(), remove, remove_others: false, expected: Some(ZXID) };
     vec![
         LeaderRequest::Open { client: CLIENT, number: 1, timeout_millis: 2 },
         LeaderRequest::Resume { client: CLIENT, session: SESSION, password: PASSWORD },
-        LeaderRequest::Write(ForwardedWrite {
-            client: CLIENT,
-            number: 1,
-            caller,
-            write,
-            request: Some(REQUEST),
-        }),
+        LeaderRequest::Write(write.clone()),
         LeaderRequest::Close { client: CLIENT, number: 1, session: SESSION },
         LeaderRequest::ChangeMembers { client: CLIENT, number: 1, caller: other_caller, change },
         LeaderRequest::ConfiguredMembers(members().to_string()),
@@ -155,6 +151,7 @@ pub(super) fn leader_requests() -> Vec<LeaderRequest> {
         LeaderRequest::ReadIndex { token: 1 },
         LeaderRequest::Digest { zxid: ZXID, digest: Digest::example() },
         LeaderRequest::DiskFull(true),
+        LeaderRequest::ConditionalWrite(write, Conditions::default().with(0, Condition::CreatedAt(ZXID))),
     ]
 }
 
@@ -182,6 +179,7 @@ pub(super) fn leader_replies() -> Vec<LeaderReply> {
         LeaderReply::ReadIndex { token: 1 },
         LeaderReply::SendDigest { zxid: ZXID },
         LeaderReply::QuorumDigest { zxid: ZXID, digest: Digest::example() },
+        LeaderReply::Supports { level: 3 },
     ]
 }
 

@@ -2,6 +2,7 @@ mod backlog;
 mod basics;
 mod bounds;
 mod cluster;
+mod conditions;
 mod digests;
 mod disks;
 mod examples;

@@ -23,6 +23,7 @@ use crate::types::{DiskRecord, EnsembleId, Epoch, Membership, ServerId, VoterLis
 use super::super::core::Core;
 use super::super::message::Body;
 use super::super::output::{StepDownReason, ZabEvent};
+use super::super::{RoleState, Zab};
 use super::learner_link::LearnerLink;
 use super::{Leader, LeaderStage};
 
@@ -198,5 +199,13 @@ impl Leader {
         let all_synced = voters.all(|voter| self.satisfies(core, true, voter.server, |l| l.up_to_date));
         let levels = self.learners.values().map(|learner| learner.levels.highest);
         all_synced.then(|| levels.fold(core.config.levels.highest, u16::min))
+    }
+}
+
+impl Zab {
+    /// Returns the highest feature level that a connected learner supports. Leader only.
+    pub(crate) fn highest_level_of(&self, learner: ServerId) -> Option<u16> {
+        let RoleState::Leader(leader) = &self.role else { return None };
+        leader.learners.get(&learner).map(|learner| learner.levels.highest)
     }
 }

@@ -308,11 +308,12 @@ impl Replica {
             .filter(|(_, request)| matches!(request, Request::AddIdentity(_) | Request::Authenticate(_)))
             .count();
         let caller = client.caller.clone();
+        let (request, conditions) = request.split_conditions();
         match &request {
             Request::Write { write, .. } => {
                 counters.writes += 1;
                 check_write(caller.session, write, reply, reference)?;
-                if !is_server_refusal {
+                if !is_server_refusal && !reference.has_failed_condition(write, &conditions, reply.zxid) {
                     reference.check_outcome(caller.session, &caller.identities, added, write, reply.zxid)?;
                 }
                 if reply.result.is_ok() {

@@ -138,15 +138,15 @@ impl SessionCheck {
 impl SessionState {
     /// Records a request that is sent. Returns whether it is a write that was not sent before.
     fn record_sent(&mut self, request: &Request) -> bool {
-        match request {
-            Request::Write { number: Some(number), .. } => {
-                let is_new = self.sent.is_none_or(|sent| sent < number.id);
-                self.sent = self.sent.max(Some(number.id));
-                is_new
-            }
-            Request::Write { number: None, .. } => true,
-            _ => false,
-        }
+        let number = match request {
+            Request::Write { number, .. } => number,
+            Request::ConditionalWrite(conditional) => &conditional.number,
+            _ => return false,
+        };
+        let Some(number) = number else { return true };
+        let is_new = self.sent.is_none_or(|sent| sent < number.id);
+        self.sent = self.sent.max(Some(number.id));
+        is_new
     }
 }
 

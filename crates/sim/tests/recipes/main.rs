@@ -18,6 +18,7 @@ mod locks;
 mod mirror;
 mod queues;
 mod registrations;
+mod reused_paths;
 mod rw_lock;
 mod select_loops;
 mod semaphore;

@@ -1,6 +1,9 @@
 //! Checks that the leader executed a write as requested, or had a reason to refuse it.
 
-use quorate::types::{Acl, AclEntry, ErrorCode, Identity, Permissions, Refusal, SessionId, Txn, Write, Zxid};
+use quorate::types::{
+    Acl, AclEntry, Condition, Conditions, ErrorCode, Identity, Permissions, Refusal, SessionId, Txn, Write,
+    Zxid,
+};
 
 use super::permission::parent_of;
 use super::tree::Violation;
@@ -31,6 +34,25 @@ impl ReferenceHistory {
             }
             txn if is_fulfilled_by(write, txn, identities) => Ok(()),
             txn => Err(("DoneAsAsked", format!("{write:?} of {identities:?} became {txn:?} at {zxid}"))),
+        }
+    }
+
+    /// Returns whether the transaction at `zxid` refuses `write` because the condition of its first operation did not hold.
+    pub(in super::super) fn has_failed_condition(
+        &self,
+        write: &Write,
+        conditions: &Conditions,
+        zxid: Zxid,
+    ) -> bool {
+        let first = if let Write::Multi(writes) = write { writes.first() } else { Some(write) };
+        let node = first.and_then(|first| self.tree.at(path_of(first), just_before(zxid)));
+        let is_no_node =
+            |txn: &Txn| matches!(txn, Txn::Refused(refusal) if refusal.code == ErrorCode::NoNode);
+        match (node, conditions.of(0)) {
+            (Some(node), Some(Condition::CreatedAt(czxid))) => {
+                node.stat.czxid != czxid && self.at(zxid).is_some_and(|entry| is_no_node(&entry.txn))
+            }
+            _ => false,
         }
     }
 

@@ -1,0 +1,80 @@
+//! Conditions that a [`Write`] cannot express by itself.
+
+use serde::{Deserialize, Serialize};
+
+use super::{NumberedRequest, Write, Zxid};
+
+/// A request for a write with conditions. [`Request::write_if`](crate::peer::Request::write_if) creates it.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ConditionalWrite {
+    /// The change.
+    pub write: Write,
+    /// The conditions of its operations.
+    pub conditions: Conditions,
+    /// The write's request id within its session.
+    pub number: Option<NumberedRequest>,
+}
+
+/// A further condition for one operation of a [`Write`], on the node at the operation's path.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Condition {
+    /// The node was created by this transaction: this is its [`czxid`](super::Stat::czxid). If a later node has taken the
+    /// path, the operation fails with [`NoNode`](super::ErrorCode::NoNode). A version cannot show this, because each new
+    /// node starts at version 0. Not allowed for a create.
+    CreatedAt(Zxid),
+}
+
+/// The conditions of a [`Write`]: at most one for each of its operations. A write that is not a multi has one operation.
+///
+/// Only the leader checks conditions, and they do not reach the log. Paths and data stay in the write, so its limits and
+/// its cost do not depend on them.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct Conditions(
+    /// Sorted by the index of the operation.
+    #[serde(deserialize_with = "super::items::counted")]
+    Vec<(u32, Condition)>,
+);
+
+impl Conditions {
+    /// Sets the condition of the operation with this index.
+    #[must_use]
+    pub fn with(mut self, operation: usize, condition: Condition) -> Self {
+        let entry = (u32::try_from(operation).unwrap_or(u32::MAX), condition);
+        match self.find(operation) {
+            Ok(at) => drop(self.0.splice(at..=at, [entry])),
+            Err(at) => self.0.insert(at, entry),
+        }
+        self
+    }
+
+    /// Returns the condition of the operation with this index.
+    #[must_use]
+    pub fn of(&self, operation: usize) -> Option<Condition> {
+        self.0.get(self.find(operation).ok()?).map(|(_, condition)| *condition)
+    }
+
+    /// Returns how many operations have a condition.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Returns whether no operation has a condition.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns whether each condition belongs to its own operation of `write`. Decoded conditions may not.
+    pub(crate) fn fit(&self, write: &Write) -> bool {
+        let operations = if let Write::Multi(writes) = write { writes.len() } else { 1 };
+        self.0.is_sorted_by(|(one, _), (next, _)| one < next)
+            && self.0.last().is_none_or(|(last, _)| (*last as usize) < operations)
+    }
+
+    fn find(&self, operation: usize) -> Result<usize, usize> {
+        self.0.binary_search_by_key(&operation, |(index, _)| *index as usize)
+    }
+}
