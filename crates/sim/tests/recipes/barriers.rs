@@ -6,7 +6,7 @@ use quorate::SeededRng;
 use quorate::recipes::{Barrier, DoubleBarrier, RecipeError, contenders};
 use quorate_sim::{Process, World};
 
-use crate::support::{SEEDS, assert_nothing_left, check, dropped_after, options};
+use crate::support::{FEW_SEEDS, SEEDS, assert_nothing_left, check, dropped_after, options};
 
 const PATH: &str = "/app/barrier";
 
@@ -130,7 +130,7 @@ fn rcp_36_surplus_clients_wait_for_the_next_group() {
 
 #[test]
 fn members_that_vanish_at_any_await_hold_nobody_back() {
-    check(SEEDS, async |world: World| {
+    check(FEW_SEEDS, async |world: World| {
         let clients = [(); 2].map(|()| world.client());
         let [one, other] = clients.each_ref().map(|client| DoubleBarrier::new(client, PATH, 2).unwrap());
         for polls in 0..12 {

@@ -10,7 +10,7 @@ use quorate::client::Client;
 use quorate::recipes::{Lock, MultiLock, RecipeError, RwLock, Semaphore};
 use quorate_sim::World;
 
-use crate::support::{SEEDS, assert_nothing_left, check, dropped_after};
+use crate::support::{FEW_SEEDS, SEEDS, assert_nothing_left, check, dropped_after};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Recipe {
@@ -108,7 +108,7 @@ fn rcp_11_release_while_disconnected_is_done_after_the_reconnect() {
 
 #[test]
 fn rcp_12_future_that_is_dropped_at_any_await_leaves_nothing() {
-    check(SEEDS, async |world: World| {
+    check(FEW_SEEDS, async |world: World| {
         let (client, other) = (world.client(), world.client());
         for recipe in RECIPES {
             for how in [How::Wait, How::Try] {

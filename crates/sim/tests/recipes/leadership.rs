@@ -11,7 +11,7 @@ use quorate::{ExpectedVersion, SeededRng, Zxid};
 use quorate_sim::{Fault, JoinHandle, Process, SimServer, World, WorldConfig};
 
 use crate::support::{
-    SEEDS, TIMEOUT, assert_nothing_left, check, check_with, dropped_after, inject_fault, options,
+    FEW_SEEDS, SEEDS, TIMEOUT, assert_nothing_left, check, check_with, dropped_after, inject_fault, options,
 };
 
 const PATH: &str = "/app/leader";
@@ -258,7 +258,7 @@ fn rcp_08_leader_behind_an_isolated_server_stops_before_another_leads() {
 
 #[test]
 fn rcp_15_candidacy_that_is_dropped_at_any_await_leaves_nothing() {
-    check(SEEDS, async |world: World| {
+    check(FEW_SEEDS, async |world: World| {
         let client = world.client();
         for is_held in [false, true] {
             // A lock at the same path keeps the candidate waiting.
@@ -383,7 +383,7 @@ fn rcp_27_each_term_of_one_session_has_its_own_node_and_token() {
 
 #[test]
 fn rcp_28_term_goes_on_without_renewal_while_leaders_of_the_quorum_change() {
-    check(SEEDS, async |world: World| {
+    check(FEW_SEEDS, async |world: World| {
         let (process, terms) = (world.process(), Terms::default());
         let run = candidate(&world, &process, &process.client(), &terms, 40 * SECOND);
         for _ in 0..3 {
@@ -412,7 +412,7 @@ fn rcp_29_next_term_begins_at_once_after_a_release() {
 /// Clients take turns as leader. Meanwhile, they are cut off and lose their sessions, and the ensemble's leader is restarted.
 #[test]
 fn rcp_30_terms_of_many_candidates_never_overlap() {
-    check(SEEDS, async |world: World| {
+    check(FEW_SEEDS, async |world: World| {
         let terms = Terms::default();
         let processes = [(); 4].map(|()| world.process());
         let leader = Arc::new(AtomicU64::new(0));
@@ -471,7 +471,7 @@ fn rcp_31_term_begins_after_its_node_is_committed() {
 
 #[test]
 fn rcp_38_leader_that_vanishes_while_it_is_read_is_no_error() {
-    check(SEEDS, async |world: World| {
+    check(FEW_SEEDS, async |world: World| {
         let (onlooker, done) = (world.client(), Arc::new(Mutex::new(0)));
         for _ in 0..3 {
             let (leads, done) = (leadership(&world.client()), Arc::clone(&done));

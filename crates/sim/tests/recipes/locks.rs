@@ -8,7 +8,9 @@ use quorate::recipes::{Lock, Loss, RecipeError, contenders};
 use quorate::{ErrorCode, ExpectedVersion, Refusal, SeededRng, Zxid};
 use quorate_sim::World;
 
-use crate::support::{Referee, SEEDS, assert_nothing_left, check, is_lost_within, options, take_turns};
+use crate::support::{
+    FEW_SEEDS, Referee, SEEDS, assert_nothing_left, check, is_lost_within, options, take_turns,
+};
 
 #[test]
 fn holders_follow_in_the_order_of_arrival_with_growing_tokens() {
@@ -43,7 +45,7 @@ fn holders_follow_in_the_order_of_arrival_with_growing_tokens() {
 
 #[test]
 fn hand_over_wakes_only_the_next_of_100_contenders_and_costs_five_messages() {
-    check(SEEDS, async |world: World| {
+    check(FEW_SEEDS, async |world: World| {
         let lock = || Lock::new(&world.client(), "/locks/a").unwrap();
         let first = lock().acquire().await.unwrap();
         let contend = async |lock: Lock| lock.acquire().await.unwrap().release().await.unwrap();

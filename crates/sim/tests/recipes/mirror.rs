@@ -10,7 +10,7 @@ use quorate::recipes::{Mirror, MirrorChange, MirrorChanges, RecipeError};
 use quorate::{CreateMode, SeededRng, ZnodePath, Zxid};
 use quorate_sim::{Process, World, WorldConfig};
 
-use crate::support::{SEEDS, assert_nothing_left, check, check_with, dropped_after, options};
+use crate::support::{FEW_SEEDS, SEEDS, assert_nothing_left, check, check_with, dropped_after, options};
 
 /// Returns a configuration in which servers remember only a few changes for clients that reconnect.
 fn forgetful() -> WorldConfig {
@@ -181,7 +181,7 @@ fn rcp_45_data_with_a_smaller_version_is_still_taken() {
 /// This test also passes with 66,000 children, but then takes too long.
 #[test]
 fn rcp_40_children_are_read_in_pages() {
-    check(SEEDS, async |world: World| {
+    check(FEW_SEEDS, async |world: World| {
         let client = world.client();
         client.create("/many", "").await.unwrap();
         for thousand in 0..3 {

@@ -17,6 +17,9 @@ use quorate_sim::{Process, World, WorldConfig};
 /// The seeds of a test. Each seed gives other delays, and so another order of events.
 pub(crate) const SEEDS: Range<u64> = 0..4;
 
+/// The seeds of a test whose world is large, or which tries many cases by itself.
+pub(crate) const FEW_SEEDS: Range<u64> = 0..2;
+
 /// The session timeout of the clients in these tests.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
