@@ -1,7 +1,9 @@
 //! The names that the release e7dac91 had for today's items, so that its programs compile. Nothing in this crate uses them.
 //!
 //! Each module here is re-exported by the module of the same name. A renamed variant is a constant or a function; only the constant
-//! works in a pattern. `docs/operating/upgrading.md` lists what cannot be brought back.
+//! works in a pattern. A renamed trait is a re-export, for which the compiler gives no warning.
+//!
+//! `docs/operating/upgrading.md` lists what cannot be brought back.
 #![expect(non_snake_case, non_upper_case_globals, reason = "constants and functions stand in for variants")]
 
 mod codec {
@@ -17,7 +19,7 @@ mod codec {
 }
 
 pub(crate) mod conformance {
-    // A trait has no alias that could cause a warning.
+    #[deprecated = "use `TestNetwork`"]
     pub use crate::transport::conformance::TestNetwork as Network;
 }
 
@@ -45,7 +47,7 @@ pub(crate) mod node {
     use crate::transport::Transport;
     use crate::types::ClientId;
 
-    // A trait has no alias that could cause a warning.
+    #[deprecated = "use `Monitor`"]
     pub use crate::node::Monitor as Observer;
 
     #[deprecated = "use `peer::SessionRequest`"]
