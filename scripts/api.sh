@@ -1,0 +1,98 @@
+#!/usr/bin/env bash
+# Checks that programs written against a release still compile. Needs the git history.
+#
+#   scripts/api.sh examples   compiles the examples of the releases against today's crates
+#   scripts/api.sh compare    compares the public items of all crates with those of the latest release, and refuses new closed
+#                             types; needs cargo-semver-checks and python3
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+root=$PWD
+work=$root/target/api
+latest=2886e264
+crates=(quorate quorate_server quorate_sim quorate_zookeeper)
+# The examples of e7dac91 that compile unchanged. Those that use `sim` or `protocol` cannot: these modules are crates now.
+first_examples=(configuration custom_transport fair_lock group_membership on_smol service_registry three_processes)
+
+examples() {
+    local package=$work/examples name
+    rm -rf "$package"
+    mkdir -p "$package"
+    git archive "$latest" examples | tar -x -m -C "$package"
+    rm "$package"/examples/{Cargo.toml,lib.rs}
+    for name in "${first_examples[@]}"; do git show "e7dac91:examples/$name.rs" >"$package/examples/e7dac91_$name.rs"; done
+    # No alias brings back a field. Two examples use such fields, and get the edits that the upgrade page asks for.
+    git show e7dac91:examples/custom_storage.rs | sed 's/{ doing:/{ operation:/' >"$package/examples/e7dac91_custom_storage.rs"
+    git show e7dac91:examples/embedded_quorum.rs | sed 's/because_of/proposed_by/; s/mode, from }/mode }/; s/{mode} from {from}/{mode}/' \
+        >"$package/examples/e7dac91_embedded_quorum.rs"
+    # The same versions and the same profile as the workspace, so that most dependencies are compiled already.
+    cp Cargo.lock "$package"
+    cat >"$package/Cargo.toml" <<TOML
+[workspace]
+
+[package]
+name = "released-examples"
+edition = "2024"
+
+[dependencies]
+async-trait = "*"
+bytes = "*"
+futures = { version = "*", default-features = false, features = ["std", "async-await", "executor", "thread-pool"] }
+quorate = { path = "../../..", features = ["tokio"] }
+quorate-sim = { path = "../../../crates/sim", features = ["tokio"] }
+quorate-zookeeper = { path = "../../../crates/zookeeper", features = ["tokio"] }
+serde = { version = "*", features = ["derive"] }
+smol = "*"
+tokio = { version = "*", default-features = false, features = ["macros", "net", "process", "rt-multi-thread", "time"] }
+
+[profile.dev]
+debug = false
+incremental = false
+
+[lints.rust]
+deprecated = "allow"
+TOML
+    cargo check --manifest-path "$package/Cargo.toml" --target-dir target --examples --keep-going
+}
+
+# describe SOURCES OUT: writes rustdoc's JSON for the crates in SOURCES to OUT.
+#
+# cargo-semver-checks can do that itself, but it compiles the dependencies again for each crate and version.
+describe() {
+    # JSON needs RUSTC_BOOTSTRAP. Only rustdoc gets it: build scripts would notice it, and everything would be compiled again.
+    printf '#!/bin/sh\nRUSTC_BOOTSTRAP=1 exec rustdoc "$@"\n' >"$work/rustdoc"
+    chmod +x "$work/rustdoc"
+    # Cargo does not know these files. The flag that differs in each run keeps it from skipping rustdoc.
+    RUSTDOC=$work/rustdoc RUSTDOCFLAGS="-Z unstable-options --output-format json --document-private-items --document-hidden-items \
+        --cap-lints allow --cfg run_$$" \
+        cargo doc --manifest-path "$1/Cargo.toml" --target-dir target --workspace --exclude quorate-examples --all-features --lib --no-deps
+    rm -rf "$2"
+    mkdir "$2"
+    for crate in "${crates[@]}"; do mv "target/doc/$crate.json" "$2"; done
+}
+
+compare() {
+    local sources=$work/sources old new=$work/current crate status=0
+    old=$work/$latest-$(rustc --version | cut -d ' ' -f 2)
+    mkdir -p "$work"
+    if [[ ! -f $old/${crates[-1]}.json ]]; then
+        rm -rf "$sources"
+        mkdir "$sources"
+        git archive "$latest" | tar -x -m -C "$sources"
+        # With the same version, cargo would take the release's crates for today's: they share the target folder.
+        git show "$latest:Cargo.toml" | sed 's/^version = "\(.*\)"/version = "\1+released"/' >"$sources/Cargo.toml"
+        describe "$sources" "$old"
+        rm -rf "$sources"
+    fi
+    describe "$root" "$new"
+    for crate in "${crates[@]}"; do
+        cargo semver-checks --release-type minor --baseline-rustdoc "$old/$crate.json" --current-rustdoc "$new/$crate.json" || status=1
+        python3 scripts/closed_types.py "$old/$crate.json" "$new/$crate.json" || status=1
+    done
+    return "$status"
+}
+
+case ${1:-} in
+examples | compare) "$1" ;;
+*) sed -n '2,/^set /s/^# \{0,1\}//p' scripts/api.sh >&2; exit 2 ;;
+esac
