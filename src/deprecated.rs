@@ -6,6 +6,38 @@
 //! `docs/operating/upgrading.md` lists what cannot be brought back.
 #![expect(non_snake_case, non_upper_case_globals, reason = "constants and functions stand in for variants")]
 
+pub(crate) mod client {
+    use std::time::Duration;
+
+    use crate::client::{Client, ClientError, SessionStates, Watch};
+    use crate::types::Zxid;
+
+    #[deprecated = "use `SessionStates`"]
+    pub type States = SessionStates;
+
+    #[doc(hidden)]
+    impl Client {
+        #[deprecated = "use `with_timeout`"]
+        pub fn within(&self, timeout: Duration) -> Self {
+            self.with_timeout(timeout)
+        }
+    }
+
+    #[doc(hidden)]
+    impl ClientError {
+        #[deprecated = "use `UnexpectedAnswer`"]
+        pub const Mismatched: Self = Self::UnexpectedAnswer;
+    }
+
+    #[doc(hidden)]
+    impl Watch {
+        #[deprecated = "use `since`"]
+        pub fn from(self, zxid: Zxid) -> Self {
+            self.since(zxid)
+        }
+    }
+}
+
 mod codec {
     use crate::codec::CodecError;
 
@@ -284,6 +316,67 @@ pub(crate) mod tree {
     }
 }
 
+pub(crate) mod types {
+    use crate::types::{DiskState, ErrorCode, ExpectedVersion, Read, ReadResult, SeededRng, WriteResult};
+
+    #[deprecated = "use `ExpectedVersion`"]
+    pub type Expected = ExpectedVersion;
+    #[deprecated = "use `ReadResult`"]
+    pub type Found = ReadResult;
+    #[deprecated = "use `DiskState`"]
+    pub type Standing = DiskState;
+    #[deprecated = "use `WriteResult`"]
+    pub type Written = WriteResult;
+
+    #[doc(hidden)]
+    impl DiskState {
+        #[deprecated = "use `Intact`"]
+        pub const Whole: Self = Self::Intact;
+
+        #[deprecated = "use `MaybeLost`"]
+        pub const fn Suspect(reason: String) -> Self {
+            Self::MaybeLost(reason)
+        }
+    }
+
+    #[doc(hidden)]
+    impl ExpectedVersion {
+        #[deprecated = "use `Exactly`"]
+        pub const fn Version(version: i32) -> Self {
+            Self::Exactly(version)
+        }
+
+        #[deprecated = "use `matches`"]
+        pub const fn admits(self, version: i32) -> bool {
+            self.matches(version)
+        }
+    }
+
+    #[doc(hidden)]
+    impl Read {
+        #[deprecated = "use `Multi`"]
+        pub fn Many(reads: Vec<Self>) -> Self {
+            Self::Multi(reads)
+        }
+    }
+
+    #[doc(hidden)]
+    impl ReadResult {
+        #[deprecated = "use `Multi`"]
+        pub fn Many(results: Vec<Result<Self, ErrorCode>>) -> Self {
+            Self::Multi(results)
+        }
+    }
+
+    #[doc(hidden)]
+    impl SeededRng {
+        #[deprecated = "use `seed_from_u64`"]
+        pub fn from_number(seed: u64) -> Self {
+            Self::seed_from_u64(seed)
+        }
+    }
+}
+
 pub(crate) mod watch {
     use crate::types::{Change, Zxid};
     use crate::watch::{RecentChanges, WatchesToRestore};
@@ -302,5 +395,124 @@ pub(crate) mod watch {
         pub fn through(&self) -> Zxid {
             self.compacted_through()
         }
+    }
+}
+
+pub(crate) mod zab {
+    use bytes::Bytes;
+
+    use crate::types::{ServerId, Time};
+    use crate::zab::{
+        JoinRefusal, Promise, ProposeError, StepDownReason, Zab, ZabEvent, ZabMessage, ZabOutput, ZabRole,
+    };
+
+    #[deprecated = "use `ZabMessage`"]
+    pub type Message = ZabMessage;
+    #[deprecated = "use `ZabEvent`"]
+    pub type Note = ZabEvent;
+    #[deprecated = "use `ZabOutput`"]
+    pub type Output = ZabOutput;
+    #[deprecated = "use `JoinRefusal`"]
+    pub type Refused = JoinRefusal;
+    #[deprecated = "use `ZabRole`"]
+    pub type Role = ZabRole;
+    #[deprecated = "use `StepDownReason`"]
+    pub type StandDown = StepDownReason;
+
+    #[doc(hidden)]
+    impl Promise {
+        #[deprecated = "use `AlreadyGiven`"]
+        pub const Standing: Self = Self::AlreadyGiven;
+    }
+
+    #[doc(hidden)]
+    impl ProposeError {
+        #[deprecated = "use `CounterExhausted`"]
+        pub const CounterSpent: Self = Self::CounterExhausted;
+    }
+
+    #[doc(hidden)]
+    impl StepDownReason {
+        #[deprecated = "use `EpochsExhausted`"]
+        pub const EpochsSpent: Self = Self::EpochsExhausted;
+        #[deprecated = "use `LeaderNotLeading`"]
+        pub const LeaderGone: Self = Self::LeaderNotLeading;
+        #[deprecated = "use `LeaderProcessEnded`"]
+        pub const LeaderVanished: Self = Self::LeaderProcessEnded;
+        #[deprecated = "use `MustNotLead`"]
+        pub const Unfit: Self = Self::MustNotLead;
+    }
+
+    #[doc(hidden)]
+    impl Zab {
+        #[deprecated = "use `reply`"]
+        pub fn answer(&mut self, to: ServerId, payload: Bytes) {
+            self.reply(to, payload);
+        }
+
+        #[deprecated = "use `follow`; the list of voters decides whether a server observes"]
+        pub fn observe(&mut self, now: Time, leader: ServerId) {
+            self.follow(now, leader);
+        }
+
+        #[deprecated = "use `step_down`"]
+        pub fn stand_down(&mut self, now: Time) {
+            self.step_down(now);
+        }
+    }
+
+    #[doc(hidden)]
+    impl ZabOutput {
+        #[deprecated = "use `Event`"]
+        pub fn Note(event: ZabEvent) -> Self {
+            Self::Event(event)
+        }
+    }
+}
+
+#[cfg(test)]
+#[expect(deprecated, reason = "these names are the subject")]
+mod tests {
+    use bytes::Bytes;
+    use futures::FutureExt as _;
+
+    use crate::Expected;
+    use crate::client::ClientError;
+    use crate::peer::ConfigError;
+    use crate::transport::Transport;
+    use crate::types::{Lane, ServerId, Standing};
+
+    #[test]
+    fn old_variant_means_the_same_as_the_new_one() {
+        assert!(Expected::Version(3).admits(3));
+        assert!(!Expected::Version(3).admits(4));
+        assert!(matches!(Standing::Suspect(String::new()), Standing::MaybeLost(_)));
+    }
+
+    #[test]
+    fn old_variant_without_fields_works_in_a_pattern() {
+        assert!(matches!(ClientError::UnexpectedAnswer, ClientError::Mismatched));
+        assert!(matches!(Standing::Intact, Standing::Whole));
+        assert!(!matches!(ConfigError::ZeroDuration("tick"), ConfigError::NoVoters));
+    }
+
+    #[test]
+    fn old_transport_reports_an_ended_process() {
+        struct Old;
+
+        #[async_trait::async_trait]
+        impl Transport for Old {
+            fn send(&self, _to: ServerId, _lane: Lane, _frame: Bytes) {}
+
+            async fn recv(&self) -> Option<(ServerId, Bytes)> {
+                None
+            }
+
+            async fn gone(&self) -> ServerId {
+                ServerId::new(2)
+            }
+        }
+
+        assert_eq!(Old.next_gone().now_or_never(), Some(ServerId::new(2)));
     }
 }

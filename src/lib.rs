@@ -90,6 +90,10 @@ pub use types::{
     WatchEventKind, ZnodePath, Zxid,
 };
 
+#[doc(hidden)]
+#[expect(deprecated, reason = "programs of e7dac91 import it from here")]
+pub use types::Expected;
+
 /// Compiles the examples in the README. They use TCP, hence the feature.
 #[cfg(all(doctest, feature = "tokio"))]
 #[doc = include_str!("../README.md")]

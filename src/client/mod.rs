@@ -76,6 +76,9 @@ use crate::types::{
     WatchMode, Write, WriteResult, Zxid,
 };
 
+#[doc(hidden)]
+pub use crate::deprecated::client::*;
+
 /// A session with the quorum. Cheap to clone; clones share the session.
 ///
 /// When the last clone is dropped, the session is closed, as by [`close`](Self::close).

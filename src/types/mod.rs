@@ -57,3 +57,6 @@ pub use txn::{LoggedTransaction, NumberedRequest, Origin, Transaction, Txn};
 pub use version::VersionRange;
 pub use watch::{WatchEvent, WatchEventKind, WatchMode, WatchTarget};
 pub use zxid::{Epoch, Zxid};
+
+#[doc(hidden)]
+pub use crate::deprecated::types::*;
