@@ -129,6 +129,16 @@ impl AclTable {
         &self.slot(id).expect("a node's ACL should be in the table").acl
     }
 
+    /// Returns an upper limit for the number of ACLs.
+    pub(super) fn len(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// Returns each ACL, and how many nodes have it.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&Acl, u64)> {
+        self.slots.iter().flatten().map(|slot| (&slot.acl, slot.nodes))
+    }
+
     /// Returns the hash of the ACL's content, which is the same on all replicas.
     pub(super) fn hash(&self, id: AclId) -> u64 {
         self.slot(id).map_or(0, |slot| slot.hash)

@@ -35,6 +35,7 @@ mod node;
 mod outstanding;
 mod prepare;
 mod quota;
+mod quota_access;
 mod read;
 mod reap;
 mod record;

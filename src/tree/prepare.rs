@@ -28,7 +28,7 @@ const LONG_ACL: usize = 16;
 const DELETED_NODE_COST: u64 = 5;
 
 /// The estimate for an operation whose request does not show how many nodes it visits: a recursive delete, or a change of
-/// the root's quota.
+/// a quota.
 const UNKNOWN_COST: u64 = OPERATION_COST * 100;
 
 /// How many outstanding changes a recursive delete scans for one unit of work.
@@ -274,7 +274,7 @@ impl Validator<'_> {
             path.parse()
         };
         let path = path.map_err(|_| ErrorCode::BadArguments)?;
-        self.require_for_quota(&path)?;
+        self.require_to_set_quota(&path)?;
         if self.outstanding.view(self.tree, path.as_str()).is_some() {
             return Err(ErrorCode::NodeExists);
         }
@@ -357,7 +357,7 @@ impl Validator<'_> {
         let node = self.view(path.as_str())?;
         self.require(&node, Permissions::WRITE)?;
         self.check_condition(&node)?;
-        self.require_for_quota(&path)?;
+        self.require_to_set_quota(&path)?;
         let growth = Usage::of_node(data.map_or(0, Bytes::len)).minus(Usage::of_node(node.data_len));
         let verdict = self.outstanding.check_quotas(self.tree, path.as_str(), growth);
         verdict.refusal(self.tree.limits.enforce_quota)?;
@@ -434,18 +434,6 @@ impl Validator<'_> {
     /// default, so any client could stop the writes in a protected subtree.
     fn require_for_quota(&mut self, path: &ZnodePath) -> Result<(), ErrorCode> {
         let Some(target) = quota::limits_target(path.as_str()) else { return Ok(()) };
-        if target == "/" {
-            // The root is open by default too, so the nodes below it have to agree. Those that are not applied yet count
-            // as created after the quota.
-            let tree = self.tree;
-            for (_, id) in tree.slab.get(tree.root).children().into_iter().flat_map(|all| all.iter()) {
-                let child = tree.path_of(id);
-                self.work.spend(OPERATION_COST, child.as_str())?;
-                if let Some(node) = self.outstanding.view(tree, child.as_str()) {
-                    self.require(&node, Permissions::ADMIN)?;
-                }
-            }
-        }
         for path in self_and_ancestors(target) {
             self.work.spend(0, path)?;
             if let Some(node) = self.outstanding.view(self.tree, path) {
@@ -453,6 +441,17 @@ impl Validator<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Like [`require_for_quota`](Self::require_for_quota), for a write that sets the limits. They restrict the descendants
+    /// too, and a protected node often has an open parent. Descendants count with the ACLs that are applied.
+    fn require_to_set_quota(&mut self, path: &ZnodePath) -> Result<(), ErrorCode> {
+        self.require_for_quota(path)?;
+        let target = quota::limits_target(path.as_str()).and_then(|target| self.tree.find(target));
+        let Some(top) = target else { return Ok(()) };
+        let identities = &self.caller.identities;
+        let cost = |acl: Option<&Acl>| 1 + acl.map_or(0, |acl| permission_cost(acl, identities));
+        self.tree.require_admin_below(top, identities, |acl| self.work.spend(cost(acl), ""))
     }
 
     fn finish_acl(&mut self, acl: &Acl) -> Result<Acl, ErrorCode> {
@@ -496,10 +495,7 @@ pub(crate) fn cost_of(write: &Write) -> u64 {
         Write::DeleteTree { .. } => UNKNOWN_COST,
         write => OPERATION_COST + path_cost(path_of(write)),
     };
-    let of_quota = |write: &Write| match quota::limits_target(path_of(write)) {
-        Some("/") => UNKNOWN_COST,
-        _ => 0,
-    };
+    let of_quota = |write: &Write| quota::limits_target(path_of(write)).map_or(0, |_| UNKNOWN_COST);
     writes.iter().map(|write| cost(write) + of_quota(write)).sum()
 }
 

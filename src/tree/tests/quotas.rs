@@ -251,11 +251,25 @@ fn quota_of_a_missing_node_needs_the_admin_permission_of_the_nearest_ancestor() 
 }
 
 #[test]
-fn quota_of_the_open_root_needs_the_admin_permission_of_its_children() {
-    let (mut leader, ann) = with_protected_app();
-    let write = create_with("/zookeeper/quota/zookeeper_limits", "countHardLimit=0");
-    assert_eq!(leader.refused(&write), ErrorCode::NoAuth);
-    leader.write_as(&ann, &write).unwrap();
+fn quota_of_an_open_node_needs_the_admin_permission_of_all_its_descendants() {
+    // With many nodes, the ACLs are checked before any node is visited.
+    for (top, others) in [("", 0), ("/open", 0), ("/open", 50)] {
+        let (mut leader, ann) = (TestLeader::new(), digest_caller(8, "ann:hash"));
+        for path in ["/open", "/open/a", "/open/a/protected", "/zookeeper/quota/open"] {
+            leader.create(path);
+        }
+        for number in 0..others {
+            leader.create(&format!("/open/{number}"));
+        }
+        let limits = format!("/zookeeper/quota{top}/zookeeper_limits");
+        leader.write(&create_with(&limits, "count=1")).unwrap();
+        leader.write_as(&ann, &set_acl("/open/a/protected", Acl::creator_only())).unwrap();
+        assert_eq!(leader.refused(&set(&limits, "countHardLimit=0")), ErrorCode::NoAuth);
+        leader.write(&delete(&limits)).unwrap();
+        let create = create_with(&limits, "countHardLimit=0");
+        assert_eq!(leader.refused(&create), ErrorCode::NoAuth);
+        leader.write_as(&ann, &create).unwrap();
+    }
 }
 
 #[test]
