@@ -5,6 +5,7 @@ use crate::types::{ErrorCode, PathError, ZnodePath};
 
 use super::RecipeError;
 use super::place::{MEMBER, Place, if_exists, names, sorted, wait_until_deleted};
+use super::recheck::changed;
 
 /// A barrier for a group of clients that start and finish something together.
 ///
@@ -67,7 +68,7 @@ impl DoubleBarrier {
             match (waiting.get(count.saturating_sub(1)), inside.last()) {
                 // Too few members are waiting. The member that completes the group will write the barrier's node, which
                 // fires this watch.
-                (None, _) => drop(node.watch.await?),
+                (None, _) => drop(changed(client, node.watch).await?),
                 (Some(_), Some((_, name))) => {
                     drop(node.watch);
                     wait_until_deleted(client, &path.join(name)?).await?;

@@ -9,6 +9,7 @@ use crate::types::{ErrorCode, PathError, WriteResult, ZnodePath, Zxid};
 
 use super::guard::write_while_held;
 use super::place::{LOCK, if_exists, names, sorted};
+use super::recheck::Recheck;
 use super::resumable::Resumable;
 use super::{Contender, Guard, Lock, RecipeError};
 
@@ -165,7 +166,7 @@ pub struct Leaders {
     /// The last result of `next`.
     reported: Option<Option<Contender>>,
     /// Fires when the leader may have changed.
-    change: Option<OneShotWatch>,
+    change: Option<Recheck>,
     reading: Resumable<Result<(Option<Contender>, OneShotWatch), RecipeError>>,
 }
 
@@ -181,13 +182,13 @@ impl Leaders {
     pub async fn next(&mut self) -> Result<Option<Contender>, RecipeError> {
         loop {
             if let Some(change) = &mut self.change {
-                let changed = change.await;
+                let changed = change.wait(&self.client).await;
                 self.change = None;
                 changed?;
             }
             let (leader, change) =
                 self.reading.run(|| Self::read(self.client.clone(), self.path.clone())).await?;
-            self.change = Some(change);
+            self.change = Some(Recheck::new(&self.client, change));
             if self.reported.as_ref() != Some(&leader) {
                 self.reported = Some(leader.clone());
                 return Ok(leader);

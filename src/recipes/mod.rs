@@ -45,6 +45,7 @@ mod mirror_copy;
 mod mirror_updater;
 mod place;
 mod queue;
+mod recheck;
 mod registration;
 mod registry;
 mod resumable;

@@ -11,6 +11,7 @@ use crate::client::{Client, ClientError, Created, NodeData, OwnedNode};
 use crate::types::{CreateMode, ErrorCode, SessionId, WatchEventKind, ZnodePath, Zxid};
 
 use super::RecipeError;
+use super::recheck::changed;
 
 /// Limits the attempts to create a node. The first attempt creates missing parents. They are missing at a later attempt
 /// only if they were deleted again.
@@ -165,7 +166,7 @@ impl Place {
             if self.in_front(&found.value.names, kinds)?.len() < limit {
                 return Ok(());
             }
-            found.watch.await?;
+            changed(&self.client, found.watch).await?;
         }
     }
 
@@ -258,7 +259,7 @@ pub(super) async fn wait_until_deleted(client: &Client, path: &ZnodePath) -> Res
         if found.value.is_none() {
             return Ok(());
         }
-        if found.watch.await?.kind == WatchEventKind::Deleted {
+        if changed(client, found.watch).await?.is_some_and(|event| event.kind == WatchEventKind::Deleted) {
             return Ok(());
         }
     }

@@ -14,6 +14,7 @@ use crate::client::{Client, ClientError, OneShotWatch};
 use crate::types::{CreateMode, ErrorCode, ExpectedVersion, PathError, SessionId, Stat, ZnodePath};
 
 use super::RecipeError;
+use super::recheck::changed;
 
 /// The delay before a retry, after a session was lost or a server was overloaded.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -249,10 +250,11 @@ impl RegistrationState {
         &mut self,
         client: &Client,
         stat: &Stat,
-        changed: OneShotWatch,
+        watch: OneShotWatch,
     ) -> Result<(), RecipeError> {
         let Some(update) = &self.update else {
-            if let Either::Left((update, _)) = select(self.updates.next(), changed).await {
+            if let Either::Left((update, _)) = select(self.updates.next(), pin!(changed(client, watch))).await
+            {
                 self.update = update;
             }
             return Ok(());

@@ -230,6 +230,18 @@ impl Watches {
         self.persistent.get(path.as_str()).into_iter().flatten().chain(self.recursive.subtrees(path.as_str()))
     }
 
+    /// Returns the clients whose persistent watches cover any of these nodes. Each watch is visited only once.
+    pub(crate) fn persistent_watchers_of_any<'a>(
+        &'a self,
+        paths: impl Iterator<Item = &'a ZnodePath>,
+    ) -> impl Iterator<Item = ClientId> {
+        let paths: BTreeSet<&str> = paths.map(ZnodePath::as_str).collect();
+        let tops: BTreeSet<&str> =
+            paths.iter().flat_map(|path| self.recursive.possible_ancestors(path)).collect();
+        let of_nodes = paths.into_iter().filter_map(|path| self.persistent.get(path)).flatten();
+        of_nodes.chain(tops.into_iter().filter_map(|top| self.recursive.get(top)).flatten())
+    }
+
     /// Returns the number of watches: one for each client, path and kind.
     #[must_use]
     pub fn count(&self) -> usize {

@@ -17,7 +17,7 @@ use super::Clients;
 use super::table::ClientTable;
 use super::watching::may_read;
 
-/// How many watchers are checked for one transaction. If there are more, all clients that resume watches are
+/// How many watchers are checked for one transaction. If there are more, all of them that resume watches are
 /// disconnected, and the check takes place when they resume.
 const MAX_CHECKS: usize = 20_000;
 
@@ -81,18 +81,21 @@ impl Clients {
     /// they interrupt.
     pub(in super::super) fn handle_acl_changes(&mut self, core: &mut Core, zxid: Zxid, txn: &Txn) {
         let (mut interrupted, mut checks) = (BTreeSet::new(), 0);
-        for change in access_changes(core, zxid, txn) {
+        let changes = access_changes(core, zxid, txn);
+        for change in &changes {
             for client in self.watches.persistent_watchers(&change.path).take(MAX_CHECKS - checks) {
                 checks += 1;
-                if self.access.resuming.contains(&client) && change.concerns(&self.table, client) {
+                if change.concerns(&self.table, client) {
                     interrupted.insert(client);
                 }
             }
-            self.access.push(change);
         }
         if checks == MAX_CHECKS {
-            interrupted.clone_from(&self.access.resuming);
+            let watchers = self.watches.persistent_watchers_of_any(changes.iter().map(|change| &change.path));
+            interrupted.extend(watchers.inspect(|_| checks += 1));
         }
+        interrupted.retain(|client| self.access.resuming.contains(client));
+        changes.into_iter().for_each(|change| self.access.push(change));
         core.work_done += checks as u64;
         for client in interrupted {
             self.close(core, client, CloseReason::NotServing);

@@ -4,6 +4,7 @@ use std::future::ready;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use futures::future::join;
 
 use quorate::client::{Client, ClientError, WatchItem};
 use quorate::recipes::{
@@ -154,5 +155,47 @@ fn holder_learns_of_the_removal_of_a_node_that_it_may_no_longer_read() {
         assert_eq!(world.timeout(SECOND / 10, guard.lost()).await, None);
         other.delete(guard.path()).await.unwrap();
         assert_eq!(world.timeout(SECOND, guard.lost()).await, Some(Loss::Removed));
+    });
+}
+
+#[test]
+fn contender_gets_its_turn_although_it_could_not_read_the_release() {
+    check(SEEDS, async |world: World| {
+        let (holder, waiter) = (client_of(&world, "ann").await, world.client());
+        let guard = Lock::new(&holder, "/lock").unwrap().acquire().await.unwrap();
+        let lock = Lock::new(&waiter, "/lock").unwrap();
+        let mut waiting = Box::pin(lock.acquire());
+        assert!(world.timeout(SECOND, &mut waiting).await.is_none());
+        holder.set_acl(guard.path(), Acl::creator_only()).await.unwrap();
+        guard.release().await.unwrap();
+        assert!(matches!(world.timeout(60 * SECOND, waiting).await, Some(Ok(_))));
+    });
+}
+
+#[test]
+fn many_changes_of_acls_disconnect_only_the_clients_that_watch_them() {
+    check(0..1, async |world: World| {
+        let (stranger, bystander) = (world.client(), world.client());
+        let deep = "/x".repeat(10);
+        stranger.create(&*deep, "").with_parents().await.unwrap();
+        let mut watches = Vec::new();
+        for client in [(); 5].map(|()| world.client()) {
+            for depth in 1..=10 {
+                watches.push((client.watch("/x".repeat(depth)).recursive().await.unwrap(), client.clone()));
+            }
+        }
+        let _unrelated = bystander.watch("/other").await.unwrap();
+        let admin = Acl::new([AclEntry { permissions: Permissions::ADMIN, identity: Identity::anyone() }]);
+        let flip = |acl: &Acl| Write::SetAcl {
+            path: deep.as_str().into(),
+            acl: acl.clone(),
+            expected: ExpectedVersion::Any,
+        };
+        let flips = [admin, Acl::open()].map(|acl| flip(&acl)).into_iter().cycle().take(500);
+        let mut states = bystander.states();
+        let _current = states.next().now_or_never();
+        let multi = flips.fold(stranger.multi(), |multi, write| multi.write(write));
+        let (written, change) = join(multi.into_future(), world.timeout(SECOND, states.next())).await;
+        assert_eq!((written.map(drop), change), (Ok(()), None));
     });
 }
