@@ -92,7 +92,7 @@ pub(super) struct SentChanges {
 
 impl SentChanges {
     /// Gives a change that is sent again an expected version that never matches, unless it has one. The leader then
-    /// confirms the change if it is complete or in progress, but does not begin it again: somebody may have reversed it.
+    /// confirms the change if it is complete or in progress, but does not begin it again: another client may have reversed it.
     pub(super) fn prevent_second_run(&mut self, tag: u64, request: &mut Request) {
         let Request::ChangeMembers(change) = request else { return };
         if tag <= self.last_tag {

@@ -17,7 +17,7 @@ thread_local! {
 }
 
 /// Runs `decode` with a limit for the items of all its lists together. Returns its result, and the number of items.
-#[cfg(feature = "tokio")]
+#[allow(dead_code, reason = "only builds with remote clients need it")]
 pub(crate) fn decode_at_most<R>(limit: usize, decode: impl FnOnce() -> R) -> (R, usize) {
     struct Restore(Option<usize>);
 

@@ -566,11 +566,6 @@ impl Zab {
         self.core.ensemble()
     }
 
-    /// Returns whether `other` is an ensemble that this server must not work with.
-    pub(crate) fn is_foreign(&self, other: Option<EnsembleId>) -> bool {
-        self.core.is_foreign(other)
-    }
-
     /// Returns the last committed entry that each voter is known to have acknowledged.
     pub(crate) fn acknowledged(&self) -> &BTreeMap<ServerId, Zxid> {
         &self.core.acknowledged
