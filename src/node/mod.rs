@@ -97,6 +97,7 @@ struct Shared {
     next_client: AtomicU64,
     open_connections: AtomicUsize,
     is_recovering: AtomicBool,
+    forbids_remote_member_changes: AtomicBool,
     /// Counts and limits the unsent bytes, summed over all clients.
     unsent: Arc<Budget>,
     config: NodeConfig,
@@ -154,6 +155,7 @@ impl Node {
             next_client: AtomicU64::new(first_client),
             open_connections: AtomicUsize::new(0),
             is_recovering: AtomicBool::new(true),
+            forbids_remote_member_changes: AtomicBool::new(false),
             unsent: Budget::new(config.unsent_len),
             config,
             clock: Arc::clone(&clock),
@@ -303,6 +305,17 @@ impl Node {
     #[must_use]
     pub fn limits(&self) -> &Limits {
         &self.shared.config.peer.limits
+    }
+
+    /// Refuses changes of the members by quorate's remote clients from now on, with `ReconfigDisabled`. Clients in this
+    /// process still need only the permission.
+    pub fn forbid_remote_member_changes(&self) {
+        self.shared.forbids_remote_member_changes.store(true, Ordering::Relaxed);
+    }
+
+    #[cfg(feature = "tokio")]
+    pub(crate) fn allows_remote_member_changes(&self) -> bool {
+        !self.shared.forbids_remote_member_changes.load(Ordering::Relaxed)
     }
 
     pub(crate) fn config(&self) -> &NodeConfig {

@@ -1,4 +1,4 @@
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ use crate::node::{Deliveries, Delivery, Node, Requests};
 use crate::peer::{CloseReason, Connected, Request};
 use crate::transport::tcp::LinkError;
 use crate::transport::tcp::link::FrameReader;
-use crate::types::{Identity, items};
+use crate::types::{ErrorCode, Identity, items};
 
 /// The maximum size of a request in bytes. A server has to keep a request in memory until all of it has arrived.
 pub(super) const MAX_REQUEST_LEN: usize = (1 << 20) + (64 << 10);
@@ -239,8 +239,15 @@ impl RemoteClients {
                 Request::AddIdentity(_) => {
                     return Err(ServeError::Invalid("an identity without credentials".to_owned()));
                 }
-                request => {
+                mut request => {
                     unanswered.add(tag, len).await?;
+                    if matches!(request, Request::ChangeMembers(_))
+                        && !self.node.allows_remote_member_changes()
+                    {
+                        // The ping gives the refusal its place among the replies.
+                        unanswered.disabled.lock().insert(tag);
+                        request = Request::Ping;
+                    }
                     if requests.send(tag, request).await.is_err() {
                         // The node has closed the connection. Keep waiting, so that `send` can still write the last
                         // delivery, which contains the reason.
@@ -286,6 +293,8 @@ struct Unanswered {
     sizes: Mutex<BTreeMap<u64, u32>>,
     /// The tags of the unanswered heartbeats. The limits do not apply to heartbeats.
     heartbeats: Mutex<Vec<u64>>,
+    /// The tags of the requests that are refused with `ReconfigDisabled`.
+    disabled: Mutex<BTreeSet<u64>>,
 }
 
 impl Unanswered {
@@ -295,6 +304,7 @@ impl Unanswered {
             memory: Semaphore::new(WAITING_KIB),
             sizes: Mutex::default(),
             heartbeats: Mutex::default(),
+            disabled: Mutex::default(),
         }
     }
 
@@ -342,14 +352,19 @@ async fn send(
         let mut is_closed = false;
         while let Some(mut delivery) = next {
             refuse_if_too_long(&mut delivery);
-            match &delivery {
+            match &mut delivery {
                 Delivery::Connected(connected) => {
                     write_timeout = Duration::from_millis(connected.timeout_millis.into());
                     if let Some(opened) = opened.take() {
                         opened(connected);
                     }
                 }
-                Delivery::Reply(reply) => unanswered.remove(reply.tag),
+                Delivery::Reply(reply) => {
+                    if unanswered.disabled.lock().remove(&reply.tag) {
+                        reply.result = Err(ErrorCode::ReconfigDisabled.into());
+                    }
+                    unanswered.remove(reply.tag);
+                }
                 Delivery::Closed(_) => is_closed = true,
                 Delivery::Watch(_) => {}
             }

@@ -32,6 +32,11 @@ impl ZooCfg {
         (!last.value.is_empty()).then(|| PathBuf::from(&last.value))
     }
 
+    /// Returns whether `reconfigEnabled` is set to false, and not only false by default.
+    pub(crate) fn forbids_reconfig(properties: &Properties) -> bool {
+        Settings::new("", properties).flag("reconfigEnabled") == Some(false)
+    }
+
     /// Parses and validates the settings. `dynamic` are the settings of the [`dynamic_file`](Self::dynamic_file), if there is one.
     ///
     /// # Errors

@@ -53,7 +53,7 @@ pub struct ZooCfg {
     /// quorate's own clients.
     pub extended_types: bool,
     /// `reconfigEnabled`: whether ZooKeeper clients can change the members of the ensemble, if they have permission.
-    /// quorate's own clients need only the permission.
+    /// quorate's own clients need only the permission, unless the file sets the key to false.
     pub reconfig: bool,
     /// `DigestAuthenticationProvider.superDigest`: the identity of the super user. Only ZooKeeper clients can use it.
     pub super_digest: Option<String>,

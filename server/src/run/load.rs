@@ -27,9 +27,13 @@ pub struct LoadedConfig {
 ///
 /// Returns an error if a file cannot be read, or if the configuration is invalid.
 pub fn load(file: &Path) -> Result<LoadedConfig, RunError> {
-    let properties = read_properties(file)?;
-    let dynamic = ZooCfg::dynamic_file(&properties).map(|file| read_properties(&file)).transpose()?;
-    let (cfg, mut warnings) = ZooCfg::read(&file.display().to_string(), &properties, dynamic.as_ref())?;
+    load_from(file, &read_properties(file)?)
+}
+
+/// Like [`load`], with the `properties` that were read from `file`.
+pub(super) fn load_from(file: &Path, properties: &Properties) -> Result<LoadedConfig, RunError> {
+    let dynamic = ZooCfg::dynamic_file(properties).map(|file| read_properties(&file)).transpose()?;
+    let (cfg, mut warnings) = ZooCfg::read(&file.display().to_string(), properties, dynamic.as_ref())?;
     let my_id = cfg.data_dir.join("myid");
     let zookeeper_data = cfg.data_dir.join(ZOOKEEPER_DATA);
     let data_dir = DataDirState {
@@ -51,7 +55,7 @@ pub fn load(file: &Path) -> Result<LoadedConfig, RunError> {
     Ok(LoadedConfig { cfg, plan, warnings })
 }
 
-fn read_properties(file: &Path) -> Result<Properties, RunError> {
+pub(super) fn read_properties(file: &Path) -> Result<Properties, RunError> {
     let bytes = read(file)?;
     Ok(Properties::parse(&file.display().to_string(), &Properties::decode(bytes)))
 }

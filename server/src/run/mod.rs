@@ -20,6 +20,7 @@ mod split;
 use std::path::Path;
 use std::process::ExitCode;
 
+use crate::config::ZooCfg;
 use crate::console::errln;
 
 pub(crate) use clients::hold_client_ports;
@@ -66,11 +67,12 @@ pub(crate) async fn main_with(file: &Path, format: LogFormat, detached: bool, fl
 }
 
 async fn serve(file: &Path, flags: StartFlags) -> Result<(), RunError> {
-    let mut loaded = load(file)?;
+    let properties = load::read_properties(file)?;
+    let mut loaded = load::load_from(file, &properties)?;
     loaded.plan.node.peer.set_waits_for_sync(flags.no_vote);
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }
-    let server = RunningServer::start(loaded).await?;
+    let server = RunningServer::start_with(loaded, ZooCfg::forbids_reconfig(&properties)).await?;
     server.run(signals::stop()).await
 }

@@ -45,6 +45,11 @@ impl RunningServer {
     ///
     /// Returns the error of the first step that failed. After an error, nothing is left running.
     pub async fn start(loaded: LoadedConfig) -> Result<Self, RunError> {
+        Self::start_with(loaded, false).await
+    }
+
+    /// Like [`start`](Self::start). With `forbids_reconfig`, quorate's remote clients cannot change the members.
+    pub(super) async fn start_with(loaded: LoadedConfig, forbids_reconfig: bool) -> Result<Self, RunError> {
         let LoadedConfig { cfg, plan, .. } = loaded;
         let mut pid = PidFile::hold(&plan.directories.data)?;
         let clock =
@@ -60,6 +65,9 @@ impl RunningServer {
         let monitor = Arc::clone(&counters);
         let (node, driver) =
             Node::start_monitored(plan.node.clone(), transport, storage, clock.clone(), monitor)?;
+        if forbids_reconfig {
+            node.forbid_remote_member_changes();
+        }
         let (mut service_tasks, mut tasks) = (JoinSet::new(), JoinSet::new());
         let host = Host::new(&cfg, &plan, Arc::clone(&counters));
         let services =

@@ -1,6 +1,9 @@
 use std::fs;
 use std::path::Path;
 
+use quorate::ErrorCode;
+use quorate::peer::MemberChange;
+
 use super::client::Client;
 use super::harness::{TempDir, TestServer, run, wait_until};
 
@@ -86,9 +89,11 @@ async fn only_valid_changes_by_the_servers_user_are_accepted() {
     assert!(code == Some(1) && text.contains("server 9 is not a member"), "{text}");
 
     servers[3].run();
-    servers[3].until_get("/health/ready", 200, "ready").await;
-    servers[3].until_get("/metrics", 200, "\nconfigured_members_differ 1\n").await;
-    servers[0].until_get("/metrics", 200, "\nconfigured_members_differ 0\n").await;
+    servers[3].until_get("/health/ready", 200, "ready\n").await;
+    for (server, differs) in [(&servers[3], 1), (&servers[0], 0)] {
+        let (_, metrics) = server.get("/metrics").await;
+        assert!(metrics.contains(&format!("\nconfigured_members_differ {differs}\n")), "{metrics}");
+    }
     wait_until("server 4 warns", || async {
         servers[3].log().contains("differs from the members").then_some(())
     })
@@ -101,8 +106,23 @@ async fn only_valid_changes_by_the_servers_user_are_accepted() {
     assert!(code == Some(1) && text.contains("there is no voter"), "{text}");
 
     fs::write(servers[0].data.join("quorate.key"), "guessed").unwrap();
-    let (code, text) = servers[0].command("members").await;
+    let (code, text) = run(&[Path::new("members"), &servers[0].file]).await;
     assert!(code == Some(1) && text.contains("another server has this admin port"), "{text}");
     let (code, text) = run(&[remove, &servers[0].file, Path::new("3")]).await;
     assert!(code == Some(1) && text.contains("as the server's user"), "{text}");
+}
+
+#[tokio::test]
+async fn native_client_cannot_change_the_members_if_reconfig_is_switched_off() {
+    for (setting, expected) in
+        [("", ErrorCode::Unimplemented), ("reconfigEnabled=false", ErrorCode::ReconfigDisabled)]
+    {
+        let dir = TempDir::new();
+        let mut server = TestServer::standalone(&dir, setting);
+        server.run();
+        server.wait_for_command("status").await;
+        let client = quorate::Client::connect(&format!("127.0.0.1:{}", server.client)).await.unwrap();
+        let error = client.change_members(MemberChange::default()).await.unwrap_err();
+        assert!(error.is(expected), "{setting}: {error}");
+    }
 }
