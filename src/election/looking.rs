@@ -127,6 +127,13 @@ impl Looking {
         })
     }
 
+    /// Returns whether `server` has last reported that it leads or follows.
+    pub(super) fn is_settled(&self, server: ServerId) -> bool {
+        self.last_notification(server).is_some_and(|notification| {
+            matches!(notification.state, ServerState::Leading | ServerState::Following)
+        })
+    }
+
     /// Returns whether `server` can be elected or has a leader, or `None` if there is no recent notification from it.
     pub(super) fn has_data(&self, server: ServerId) -> Option<bool> {
         self.last_notification(server).map(|notification| {

@@ -394,13 +394,15 @@ impl Election {
             .quorum
             .voters()
             .all(|voter| !counts(voter) || has_vote_of(voter) || self.gone.contains(&voter));
-        let Restraint { awaited, wait, .. } = &self.restraint;
+        let Restraint { awaited, wait, wait_for_settled, .. } = &self.restraint;
         let all_answered = awaited
             .iter()
             .all(|server| looking.has_answered(*server, self.round) || self.gone.contains(server));
         let latest = now + if all_answered { config.finalize_wait } else { config.finalize_wait.max(*wait) };
-        let at = *looking.lead_at.insert(looking.lead_at.map_or(latest, |at| at.min(latest)));
-        if is_unanimous && all_answered || at <= now {
+        let any_settled = awaited.iter().any(|server| looking.is_settled(*server));
+        let earliest = if any_settled { looking.since + *wait_for_settled } else { now };
+        let at = *looking.lead_at.insert(looking.lead_at.map_or(latest, |at| at.min(latest)).max(earliest));
+        if is_unanimous && all_answered && !any_settled || at <= now {
             self.decide(ServerState::Leading, vote, self.round);
         }
     }

@@ -11,4 +11,7 @@ pub(crate) struct Restraint {
     pub(crate) awaited: Vec<ServerId>,
     /// How long the candidate waits for an answer from all `awaited` servers.
     pub(crate) wait: Duration,
+    /// How long it waits for an `awaited` server that leads or follows. Such an answer does not show that server's history.
+    /// The server will look for a leader too, once it notices that its quorum is gone.
+    pub(crate) wait_for_settled: Duration,
 }

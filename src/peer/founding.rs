@@ -194,6 +194,7 @@ impl Peer {
             forbids: matches!(verdict, Verdict::Defer(_)) || self.core.zab.may_have_lost_data(),
             awaited,
             wait: ANSWER_WAIT.min(config.timing.sync_timeout()),
+            wait_for_settled: config.timing.sync_timeout().saturating_mul(2),
         }
     }
 
