@@ -1,12 +1,16 @@
 //! Layer 9: access to internals of the core, for the simulator and the model checker. Not part of the public API.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
+use crate::backup::{self, BackupError, FoundingOptions};
 use crate::codec::CodecError;
 use crate::election::Election;
 use crate::node::Node;
 use crate::peer::{self, PeerConfig};
-use crate::storage;
+use crate::storage::fs::FileSystem;
+use crate::storage::{self, FileStorageOptions};
 use crate::types::{SessionId, Time, VersionRange};
 use crate::zab::Zab;
 
@@ -26,6 +30,20 @@ pub fn flip_bit(node: &Node, fault: MemoryFault) {
 pub fn set_feature_levels(config: &mut PeerConfig, supported: VersionRange, introduced: u16) {
     config.levels = supported;
     config.highest_introduced = introduced;
+}
+
+/// Like [`restore_with`](backup::restore_with), for a backup in memory.
+///
+/// # Errors
+///
+/// Returns the same errors, but may have written to `into` before it finds damage.
+pub fn restore_from_bytes(
+    backup: &[u8],
+    into: Arc<dyn FileSystem>,
+    options: &FileStorageOptions,
+    founding: &FoundingOptions,
+) -> Result<(), BackupError> {
+    backup::restore_from_bytes(backup, into, options, founding)
 }
 
 /// Returns the part of a log file's contents that consists of complete records.

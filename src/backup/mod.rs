@@ -50,6 +50,7 @@ mod tests;
 
 pub use error::BackupError;
 pub use file::{BackupFile, check};
+pub(crate) use new_ensemble::restore_from_bytes;
 pub use new_ensemble::{NewEnsemble, restore, restore_with};
 pub use options::FoundingOptions;
 pub use record::BackupFacts;

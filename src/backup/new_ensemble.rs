@@ -1,9 +1,11 @@
+use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
 
 use futures::FutureExt as _;
 use twox_hash::XxHash3_64;
 
+use super::record::RecordReader;
 use super::{BackupError, BackupFacts, FoundingOptions, check, file};
 
 use crate::node::StatePart;
@@ -52,13 +54,32 @@ pub fn restore_with(
     check_min_epoch(founding)?;
     let backup = backup.as_ref();
     let facts = check(backup)?;
+    restore_records(file::open(backup)?, into, options, founding)?;
+    Ok(facts)
+}
+
+/// Restores a backup while it is read.
+fn restore_records(
+    mut records: RecordReader<impl Read>,
+    into: Arc<dyn FileSystem>,
+    options: &FileStorageOptions,
+    founding: &FoundingOptions,
+) -> Result<(), BackupError> {
     let mut ensemble = NewEnsemble::begin(into, options)?;
-    let mut records = file::open(backup)?;
     while let Some(part) = records.next()? {
         ensemble.add(part)?;
     }
-    ensemble.finish_with(facts.epoch, founding)?;
-    Ok(facts)
+    ensemble.finish_with(records.facts().epoch, founding)
+}
+
+/// Like [`restore_with`], for a backup in memory. It is not checked in advance.
+pub(crate) fn restore_from_bytes(
+    backup: &[u8],
+    into: Arc<dyn FileSystem>,
+    options: &FileStorageOptions,
+    founding: &FoundingOptions,
+) -> Result<(), BackupError> {
+    restore_records(RecordReader::new(backup)?, into, options, founding)
 }
 
 /// Fills an empty data directory for a server of a new ensemble. The data is a snapshot, log entries, or a snapshot
