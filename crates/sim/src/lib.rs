@@ -21,8 +21,8 @@
 //! | folder | contents |
 //! |---|---|
 //! | `machine` | tasks in virtual time, clocks, the network, and disks that lose unsynced data |
-//! | `world` | an ensemble and its clients, the handles that a test uses, and random clients |
-//! | `faults` | single faults, plans of random ones, and permanent ones |
+//! | `world` | an ensemble and its clients, the handles that a test uses, random clients, and contenders for locks |
+//! | `faults` | single faults, plans of random ones, permanent ones, and the mistakes of operators |
 //! | `stress` | heavy load or one fault in a healthy ensemble, and the limits on how much other clients may be affected |
 //! | `checks` | the invariants, the expected replies and watch events, and the progress that a quorum must make |
 //! | `search` | random worlds, sweeps that inject a fault at each point of one run, and shrinking of failing cases |
@@ -43,7 +43,7 @@ mod text;
 mod world;
 
 pub use checks::{CoveragePoint, OracleCounters, RegisterCounters};
-pub use faults::{CoreShape, Fault, FaultKind, FinalFaults, Outage, Plan, Topology};
+pub use faults::{CoreShape, Fault, FaultKind, FinalFaults, Outage, Plan, Recipe, Topology};
 pub use machine::{
     Actor, Executor, ExecutorCounters, ExecutorLimits, FrameFault, JoinHandle, Killed, Latency, LinkFaults,
     Network, NetworkCounters, Rate, SimClock, SimSleep, SimTransport, Step, StorageConfig, disk,

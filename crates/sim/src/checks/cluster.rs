@@ -5,7 +5,9 @@ use strum::{EnumDiscriminants, VariantArray};
 
 use quorate::peer::{Message, Role, Status};
 use quorate::quorum::Quorum;
-use quorate::types::{DiskState, Epoch, LogOp, Membership, Recovered, ServerId, WriteBatch, Zxid};
+use quorate::types::{
+    DiskState, EnsembleId, Epoch, LogOp, Membership, Recovered, ServerId, Time, WriteBatch, Zxid,
+};
 
 use super::history::History;
 
@@ -42,6 +44,30 @@ pub(crate) enum ServerEvent<'a> {
     Mounted,
     /// The server's in-memory state was corrupted.
     Flipped,
+    /// An operator has saved an image of the server's directory.
+    Copied,
+    /// An operator has replaced the server's directory.
+    Replaced(Replacement),
+}
+
+/// What an operator has put in the place of a server's directory.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Replacement {
+    /// An older image of the directory.
+    OlderImage,
+    /// The directory of a new server.
+    Emptied,
+    /// Restored or recovered data.
+    Copy(CopyFacts),
+}
+
+/// The circumstances of a restore or a recovery.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CopyFacts {
+    pub(crate) made: Time,
+    /// The ensemble that the data is from.
+    pub(crate) source: Option<EnsembleId>,
+    pub(crate) min_epoch: Epoch,
 }
 
 /// The state of a server, as seen from outside.
@@ -61,6 +87,12 @@ pub(crate) struct ServerView {
     pub(crate) damaged: bool,
     /// The values of `durable`, `pending` and `damaged` at the unmount. They are restored when the disk is mounted.
     unmounted: Option<Box<(History, Option<WriteBatch>, bool)>>,
+    /// The values of `durable` and `pending` when the last image was saved.
+    image: Option<Box<(History, Option<WriteBatch>)>>,
+    /// What has replaced the directory, until the server serves again.
+    pub(crate) replacement: Option<Replacement>,
+    /// Whether the directory has data that the server has neither written nor recovered.
+    pub(crate) is_unknown: bool,
 }
 
 /// The ensemble, as seen from outside: the state of every server, and all transactions that were ever committed.
@@ -85,6 +117,12 @@ impl Cluster {
             matches!(event, ServerEvent::Status(status) if self.establishes_leader(server, status));
         let view = self.servers.entry(server).or_default();
         match event {
+            ServerEvent::Recovered(recovered) if view.is_unknown => {
+                // Nothing is known about the entries before the snapshot.
+                view.durable =
+                    History::recovered(recovered, &History { start: Zxid::MAX, ..History::default() });
+                (view.requested, view.compared, view.is_unknown) = (view.durable.clone(), Zxid::ZERO, false);
+            }
             ServerEvent::Recovered(recovered) => {
                 let pending = view.pending.take();
                 // The write that completes a synchronisation with a leader can survive a crash without being confirmed.
@@ -136,6 +174,7 @@ impl Cluster {
                         self.is_joint = view.requested.membership.previous.is_some();
                     }
                 }
+                view.replacement.take_if(|_| status.serving);
                 view.status = Some((*status).clone());
             }
             ServerEvent::Sends { .. } | ServerEvent::Shown(_) | ServerEvent::Flipped => {}
@@ -147,11 +186,33 @@ impl Cluster {
             }
             ServerEvent::Mounted => {
                 if let Some(unmounted) = view.unmounted.take() {
+                    // If the server has been synced in the meantime, the directory is an older image.
+                    let is_older = !view.damaged || view.replacement.is_some();
                     (view.durable, view.pending, view.damaged) = *unmounted;
                     view.requested = view.durable.clone();
+                    if is_older {
+                        (view.damaged, view.replacement) = (true, Some(Replacement::OlderImage));
+                    }
                 }
             }
+            ServerEvent::Copied => view.image = Some(Box::new((view.durable.clone(), view.pending.clone()))),
+            ServerEvent::Replaced(by) => {
+                let image = view.image.clone().filter(|_| matches!(by, Replacement::OlderImage));
+                (view.durable, view.pending) = *image.unwrap_or_default();
+                view.requested = view.durable.clone();
+                (view.replacement, view.is_unknown) = (Some(*by), matches!(by, Replacement::Copy(_)));
+            }
         }
+    }
+
+    /// Returns the ensemble that `server` belongs to, according to the last membership that it asked its storage to write.
+    pub(crate) fn ensemble_of(&self, server: ServerId) -> Option<EnsembleId> {
+        self.servers.get(&server)?.requested.membership.ensemble
+    }
+
+    /// Returns whether an operator has saved an image of any directory.
+    pub(crate) fn has_images(&self) -> bool {
+        self.servers.values().any(|view| view.image.is_some())
     }
 
     /// Returns whether `server` is the last leader that was established.

@@ -80,6 +80,17 @@ points! {
     RefusedThrottled = "a request is refused: throttled",
     ReadLinearizable = "a linearizable read is answered",
     ReadLocal = "a local read is answered",
+    StreamEventRead = "a program reads an event from a watch stream",
+    StreamLossRead = "a program reads from a watch stream that events were lost",
+    LockHeld = "a client acquires a lock",
+    TermBegins = "a client begins a term of a leadership",
+    ItemTaken = "a client takes an item from a queue",
+    GuardLost = "a holder learns that it has lost its lock or its item",
+    StandaloneRefused = "a server with the data of a larger ensemble refuses to run alone",
+    BackupMade = "a backup is complete",
+    RestoredEnsembleWrites = "a restored or recovered ensemble acknowledges a write",
+    FoundedUnaware = "servers that reach no data found a second ensemble, which nothing can prevent",
+    HistoryForks = "a second history begins while the newer copies are out of reach, which nothing can prevent",
 }
 
 impl CoveragePoint {

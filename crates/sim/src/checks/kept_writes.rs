@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::io::BufRead as _;
 use std::time::Duration;
 
-use quorate::client::ClientError;
+use quorate::client::{Client, ClientError};
 use quorate::hooks;
 use quorate::types::{ServerId, Time};
 
@@ -17,8 +17,24 @@ use crate::{Failure, World};
 impl World {
     /// Creates numbered nodes until `end`, and records the acknowledged ones in the ledger.
     pub(crate) async fn write_to_ledger(&self, end: Time) {
+        self.write_to_ledger_with(|| self.client(), Duration::from_millis(5), end).await;
+    }
+
+    /// Spawns a writer for each server, which writes to the ledger through that server until `end`. So every ensemble that
+    /// serves has to acknowledge writes.
+    pub(crate) fn write_at_each_server(&self, end: Time) {
+        for server in self.servers() {
+            let (world, process) = (self.clone(), self.process());
+            self.spawn(async move {
+                let connect = || process.client_of(&[server.id()], world.client_options());
+                world.write_to_ledger_with(connect, Duration::from_millis(150), end).await;
+            });
+        }
+    }
+
+    async fn write_to_ledger_with(&self, connect: impl Fn() -> Client, pause: Duration, end: Time) {
         let ledger = &self.inner().ledger;
-        let mut client = self.client();
+        let mut client = connect();
         while self.now() < end {
             let number = {
                 let mut state = ledger.0.lock();
@@ -31,9 +47,9 @@ impl World {
                 Some(Err(ClientError::Refused(_))) => self.sleep(Duration::from_millis(20)).await,
                 // Continue with a new client. The session may no longer exist on any server, or the old client may have
                 // seen a later zxid than any server has.
-                Some(Err(_)) | None => client = self.client(),
+                Some(Err(_)) | None => client = connect(),
             }
-            self.sleep(Duration::from_millis(5)).await;
+            self.sleep(pause).await;
         }
     }
 
@@ -96,14 +112,16 @@ impl World {
 
     /// Checks at the end of a run that each acknowledged write that is still on a disk is either visible to clients or kept
     /// for the operator. A write counts as kept if it is in a file that a server has reported, or on a server that is not
-    /// serving. Skips this check if there is no leader, or if the nodes cannot be listed.
+    /// serving. Skips this check if there is no leader or more than one ensemble, or if the nodes cannot be listed.
     ///
     /// # Errors
     ///
     /// Returns [`Failure::Violated`] if a write has disappeared from the disks, or is neither served nor kept.
     pub(crate) async fn check_writes_served_or_kept(&self) -> Result<(), Failure> {
         self.check_disks_keep_writes()?;
-        let Some(leader) = self.current_leader() else { return Ok(()) };
+        let Some(leader) = self.current_leader().filter(|_| self.inner().ensembles.count() <= 1) else {
+            return Ok(());
+        };
         let client = self.process().client_of(&[leader.id()], self.client_options());
         let listed = async { client.children("/").linearizable().await };
         let Some(Ok(served)) = self.timeout(Duration::from_secs(10), listed).await else { return Ok(()) };

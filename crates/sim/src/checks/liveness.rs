@@ -4,6 +4,7 @@ use quorate::client::{ClientError, ClientOptions};
 use quorate::peer::Timing;
 use quorate::types::{Epoch, ErrorCode, ServerId, Zxid};
 
+use crate::machine::Listing;
 use crate::world::STORAGE_TIMEOUT;
 use crate::{Actor, CoveragePoint, Failure, Fault, JoinHandle, LinkFaults, Process, World, WorldConfig};
 
@@ -60,6 +61,9 @@ impl World {
                 self.apply(Fault::Mount(*a));
             }
             self.apply(Fault::RepairDisk(*a));
+            if self.servers().len() > 1 {
+                self.relist(*a, Listing::All);
+            }
             self.with_clock(*a, |clock| clock.set_rate(1_000_000));
             self.apply(Fault::Resume(*a));
             let flipped = self.with_machine(*a, |machine| machine.memory_damaged) == Some(true);

@@ -2,7 +2,10 @@
 
 mod cluster;
 mod coverage;
+mod ensembles;
+mod forks;
 mod history;
+mod holders;
 mod invariant;
 mod kept_writes;
 mod leases;
@@ -12,9 +15,12 @@ mod liveness;
 mod oracle;
 mod ownership;
 mod probe;
+mod queue_items;
+mod reach;
 mod reference;
 mod registers;
 mod sessions;
+mod stream_items;
 mod watch_oracle;
 
 use std::sync::Arc;
@@ -26,9 +32,11 @@ use strum::VariantArray as _;
 
 use quorate::types::{ServerId, Time};
 
-pub(crate) use cluster::{Cluster, Ghost, ServerEvent, ServerEventKind};
+pub(crate) use cluster::{Cluster, CopyFacts, Ghost, Replacement, ServerEvent, ServerEventKind, ServerView};
 pub(crate) use coverage::Coverage;
 pub use coverage::CoveragePoint;
+pub(crate) use ensembles::Ensembles;
+pub(crate) use holders::{Asked, CLOCK_RATES, Holders};
 pub(crate) use invariant::Invariant;
 #[cfg(test)]
 pub(crate) use invariant::all as invariants;
@@ -37,9 +45,12 @@ pub(crate) use ledger::Ledger;
 pub(crate) use oracle::Oracle;
 pub use oracle::OracleCounters;
 pub(crate) use probe::Probe;
+pub(crate) use queue_items::QueueItems;
+pub(crate) use reach::Reach;
 pub use registers::RegisterCounters;
 pub(crate) use registers::Registers;
 pub(crate) use sessions::SessionCheck;
+pub(crate) use stream_items::StreamItems;
 
 use crate::Failure;
 
@@ -57,11 +68,40 @@ struct CheckerState {
     /// For each [`ServerEventKind`], the indices of the invariants that handle it.
     handlers: Vec<Vec<usize>>,
     failure: Option<Failure>,
-    /// Whether all checks have stopped, for example because more data was lost than a quorum tolerates.
-    is_disabled: bool,
+    scope: Scope,
     checks: u64,
     /// The tasks that wait for the next commit.
     waiting: Vec<Waker>,
+}
+
+/// Which checks apply. Most invariants assume that all servers share one history, which operators can undo. The others are
+/// those of single servers and links, and those of ensembles and tokens.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Scope {
+    /// All checks apply.
+    All,
+    /// All checks apply, but a violation of the one history leads to `Forked`.
+    MayFork,
+    /// The history is not checked, because an operator has restored or recovered a server.
+    Restored,
+    /// Neither the history nor tokens are checked, because an [unavoidable](forks::is_unavoidable) fork has happened.
+    Forked,
+    /// Nothing is checked, because a test makes up the data of servers.
+    Nothing,
+}
+
+impl Scope {
+    /// Handles the violation of an invariant, and returns whether it is a failure.
+    fn is_failure(&mut self, needs_one_history: bool) -> bool {
+        if *self == Self::MayFork && needs_one_history {
+            *self = Self::Forked;
+        }
+        self.includes(needs_one_history)
+    }
+
+    fn includes(self, needs_one_history: bool) -> bool {
+        self <= if needs_one_history { Self::MayFork } else { Self::Forked }
+    }
 }
 
 impl Checker {
@@ -81,7 +121,7 @@ impl Checker {
             invariants,
             handlers,
             failure: None,
-            is_disabled: false,
+            scope: Scope::All,
             checks: 0,
             waiting: Vec::new(),
         };
@@ -104,18 +144,14 @@ impl Checker {
     /// Handles an event at a server: checks the invariants and updates the [`Cluster`].
     pub(crate) fn handle_event(&self, at: Time, server: ServerId, event: &ServerEvent<'_>) {
         let mut state = self.state.lock();
-        let CheckerState { cluster, invariants, handlers, failure, is_disabled, checks, waiting } =
-            &mut *state;
-        if *is_disabled {
-            return cluster.update(server, event);
-        }
+        let CheckerState { cluster, invariants, handlers, failure, scope, checks, waiting } = &mut *state;
         if failure.is_some() {
             return;
         }
         *checks += 1;
         let count_before = cluster.ghost.len();
         let handlers = handlers.get(ServerEventKind::from(event) as usize).map_or(&[][..], Vec::as_slice);
-        let checked = check(cluster, invariants, handlers, server, event);
+        let checked = check(cluster, invariants, handlers, scope, server, event);
         if let Err((invariant, what)) = checked {
             *failure = Some(Failure::Violated { at, invariant, what: format!("S{server}: {what}") });
             self.failed.store(true, Ordering::Relaxed);
@@ -133,12 +169,14 @@ impl Checker {
     /// Runs the final check of each invariant that has one. Called at the end of a run.
     pub(crate) fn finish(&self, at: Time) {
         let mut state = self.state.lock();
-        let CheckerState { cluster, invariants, failure, is_disabled, .. } = &mut *state;
-        if failure.is_some() || *is_disabled {
+        let CheckerState { cluster, invariants, failure, scope, .. } = &mut *state;
+        if failure.is_some() {
             return;
         }
         for invariant in invariants {
-            if let Err(what) = invariant.at_end(cluster) {
+            if let Err(what) = invariant.at_end(cluster)
+                && scope.is_failure(invariant.needs_one_history())
+            {
                 *failure = Some(Failure::Violated { at, invariant: invariant.name(), what });
                 self.failed.store(true, Ordering::Relaxed);
                 return;
@@ -146,20 +184,49 @@ impl Checker {
         }
     }
 
-    /// Stops all checks, for example because more data is about to be lost than a quorum tolerates.
+    /// Stops all checks, for a test that makes up the data of servers.
     pub(crate) fn disable(&self) {
-        self.state.lock().is_disabled = true;
+        self.narrow(Scope::Nothing);
     }
 
-    /// Returns whether all checks have stopped.
-    pub(crate) fn is_disabled(&self) -> bool {
-        self.state.lock().is_disabled
+    /// Stops the checks that assume one history.
+    pub(crate) fn end_history(&self) {
+        self.narrow(Scope::Restored);
     }
 
-    /// Reports a violation that was found outside of the [`Invariant`]s.
-    pub(crate) fn fail(&self, failure: Failure) {
+    /// Excuses a second history from now on. All checks continue until there is one.
+    fn allow_fork(&self) {
+        self.narrow(Scope::MayFork);
+    }
+
+    fn narrow(&self, to: Scope) {
         let mut state = self.state.lock();
-        if state.is_disabled {
+        state.scope = state.scope.max(to);
+    }
+
+    /// Returns whether the checks that assume one history still apply.
+    pub(crate) fn has_one_history(&self) -> bool {
+        self.state.lock().scope.includes(true)
+    }
+
+    /// Returns whether there is a second history that nothing could prevent.
+    pub(crate) fn has_forked(&self) -> bool {
+        self.state.lock().scope == Scope::Forked
+    }
+
+    /// Reports a violation that was found outside of the [`Invariant`]s, by a check that assumes one history.
+    pub(crate) fn fail(&self, failure: Failure) {
+        self.report(failure, true);
+    }
+
+    /// Reports a violation that no second history excuses.
+    fn fail_always(&self, failure: Failure) {
+        self.report(failure, false);
+    }
+
+    fn report(&self, failure: Failure, needs_one_history: bool) {
+        let mut state = self.state.lock();
+        if !state.scope.is_failure(needs_one_history) {
             return;
         }
         state.failure.get_or_insert(failure);
@@ -188,17 +255,30 @@ fn check(
     cluster: &mut Cluster,
     invariants: &mut [Box<dyn Invariant>],
     handlers: &[usize],
+    scope: &mut Scope,
     server: ServerId,
     event: &ServerEvent<'_>,
 ) -> Result<(), (&'static str, String)> {
-    for place in handlers {
-        let Some(invariant) = invariants.get_mut(*place) else { continue };
-        invariant.before(server, event, cluster).map_err(|what| (invariant.name(), what))?;
-    }
-    cluster.update(server, event);
-    for place in handlers {
-        let Some(invariant) = invariants.get_mut(*place) else { continue };
-        invariant.after(server, event, cluster).map_err(|what| (invariant.name(), what))?;
+    for is_updated in [false, true] {
+        if is_updated {
+            cluster.update(server, event);
+        }
+        for place in handlers {
+            let Some(invariant) = invariants.get_mut(*place) else { continue };
+            if *scope > Scope::MayFork && !scope.includes(invariant.needs_one_history()) {
+                continue;
+            }
+            let checked = if is_updated {
+                invariant.after(server, event, cluster)
+            } else {
+                invariant.before(server, event, cluster)
+            };
+            if let Err(what) = checked
+                && scope.is_failure(invariant.needs_one_history())
+            {
+                return Err((invariant.name(), what));
+            }
+        }
     }
     Ok(())
 }

@@ -3,6 +3,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use quorate::client::WatchItem;
 use quorate::peer::{Answer, Input, Limits, Output, ReadLevel, Reply, Request, Status, WatchRequest};
 use quorate::types::{
     Caller, ClientId, ErrorCode, ReadResult, ServerId, SessionId, Time, WatchEvent, Write, WriteResult, Zxid,
@@ -13,7 +14,7 @@ use crate::checks::coverage::Coverage;
 use crate::checks::ownership::Ownership;
 use crate::checks::reference::{ReferenceHistory, just_before};
 use crate::checks::watch_oracle::WatchOracle;
-use crate::checks::{Checker, Cluster, ServerEvent};
+use crate::checks::{Checker, Cluster, ServerEvent, StreamItems};
 
 /// A check of every reply and every watch event that clients receive. It replays the committed transactions in a tree
 /// that keeps every version, and compares each whole reply with the state at its zxid.
@@ -97,6 +98,11 @@ impl Oracle {
         let state = self.state.lock();
         let clients = state.servers.get(&server).into_iter().flat_map(|replica| replica.clients.values());
         clients.map(|client| client.requests.len()).sum()
+    }
+
+    /// Checks the next item that a program reads from a watch stream.
+    pub(crate) fn stream_item(&self, stream: &mut StreamItems, item: &WatchItem) -> Result<(), String> {
+        stream.check(item, &self.state.lock().reference)
     }
 
     pub(crate) fn input(&self, server: ServerId, input: &Input) {

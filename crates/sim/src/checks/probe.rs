@@ -14,7 +14,7 @@ use crate::checks::coverage::{Coverage, CoveragePoint};
 use crate::checks::leases::Leases;
 use crate::checks::ledger::Ledger;
 use crate::checks::oracle::Oracle;
-use crate::checks::{Checker, ServerEvent};
+use crate::checks::{Checker, Ensembles, ServerEvent};
 use crate::report::wording::{describe_event, describe_message};
 use crate::{Actor, Executor, Trace};
 
@@ -28,6 +28,7 @@ pub(crate) struct Probe {
     pub(crate) coverage: Coverage,
     pub(crate) leases: Leases,
     pub(crate) ledger: Ledger,
+    pub(crate) ensembles: Ensembles,
     /// Whether the server was an established leader after the last turn of its event loop.
     pub(crate) led: Mutex<bool>,
     /// Virtual time for one unit of work.
@@ -86,6 +87,7 @@ impl Monitor for Probe {
         if let Some(point) = point_of_output(output) {
             self.coverage.sometimes(point);
         }
+        self.ensembles.output(self.executor.now(), self.server, output);
         self.leases.output(self.executor.now(), self.server, now.time, output, &self.checker);
         self.oracle.output(self.executor.now(), self.server, output, &self.checker);
     }
@@ -106,6 +108,9 @@ impl Monitor for Probe {
         }
         if status.role == Role::Observing && status.serving && status.clients > 0 {
             self.coverage.sometimes(CoveragePoint::ObserverServes);
+        }
+        if status.role == Role::Leading {
+            self.ensembles.leads(self.server);
         }
         self.checker.handle_event(self.executor.now(), self.server, &ServerEvent::Status(status));
         self.oracle.applied(self.executor.now(), status, &self.checker);

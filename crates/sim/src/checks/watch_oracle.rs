@@ -71,12 +71,7 @@ impl WatchOracle {
             WatchRequest::Resume { path, mode, since } => {
                 let changes = changes_since(*since);
                 let missed_by = |identities: &[Identity]| {
-                    let mut alone = ClientWatches::default();
-                    alone.watches.insert((path.as_str().to_owned(), persistent_kind(*mode)));
-                    for change in &changes {
-                        alone.expect(change, identities);
-                    }
-                    alone.expected
+                    events_of_persistent_watch(path, *mode, changes.iter().copied(), identities)
                 };
                 let Answer::Resumed { missed: received } = answer else {
                     return Err((
@@ -92,8 +87,8 @@ impl WatchOracle {
                     events
                 };
                 let received = sorted(received.clone());
-                let missed = sorted(missed_by(identities).into());
-                let all = |identity_prefixes| received != sorted(missed_by(identity_prefixes).into());
+                let missed = sorted(missed_by(identities));
+                let all = |identity_prefixes| received != sorted(missed_by(identity_prefixes));
                 if received != missed && identity_prefixes(identities, added).all(all) {
                     let what =
                         format!("{client:?} missed {missed:?} since {since}, but received {received:?}");
@@ -290,6 +285,19 @@ impl ClientWatches {
     fn remove(&mut self, path: &str, kind: Kind) -> bool {
         self.watches.remove(&(path.to_owned(), kind))
     }
+}
+
+/// Returns the events that these changes cause for one persistent watch of a client with these identities.
+pub(super) fn events_of_persistent_watch<'a>(
+    path: &RequestPath,
+    mode: WatchMode,
+    changes: impl Iterator<Item = &'a Change>,
+    identities: &[Identity],
+) -> Vec<WatchEvent> {
+    let mut alone = ClientWatches::default();
+    alone.watches.insert((path.as_str().to_owned(), persistent_kind(mode)));
+    changes.for_each(|change| alone.expect(change, identities));
+    alone.expected.into()
 }
 
 /// Returns the earlier versions of the list `identities`, oldest first: the list as it was before each of its last

@@ -4,9 +4,9 @@ use quorate::hooks::MemoryFault;
 use quorate::peer::{Ensemble, MemberChange};
 use quorate::types::ServerId;
 
-use crate::checks::ServerEvent;
+use crate::checks::{Cluster, Replacement, ServerEvent};
 use crate::machine::disk::{self, OperationKind};
-use crate::machine::{ClientLinks, Machine};
+use crate::machine::{ClientLinks, Listing, Machine};
 use crate::{Actor, Fault, LinkFaults, Plan, World};
 
 impl World {
@@ -17,10 +17,15 @@ impl World {
             // Check the disks before the fault changes them, so that a write lost by a server is not blamed on the operator.
             let _reported_at_the_end = self.check_disks_keep_writes();
         }
+        self.inner().reach.fault(fault);
         let done = match fault {
             Fault::Disconnect(process) => self.with_client_links(process, ClientLinks::disconnect),
             Fault::ExpireSession(process) => self.with_client_links(process, |links| links.set_blocked(true)),
             Fault::Reconnect(process) => self.with_client_links(process, |links| links.set_blocked(false)),
+            Fault::ClientClockRate(process, rate) => {
+                self.with_client_links(process, |links| links.clock.set_rate(rate))
+            }
+            Fault::Contend(process, recipe, duration) => self.contend(process, recipe, duration),
             Fault::Restart(server) => self.start(server),
             Fault::Bounce(server) => {
                 let ran = self.stop(server);
@@ -31,13 +36,19 @@ impl World {
                 true
             }
             Fault::ChangeMembers(voters) => {
-                let change = MemberChange::replace_all(self.ensemble_of(voters));
-                let process = self.process();
-                let client = process.client_with(self.superuser_options());
-                // The change may fail, because other faults may prevent it.
-                process.spawn(async move { drop(client.change_members(change).await) });
-                true
+                self.change_members(MemberChange::replace_all(self.ensemble_of(voters)))
             }
+            Fault::RemoveMembers(servers) => {
+                let removed = self.ensemble_of(servers).voters();
+                self.change_members(MemberChange::remove(removed.iter().map(|voter| voter.server)))
+            }
+            Fault::LoseList(server) => self.relist(server, Listing::OwnLine),
+            Fault::Standalone(server) => self.relist(server, Listing::Standalone),
+            Fault::RestoreList(server) => self.relist(server, Listing::All),
+            Fault::Format(server) => self.format(server),
+            Fault::Backup(server) => self.back_up(server),
+            Fault::Restore(server, of, min_epoch) => self.restore(server, of, min_epoch),
+            Fault::Recover(server, min_epoch) => self.recover(server, min_epoch),
             Fault::Crash(server) => self.stop(server),
             Fault::Pause(server) => {
                 self.inner().executor().pause(Actor::Server(server));
@@ -58,6 +69,7 @@ impl World {
         }
         if done {
             self.count_fault(fault.name());
+            self.inner().holders.fault(fault);
         }
     }
 
@@ -179,11 +191,13 @@ impl World {
             }
             Fault::SwapDisks(a, b) => return self.swap_disks(a, b),
             Fault::CopyDirectory(server) => {
+                self.inner().checker().handle_event(self.now(), server, &ServerEvent::Copied);
                 return self.with_machine(server, Machine::copy_directory).is_some();
             }
             Fault::RestoreDirectory(server) => {
                 self.stop(server);
-                return self.damage(server, Machine::restore_directory) == Some(true);
+                return self.with_machine(server, |machine| machine.has_copy()) == Some(true)
+                    && self.replace_directory(server, Replacement::OlderImage, Machine::restore_directory);
             }
             Fault::Unmount(server) => {
                 self.stop(server);
@@ -236,14 +250,14 @@ impl World {
     }
 
     /// Mounts a server's directory again. Does nothing if the server already votes with the data in the replacement
-    /// directory, because discarding that data is like losing a disk. If the invariant checks are off, it mounts the
+    /// directory, because discarding that data is like losing a disk. In a world with images of directories, it mounts the
     /// directory even then. Returns whether it mounted the directory.
     pub(crate) fn mount(&self, server: ServerId) -> bool {
         let checker = self.inner().checker();
         let votes =
             checker.with_cluster(|cluster| cluster.servers.get(&server).is_none_or(|view| !view.damaged));
         let unmounted = self.with_machine(server, |machine| machine.is_unmounted()) == Some(true);
-        if !unmounted || votes && !checker.is_disabled() {
+        if !unmounted || votes && !checker.with_cluster(Cluster::has_images) {
             return false;
         }
         self.stop(server);
@@ -274,7 +288,7 @@ impl World {
 
     /// Damages a server's disk. Does nothing if the disk was swapped and belongs to another server, because
     /// the disk's owner might not belong to the minority that is allowed to lose data.
-    fn damage<T>(&self, server: ServerId, damage: impl FnOnce(&mut Machine) -> T) -> Option<T> {
+    pub(super) fn damage<T>(&self, server: ServerId, damage: impl FnOnce(&mut Machine) -> T) -> Option<T> {
         if self.with_machine(server, |machine| machine.disk_owner == server) != Some(true) {
             return None;
         }

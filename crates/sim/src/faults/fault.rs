@@ -2,7 +2,7 @@ use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use strum::IntoStaticStr;
+use strum::{IntoStaticStr, VariantArray};
 
 use quorate::types::ServerId;
 
@@ -91,8 +91,8 @@ pub enum Fault {
     Unmount(ServerId),
     /// Stops the server and mounts its original directory again, discarding the data written since the
     /// [`Unmount`](Self::Unmount). Has no effect if the server has synced with a leader since the unmount, because the
-    /// quorum may rely on the new data. However, the directory is mounted anyway if the invariant checks are off, as they
-    /// are in a world that deliberately loses more data than a quorum tolerates.
+    /// quorum may rely on the new data. In a world with a [`CopyDirectory`](Self::CopyDirectory), the directory is
+    /// mounted even then, and is an older image.
     Mount(ServerId),
     /// Repairs the server's disk: it responds, and has no space limit and no planned faults. The data is kept.
     RepairDisk(ServerId),
@@ -103,6 +103,43 @@ pub enum Fault {
     ExpireSession(u64),
     /// Lets a client process reach the servers again.
     Reconnect(u64),
+    /// Sets the speed of the monotonic clock of a client process, in millionths of the correct speed.
+    ClientClockRate(u64, u64),
+    /// Lets a client process use a recipe for this long, in competition with all others that use it. The world checks
+    /// holders, tokens and items. The process is created if it is the next one; it must have no other client.
+    Contend(u64, Recipe, #[serde(with = "duration")] Duration),
+    /// Restarts the server with only itself in its list of members, until [`RestoreList`](Self::RestoreList). Has no effect
+    /// if the server has no data, unless all others are [formatted](Self::Format) and stopped.
+    LoseList(ServerId),
+    /// Like [`LoseList`](Self::LoseList), and configures the server as standalone.
+    Standalone(ServerId),
+    /// Restarts a server that lists only itself, with its whole list.
+    RestoreList(ServerId),
+    /// Requests the removal of members. The `u64` is a bit mask, with bit `n` for server id `n`.
+    RemoveMembers(#[serde(with = "servers")] u64),
+    /// Stops the server and empties its directory. Unlike after [`WipeDisk`](Self::WipeDisk), the server then starts as a new
+    /// one, which may vote.
+    Format(ServerId),
+    /// Begins a backup of the server. Once complete, it replaces the server's earlier backup.
+    Backup(ServerId),
+    /// Stops the first server, and restores the last backup of the second in the place of its data. The number is the
+    /// minimum epoch, or 0.
+    Restore(ServerId, ServerId, u32),
+    /// Stops the server, and recovers it as the survivor of a lost majority. The number is the minimum epoch, or 0.
+    Recover(ServerId, u32),
+}
+
+/// What a client uses in [`Fault::Contend`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, VariantArray)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Recipe {
+    /// A [`Lock`](quorate::recipes::Lock).
+    Lock,
+    /// A [`Leadership`](quorate::recipes::Leadership).
+    Leadership,
+    /// A [`Queue`](quorate::recipes::Queue), as a producer and as a consumer.
+    Queue,
 }
 
 impl Fault {
@@ -116,6 +153,7 @@ impl Fault {
             | Self::Repair(a, b)
             | Self::Reset(a, b)
             | Self::Link(a, b, _)
+            | Self::Restore(a, b, _)
             | Self::SwapDisks(a, b) => (Some(a), Some(b)),
             Self::Crash(a)
             | Self::PowerLoss(a)
@@ -139,6 +177,12 @@ impl Fault {
             | Self::RestoreDirectory(a)
             | Self::Unmount(a)
             | Self::Mount(a)
+            | Self::LoseList(a)
+            | Self::Standalone(a)
+            | Self::RestoreList(a)
+            | Self::Format(a)
+            | Self::Backup(a)
+            | Self::Recover(a, _)
             | Self::RepairDisk(a) => (Some(a), None),
             Self::DropRate(_)
             | Self::DuplicateRate(_)
@@ -148,6 +192,9 @@ impl Fault {
             | Self::ChangeMembers(_)
             | Self::Disconnect(_)
             | Self::ExpireSession(_)
+            | Self::ClientClockRate(..)
+            | Self::Contend(..)
+            | Self::RemoveMembers(_)
             | Self::Reconnect(_) => (None, None),
         };
         one.into_iter().chain(other)
@@ -155,20 +202,51 @@ impl Fault {
 
     /// Returns whether the fault changes or damages the files of a server from outside.
     pub(crate) const fn changes_directory(&self) -> bool {
+        matches!(self, Self::Unmount(_) | Self::Mount(_) | Self::WipeDisk(_) | Self::BitFlip(_))
+            || self.may_lose_history()
+    }
+
+    /// Returns whether the fault can lose acknowledged writes, however many other servers keep their data.
+    pub(crate) const fn may_lose_history(&self) -> bool {
+        matches!(self, Self::RestoreDirectory(_) | Self::Format(_) | Self::Restore(..) | Self::Recover(..))
+    }
+
+    /// Returns whether the fault is a mistake of an operator that could lead to a second ensemble.
+    pub(crate) const fn is_mistake(&self) -> bool {
+        self.may_lose_history() || matches!(self, Self::LoseList(_) | Self::Standalone(_))
+    }
+
+    /// Returns whether the fault keeps running servers from hearing each other in time, or ends such a fault.
+    pub(crate) const fn hinders_communication(&self) -> bool {
         matches!(
             self,
-            Self::RestoreDirectory(_)
-                | Self::Unmount(_)
-                | Self::Mount(_)
-                | Self::WipeDisk(_)
-                | Self::BitFlip(_)
+            Self::Partition(..)
+                | Self::PartitionOneway(..)
+                | Self::Hold(..)
+                | Self::Release(..)
+                | Self::Repair(..)
+                | Self::Reset(..)
+                | Self::Link(..)
+                | Self::Pause(_)
+                | Self::Resume(_)
+                | Self::ClockJump(..)
+                | Self::DiskHang(_)
+                | Self::RepairDisk(_)
         )
     }
 
     /// Returns the client process that the fault names.
-    pub(crate) fn client(&self) -> Option<u64> {
-        match *self {
-            Self::Disconnect(client) | Self::ExpireSession(client) | Self::Reconnect(client) => Some(client),
+    pub(crate) fn client(mut self) -> Option<u64> {
+        self.client_mut().copied()
+    }
+
+    pub(crate) fn client_mut(&mut self) -> Option<&mut u64> {
+        match self {
+            Self::Disconnect(client)
+            | Self::ExpireSession(client)
+            | Self::Reconnect(client)
+            | Self::ClientClockRate(client, _)
+            | Self::Contend(client, ..) => Some(client),
             _ => None,
         }
     }

@@ -1,11 +1,12 @@
 //! Maintenance of a running ensemble by its operators: they change the set of voters, start servers whose directories
-//! are not mounted, and restore older copies of directories.
+//! are not mounted, restore older copies of directories, and make other [`mistakes`].
 
 use std::time::Duration;
 
 use quorate::storage::RecoveryPolicy;
 use quorate::types::{SeededRng, ServerId, Time};
 
+use super::mistakes;
 use crate::{Case, Fault, Mode, Plan, Topology};
 
 /// Decides at random whether to add maintenance to `case`, and which kind. Only cases in [`Mode::Safety`] get any.
@@ -21,6 +22,7 @@ pub(crate) fn draw(rng: &mut SeededRng, topology: &Topology, case: &mut Case) {
     } else if rng.chance(1, 8) {
         unmount_directories(rng, topology, &mut case.plan, until);
     } else if rng.chance(1, 10) {
+        mistakes::calm_down(rng, &mut case.plan);
         restore_directories(rng, topology, &mut case.plan, until);
         // As in the server program, damaged data is not repaired automatically, but left to an operator.
         case.config.files.recovery = RecoveryPolicy::Strict;
@@ -29,6 +31,10 @@ pub(crate) fn draw(rng: &mut SeededRng, topology: &Topology, case: &mut Case) {
         // zxid counter must not roll over early.
         case.config.limits.last_counter = u32::MAX;
         case.final_faults.core = servers(topology);
+    } else if servers(topology).len() == 1 && rng.chance(1, 2) {
+        case.plan.faults.insert(0, (Time::ZERO, Fault::Standalone(ServerId::new(1))));
+    } else if rng.chance(1, 3) {
+        mistakes::draw(rng, topology, case);
     }
 }
 
@@ -126,7 +132,13 @@ fn unmount_temporarily(rng: &mut SeededRng, plan: &mut Plan, server: ServerId, a
 }
 
 /// Adds a fault that stops the server, and a restart soon after it.
-fn push_with_restart(rng: &mut SeededRng, plan: &mut Plan, fault: Fault, server: ServerId, at: Time) {
+pub(super) fn push_with_restart(
+    rng: &mut SeededRng,
+    plan: &mut Plan,
+    fault: Fault,
+    server: ServerId,
+    at: Time,
+) {
     let pause = Duration::from_millis(rng.below(2) * rng.below(1_000));
     plan.faults.extend([(at, fault), (at + pause, Fault::Restart(server))]);
 }
@@ -144,21 +156,21 @@ fn limit_disk_damage(plan: &mut Plan, voters: &[ServerId]) {
 
 /// Removes all planned disk bit flips and wipes. While directories are missing or outdated, it is not known in advance which
 /// servers may safely lose their data.
-fn remove_disk_damage(plan: &mut Plan) {
+pub(super) fn remove_disk_damage(plan: &mut Plan) {
     plan.faults.retain(|(_, fault)| !matches!(fault, Fault::BitFlip(_) | Fault::WipeDisk(_)));
     plan.victims.clear();
 }
 
-fn finish(plan: &mut Plan, until: Time) {
+pub(super) fn finish(plan: &mut Plan, until: Time) {
     plan.faults.retain(|(at, _)| *at <= until);
     plan.faults.sort_by_key(|(at, _)| *at);
 }
 
-fn servers(topology: &Topology) -> Vec<ServerId> {
+pub(super) fn servers(topology: &Topology) -> Vec<ServerId> {
     topology.voters.iter().chain(&topology.observers).copied().collect()
 }
 
-fn rotate(rng: &mut SeededRng, servers: &mut [ServerId]) {
+pub(super) fn rotate(rng: &mut SeededRng, servers: &mut [ServerId]) {
     let first = usize::try_from(rng.below(servers.len() as u64)).unwrap_or(0);
     servers.rotate_left(first);
 }

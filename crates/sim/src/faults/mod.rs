@@ -1,13 +1,16 @@
 //! Faults, and when they happen.
 
 mod chaos;
+mod commands;
+pub(crate) mod contention;
 mod fault;
 mod final_faults;
 pub(crate) mod maintenance;
+mod mistakes;
 #[cfg(test)]
 mod operators;
 mod plan;
 
-pub use fault::Fault;
+pub use fault::{Fault, Recipe};
 pub use final_faults::{CoreShape, FinalFaults, Outage};
 pub use plan::{FaultKind, Plan, Topology};

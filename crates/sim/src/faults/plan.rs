@@ -159,10 +159,14 @@ impl Plan {
         Self { kinds, links, faults, victims }
     }
 
-    /// Returns whether more data may be lost than a quorum tolerates. If so, the invariants need not hold, and only the
-    /// data on the disks is checked.
+    /// Returns whether more data may be lost than a quorum tolerates. If so, the ensemble need not make progress.
     pub(crate) fn exceeds_fault_tolerance(&self) -> bool {
-        self.faults.iter().any(|(_, fault)| matches!(fault, Fault::RestoreDirectory(_)))
+        self.faults.iter().any(|(_, fault)| fault.may_lose_history())
+    }
+
+    /// Returns whether operators make a mistake that could lead to a second ensemble.
+    pub(crate) fn has_mistakes(&self) -> bool {
+        self.faults.iter().any(|(_, fault)| fault.is_mistake())
     }
 }
 

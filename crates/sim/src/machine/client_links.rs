@@ -16,7 +16,7 @@ use crate::checks::SessionCheck;
 #[cfg(feature = "tokio")]
 use crate::machine::TokioTimers;
 use crate::report::hash_value;
-use crate::{Actor, Executor, Latency, Trace};
+use crate::{Actor, Executor, Latency, SimClock, Trace};
 
 /// The maximum number of requests, and of deliveries, in flight on one connection.
 const WINDOW: usize = 512;
@@ -26,6 +26,8 @@ const WINDOW: usize = 512;
 pub(crate) struct ClientLinks {
     pub(super) client: u64,
     pub(super) executor: Executor,
+    /// The clocks of the process.
+    pub(crate) clock: SimClock,
     trace: Trace,
     check: SessionCheck,
     state: Arc<Mutex<ClientLinksState>>,
@@ -71,6 +73,7 @@ impl ClientLinks {
         let state = Arc::new(Mutex::new(ClientLinksState::new(latency, rng)));
         Self {
             client,
+            clock: SimClock::new(executor.clone()),
             executor,
             trace,
             check,

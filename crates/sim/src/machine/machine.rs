@@ -1,12 +1,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use quorate::node::Node;
 use quorate::peer::{Ensemble, Timing};
 use quorate::storage::{FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy, Storage, StorageError};
-use quorate::types::{ClusterId, SeededRng, ServerId, VersionRange};
+use quorate::types::{ClusterId, EnsembleId, SeededRng, ServerId, VersionRange};
 
 use crate::SimClock;
 use crate::machine::disk::{self, DiskLoss, SimDisk};
@@ -20,8 +21,10 @@ pub(crate) struct Machine {
     /// The server to which the disk belongs.
     pub(crate) disk_owner: ServerId,
     pub(crate) files: StorageConfig,
-    /// The last copy of the directory: names and contents.
-    copy: Option<Vec<(String, Vec<u8>)>>,
+    /// The last copy of the directory.
+    copy: Option<SimDisk>,
+    /// The last backup of the server, and the ensemble that it is from.
+    pub(crate) backup: Option<(Bytes, Option<EnsembleId>)>,
     /// The directory while it is not mounted, and whether its data is damaged.
     unmounted: Option<(SimDisk, bool)>,
     /// Set if the machine simulates another release of the server: the feature levels that the release supports, and
@@ -29,6 +32,7 @@ pub(crate) struct Machine {
     pub(crate) release: Option<(VersionRange, u16)>,
     /// The configured ensemble, if it differs from the world's.
     pub(crate) ensemble: Option<Ensemble>,
+    pub(crate) listing: Listing,
     /// The configured timing, if it differs from the world's.
     pub(crate) timing: Option<Timing>,
     pub(crate) node: Option<Node>,
@@ -42,6 +46,16 @@ pub(crate) struct Machine {
     damaged: bool,
     /// Whether a bit has flipped in the memory of the process.
     pub(crate) memory_damaged: bool,
+}
+
+/// Which members the configuration of a server lists.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Listing {
+    All,
+    /// Only the server itself.
+    OwnLine,
+    /// Only the server itself, which is configured to run alone.
+    Standalone,
 }
 
 /// The storage of the servers: the faults of their disks and the options of their files.
@@ -86,6 +100,8 @@ impl Machine {
             disk_owner: server,
             files,
             copy: None,
+            backup: None,
+            listing: Listing::All,
             unmounted: None,
             release: None,
             ensemble: None,
@@ -99,14 +115,19 @@ impl Machine {
         }
     }
 
-    /// Opens the storage on the disk. Also returns the flag to set when recovery succeeds.
-    pub(crate) fn open(&self) -> Result<(Arc<dyn Storage>, Arc<AtomicBool>), StorageError> {
+    pub(crate) fn storage_options(&self) -> FileStorageOptions {
         let mut options = FileStorageOptions::new(ClusterId::new(1), self.server, IfEmpty::SyncBeforeVoting);
         options.recovery = self.files.recovery;
         options.segment_len = self.files.segment_len;
         options.preallocate = self.files.preallocate;
         options.reserve = self.files.reserve;
         options.snapshots_kept = self.files.snapshots_kept;
+        options
+    }
+
+    /// Opens the storage on the disk. Also returns the flag to set when recovery succeeds.
+    pub(crate) fn open(&self) -> Result<(Arc<dyn Storage>, Arc<AtomicBool>), StorageError> {
+        let options = self.storage_options();
         if !self.opened_before.load(Ordering::Relaxed) {
             match FileStorage::format_on(Arc::new(self.disk.clone()), &options) {
                 Ok(()) | Err(StorageError::NotEmpty(_)) => {}
@@ -164,19 +185,42 @@ impl Machine {
         self.disk.wipe();
     }
 
-    /// Saves a copy of the directory, replacing any earlier copy.
-    pub(crate) fn copy_directory(&mut self) {
-        let contents = |name: String| self.disk.contents(&name).map(|bytes| (name, bytes));
-        self.copy = Some(self.disk.files().into_iter().filter_map(contents).collect());
+    /// Empties the directory. The next start formats it, as for a new server.
+    pub(crate) fn format(&mut self) {
+        self.disk.wipe();
+        self.opened_before = Arc::default();
     }
 
-    /// Replaces the directory by its last copy. Returns `false` if there is no copy.
-    pub(crate) fn restore_directory(&mut self) -> bool {
-        let Some(copy) = &self.copy else { return false };
-        self.damaged = true;
+    /// Returns a disk without faults that has the same files.
+    pub(crate) fn duplicate_disk(&self) -> SimDisk {
+        let duplicate = SimDisk::new();
+        copy_files(&self.disk, &duplicate);
+        duplicate
+    }
+
+    /// Replaces all files by those of another disk.
+    pub(crate) fn install(&self, files: &SimDisk) {
         self.disk.wipe();
-        copy.iter().for_each(|(name, bytes)| self.disk.put_file(name, bytes));
-        true
+        copy_files(files, &self.disk);
+        self.opened_before.store(true, Ordering::Relaxed);
+    }
+
+    /// Saves a copy of the directory, replacing any earlier copy.
+    pub(crate) fn copy_directory(&mut self) {
+        self.copy = Some(self.duplicate_disk());
+    }
+
+    /// Returns whether a copy of the directory was saved.
+    pub(crate) const fn has_copy(&self) -> bool {
+        self.copy.is_some()
+    }
+
+    /// Replaces the directory by its last copy, if there is one.
+    pub(crate) fn restore_directory(&mut self) {
+        if let Some(copy) = &self.copy {
+            self.install(copy);
+            self.damaged = true;
+        }
     }
 
     /// Replaces the directory by an empty one, as if it was not mounted. Returns `false` if it is already unmounted, was
@@ -226,5 +270,11 @@ impl Machine {
     pub(crate) fn repair(&self) {
         self.disk.clear_faults();
         self.disk.limit(None);
+    }
+}
+
+fn copy_files(from: &SimDisk, to: &SimDisk) {
+    for name in from.files() {
+        to.put_file(&name, &from.contents(&name).unwrap_or_default());
     }
 }

@@ -20,8 +20,8 @@ pub(crate) use client_links::ClientLinks;
 pub use clock::SimClock;
 pub use executor::{Actor, Executor, ExecutorCounters, ExecutorLimits, JoinHandle, Killed, SimSleep, Step};
 pub use link::{FrameFault, Latency, LinkFaults, Rate};
-pub(crate) use machine::Machine;
 pub use machine::StorageConfig;
+pub(crate) use machine::{Listing, Machine};
 pub use network::{Network, NetworkCounters, SimTransport};
 pub(crate) use storage::SimStorage;
 #[cfg(feature = "tokio")]

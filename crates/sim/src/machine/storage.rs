@@ -3,12 +3,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use parking_lot::Mutex;
 
 use quorate::storage::{Storage, StorageError};
 use quorate::types::{DiskState, LogEntry, Recovered, SeededRng, ServerId, SnapshotChunk, WriteBatch, Zxid};
 
-use crate::checks::{Checker, Coverage, ServerEvent};
+use crate::checks::{Checker, Coverage, Reach, ServerEvent};
 use crate::machine::disk::SimDisk;
 use crate::{Actor, CoveragePoint, Executor, Latency, Trace};
 
@@ -25,6 +26,10 @@ pub(crate) struct SimStorage {
     pub(crate) trace: Trace,
     pub(crate) checker: Checker,
     pub(crate) coverage: Coverage,
+    /// `None` if the server lists no others, and so does not answer them.
+    pub(crate) reach: Option<Reach>,
+    /// Ends the process after its disk has lost power.
+    pub(crate) lose_power: Box<dyn Fn() + Send + Sync>,
     pub(crate) latency: Latency,
     pub(crate) rng: Mutex<SeededRng>,
 }
@@ -112,6 +117,7 @@ impl Storage for SimStorage {
             }
         }
         self.report(&ServerEvent::Recovered(&self.with_whole_log(&recovered).await?));
+        self.reach.iter().for_each(|reach| reach.up(self.server, &self.disk));
         Ok(recovered)
     }
 
@@ -153,6 +159,21 @@ impl Storage for SimStorage {
         let (before, _) = self.draw();
         self.wait(before).await;
         self.trace_result("read_snap", self.inner.read_snapshot(at, offset, limit).await)
+    }
+
+    async fn save_acknowledged(&self, record: Bytes) -> Result<(), StorageError> {
+        let (before, _) = self.draw();
+        self.wait(before).await;
+        let saved = self.trace_result("save_acks", self.inner.save_acknowledged(record).await);
+        // A server survives this error, but not the power cut that may have caused it.
+        if self.disk.is_stopped() {
+            (self.lose_power)();
+        }
+        saved
+    }
+
+    async fn acknowledged(&self) -> Option<Bytes> {
+        self.inner.acknowledged().await
     }
 
     fn is_full(&self) -> bool {

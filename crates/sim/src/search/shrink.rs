@@ -177,7 +177,14 @@ impl<R: FnMut(&Case) -> Option<Failure>, S: FnMut() -> bool> Search<R, S> {
             let fewer: BTreeSet<_> = [0, 1, clients / 2, clients.saturating_sub(1)].into();
             let found = fewer.into_iter().filter(|fewer| *fewer < clients).any(|fewer| {
                 let mut candidate = Case { clients: fewer, ..self.smallest.case.clone() };
-                candidate.plan.faults.retain(|(_, fault)| fault.client().is_none_or(|client| client < fewer));
+                // The processes of contenders follow those of the clients.
+                candidate.plan.faults.retain_mut(|(_, fault)| match fault.client_mut() {
+                    Some(contender) if *contender >= clients => {
+                        *contender -= clients - fewer;
+                        true
+                    }
+                    client => client.is_none_or(|client| *client < fewer),
+                });
                 self.attempt_from_seeds(&candidate)
             });
             if !found {

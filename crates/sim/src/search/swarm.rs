@@ -5,11 +5,11 @@ use quorate::peer::{Limits, Timing};
 use quorate::storage::RecoveryPolicy;
 use quorate::types::{SeededRng, ServerId, Time};
 
-use crate::faults::maintenance;
+use crate::faults::{contention, maintenance};
 use crate::machine::disk::DiskLoss;
 use crate::{
-    Case, CoreShape, Failure, FaultKind, FinalFaults, JoinHandle, KeptEvents, Latency, Mode, Plan,
-    RegisterCounters, StorageConfig, Stress, Topology, TraceEvent, Workload, World, WorldConfig,
+    Case, CoreShape, CoveragePoint, Failure, FaultKind, FinalFaults, JoinHandle, KeptEvents, Latency, Mode,
+    Plan, RegisterCounters, StorageConfig, Stress, Topology, TraceEvent, Workload, World, WorldConfig,
     WorldCounters,
 };
 
@@ -36,7 +36,7 @@ pub struct Swarm {
     /// What is checked.
     pub mode: Mode,
     /// The fault kinds from which each seed selects. Stress mode ignores them. Whatever this list contains, safety mode
-    /// may also change the voters, and unmount or restore data directories.
+    /// may also add clients that use recipes, and what operators do to members, lists, directories and backups.
     pub kinds: Vec<FaultKind>,
     /// The duration of the fault phase, in virtual time. In stress mode, how long the random clients work.
     pub fault_duration: Duration,
@@ -172,6 +172,9 @@ impl Swarm {
             stress: None,
         };
         maintenance::draw(&mut rng, &topology, &mut case);
+        if self.mode == Mode::Safety && (case.plan.has_mistakes() || rng.chance(1, 2)) {
+            contention::draw(&mut rng, &topology, &mut case);
+        }
         case
     }
 
@@ -195,7 +198,7 @@ impl Swarm {
 
 impl Case {
     /// Runs the case: injects its faults while the clients work, and then runs the checks of its mode. If the plan
-    /// restores a data directory from an old copy, checks only that every acknowledged write survives on a disk.
+    /// may lose more data than a quorum tolerates, demands no progress, but that every acknowledged write survives on a disk.
     #[must_use]
     pub fn run(&self, keep: KeptEvents) -> SwarmReport {
         self.run_watched(keep, |_| {})
@@ -232,12 +235,8 @@ impl Case {
     fn run_and_check(&self, world: &World) -> Result<RegisterCounters, Failure> {
         world.schedule(&self.plan);
         let working = self.workload.start(world, self.clients, self.work_until);
-        if self.plan.exceeds_fault_tolerance() {
-            world.inner().checker().disable();
-            world.run(self.check_disks_keep_writes(world))??;
-            return Ok(RegisterCounters::default());
-        }
         match self.mode {
+            _ if self.plan.exceeds_fault_tolerance() => world.run(self.check_disks_keep_writes(world)),
             Mode::Safety => world.run(self.check_safety(world)),
             Mode::Liveness => world.run(self.check_liveness(world, working)),
             Mode::Stress => {
@@ -245,11 +244,21 @@ impl Case {
                 world.run(self.stress.ok_or_else(missing)?.check(world))
             }
         }??;
-        world.check_registers()
+        if world.inner().checker().has_forked() {
+            world.inner().coverage.sometimes(CoveragePoint::HistoryForks);
+        }
+        if world.inner().checker().has_one_history() {
+            world.check_registers()
+        } else {
+            Ok(RegisterCounters::default())
+        }
     }
 
     /// Checks that a majority makes progress when it is healed after the fault phase, while everything else stays broken.
     async fn check_safety(&self, world: &World) -> Result<(), Failure> {
+        if self.plan.has_mistakes() {
+            write_at_each_server(world, self.until).await;
+        }
         world.sleep_until(self.until).await;
         if world.counters().committed == 0 {
             // Servers configured with different voter lists may be unable to form a new ensemble, so finish their planned restarts.
@@ -257,6 +266,7 @@ impl Case {
         }
         world.heal(&self.final_faults.core);
         world.demand_progress(&self.final_faults.core, self.recovery_limit).await?;
+        world.check_queue(&self.final_faults.core).await;
         if self.idle.is_zero() {
             return Ok(());
         }
@@ -264,12 +274,14 @@ impl Case {
         world.demand_progress(&self.final_faults.core, self.recovery_limit).await
     }
 
-    /// Checks that every acknowledged write survives on at least one disk, even though operators restore data directories from
-    /// stale backups.
+    /// Checks that every acknowledged write survives on at least one disk, even though operators empty or
+    /// replace data directories.
     async fn check_disks_keep_writes(&self, world: &World) -> Result<(), Failure> {
-        world.write_to_ledger(self.until).await;
+        let end = self.until + EXTRA_WORK_TIME / 2;
+        write_at_each_server(world, end).await;
+        world.sleep_until(self.until).await;
         world.heal(&self.final_faults.core);
-        world.write_to_ledger(world.now() + EXTRA_WORK_TIME).await;
+        world.sleep_until(end).await;
         world.check_writes_served_or_kept().await
     }
 
@@ -291,6 +303,12 @@ impl Case {
         world.demand_next_writes(self.clients, session_timeout).await?;
         world.demand_liveness(&final_faults.core, working, self.recovery_limit).await
     }
+}
+
+/// Starts the writers once the first faults have created their client processes, whose numbers the plan has fixed.
+async fn write_at_each_server(world: &World, end: Time) {
+    world.sleep(Duration::from_millis(1)).await;
+    world.write_at_each_server(end);
 }
 
 /// Selects a random majority of the voters, all of them from `intact`.

@@ -82,8 +82,6 @@ impl Trial<'_> {
     }
 
     pub(super) async fn older_directory(&mut self) -> Outcome {
-        // The invariants do not hold if a quorum loses acknowledged writes.
-        self.world.inner().checker().disable();
         let (voters, mut servers) =
             (usize::try_from(self.world.inner().config.voters)?, self.world.servers());
         servers.get_mut(..voters).unwrap_or_default().rotate_left(self.between(0, voters - 1));

@@ -4,11 +4,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use quorate::node::{Node, NodeConfig, NodeError};
-use quorate::peer::{Ensemble, PeerConfig};
+use quorate::peer::{Ensemble, PeerConfig, PeerError};
 use quorate::types::{ClusterId, ServerId, VersionRange};
 
 use crate::checks::{Probe, ServerEvent};
-use crate::machine::SimStorage;
+use crate::machine::{Listing, SimStorage};
 use crate::{Actor, CoveragePoint, Failure, World};
 
 /// How long a disk may hang before its server stops. This is well below the time in which a healed quorum must make progress.
@@ -52,8 +52,12 @@ impl World {
         let incarnation = machine.incarnation;
         let mut seed = [0; 32];
         rng.fill(&mut seed);
-        let ensemble = machine.ensemble.clone().unwrap_or_else(|| inner.ensemble.clone());
+        let ensemble = match machine.listing {
+            Listing::All => machine.ensemble.clone().unwrap_or_else(|| inner.ensemble.clone()),
+            Listing::OwnLine | Listing::Standalone => Ensemble::majority([server]),
+        };
         let mut peer = PeerConfig::new(ClusterId::new(1), server, ensemble, seed);
+        peer.standalone = machine.listing == Listing::Standalone;
         peer.timing = machine.timing.clone().unwrap_or_else(|| inner.config.timing.clone());
         peer.limits = inner.config.limits.clone();
         if let Some((supported, introduced)) = machine.release {
@@ -68,6 +72,8 @@ impl World {
             trace: inner.trace.clone(),
             checker: inner.checker().clone(),
             coverage: inner.coverage.clone(),
+            reach: (machine.listing == Listing::All).then(|| inner.reach.clone()),
+            lose_power: self.power_cut_of(server),
             latency: inner.config.disk_latency,
             rng: Mutex::new(rng),
         };
@@ -80,6 +86,7 @@ impl World {
             coverage: inner.coverage.clone(),
             leases: inner.leases.clone(),
             ledger: inner.ledger.clone(),
+            ensembles: inner.ensembles.clone(),
             led: Mutex::new(false),
             work_time: inner.config.work_time,
         };
@@ -112,6 +119,21 @@ impl World {
             }
         });
         true
+    }
+
+    /// Returns a function that cuts the power of a server whose disk has stopped. The cut follows the running task.
+    fn power_cut_of(&self, server: ServerId) -> Box<dyn Fn() + Send + Sync> {
+        let (world, executor) = (self.weak(), self.inner().executor().clone());
+        Box::new(move || {
+            let world = world.clone();
+            executor.at(executor.now(), move || {
+                if let Some(world) = world.upgrade()
+                    && world.with_machine(server, |machine| machine.is_stopped()) == Some(true)
+                {
+                    world.cut_power(server);
+                }
+            });
+        })
     }
 
     /// Restarts a server, and configures it with this ensemble from now on.
@@ -147,6 +169,7 @@ impl World {
         self.with_machine(server, |machine| machine.disk.kill());
         inner.oracle.down(server);
         inner.leases.down(server);
+        inner.reach.down(server);
         inner.checker().handle_event(self.now(), server, &ServerEvent::Down);
         true
     }
@@ -158,10 +181,15 @@ impl World {
             Err(error) => error.to_string(),
         };
         self.note(Actor::Server(server), "ended", &[incarnation], || reason.clone());
+        let is_refused = matches!(ended, Err(NodeError::Peer(PeerError::NotAlone(_))));
+        if is_refused {
+            self.inner().coverage.sometimes(CoveragePoint::StandaloneRefused);
+        }
         let fork = self.fork_rng();
         let state = self.with_machine(server, |machine| {
             let mut rng = fork;
             let expected = ended.is_ok()
+                || is_refused && machine.listing == Listing::Standalone
                 || machine.may_fail() && matches!(ended, Err(NodeError::Storage(_)))
                 || machine.memory_damaged && matches!(ended, Err(NodeError::Halted(_)));
             machine.exit_reason = Some(reason.clone());

@@ -1,6 +1,9 @@
 //! A simulated ensemble with its clients, and the handles that a test uses.
 
+mod contender;
 mod counters;
+#[cfg(test)]
+mod directed_tests;
 mod lifecycle;
 mod process;
 mod runner;
@@ -15,6 +18,7 @@ mod workload;
 #[expect(clippy::module_inception, reason = "the module is named after its main type")]
 mod world;
 
+pub(crate) use contender::LONGEST_SESSION;
 pub use counters::WorldCounters;
 pub(crate) use lifecycle::STORAGE_TIMEOUT;
 pub use process::Process;

@@ -58,7 +58,8 @@ impl Process {
     pub fn client_of(&self, servers: &[ServerId], options: ClientOptions) -> Client {
         let links = self.world.client_links(self.number);
         let connectors = servers.iter().filter_map(|server| Some(links.as_ref()?.connector(*server)));
-        let created = Client::new(connectors, Arc::new(self.world.clock()), options);
+        let clock = links.as_ref().map_or_else(|| self.world.clock(), |links| links.clock.clone());
+        let created = Client::new(connectors, Arc::new(clock), options);
         #[expect(clippy::expect_used, reason = "invalid arguments should fail the test; see `# Panics`")]
         let (client, driver) = created.expect("a client needs at least one server and valid options");
         self.world.inner().executor().spawn(Actor::Client(self.number), "client", driver);

@@ -9,20 +9,21 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use quorate::client::{Client, ClientError, OneShotWatch, WatchStream};
+use quorate::client::{Client, ClientError, OneShotWatch, WatchItem, WatchStream};
 use quorate::types::{
     Acl, AclEntry, CreateMode, ErrorCode, ExpectedVersion, Identity, Lifetime, Permissions, Read,
-    RequestPath, SeededRng, Time, Ttl, Write, Zxid,
+    RequestPath, SeededRng, Time, Ttl, WatchMode, Write, Zxid,
 };
 
-use crate::checks::{Checker, Registers};
+use crate::checks::{Checker, Registers, StreamItems};
 use crate::text::duration;
 use crate::world::world::WeakWorld;
-use crate::{Failure, JoinHandle, Process, RegisterCounters, World};
+use crate::{CoveragePoint, Failure, JoinHandle, Process, RegisterCounters, World};
 
 /// Random clients that use all operations on a few shared paths. The world's oracle compares their replies with the expected ones. The
-/// clients themselves check only two properties that the oracle cannot: that a conditional write is executed exactly
-/// once, and that a linearizable read is at least as recent as everything that any client has seen before.
+/// clients themselves check only three properties that the oracle cannot: that a conditional write is executed exactly
+/// once, that a linearizable read is at least as recent as everything that any client has seen before, and that a watch
+/// stream yields each event once and in order.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Workload {
@@ -134,7 +135,7 @@ struct Worker {
 #[derive(Default)]
 struct ClientState {
     watches: VecDeque<OneShotWatch>,
-    streams: VecDeque<WatchStream>,
+    streams: VecDeque<(WatchStream, StreamItems)>,
     /// The version of the node that only this client writes.
     version: Option<i32>,
 }
@@ -190,6 +191,7 @@ impl Worker {
             };
             sleep.await;
         }
+        self.read_streams(&mut state);
         Ok(())
     }
 
@@ -299,20 +301,43 @@ impl Worker {
     }
 
     async fn follow_stream(&mut self, client: &Client, state: &mut ClientState) -> Result<(), ClientError> {
-        for stream in &mut state.streams {
-            while let Some(Some(_item)) = stream.next().now_or_never() {}
-        }
+        self.read_streams(state);
         if state.streams.len() < 3 {
-            let watch = client.watch(self.path());
-            let watch = if self.rng.chance(1, 2) { watch.recursive() } else { watch };
+            let (path, earliest) = (self.path(), client.last_seen());
+            let watch = client.watch(path.clone());
+            let (watch, mode) = if self.rng.chance(1, 2) {
+                (watch.recursive(), WatchMode::PersistentRecursive)
+            } else {
+                (watch, WatchMode::Persistent)
+            };
             match watch.await {
-                Ok(stream) => state.streams.push_back(stream),
+                Ok(stream) => {
+                    state
+                        .streams
+                        .push_back((stream, StreamItems::new(path, mode, earliest, client.last_seen())));
+                }
                 other => ignore_refusal(other.map(drop))?,
             }
         } else if self.rng.chance(1, 3) {
             state.streams.pop_front();
         }
         Ok(())
+    }
+
+    /// Reads and checks the items that have arrived in the client's streams.
+    fn read_streams(&self, state: &mut ClientState) {
+        let Some(world) = self.weak.upgrade() else { return };
+        for (stream, check) in &mut state.streams {
+            while let Some(Some(item)) = stream.next().now_or_never() {
+                world.inner().coverage.sometimes(match item {
+                    WatchItem::Event(_) => CoveragePoint::StreamEventRead,
+                    WatchItem::Lost { .. } => CoveragePoint::StreamLossRead,
+                });
+                if let Err(what) = world.inner().oracle.stream_item(check, &item) {
+                    self.violated("StreamItems", what);
+                }
+            }
+        }
     }
 
     fn call(&mut self, client: &Client) -> BoxFuture<'static, Result<(), ClientError>> {

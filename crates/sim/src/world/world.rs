@@ -14,7 +14,9 @@ use quorate::client::ClientOptions;
 use quorate::peer::{Ensemble, Limits, Role, Timing};
 use quorate::types::{Identity, SeededRng, ServerId, Time};
 
-use crate::checks::{Checker, Coverage, Leases, Ledger, Oracle, Registers, SessionCheck};
+use crate::checks::{
+    Checker, Coverage, Ensembles, Holders, Leases, Ledger, Oracle, QueueItems, Reach, Registers, SessionCheck,
+};
 #[cfg(feature = "tokio")]
 use crate::machine::TokioTimers;
 use crate::machine::disk::FaultCounters;
@@ -132,6 +134,10 @@ pub(crate) struct WorldParts {
     pub(crate) coverage: Coverage,
     pub(crate) active_clients: ActiveClients,
     pub(crate) ledger: Ledger,
+    pub(crate) reach: Reach,
+    pub(crate) ensembles: Ensembles,
+    pub(crate) holders: Holders,
+    pub(crate) queue_items: QueueItems,
     state: Mutex<WorldState>,
     running: AtomicBool,
 }
@@ -170,11 +176,17 @@ impl World {
             })
             .collect();
         let coverage = Coverage::new();
+        let reach = Reach::new(executor.clone(), network.clone());
+        let holders = Holders::new(checker.clone(), executor.clone());
         let state = WorldState { rng, machines, processes: BTreeMap::new(), faults: BTreeMap::new() };
         let world = Self {
             inner: Arc::new(WorldParts {
                 seed,
                 oracle: Oracle::new(&config.limits, coverage.clone()),
+                ensembles: Ensembles::new(checker.clone(), reach.clone(), holders.clone(), coverage.clone()),
+                reach,
+                holders,
+                queue_items: QueueItems::default(),
                 coverage,
                 leases: Leases::new(config.timing.tick, config.timing.sync_timeout() / 2),
                 registers: Registers::default(),

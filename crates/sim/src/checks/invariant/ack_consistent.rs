@@ -32,6 +32,10 @@ impl Invariant for AckConsistent {
         "AckConsistent"
     }
 
+    fn needs_one_history(&self) -> bool {
+        false
+    }
+
     fn handles(&self, kind: ServerEventKind) -> bool {
         kind == ServerEventKind::Sends
     }

@@ -13,6 +13,10 @@ impl Invariant for AckDurable {
         "AckDurable"
     }
 
+    fn needs_one_history(&self) -> bool {
+        false
+    }
+
     fn handles(&self, kind: ServerEventKind) -> bool {
         kind == ServerEventKind::Sends
     }

@@ -32,6 +32,10 @@ impl Invariant for AckOwed {
         "AckOwed"
     }
 
+    fn needs_one_history(&self) -> bool {
+        false
+    }
+
     fn handles(&self, kind: ServerEventKind) -> bool {
         matches!(kind, ServerEventKind::Sends | ServerEventKind::Status | ServerEventKind::Down)
     }

@@ -17,6 +17,10 @@ impl Invariant for AppliedMonotonic {
         "AppliedMonotonic"
     }
 
+    fn needs_one_history(&self) -> bool {
+        false
+    }
+
     fn handles(&self, kind: ServerEventKind) -> bool {
         matches!(kind, ServerEventKind::Recovered | ServerEventKind::Status)
     }

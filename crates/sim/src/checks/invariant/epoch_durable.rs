@@ -11,6 +11,10 @@ impl Invariant for EpochDurable {
         "EpochDurable"
     }
 
+    fn needs_one_history(&self) -> bool {
+        false
+    }
+
     fn handles(&self, kind: ServerEventKind) -> bool {
         kind == ServerEventKind::Writing
     }

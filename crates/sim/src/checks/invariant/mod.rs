@@ -34,6 +34,12 @@ pub(crate) trait Invariant: Send {
     /// Returns the name from the literature, or our own if there is none.
     fn name(&self) -> &'static str;
 
+    /// Returns whether the invariant assumes that all servers share one history. Otherwise it holds for each server or link
+    /// by itself, whatever operators do to directories.
+    fn needs_one_history(&self) -> bool {
+        true
+    }
+
     /// Returns whether events of this kind must be checked.
     fn handles(&self, kind: ServerEventKind) -> bool;
 

@@ -19,6 +19,10 @@ impl Invariant for NoGhostWriter {
         "NoGhostWriter"
     }
 
+    fn needs_one_history(&self) -> bool {
+        false
+    }
+
     fn handles(&self, kind: ServerEventKind) -> bool {
         matches!(
             kind,

@@ -28,6 +28,10 @@ impl Invariant for ProposalConsistent {
         "ProposalConsistent"
     }
 
+    fn needs_one_history(&self) -> bool {
+        false
+    }
+
     fn handles(&self, kind: ServerEventKind) -> bool {
         kind == ServerEventKind::Sends
     }

@@ -12,6 +12,10 @@ impl Invariant for RecoveryHonest {
         "RecoveryHonest"
     }
 
+    fn needs_one_history(&self) -> bool {
+        false
+    }
+
     fn handles(&self, kind: ServerEventKind) -> bool {
         kind == ServerEventKind::Recovered
     }
@@ -22,7 +26,7 @@ impl Invariant for RecoveryHonest {
         };
         let empty = WriteBatch::default();
         let pending = view.pending.as_ref().unwrap_or(&empty);
-        if view.durable.matches_within(pending, recovered) {
+        if view.is_unknown || view.durable.matches_within(pending, recovered) {
             return Ok(());
         }
         match &recovered.disk_state {

@@ -13,6 +13,10 @@ impl Invariant for VoteHonesty {
         "VoteHonesty"
     }
 
+    fn needs_one_history(&self) -> bool {
+        false
+    }
+
     fn handles(&self, kind: ServerEventKind) -> bool {
         kind == ServerEventKind::Sends
     }

@@ -84,6 +84,9 @@ fn lasts(fault: &Fault) -> bool {
             | Fault::SwapDisks(..)
             | Fault::Unmount(..)
             | Fault::ExpireSession(..)
+            | Fault::ClientClockRate(..)
+            | Fault::LoseList(..)
+            | Fault::Standalone(..)
     )
 }
 
@@ -96,9 +99,10 @@ fn only_ends_others(fault: &Fault) -> bool {
         | Fault::Restart(..)
         | Fault::RepairDisk(..)
         | Fault::Mount(..)
+        | Fault::RestoreList(..)
         | Fault::Reconnect(..) => true,
         Fault::Link(_, _, faults) => *faults == LinkFaults::default(),
-        Fault::ClockRate(_, rate) => *rate == 1_000_000,
+        Fault::ClockRate(_, rate) | Fault::ClientClockRate(_, rate) => *rate == 1_000_000,
         _ => false,
     }
 }
@@ -117,8 +121,10 @@ fn ends(now: &Fault, then: &Fault) -> bool {
         (Fault::Resume(a), Fault::Pause(b))
         | (Fault::ClockRate(a, _), Fault::ClockRate(b, _))
         | (Fault::RepairDisk(a), Fault::DiskFull(b, _) | Fault::DiskHang(b))
+        | (Fault::RestoreList(a), Fault::LoseList(b) | Fault::Standalone(b))
         | (Fault::Mount(a), Fault::Unmount(b)) => a == b,
-        (Fault::Reconnect(a), Fault::ExpireSession(b)) => a == b,
+        (Fault::Reconnect(a), Fault::ExpireSession(b))
+        | (Fault::ClientClockRate(a, _), Fault::ClientClockRate(b, _)) => a == b,
         (Fault::DropRate(_), Fault::DropRate(_))
         | (Fault::DuplicateRate(_), Fault::DuplicateRate(_))
         | (Fault::Reorder(_), Fault::Reorder(_))
@@ -176,10 +182,22 @@ fn describe(fault: &Fault) -> String {
         Fault::Unmount(a) => format!("the directory of S{a} is not mounted"),
         Fault::Disconnect(client) => format!("the connection of C{client} breaks"),
         Fault::ExpireSession(client) => format!("C{client} is disconnected from all servers"),
+        Fault::ClientClockRate(client, rate) => {
+            format!("the clock of C{client} runs at {} %", percent(u32::try_from(*rate).unwrap_or(u32::MAX)))
+        }
+        Fault::Contend(client, recipe, _) => format!("C{client} begins to use a {recipe:?}"),
+        Fault::LoseList(a) => format!("S{a} lists only itself"),
+        Fault::Standalone(a) => format!("S{a} is configured to run alone"),
+        Fault::RemoveMembers(_) => format!("an operator requests the removal of members ({fault})"),
+        Fault::Format(a) => format!("S{a} is emptied, and will start as a new server"),
+        Fault::Backup(a) => format!("S{a} is backed up"),
+        Fault::Restore(a, b, _) => format!("the last backup of S{b} is restored on S{a}"),
+        Fault::Recover(a, _) => format!("S{a} is recovered as a survivor"),
         Fault::Release(..)
         | Fault::Repair(..)
         | Fault::Restart(..)
         | Fault::Resume(..)
+        | Fault::RestoreList(..)
         | Fault::RepairDisk(..)
         | Fault::Mount(..)
         | Fault::Reconnect(..) => fault.to_string(),

@@ -34,6 +34,8 @@ fn eventful() -> (Case, SwarmReport) {
             (case.config.voters, case.config.observers) == (3, 1)
                 && case.plan.faults.len() > 20
                 && case.plan.kinds.contains(&FaultKind::Duplication)
+                // These faults add client processes.
+                && case.plan.faults.iter().all(|(_, fault)| !["contend", "change_members"].contains(&fault.name()))
         })
         .unwrap();
     let report = case.run(KeptEvents::All);

@@ -1,0 +1,185 @@
+//! Worlds that are steered into situations which random faults hardly ever produce. Each of them finds a mutant.
+//!
+//! A server whose clock almost stands still never times out. It keeps its role while the others move on.
+
+use std::time::Duration;
+
+use quorate::client::{Client, ClientOptions};
+use quorate::types::Epoch;
+
+use crate::checks::ServerEvent;
+use crate::{Fault, Latency, SimServer, World, WorldConfig, check_with};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Clock rates, in millionths.
+const FROZEN: u64 = 1_000;
+const SLOW: u64 = 100_000;
+
+/// Runs a test in worlds whose disks are slow enough to act between the start and the end of a write.
+fn check(test: impl AsyncFn(&World)) {
+    check_without(&[], test);
+}
+
+/// Like [`check`], in worlds where the servers `absent` have never run.
+fn check_without(absent: &[u64], test: impl AsyncFn(&World)) {
+    let config = WorldConfig {
+        disk_latency: Latency::fixed(Duration::from_millis(4)),
+        time_limit: 120 * SECOND,
+        ..WorldConfig::default()
+    };
+    check_with(0..3, &config, async |world: World| {
+        absent.iter().for_each(|server| world.server(*server).crash());
+        world.client().create("/value", "old").await.unwrap();
+        world.sleep(SECOND).await;
+        test(&world).await;
+        let all: Vec<_> = world.servers().iter().map(SimServer::id).collect();
+        world.heal(&all);
+        world.demand_progress(&all, 30 * SECOND).await.unwrap();
+    });
+}
+
+async fn wait_until(world: &World, is_done: impl Fn() -> bool) {
+    while !is_done() {
+        world.sleep(Duration::from_millis(1)).await;
+    }
+}
+
+/// Returns a client of these servers that sends no heartbeat during a test.
+async fn quiet_client(world: &World, servers: &[&SimServer]) -> Client {
+    let servers: Vec<_> = servers.iter().map(|server| server.id()).collect();
+    let options = ClientOptions { session_timeout: 60 * SECOND, ..world.client_options() };
+    let client = world.process().client_of(&servers, options);
+    client.connected().await.unwrap();
+    client
+}
+
+/// Returns the leader and its two followers.
+async fn roles(world: &World) -> [SimServer; 3] {
+    let (leader, mut servers) = (world.leader().await.id(), world.servers());
+    servers.sort_by_key(|server| server.id() != leader);
+    servers.try_into().unwrap()
+}
+
+fn serves(server: &SimServer) -> bool {
+    server.status().is_some_and(|status| status.serving)
+}
+
+/// Isolates the leader when all its heartbeats are answered, and lets the others write with a new leader.
+async fn replace_leader(world: &World, [leader, one, other]: &[SimServer; 3], rate: u64) {
+    world.apply(Fault::ClockRate(leader.id(), rate));
+    world.sleep(Duration::from_millis(200)).await;
+    leader.isolate();
+    wait_until(world, || world.current_leader().is_some_and(|new| new.id() != leader.id())).await;
+    quiet_client(world, &[one, other]).await.set("/value", "new").await.unwrap();
+    assert!(serves(leader), "the old leader has not noticed anything");
+}
+
+#[test]
+fn replaced_leader_answers_no_linearizable_read() {
+    check(async |world| {
+        let servers = roles(world).await;
+        let reader = quiet_client(world, &[&servers[0]]).await;
+        replace_leader(world, &servers, FROZEN).await;
+        let read = world.timeout(2 * SECOND, async { reader.get("/value").linearizable().await }).await;
+        assert!(read.is_none(), "{read:?}");
+    });
+}
+
+#[test]
+fn server_with_an_empty_disk_gives_a_replaced_leader_no_quorum() {
+    // The old leader has never seen this server, so only the server's own report shows that it has lost data.
+    check_without(&[1], async |world| {
+        let servers = roles(world).await;
+        let [leader, emptied, other] = &servers;
+        let writer = quiet_client(world, &[leader]).await;
+        emptied.partition(leader);
+        emptied.restart();
+        replace_leader(world, &servers, SLOW).await;
+        emptied.wipe_disk();
+        emptied.partition(other);
+        world.apply(Fault::Repair(emptied.id(), leader.id()));
+        emptied.restart();
+        let write = world.timeout(4 * SECOND, async { writer.set("/value", "stale").await }).await;
+        assert!(!matches!(write, Some(Ok(_))), "{write:?}");
+        assert_eq!(
+            emptied.status().unwrap().leader,
+            Some(leader.id()),
+            "the server has found the old leader"
+        );
+    });
+}
+
+#[test]
+fn server_with_a_damaged_log_does_not_lead() {
+    check(async |world| {
+        let [behind, complete, damaged] = [1, 2, 3].map(|number| world.server(number));
+        let client = quiet_client(world, &[&damaged]).await;
+        world.sleep(SECOND).await;
+        behind.crash();
+        client.create("/only-on-two", "").await.unwrap();
+        world.sleep(SECOND).await;
+        complete.crash();
+        damaged.crash();
+        let disk = world.with_machine(damaged.id(), |machine| machine.disk.clone()).unwrap();
+        let record = disk.durable_files().into_iter().find_map(|(file, bytes)| {
+            Some((file, bytes.windows(12).position(|name| name == b"/only-on-two")?))
+        });
+        let (file, offset) = record.unwrap();
+        disk.flip_bit(&file, offset as u64, 0);
+        world.inner().checker().handle_event(world.now(), damaged.id(), &ServerEvent::Damaged);
+        behind.restart();
+        damaged.restart();
+        world.sleep(10 * SECOND).await;
+        assert!(damaged.is_running() && !serves(&damaged) && !serves(&behind));
+    });
+}
+
+/// Returns the last epoch that the server has begun to promise.
+fn promised(world: &World, server: &SimServer) -> Epoch {
+    world.inner().checker().with_cluster(|cluster| cluster.servers[&server.id()].requested.accepted)
+}
+
+/// Lets server 2 choose an epoch, which it cannot announce. Server 1 promises `rivals` epochs to server 3, beginning
+/// with the same one. Then it returns to server 2, whose bid must fail.
+async fn return_to_an_overtaken_bid(world: &World, rivals: u32) {
+    let [voter, overtaken, rival] = [1, 2, 3].map(|number| world.server(number));
+    let before = promised(world, &voter);
+    world.servers().iter().for_each(SimServer::crash);
+    rival.isolate();
+    voter.restart();
+    overtaken.restart();
+    wait_until(world, || promised(world, &overtaken) > before).await;
+    overtaken.isolate();
+    world.apply(Fault::ClockRate(overtaken.id(), FROZEN));
+    let epoch = promised(world, &overtaken);
+
+    for _ in 0..rivals {
+        let before = promised(world, &voter);
+        world.apply(Fault::Repair(voter.id(), rival.id()));
+        voter.bounce();
+        rival.restart();
+        wait_until(world, || promised(world, &voter) > before).await;
+        // The promise arrives, but the voter receives nothing more.
+        world.apply(Fault::PartitionOneway(rival.id(), voter.id()));
+        world.sleep(Duration::from_millis(100)).await;
+        rival.crash();
+    }
+    assert_eq!(promised(world, &voter).number(), epoch.number() + rivals - 1);
+
+    world.apply(Fault::Repair(voter.id(), overtaken.id()));
+    voter.bounce();
+    wait_until(world, || voter.status().is_some_and(|status| status.leader == Some(overtaken.id()))).await;
+    world.sleep(SECOND).await;
+    assert_ne!(overtaken.status().unwrap().epoch, epoch);
+}
+
+#[test]
+fn epoch_that_was_promised_to_another_bid_is_not_promised_again() {
+    check(async |world| return_to_an_overtaken_bid(world, 1).await);
+}
+
+#[test]
+fn epoch_before_the_last_promised_one_is_not_promised() {
+    check(async |world| return_to_an_overtaken_bid(world, 2).await);
+}
