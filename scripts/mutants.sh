@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Breaks one rule of the core at a time, in a copy of the sources, and checks whether the random simulation finds it.
+# Breaks one rule of the core at a time, in a copy of the sources, and checks whether the simulation finds it.
 #
 #   scripts/mutants.sh --list         lists the mutants and the rule that each breaks
 #   scripts/mutants.sh --stale        lists the patches that no longer apply; builds nothing
@@ -13,6 +13,7 @@
 #   found by: …      the check that fails with that seed
 #   mode: liveness   runs in that mode of the soak
 #   stress: KIND     runs in stress mode, without the seeds that draw another kind
+#   directed: TEST   runs this test of crates/sim/src/world/directed_tests.rs instead of the soak
 #   patience: 4      runs four times as long as the others
 #
 # Mutants that the soak does not find are in the folder unfound/, each with a line `why not found: …`. These reasons are not proved.
@@ -87,6 +88,17 @@ header_of() {
     echo "${value:-$3}"
 }
 
+# steer TEST: runs the directed worlds whose names begin with TEST. Sets `tried`, `found` (empty if they pass) and `took`.
+steer() {
+    local began=$EPOCHREALTIME log=$work/directed.log
+    tried=- found=
+    if ! (cd "$tree" && cargo test --quiet -p quorate-sim --lib "directed_tests::$1" >"$log" 2>&1); then
+        found=$(sed -n 's/^seed [0-9]* at [^ ]*: \(.*\); last events:$/\1/p' "$log" | head -n 1)
+        [[ -n $found ]] || { cat "$log" >&2; exit 1; }
+    fi
+    took=$(awk "BEGIN { printf \"%.1f\", $EPOCHREALTIME - $began }")
+}
+
 # Prints the flags of the soak for a mutant.
 flags_of() {
     local stress
@@ -147,6 +159,9 @@ unbroken() {
         row "(none, ${flags#* })" "$tried" "$took" "passes"
     done < <({ echo '--mode safety'; for name in "${all[@]}"; do flags_of "$name"; done; } | sort -u)
     for name in "${all[@]}"; do
+        directed=$(header_of "$name" directed '')
+        [[ -z $directed ]] || steer "$directed"
+        [[ -z $found ]] || { echo "the unchanged sources fail in $directed: $found" >&2; exit 1; }
         known=$(header_of "$name" seed '')
         [[ -z $known ]] || hunt "$(flags_of "$name")" 1 10 "$known"
         [[ -z $found ]] || { echo "the unchanged sources fail with the seed of $name, $known: $found" >&2; exit 1; }
@@ -170,9 +185,11 @@ for name in "${all[@]}"; do
         else
             patience=$(header_of "$name" patience 1)
             known=$(header_of "$name" seed '')
+            directed=$(header_of "$name" directed '')
             found=
+            [[ -z $directed ]] || steer "$directed"
             [[ -z $known ]] || hunt "$(flags_of "$name")" 1 "$minutes" "$known"
-            [[ -n $found ]] || hunt "$(flags_of "$name")" "$((seeds * patience))" "$(awk "BEGIN { print $minutes * $patience }")"
+            [[ -n $found$directed ]] || hunt "$(flags_of "$name")" "$((seeds * patience))" "$(awk "BEGIN { print $minutes * $patience }")"
             if [[ -n $found ]]; then
                 row "$name" "$tried" "$took" "$found"
             else
