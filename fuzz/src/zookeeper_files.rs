@@ -127,3 +127,13 @@ fn each_seed_is_imported() {
         assert!(check(seed), "seed {number}");
     }
 }
+
+#[test]
+fn data_with_a_negative_zxid_is_refused() {
+    let seeds = seeds();
+    let mut pieces: Vec<_> = input::split(&seeds[0]).1.into_iter().take(3).map(<[u8]>::to_vec).collect();
+    for (epoch, is_imported) in [(1_u32 << 30, true), (1 << 31, false), (u32::MAX, false)] {
+        pieces[2][ZXID_AT..][..4].copy_from_slice(&epoch.to_be_bytes());
+        assert_eq!(check(&input::join(SEALED, &pieces)), is_imported, "epoch {epoch}");
+    }
+}

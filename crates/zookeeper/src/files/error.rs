@@ -64,6 +64,11 @@ pub enum ReadError {
         /// The reason.
         cause: String,
     },
+    /// The last zxid is negative for ZooKeeper, which never writes such a zxid.
+    #[error(
+        "the data ends at the zxid {0:#x}, which ZooKeeper never reaches; use the data of another server"
+    )]
+    NegativeZxid(u64),
 }
 
 impl ReadError {

@@ -101,6 +101,9 @@ impl Imported {
         digest_matches: Option<bool>,
         now: WallTime,
     ) -> Result<Self, ReadError> {
+        if last_zxid.as_u64().cast_signed() < 0 {
+            return Err(ReadError::NegativeZxid(last_zxid.as_u64()));
+        }
         database.delete_orphans(last_zxid);
         let (nodes, sessions) = (database.nodes().len(), database.sessions().len());
         // quorate treats the whole import as one transaction. That transaction gets the first zxid of the epoch that follows
