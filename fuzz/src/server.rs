@@ -117,3 +117,14 @@ impl Clock for SimulatedClock {
         Box::pin(sleep_until(self.0 + deadline.since(Time::ZERO)))
     }
 }
+
+#[test]
+fn single_voter_with_the_largest_epoch_stops() {
+    use quorate::types::{Epoch, LogOp, WriteBatch};
+
+    let storage = quorate::storage::MemoryStorage::new();
+    let ops = vec![LogOp::AcceptedEpoch(Epoch::new(u32::MAX))];
+    futures::executor::block_on(storage.write(WriteBatch { ops })).expect("the memory has space");
+    let failure = with_server(storage, 4, async |_| Ok(())).expect_err("no epoch is left");
+    assert!(failure.to_string().contains("EpochsExhausted"), "{failure}");
+}

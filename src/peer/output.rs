@@ -132,6 +132,12 @@ pub enum Halt {
         /// The error of the codec.
         cause: String,
     },
+    /// The largest epoch has been used, so no leader can begin another one.
+    #[error(
+        "the data has the largest possible epoch, so no server can lead. It was probably restored or imported from a \
+         faulty file; use another one"
+    )]
+    EpochsExhausted,
 }
 
 /// The ensemble uses a feature level that this server does not support. Nothing was changed.

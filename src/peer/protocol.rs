@@ -253,6 +253,10 @@ impl Peer {
             ZabOutput::SteppedDown { reason: StepDownReason::Conflict(conflict) } => {
                 self.halt(Halt::Conflict(conflict));
             }
+            // Another election cannot help. A single voter would win it at once, and so never end this step.
+            ZabOutput::SteppedDown { reason: StepDownReason::EpochsExhausted } => {
+                self.halt(Halt::EpochsExhausted);
+            }
             // The ensemble's feature level never decreases, so this server cannot join any leader.
             ZabOutput::SteppedDown { reason: StepDownReason::Refused(JoinRefusal::FeatureLevel(level)) }
                 if level > self.core.config.levels.highest =>
