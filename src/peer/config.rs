@@ -4,7 +4,7 @@ use thiserror::Error;
 
 use crate::election::ElectionConfig;
 use crate::quorum::Quorum;
-use crate::session::MAX_UNACKNOWLEDGED_ANSWERS;
+use crate::session::{DEFAULT_ANSWERS_LEN, MAX_UNACKNOWLEDGED_ANSWERS};
 use crate::types::{ClusterId, ServerId, VersionRange};
 use crate::zab::ZabConfig;
 
@@ -80,9 +80,9 @@ impl Default for Timing {
 pub struct Limits {
     /// The maximum data size of a node, and of all nodes in a multi together, in bytes. At most 4 MiB.
     pub data_len: usize,
-    /// How much work one request may cost, in units of about half a microsecond; see
-    /// [`TreeLimits::request_work`](crate::tree::TreeLimits::request_work). The default allows a multi of 3,000
-    /// operations, or deleting a subtree of 3,000 nodes. A more expensive request is refused with
+    /// How much work one request may cost; see
+    /// [`TreeLimits::request_work`](crate::tree::TreeLimits::request_work). The default allows every ordinary multi that
+    /// fits ZooKeeper's 1 MB. All clients wait while a server executes one. A more expensive request is refused with
     /// [`TooExpensive`](crate::ErrorCode::TooExpensive). The leader's setting decides this for a write, and the setting
     /// of the client's server for a read.
     pub request_work: u64,
@@ -151,16 +151,16 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             data_len: 1 << 20,
-            request_work: 30_000,
+            request_work: 1 << 20,
             requests_per_client: 1024,
-            answers_len: 1 << 20,
+            answers_len: DEFAULT_ANSWERS_LEN,
             outstanding: 32_768,
             outstanding_len: 64 << 20,
             sessions: 1_000_000,
             answer_work: 4_000,
             deletions_per_step: 1_000,
             identities_per_client: 64,
-            watches_per_client: 100_000,
+            watches_per_client: 1_000_000,
             watched_len: 256 << 20,
             events_per_transaction: 60_000,
             remembered_changes: 10_000,

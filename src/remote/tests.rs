@@ -14,7 +14,10 @@ use crate::peer::{EnsembleError, MemberChange};
 use crate::remote::{
     ClientCertificates, ClientTls, ClientTlsConfig, ConnectError, ConnectOptions, RemoteClients,
 };
-use crate::types::{AclEntry, ErrorCode, Identity, Permissions, WatchEventKind, digest_identity};
+use crate::types::{
+    AclEntry, CreateMode, ErrorCode, ExpectedVersion, Identity, Permissions, WatchEventKind, Write,
+    digest_identity,
+};
 use crate::{Acl, LocalEnsemble, Node, ServerId};
 
 pub(super) fn run(test: impl Future<Output = ()>) {
@@ -218,6 +221,33 @@ fn request_that_is_too_long_is_refused_and_others_continue() {
         let remote = Client::connect(&servers).await.unwrap();
         assert!(remote.create("/large", vec![0; 2 << 20]).await.unwrap_err().is(ErrorCode::BadArguments));
         remote.create("/small", "").await.unwrap();
+    });
+}
+
+#[test]
+fn multi_may_have_more_operations_than_the_first_version_of_the_protocol_allows() {
+    run(async {
+        let ensemble = LocalEnsemble::start(1).unwrap();
+        let (server, _task) = accept(&ensemble.nodes()[0]).await;
+        let remote = Client::connect(&server).await.unwrap();
+        let check = Write::Check { path: "/".into(), expected: ExpectedVersion::Any };
+        assert_eq!(remote.write(Write::Multi(vec![check; 20_001])).await.err(), None);
+    });
+}
+
+#[test]
+fn multi_creates_ten_thousand_nodes_with_paths_of_eight_elements() {
+    run(async {
+        let ensemble = LocalEnsemble::start(1).unwrap();
+        let (server, _task) = accept(&ensemble.nodes()[0]).await;
+        let remote = Client::connect(&server).await.unwrap();
+        let parent = "/level".repeat(7);
+        let ancestors = (1..=7).map(|depth| "/level".repeat(depth));
+        let paths = ancestors.chain((0..10_000).map(|child| format!("{parent}/{child}")));
+        let (acl, mode) = (Acl::open, CreateMode::PERSISTENT);
+        let creates = paths.map(|path| Write::Create { path: path.into(), data: None, acl: acl(), mode });
+        assert_eq!(remote.write(Write::Multi(creates.collect())).await.err(), None);
+        assert_eq!(remote.exists(&parent).await.unwrap().unwrap().num_children, 10_000);
     });
 }
 
