@@ -15,10 +15,6 @@ use crate::types::{
     DiskState, EnsembleId, Epoch, LogEntry, LogOp, Membership, SnapshotChunk, VoterList, WriteBatch, Zxid,
 };
 
-/// How many epochs a new ensemble skips. The old ensemble may have had more elections after the backup. The zxids of those
-/// epochs are never reused, so servers can recognise a client that has seen lost transactions.
-const SKIPPED_EPOCHS: u32 = 1 << 20;
-
 /// Restores a backup into an empty directory, for a server of a new ensemble.
 ///
 /// `options` contains the ids of the server and its ensemble. They may differ from the old ids. Restore the same backup
@@ -169,9 +165,8 @@ impl NewEnsemble {
     /// Returns an error if the data cannot be written, or [`MinEpoch`](BackupError::MinEpoch).
     pub fn finish_with(self, epoch: Epoch, founding: &FoundingOptions) -> Result<(), BackupError> {
         check_min_epoch(founding)?;
-        let skip = |epoch: Epoch| Epoch::new(epoch.number().saturating_add(SKIPPED_EPOCHS));
         let hash = XxHash3_64::oneshot_with_seed(self.history, &self.tip.as_u64().to_be_bytes());
-        let current = skip(self.tip.epoch());
+        let current = self.tip.epoch().after_restore();
         // The founder starts the epoch after the accepted one, or a later one.
         let before_min = Epoch::new(founding.min_epoch.number().saturating_sub(1));
         let membership = Membership {
@@ -182,7 +177,7 @@ impl NewEnsemble {
         };
         self.write(vec![
             LogOp::Committed(self.tip),
-            LogOp::AcceptedEpoch(current.max(skip(epoch)).max(before_min)),
+            LogOp::AcceptedEpoch(current.max(epoch.after_restore()).max(before_min)),
             LogOp::Membership(membership),
             // This last step lets the server vote.
             LogOp::CurrentEpoch(current),

@@ -36,7 +36,7 @@ use super::{
 
 use crate::codec;
 use crate::peer::{
-    Detail, Input, Inspection, ListCursor, Message, Output, Peer, Problem, SessionRequest, Status,
+    Detail, EnsembleProblem, Input, Inspection, ListCursor, Message, Output, Peer, SessionRequest, Status,
 };
 use crate::storage::{Storage, StorageError};
 use crate::transport::Transport;
@@ -72,7 +72,7 @@ pub(super) enum Command {
         answer: oneshot::Sender<Status>,
     },
     Inspect(Detail, oneshot::Sender<Inspection>),
-    Problems(oneshot::Sender<Vec<Problem>>),
+    Problems(oneshot::Sender<Vec<EnsembleProblem>>),
     Subscribe(EventSink),
     /// Asks for the data of a backup. The answer is `None` if the server does not serve.
     Backup(oneshot::Sender<Option<StoredState>>),

@@ -135,7 +135,7 @@ pub(super) fn trace(server: ServerId, event: &PeerEvent) {
              quorum again once it is synced. Syncing needs a quorum of other servers, so start those that are down. If too few are \
              left, see docs/operating/lost-data.md"
         ),
-        // The driver logs the `Problem`, which says what to do.
+        // The driver logs the `EnsembleProblem`, which says what to do.
         PeerEvent::OtherEnsemble { peer, own, other } => {
             error!(%server, %peer, %own, %other, "this server and the peer have data of different ensembles");
         }

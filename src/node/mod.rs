@@ -55,7 +55,9 @@ pub(crate) use stored_state::{StatePart, StateReader, StoredState};
 use driver::{Command, Driver, StateRead};
 use unsent::Budget;
 
-use crate::peer::{ConfigError, Detail, Ensemble, Inspection, Limits, Problem, SessionRequest, Status};
+use crate::peer::{
+    ConfigError, Detail, Ensemble, EnsembleProblem, Inspection, Limits, SessionRequest, Status,
+};
 use crate::storage::Storage;
 use crate::transport::Transport;
 use crate::tree::MemoryFault;
@@ -266,7 +268,7 @@ impl Node {
     /// # Errors
     ///
     /// Returns an error if the server has stopped.
-    pub async fn problems(&self) -> Result<Vec<Problem>, NodeStopped> {
+    pub async fn problems(&self) -> Result<Vec<EnsembleProblem>, NodeStopped> {
         let (sender, receiver) = oneshot::channel();
         self.command(Command::Problems(sender))?;
         receiver.await.map_err(|_| NodeStopped)

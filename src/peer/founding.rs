@@ -17,7 +17,7 @@ use crate::election::{Notification, Restraint, ServerState, Vote};
 use crate::quorum::Quorum;
 use crate::types::{EnsembleId, Epoch, Membership, ServerId, Time, WallTime, Zxid};
 
-use super::{Peer, PeerConfig, PeerError, Problem, Role};
+use super::{EnsembleProblem, Peer, PeerConfig, PeerError, Role};
 
 /// How long a server that has not served yet waits for answers before it leads, unless the sync timeout is shorter.
 const ANSWER_WAIT: Duration = Duration::from_millis(750);
@@ -239,7 +239,7 @@ impl Peer {
     }
 
     /// Returns what an operator has to know about the data of the other servers.
-    pub(super) fn founding_problem(&self, now: Time) -> Option<Problem> {
+    pub(super) fn founding_problem(&self, now: Time) -> Option<EnsembleProblem> {
         let (zab, verdict) = (&self.core.zab, self.verdict());
         let is_foreign = |claim: &Claim| self.is_foreign(claim.ensemble) && now < claim.at + FOREIGN_MEMORY;
         let with = |is: &dyn Fn(ServerId, &Claim) -> bool| {
@@ -255,18 +255,21 @@ impl Peer {
                     let is_recent = claim.at >= self.looking_since && !self.is_serving();
                     is_new && is_recent && zab.membership().disks.contains_key(&server)
                 };
-                let other =
-                    with(&|_, claim| is_foreign(claim)).map(|servers| Problem::OtherEnsemble { servers });
-                other.or_else(|| with(&is_emptied).map(|servers| Problem::Emptied { servers }))
+                let other = with(&|_, claim| is_foreign(claim))
+                    .map(|servers| EnsembleProblem::OtherEnsemble { servers });
+                other.or_else(|| with(&is_emptied).map(|servers| EnsembleProblem::Emptied { servers }))
             }
             Verdict::Defer(Standing::Member) if self.role == Role::Looking && !zab.may_have_lost_data() => {
                 let servers = with(&|_, claim| Standing::of(claim.ensemble) == Standing::Member)?;
-                Some(Problem::EnsembleExists { servers })
+                Some(EnsembleProblem::EnsembleExists { servers })
             }
             Verdict::Found(Standing::Copy) => {
                 let servers = with(&|_, claim| is_foreign(claim))?;
                 let others = servers.iter().filter_map(|server| self.founding.claims.get(server)?.candidate);
-                Some(Problem::CopiesDiffer { newest: others.chain(self.candidate()).max()?.sid, servers })
+                Some(EnsembleProblem::CopiesDiffer {
+                    newest: others.chain(self.candidate()).max()?.sid,
+                    servers,
+                })
             }
             Verdict::Found(_) | Verdict::Defer(_) => None,
         }

@@ -84,7 +84,7 @@ pub use output::{
     Answer, CloseReason, Connected, Halt, LearnerLag, Output, PeerEvent, Reply, Role, Status,
     UnsupportedLevel,
 };
-pub use problem::Problem;
+pub use problem::EnsembleProblem;
 pub use replica::{
     BuildError, NodeCopy, ReplicatedState, RestoreError, SnapshotChunks, StateBuilder, StateRestore,
 };
@@ -348,7 +348,7 @@ impl Peer {
 
     /// Returns the conditions that an operator has to end. Usually there are none.
     #[must_use]
-    pub fn problems(&self, now: Now) -> Vec<Problem> {
+    pub fn problems(&self, now: Now) -> Vec<EnsembleProblem> {
         self.founding_problem(now.time).into_iter().collect()
     }
 

@@ -8,7 +8,7 @@ use crate::types::ServerId;
 /// The text says what to do. Each advice is safe even if it is followed on all servers at once.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
-pub enum Problem {
+pub enum EnsembleProblem {
     /// Servers in this server's list have data that does not belong to its ensemble.
     #[error(
         "this server and {} have data of different ensembles, and ignore each other. If both ensembles serve, every lock \

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use quorate::Now;
 use quorate::node::NodeStopped;
-use quorate::peer::{Detail, Problem, Role, Status};
+use quorate::peer::{Detail, EnsembleProblem, Role, Status};
 use quorate_zookeeper::words::{ServerReport, Word};
 
 use super::Admin;
@@ -14,7 +14,7 @@ pub(super) struct Facts {
     pub(super) now: Now,
     pub(super) up: Duration,
     pub(super) status: Status,
-    pub(super) problems: Vec<Problem>,
+    pub(super) problems: Vec<EnsembleProblem>,
     /// The statistics of the client connections, and the result of `Node::inspect`.
     pub(super) report: ServerReport,
     pub(super) totals: Totals,

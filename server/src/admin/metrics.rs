@@ -4,7 +4,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use quorate::peer::Problem;
+use quorate::peer::EnsembleProblem;
 use serde_json::{Map, Value, json};
 
 use super::facts::Facts;
@@ -57,7 +57,7 @@ fn gauges(facts: &Facts) -> Vec<Metric> {
     let millis = |duration: std::time::Duration| duration.as_secs_f64() * 1_000.0;
     let voters = status.members.members().filter(|(_, member)| member.voting).count();
     let foreign = facts.problems.iter().map(|problem| match problem {
-        Problem::OtherEnsemble { servers, .. } => servers.len(),
+        EnsembleProblem::OtherEnsemble { servers, .. } => servers.len(),
         _ => 0,
     });
     let mut metrics = vec![

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Driver;
-use crate::peer::Problem;
+use crate::peer::EnsembleProblem;
 use crate::types::{Now, Time};
 
 /// The shortest time between two checks. A problem is logged if two checks in a row find it, so those that arise for a
@@ -14,7 +14,7 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 /// The problems that the last check found, each with the time at which it is logged next.
 #[derive(Default)]
 pub(super) struct ProblemLog {
-    found: Vec<(Problem, Time)>,
+    found: Vec<(EnsembleProblem, Time)>,
     next_check: Time,
 }
 

@@ -7,7 +7,7 @@ use futures::executor::block_on;
 use super::basics::give_history;
 use super::cluster::{Cluster, sid};
 use super::members::{change, list, voter};
-use crate::peer::{Ensemble, MemberChange, Peer, PeerConfig, PeerError, PeerEvent, Problem};
+use crate::peer::{Ensemble, EnsembleProblem, MemberChange, Peer, PeerConfig, PeerError, PeerEvent};
 use crate::storage::{MemoryStorage, Storage};
 use crate::types::{
     ClusterId, CreateMode, EnsembleId, Epoch, LogOp, Membership, ServerId, VoterList, WriteBatch,
@@ -58,7 +58,7 @@ fn ensemble(cluster: &Cluster, server: u64) -> Option<EnsembleId> {
     cluster.peer(sid(server)).ensemble()
 }
 
-fn problems(cluster: &Cluster, server: u64) -> Vec<Problem> {
+fn problems(cluster: &Cluster, server: u64) -> Vec<EnsembleProblem> {
     cluster.peer(sid(server)).problems(cluster.clock())
 }
 
@@ -125,10 +125,10 @@ fn new_servers_found_nothing_after_they_have_heard_of_an_ensemble() {
     }
     start(&mut cluster, &[1, 2, 3]);
     assert_eq!(serving(&mut cluster, &[1, 2, 3]), [0; 0]);
-    assert_eq!(problems(&cluster, 1), [Problem::Emptied { servers: sids(&[2, 3]) }]);
+    assert_eq!(problems(&cluster, 1), [EnsembleProblem::Emptied { servers: sids(&[2, 3]) }]);
     cluster.stop(sid(1));
     assert_eq!(serving(&mut cluster, &[2, 3]), [0; 0]);
-    assert_eq!(problems(&cluster, 2), [Problem::EnsembleExists { servers: sids(&[1]) }]);
+    assert_eq!(problems(&cluster, 2), [EnsembleProblem::EnsembleExists { servers: sids(&[1]) }]);
 }
 
 #[test]
@@ -214,13 +214,19 @@ fn copies_that_differ_never_both_serve_and_name_the_newest() {
     give_copy(&mut cluster, 3, 5);
     start(&mut cluster, &[1, 3]);
     assert_eq!(serving(&mut cluster, &[1, 3]), [0; 0]);
-    assert_eq!(problems(&cluster, 1), [Problem::CopiesDiffer { servers: sids(&[3]), newest: sid(1) }]);
-    assert_eq!(problems(&cluster, 3), [Problem::CopiesDiffer { servers: sids(&[1]), newest: sid(1) }]);
+    assert_eq!(
+        problems(&cluster, 1),
+        [EnsembleProblem::CopiesDiffer { servers: sids(&[3]), newest: sid(1) }]
+    );
+    assert_eq!(
+        problems(&cluster, 3),
+        [EnsembleProblem::CopiesDiffer { servers: sids(&[1]), newest: sid(1) }]
+    );
 
     cluster.set_disk(sid(2), MemoryStorage::with_lost_data());
     cluster.start(sid(2));
     assert_eq!(serving(&mut cluster, &[1, 2, 3]), [1, 2]);
-    assert_eq!(problems(&cluster, 3), [Problem::EnsembleExists { servers: sids(&[1, 2]) }]);
+    assert_eq!(problems(&cluster, 3), [EnsembleProblem::EnsembleExists { servers: sids(&[1, 2]) }]);
 }
 
 #[test]
@@ -233,7 +239,7 @@ fn copy_founds_nothing_while_a_server_has_the_old_data() {
     cluster.set_disk(sid(2), MemoryStorage::with_lost_data());
     start(&mut cluster, &[1, 2]);
     assert_eq!(serving(&mut cluster, &[1, 2, 3]), [0; 0]);
-    assert_eq!(problems(&cluster, 1), [Problem::EnsembleExists { servers: sids(&[3]) }]);
+    assert_eq!(problems(&cluster, 1), [EnsembleProblem::EnsembleExists { servers: sids(&[3]) }]);
 
     cluster.stop(sid(3));
     cluster.set_disk(sid(3), MemoryStorage::with_lost_data());
@@ -262,7 +268,7 @@ fn history_without_an_id_outranks_empty_servers_and_copies() {
         }
         cluster.start_all();
         assert_eq!(serving(&mut cluster, &[1, 2, 3]), [0; 0]);
-        assert_eq!(problems(&cluster, 2), [Problem::EnsembleExists { servers: sids(&[1]) }]);
+        assert_eq!(problems(&cluster, 2), [EnsembleProblem::EnsembleExists { servers: sids(&[1]) }]);
     }
 }
 
@@ -309,9 +315,9 @@ fn ensemble_that_is_split_already_says_so_on_every_server() {
     cluster.set_disk(sid(1), alone.disk(sid(1)));
     cluster.start(sid(1));
     cluster.run_for(LONG * 10);
-    assert_eq!(problems(&cluster, 1), [Problem::OtherEnsemble { servers: sids(&[2, 3]) }]);
+    assert_eq!(problems(&cluster, 1), [EnsembleProblem::OtherEnsemble { servers: sids(&[2, 3]) }]);
     for server in [2, 3] {
-        assert_eq!(problems(&cluster, server), [Problem::OtherEnsemble { servers: sids(&[1]) }]);
+        assert_eq!(problems(&cluster, server), [EnsembleProblem::OtherEnsemble { servers: sids(&[1]) }]);
     }
     cluster.stop(sid(1));
     cluster.run_for(LONG * 3);
