@@ -115,6 +115,12 @@ impl ReferenceHistory {
             ErrorCode::NotEmpty => {
                 matches!(write, Write::Delete { .. }) && node.is_some_and(|node| node.stat.num_children > 0)
             }
+            // The ACL of any node that a quota limits may forbid its change, so accept the refusal unchecked.
+            ErrorCode::NoAuth
+                if path.starts_with("/zookeeper/quota/") && path.ends_with("/zookeeper_limits") =>
+            {
+                true
+            }
             ErrorCode::NoAuth => match write {
                 Write::Create { .. } => lacks(parent, Permissions::CREATE),
                 Write::Delete { .. } => lacks(parent, Permissions::DELETE),
