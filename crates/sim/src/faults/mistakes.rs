@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate::types::{SeededRng, ServerId, Time};
 
-use super::maintenance::{finish, push_with_restart, remove_disk_damage, rotate, servers};
+use super::planning::{finish, push_with_restart, remove_disk_damage, rotate, servers};
 use crate::{Case, Fault, LinkFaults, Plan, Topology};
 
 /// Adds mistakes of one kind to `case`.

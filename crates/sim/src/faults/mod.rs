@@ -10,6 +10,7 @@ mod mistakes;
 #[cfg(test)]
 mod operators;
 mod plan;
+mod planning;
 
 pub use fault::{Fault, Recipe};
 pub use final_faults::{CoreShape, FinalFaults, Outage};
