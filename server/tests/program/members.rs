@@ -32,10 +32,13 @@ async fn lost_server_is_replaced_and_a_running_one_removed_while_a_client_writes
     servers[1].kill().await;
     servers[3].run();
     let path = |text: &'static str| Path::new(text);
-    // Retry: if the new server has not started in time, the command fails and changes nothing.
+    // Retry: the command fails and changes nothing if the new server has not started in time, or while the new ensemble
+    // is still storing its first list.
     wait_until("server 4 has replaced server 2", || async {
         let (code, text) = run(&[path("replace"), &servers[0].file, path("2"), Path::new(&new)]).await;
-        assert!(code == Some(0) || text.contains("members were not changed"), "{text}");
+        let is_too_early =
+            ["members were not changed", "is in progress"].iter().any(|reason| text.contains(reason));
+        assert!(code == Some(0) || is_too_early, "{text}");
         (code == Some(0)).then_some(())
     })
     .await;
