@@ -8,9 +8,12 @@ use super::tree::Tree;
 /// The nodes that only servers write. No quota limits them, and by default no client has ADMIN on them.
 const SERVERS_OWN: &str = "/zookeeper/config";
 
+/// How many nodes are visited for one unit of work. A visit builds no path, and only compares the ids of two ACLs.
+const VISITS_PER_UNIT: usize = 8;
+
 impl Tree {
     /// Checks that `identities` have ADMIN on all descendants of `top`. Calls `spend` with the ACL of each check, or
-    /// with `None` for each further node that is visited.
+    /// with `None` for a few visited nodes.
     pub(super) fn require_admin_below(
         &self,
         top: NodeId,
@@ -34,13 +37,16 @@ impl Tree {
                 return Ok(());
             }
         }
-        let (mut parents, mut permitting) = (vec![top], None);
+        let (mut parents, mut permitting, mut visits) = (vec![top], None, 0);
         while let Some(parent) = parents.pop() {
             for id in children(parent).filter(|id| Some(*id) != own) {
                 let node = self.slab.get(id);
                 // Neighbours usually have the same ACL.
                 let unchecked = (permitting.replace(node.acl) != Some(node.acl)).then(|| acl_of(id));
-                spend(unchecked)?;
+                visits += 1;
+                if unchecked.is_some() || visits % VISITS_PER_UNIT == 0 {
+                    spend(unchecked)?;
+                }
                 if unchecked.is_some_and(denies) {
                     return Err(ErrorCode::NoAuth);
                 }
