@@ -109,10 +109,11 @@ impl Monitor for Probe {
         if status.role == Role::Observing && status.serving && status.clients > 0 {
             self.coverage.sometimes(CoveragePoint::ObserverServes);
         }
+        self.checker.handle_event(self.executor.now(), self.server, &ServerEvent::Status(status));
+        // After the status: a single voter leads in its first turn, before it is known to run.
         if status.role == Role::Leading {
             self.ensembles.leads(self.server);
         }
-        self.checker.handle_event(self.executor.now(), self.server, &ServerEvent::Status(status));
         self.oracle.applied(self.executor.now(), status, &self.checker);
     }
 }
