@@ -131,6 +131,9 @@ impl World {
                     && world.with_machine(server, |machine| machine.is_stopped()) == Some(true)
                 {
                     world.cut_power(server);
+                    world.with_machine(server, |machine| {
+                        machine.exit_reason = Some("the disk lost power".to_owned())
+                    });
                 }
             });
         })
