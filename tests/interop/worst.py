@@ -386,8 +386,10 @@ def largest_sets(session, number):
 
 
 def largest_events(session, number):
+    requests = [] if number % 10 else largest_sets(session, number)
+    # The watch comes last: this client reads no events while the others prepare, and may be disconnected for that.
     session.call("add_watch", "/", 1)
-    return [] if number % 10 else largest_sets(session, number)
+    return requests
 
 
 def largest_depths(session, number):
