@@ -20,7 +20,7 @@ pub struct TreeLimits {
     /// each node that it visits. The limit also applies to listing a session's ephemerals.
     ///
     /// The default is one unit for each byte of ZooKeeper's largest request. An operation has more bytes than units, unless
-    /// its path has a hundred elements or an ACL is very long. So a multi that ZooKeeper accepts is accepted here too.
+    /// its path has more than 50 elements or an ACL is very long. Any other multi that ZooKeeper accepts fits.
     pub request_work: u64,
     /// The largest number of reads in a [`Read::Multi`](crate::types::Read::Multi).
     pub multi_reads: usize,
