@@ -122,6 +122,8 @@ impl World {
         let Some(leader) = self.current_leader().filter(|_| self.inner().ensembles.count() <= 1) else {
             return Ok(());
         };
+        // A write that is acknowledged later need not be in the list.
+        let acknowledged = self.inner().ledger.0.lock().acknowledged.clone();
         let client = self.process().client_of(&[leader.id()], self.client_options());
         let listed = async { client.children("/").linearizable().await };
         let Some(Ok(served)) = self.timeout(Duration::from_secs(10), listed).await else { return Ok(()) };
@@ -137,7 +139,7 @@ impl World {
         let missing: Vec<_> = self
             .writes_on_disks(|_, _| true)
             .into_iter()
-            .filter(|number| !kept.contains(number) && !is_served(number))
+            .filter(|number| acknowledged.contains(number) && !kept.contains(number) && !is_served(number))
             .collect();
         let Some(first) = missing.first() else { return Ok(()) };
         let what = format!(

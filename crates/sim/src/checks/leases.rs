@@ -106,7 +106,7 @@ impl Leases {
                 timeouts.insert(connected.session, Duration::from_millis(connected.timeout_millis.into()));
             }
             Output::Closed { client, .. } => drop(leadership.clients.remove(client)),
-            Output::Send { to, message: Message::Zab(message), .. } => leadership.send(*to, &message.body),
+            Output::Send { to, message, .. } => leadership.send(*to, message),
             // Keep an earlier start time: a leader that begins its next epoch does not restart the session timeouts.
             Output::Event(PeerEvent::Serving { .. }) => {
                 leadership.began.get_or_insert(now);
@@ -147,8 +147,16 @@ impl Leadership {
 
     /// Handles a message to another server. If the message rejects that server, the leader may have ignored that server's
     /// session reports in this turn.
-    fn send(&mut self, to: ServerId, body: &Body) {
-        if matches!(body, Body::Reset | Body::NotLeading | Body::Refused(_)) {
+    fn send(&mut self, to: ServerId, message: &Message) {
+        let rejects = match message {
+            Message::Zab(message) => {
+                matches!(message.body, Body::Reset | Body::NotLeading | Body::Refused(_))
+            }
+            // The answer to a server that is not a member.
+            Message::Members { .. } => true,
+            Message::Election { .. } => false,
+        };
+        if rejects {
             self.unconfirmed.retain(|(from, ..)| *from != to);
         }
     }

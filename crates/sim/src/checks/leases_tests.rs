@@ -1,6 +1,6 @@
 use quorate::hooks::encode_active_sessions;
-use quorate::peer::{ClientRequest, Connected, Request};
-use quorate::types::{Epoch, Lane, Password};
+use quorate::peer::{ClientRequest, Connected, Ensemble, Request};
+use quorate::types::{Epoch, Lane, Password, Zxid};
 use quorate::zab::LinkId;
 
 use super::*;
@@ -134,4 +134,14 @@ fn expiry_caused_by_a_stall_of_the_leader_is_found() {
         leader.turn(8_000);
         assert_eq!(leader.expires(expires), sound);
     }
+}
+
+#[test]
+fn report_of_a_server_that_is_no_member_need_not_count() {
+    let leader = Leader::new(PATIENT);
+    leader.receives_report(3_000);
+    let message = Message::Members { version: Zxid::ZERO, members: Ensemble::default() };
+    leader.output(3_000, &Output::Send { to: OTHER, lane: Lane::Urgent, message });
+    leader.turn(3_000);
+    assert!(leader.expires(3_600));
 }
