@@ -129,6 +129,8 @@ impl Leader {
         take_active: impl FnOnce() -> Vec<SessionId>,
     ) {
         let now = core.now.time;
+        // A leader that runs but cannot propose is not stalled. Otherwise it would have no excuse left for a real stall.
+        self.sessions.deadlines.advance_clock(now);
         if self.sessions.expire_from > now {
             return;
         }
