@@ -1,4 +1,4 @@
-//! The names that the release e7dac91 had for today's items, so that its programs compile. Nothing in this crate uses them.
+//! The names that earlier releases had for today's items, so that their programs compile. Nothing in this crate uses them.
 //!
 //! Each module here is re-exported by the module of the same name. A renamed variant is a constant or a function; only the constant
 //! works in a pattern. A renamed trait is a re-export, for which the compiler gives no warning.
@@ -240,6 +240,93 @@ mod storage {
         #[deprecated = "use `NotFound`"]
         pub fn Absent(what: String) -> Self {
             Self::NotFound(what)
+        }
+    }
+}
+
+#[cfg(feature = "tokio")]
+#[expect(deprecated, reason = "these items use each other")]
+pub(crate) mod server {
+    use std::collections::BTreeMap;
+    use std::path::PathBuf;
+
+    use crate::remote::{CONNECTIONS, ClientTlsConfig};
+    use crate::transport::tcp::Security;
+    use crate::types::{ClusterId, ServerId};
+    use crate::{Server, ServerBuilder, StartError};
+
+    /// The options of [`Server::start`].
+    #[deprecated = "use `Server::builder`"]
+    #[derive(Clone, Debug)]
+    pub struct ServerOptions {
+        /// The directory for the server's data. It is created if it does not exist.
+        pub dir: PathBuf,
+        /// The id of this server.
+        pub server: ServerId,
+        /// The address of each server, of the form `host:port`, at which the other servers reach it.
+        pub peers: BTreeMap<ServerId, String>,
+        /// How the servers authenticate each other. By default there is no authentication, and the servers must use
+        /// loopback addresses.
+        pub security: Security,
+        /// The address at which the server accepts clients in other processes. `None` if it accepts none.
+        pub clients: Option<String>,
+        /// The certificates for connections of remote clients. `None` if their connections are not encrypted.
+        pub client_tls: Option<ClientTlsConfig>,
+        /// How many remote clients may be connected, 500 by default.
+        pub connections: usize,
+        /// The id of the ensemble. Ensembles that could reach each other by mistake need different ids.
+        pub cluster: ClusterId,
+    }
+
+    impl ServerOptions {
+        /// Returns the default options for the server whose id is `number`. `peers` lists the addresses of all servers,
+        /// starting with server 1.
+        pub fn new(
+            dir: impl Into<PathBuf>,
+            number: u64,
+            peers: impl IntoIterator<Item = impl Into<String>>,
+        ) -> Self {
+            Self {
+                dir: dir.into(),
+                server: ServerId::new(number),
+                peers: (1..).map(ServerId::new).zip(peers.into_iter().map(Into::into)).collect(),
+                security: Security::LoopbackOnly,
+                clients: None,
+                client_tls: None,
+                connections: CONNECTIONS,
+                cluster: ClusterId::new(1),
+            }
+        }
+
+        fn into_builder(self) -> ServerBuilder {
+            let members = self.peers.into_iter().map(|(server, address)| (server.number(), address));
+            let mut builder = Server::builder(self.dir)
+                .members(self.server.number(), members)
+                .cluster(self.cluster)
+                .security(self.security)
+                .connections(self.connections)
+                .may_found(false);
+            if let Some(address) = self.clients {
+                builder = builder.clients(address);
+            }
+            if let Some(certificates) = self.client_tls { builder.client_tls(certificates) } else { builder }
+        }
+    }
+
+    #[doc(hidden)]
+    impl Server {
+        /// Starts a server for the first time. A majority of such servers founds the ensemble.
+        #[deprecated = "use `Server::builder`, which needs no special first start"]
+        pub async fn create(options: ServerOptions) -> Result<Self, StartError> {
+            let mut builder = options.into_builder();
+            builder.is_declared_new = true;
+            builder.start().await
+        }
+
+        /// Starts a server that founds no ensemble.
+        #[deprecated = "use `Server::builder` with `members`"]
+        pub async fn start(options: ServerOptions) -> Result<Self, StartError> {
+            options.into_builder().start().await
         }
     }
 }

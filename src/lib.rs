@@ -64,6 +64,8 @@ pub mod hooks;
 mod local;
 pub mod node;
 pub mod peer;
+#[cfg(feature = "tokio")]
+mod platform;
 pub mod quorum;
 pub mod recipes;
 #[cfg(feature = "tokio")]
@@ -82,7 +84,7 @@ pub use client::Client;
 pub use local::LocalEnsemble;
 pub use node::Node;
 #[cfg(feature = "tokio")]
-pub use server::{Server, ServerOptions, StartError};
+pub use server::{ReplicaError, Server, ServerBuilder, StartError, StopReason};
 // The types that most programs need. The others are in the modules; all plain data types are in `types`.
 pub use types::{
     Acl, AclEntry, ClusterId, CreateMode, Epoch, ErrorCode, ExpectedVersion, Identity, Lane, Lifetime, Now,
@@ -93,6 +95,11 @@ pub use types::{
 #[doc(hidden)]
 #[expect(deprecated, reason = "programs of e7dac91 import it from here")]
 pub use types::Expected;
+
+#[cfg(feature = "tokio")]
+#[doc(hidden)]
+#[expect(deprecated, reason = "programs of 2886e264 import it from here")]
+pub use deprecated::server::ServerOptions;
 
 /// Compiles the examples in the README. They use TCP, hence the feature.
 #[cfg(all(doctest, feature = "tokio"))]

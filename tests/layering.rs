@@ -20,6 +20,7 @@ const MODULES: &[(&str, u8)] = &[
     ("node", 6),
     ("backup", 7),
     ("client", 7),
+    ("platform", 7),
     ("local", 8),
     ("recipes", 8),
     ("remote", 8),

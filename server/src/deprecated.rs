@@ -39,31 +39,6 @@ pub(crate) mod config {
     }
 }
 
-mod observe {
-    use std::time::Duration;
-
-    use quorate::Now;
-    use quorate::peer::Status;
-
-    use crate::observe::{History, Summary, Totals};
-
-    #[doc(hidden)]
-    impl History {
-        #[deprecated = "use `record`"]
-        pub fn look(&self, now: Now, totals: Totals, status: &Status) {
-            self.record(now, totals, status);
-        }
-    }
-
-    #[doc(hidden)]
-    impl Summary {
-        #[deprecated = "use `add_duration`"]
-        pub fn add_span(&mut self, duration: Duration) {
-            self.add_duration(duration);
-        }
-    }
-}
-
 pub(crate) mod process {
     use std::time::Duration;
 

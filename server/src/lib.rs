@@ -27,10 +27,11 @@ mod console;
 mod deprecated;
 pub mod dump;
 pub mod holders;
-mod json;
 pub mod members;
-pub mod observe;
 pub mod process;
 pub mod run;
 pub mod shell;
 pub mod up;
+
+pub use quorate_admin::observe;
+use quorate_admin::parts::json;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::channel::mpsc::UnboundedReceiver;
 
+use super::background::Tasks;
 use super::machine::{DriverAction, SessionMachine, error_of};
 use super::members::SentChanges;
 use super::shared::Shared;
@@ -38,6 +39,7 @@ pub struct ClientDriver {
     rng: SeededRng,
     session: SessionMachine,
     dropped: UnboundedReceiver<Dropped>,
+    tasks: Tasks,
     connection: ConnectionState,
     /// The index of the server that the client is connected to, or tries next.
     server: usize,
@@ -84,6 +86,7 @@ impl ClientDriver {
         options: ClientOptions,
         session: SessionMachine,
         dropped: UnboundedReceiver<Dropped>,
+        tasks: Tasks,
     ) -> Self {
         let now = clock.now().time;
         Self {
@@ -93,6 +96,7 @@ impl ClientDriver {
             rng: SeededRng::new(options.seed),
             session,
             dropped,
+            tasks,
             options,
             connection: ConnectionState::Disconnected { retry_at: now },
             server: 0,
@@ -423,6 +427,7 @@ impl Future for ClientDriver {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        self.tasks.poll(context);
         for _ in 0..TURNS_PER_POLL {
             let now = self.clock.now().time;
             match self.turn(context, now) {

@@ -2,10 +2,8 @@
 
 use super::queued_call::Operation;
 use super::{Call, Client, ClientError};
-use crate::peer::{Answer, Ensemble, EnsembleError, MemberChange, Request};
+use crate::peer::{Answer, CONFIG, Ensemble, EnsembleError, MemberChange, Request};
 use crate::types::{ErrorCode, ReadResult, Zxid};
-
-const CONFIG: &str = "/zookeeper/config";
 
 impl Client {
     /// Changes the members of the ensemble. Resolves when the change is complete, and returns the new list of members.

@@ -14,14 +14,17 @@
 //! A call has no timeout of its own. It waits as long as the session lives. Before there is a session, it waits
 //! without limit. [`Client::with_timeout`] sets a timeout. A write may still be executed after its caller has stopped waiting.
 
+mod background;
 mod call;
 mod created;
 mod driver;
+mod entries;
 mod error;
 mod lease;
 mod machine;
 mod mailbox;
 mod members;
+mod multi;
 mod options;
 mod owned_node;
 mod owned_writes;
@@ -31,6 +34,7 @@ mod shared;
 mod state;
 mod subscription;
 mod subscriptions;
+mod subtree;
 mod watch;
 mod window;
 mod writes;
@@ -46,20 +50,24 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::channel::mpsc::{self, UnboundedSender};
-use futures::future::select;
+use futures::future::{BoxFuture, select};
 
 pub use crate::types::digest_identity;
+pub(crate) use background::Background;
 pub use call::Call;
 pub use created::Created;
 pub use driver::ClientDriver;
+pub use entries::Entries;
 pub use error::ClientError;
+pub use multi::Multi;
 pub use options::ClientOptions;
 pub(crate) use owned_node::OwnedNode;
 pub use reads::{ChildList, ChildPages, NodeData, ReadCall, WatchableRead, Watched};
 pub use state::{SessionState, SessionStates};
 pub use subscription::WatchItem;
+pub use subtree::{Subtree, SubtreeItem, Value};
 pub use watch::{OneShotWatch, WatchStream};
-pub use writes::{Create, CreateIfAbsent, Delete, DeleteTree, Multi, SetAcl, SetData};
+pub use writes::{Create, CreateIfAbsent, Delete, DeleteTree, SetAcl, SetData};
 
 use machine::SessionMachine;
 use mailbox::Mailbox;
@@ -72,8 +80,8 @@ use window::Load;
 use crate::node::{Clock, Connector};
 use crate::peer::{Answer, Request};
 use crate::types::{
-    Acl, Credentials, ExpectedVersion, Identity, Read, ReadResult, RequestPath, SessionId, Stat, Time,
-    WatchMode, Write, WriteResult, Zxid,
+    Acl, Conditions, Credentials, ExpectedVersion, Identity, Read, ReadResult, RequestPath, SessionId, Stat,
+    Time, WatchMode, Write, WriteResult, Zxid,
 };
 
 #[doc(hidden)]
@@ -109,6 +117,7 @@ struct Handle {
     options: ClientOptions,
     clock: Arc<dyn Clock>,
     dropped: UnboundedSender<Dropped>,
+    background: UnboundedSender<BoxFuture<'static, ()>>,
 }
 
 impl Drop for Handle {
@@ -144,6 +153,7 @@ impl Client {
         let shared = Arc::new(Shared::new(Load { calls: options.window, bytes: options.window_len }));
         let (dropped, dropped_receiver) = mpsc::unbounded();
         let session = SessionMachine::new(options.session_timeout, dropped.clone());
+        let (background, tasks) = background::channel();
         let driver = ClientDriver::new(
             Arc::clone(&shared),
             servers,
@@ -151,8 +161,9 @@ impl Client {
             options.clone(),
             session,
             dropped_receiver,
+            tasks,
         );
-        let handle = Arc::new(Handle { shared, options, clock, dropped });
+        let handle = Arc::new(Handle { shared, options, clock, dropped, background });
         Ok((Self { handle, timeout: None, default_acl: None }, driver))
     }
 
@@ -291,12 +302,14 @@ impl Client {
             path: path.into(),
             data: Some(Bytes::copy_from_slice(data.as_ref())),
             expected: ExpectedVersion::Any,
+            conditions: Conditions::default(),
         }
     }
 
     /// Deletes a node that has no children.
     pub fn delete(&self, path: impl Into<RequestPath>) -> Delete {
-        Delete { client: self.clone(), path: path.into(), expected: ExpectedVersion::Any }
+        let (expected, conditions) = (ExpectedVersion::Any, Conditions::default());
+        Delete { client: self.clone(), path: path.into(), expected, conditions }
     }
 
     /// Deletes a node and everything below it, in one transaction.

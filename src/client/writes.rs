@@ -178,9 +178,16 @@ pub struct SetData {
     pub(super) path: RequestPath,
     pub(super) data: Option<Bytes>,
     pub(super) expected: ExpectedVersion,
+    pub(super) conditions: Conditions,
 }
 
 impl SetData {
+    /// Fails with [`BadVersion`](ErrorCode::BadVersion) unless the node's [`mzxid`](Stat::mzxid) is `zxid`. Unlike a version,
+    /// a zxid does not repeat when the node is deleted and created again.
+    pub fn if_modified_at(self, zxid: Zxid) -> Self {
+        Self { conditions: self.conditions.with(0, Condition::ModifiedAt(zxid)), ..self }
+    }
+
     /// Fails with [`BadVersion`](ErrorCode::BadVersion) unless the data has this version.
     pub fn version(self, version: i32) -> Self {
         Self { expected: ExpectedVersion::Exactly(version), ..self }
@@ -197,8 +204,8 @@ impl IntoFuture for SetData {
     type IntoFuture = Call<Stat>;
 
     fn into_future(self) -> Call<Stat> {
-        let Self { client, path, data, expected } = self;
-        write(client, Write::SetData { path, data, expected }, |written| match written {
+        let Self { client, path, data, expected, conditions } = self;
+        write_if(client, Write::SetData { path, data, expected }, conditions, |written| match written {
             WriteResult::DataSet(stat) => Some(stat),
             _ => None,
         })
@@ -242,9 +249,16 @@ pub struct Delete {
     pub(super) client: Client,
     pub(super) path: RequestPath,
     pub(super) expected: ExpectedVersion,
+    pub(super) conditions: Conditions,
 }
 
 impl Delete {
+    /// Fails with [`BadVersion`](ErrorCode::BadVersion) unless the node's [`mzxid`](Stat::mzxid) is `zxid`. Unlike a version,
+    /// a zxid does not repeat when the node is deleted and created again.
+    pub fn if_modified_at(self, zxid: Zxid) -> Self {
+        Self { conditions: self.conditions.with(0, Condition::ModifiedAt(zxid)), ..self }
+    }
+
     /// Fails with [`BadVersion`](ErrorCode::BadVersion) unless the data has this version.
     pub fn version(self, version: i32) -> Self {
         Self { expected: ExpectedVersion::Exactly(version), ..self }
@@ -256,8 +270,8 @@ impl IntoFuture for Delete {
     type IntoFuture = Call<()>;
 
     fn into_future(self) -> Call<()> {
-        let Self { client, path, expected } = self;
-        write(client, Write::Delete { path, expected }, |written| {
+        let Self { client, path, expected, conditions } = self;
+        write_if(client, Write::Delete { path, expected }, conditions, |written| {
             (written == WriteResult::Deleted).then_some(())
         })
     }
@@ -292,86 +306,6 @@ impl IntoFuture for DeleteTree {
         let Self { client, path, limit } = self;
         write(client, Write::DeleteTree { path, limit }, |written| match written {
             WriteResult::TreeDeleted { count } => Some(count),
-            _ => None,
-        })
-    }
-}
-
-/// A transaction of several writes. Sent when awaited. Either all writes are executed, at one zxid, or none. Each
-/// write sees the effects of those before it. A refusal names the [operation](crate::Refusal::operation) that failed.
-#[must_use = "nothing is written unless it is awaited"]
-#[derive(Debug)]
-pub struct Multi {
-    client: Client,
-    writes: Vec<Write>,
-    conditions: Conditions,
-}
-
-impl Multi {
-    pub(super) fn new(client: &Client) -> Self {
-        Self { client: client.clone(), writes: Vec::new(), conditions: Conditions::default() }
-    }
-
-    /// Creates a node with the client's [default ACL](Client::with_default_acl).
-    pub fn create(self, path: impl Into<RequestPath>, data: impl AsRef<[u8]>, mode: CreateMode) -> Self {
-        let (path, data) = (path.into(), Some(Bytes::copy_from_slice(data.as_ref())));
-        let acl = self.client.default_acl();
-        self.write(Write::Create { path, data, acl, mode })
-    }
-
-    /// Replaces a node's data.
-    pub fn set(
-        self,
-        path: impl Into<RequestPath>,
-        data: impl AsRef<[u8]>,
-        expected: ExpectedVersion,
-    ) -> Self {
-        let (path, data) = (path.into(), Some(Bytes::copy_from_slice(data.as_ref())));
-        self.write(Write::SetData { path, data, expected })
-    }
-
-    /// Deletes a node that has no children.
-    pub fn delete(self, path: impl Into<RequestPath>, expected: ExpectedVersion) -> Self {
-        self.write(Write::Delete { path: path.into(), expected })
-    }
-
-    /// Checks that the node exists and has the expected version. If not, the transaction fails.
-    pub fn check(self, path: impl Into<RequestPath>, expected: ExpectedVersion) -> Self {
-        self.write(Write::Check { path: path.into(), expected })
-    }
-
-    /// Adds any [`Write`].
-    pub fn write(mut self, write: Write) -> Self {
-        self.writes.push(write);
-        self
-    }
-
-    /// Makes the operation that was added last fail with [`NoNode`](ErrorCode::NoNode), unless its node is the one that was
-    /// created at `czxid`. Servers of a release without [conditions](Condition) ignore this.
-    pub(crate) fn if_created_at(self, czxid: Zxid) -> Self {
-        let last = self.writes.len().saturating_sub(1);
-        Self { conditions: self.conditions.with(last, Condition::CreatedAt(czxid)), ..self }
-    }
-
-    /// Adds the operations of `other`.
-    pub(crate) fn followed_by(mut self, other: Self) -> Self {
-        for (index, write) in other.writes.into_iter().enumerate() {
-            if let Some(condition) = other.conditions.of(index) {
-                self.conditions = self.conditions.with(self.writes.len(), condition);
-            }
-            self.writes.push(write);
-        }
-        self
-    }
-}
-
-impl IntoFuture for Multi {
-    type Output = Result<Vec<WriteResult>, ClientError>;
-    type IntoFuture = Call<Vec<WriteResult>>;
-
-    fn into_future(self) -> Call<Vec<WriteResult>> {
-        write_if(self.client, Write::Multi(self.writes), self.conditions, |written| match written {
-            WriteResult::Multi(results) => Some(results),
             _ => None,
         })
     }
@@ -416,6 +350,19 @@ async fn create_path(
 }
 
 impl Client {
+    /// Creates a persistent node, or replaces its data if it exists, in one transaction. Returns its stat. The parent must
+    /// exist. A new node gets the [default ACL](Self::with_default_acl); an existing one keeps its ACL and its lifetime.
+    pub fn put(&self, path: impl Into<RequestPath>, data: impl AsRef<[u8]>) -> Call<Stat> {
+        let (path, data) = (path.into(), Some(Bytes::copy_from_slice(data.as_ref())));
+        let create = Write::Create { path, data, acl: self.default_acl(), mode: CreateMode::PERSISTENT };
+        write_if(self.clone(), create, Conditions::default().with(0, Condition::OrReplace), |written| {
+            match written {
+                WriteResult::Created { stat, .. } | WriteResult::DataSet(stat) => Some(stat),
+                _ => None,
+            }
+        })
+    }
+
     /// Replaces the data of the node that had `stat`, unless it has changed since. Fails with
     /// [`BadVersion`](ErrorCode::BadVersion) if it has other data, and with [`NoNode`](ErrorCode::NoNode) if it was deleted,
     /// even if another node has taken its path.
@@ -458,7 +405,7 @@ pub(super) fn write<T: 'static>(
 }
 
 /// Executes `write` if the conditions hold. `finish` extracts the result.
-fn write_if<T: 'static>(
+pub(super) fn write_if<T: 'static>(
     client: Client,
     write: Write,
     conditions: Conditions,

@@ -3,7 +3,7 @@ use std::mem::size_of;
 use serde::{Deserialize, Serialize};
 
 use crate::peer::{Answer, CloseReason, Connected, Reply};
-use crate::types::{Acl, ErrorCode, Identity, ReadResult, WatchEvent, WriteResult, ZnodePath};
+use crate::types::{Acl, ErrorCode, Identity, NodeChange, ReadResult, WatchEvent, WriteResult, ZnodePath};
 
 /// A message from a server to a client.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
@@ -41,8 +41,16 @@ fn answer_size(answer: &Answer) -> usize {
         Answer::Found(found) => found_size(found),
         Answer::Identities(identities) => identities.iter().map(identity_size).sum(),
         Answer::Resumed { missed } => missed.iter().map(event_size).sum(),
+        Answer::Entries(page) => {
+            page.entries.iter().map(|entry| size_of_val(entry) + entry.name.len() + entry.data.len()).sum()
+        }
+        Answer::Changes(page) => page.changes.iter().map(change_size).sum(),
         Answer::Done | Answer::Compacted { .. } => 0,
     }
+}
+
+fn change_size(change: &NodeChange) -> usize {
+    size_of_val(change) + change.path.as_str().len() + change.data.as_ref().map_or(0, |data| data.len())
 }
 
 fn written_size(written: &WriteResult) -> usize {

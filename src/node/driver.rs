@@ -78,6 +78,10 @@ pub(super) enum Command {
     Backup(oneshot::Sender<Option<StoredState>>),
     /// Asks for the next part of a backup.
     ReadState(StateReader, oneshot::Sender<StateRead>),
+    #[cfg(feature = "tokio")]
+    VersionedMembers(oneshot::Sender<(crate::types::Zxid, Arc<crate::peer::Ensemble>)>),
+    #[cfg(feature = "tokio")]
+    OfferMembers(crate::types::Zxid, crate::peer::Ensemble),
     FlipBit(MemoryFault),
     Shutdown,
 }
@@ -333,6 +337,14 @@ impl Driver {
                 }
                 Poll::Ready(Some(Command::Backup(answer))) => drop(answer.send(self.stored_state(now))),
                 Poll::Ready(Some(Command::ReadState(reader, answer))) => self.read_state(now, reader, answer),
+                #[cfg(feature = "tokio")]
+                Poll::Ready(Some(Command::VersionedMembers(answer))) => {
+                    drop(answer.send(self.peer.versioned_members()))
+                }
+                #[cfg(feature = "tokio")]
+                Poll::Ready(Some(Command::OfferMembers(version, members))) => {
+                    self.peer.handle_members(version, members)
+                }
                 Poll::Ready(Some(Command::FlipBit(fault))) => self.peer.flip_bit(&fault),
                 Poll::Ready(Some(Command::Shutdown) | None) => {
                     tracing::info!(server = %self.server, "the server is shutting down");

@@ -51,17 +51,6 @@ impl Node {
         peers: BTreeMap<ServerId, String>,
         security: Security,
     ) -> Result<(Self, NodeDriver), EmbedError> {
-        let (node, driver, _) = Self::embed_with_transport(dir.into(), options, peers, security)?;
-        Ok((node, driver))
-    }
-
-    /// Like [`embed`](Self::embed), and also returns the transport.
-    pub(crate) fn embed_with_transport(
-        dir: PathBuf,
-        options: FileStorageOptions,
-        peers: BTreeMap<ServerId, String>,
-        security: Security,
-    ) -> Result<(Self, NodeDriver, Arc<TcpTransport>), EmbedError> {
         let (cluster, server) = (options.cluster, options.server);
         let ensemble = Ensemble::majority(peers.keys().copied());
         let config = PeerConfig::new(cluster, server, ensemble, entropy()?);
@@ -69,8 +58,7 @@ impl Node {
         let clock = Arc::new(SystemClock::new()?);
         let storage = Arc::new(FileStorage::open(dir, options)?);
         let tcp = Arc::new(TcpTransport::bind(TcpConfig::from_peers(peers, cluster, server, security)?)?);
-        let (node, driver) = Self::start(config.into(), Arc::clone(&tcp) as _, storage, clock)?;
-        Ok((node, driver, tcp))
+        Ok(Self::start(config.into(), tcp, storage, clock)?)
     }
 }
 

@@ -140,7 +140,7 @@ impl Node {
         Self::start_with(config, transport, storage, clock, Some(monitor))
     }
 
-    fn start_with(
+    pub(crate) fn start_with(
         config: NodeConfig,
         transport: Arc<dyn Transport>,
         storage: Arc<dyn Storage>,
@@ -163,6 +163,9 @@ impl Node {
             clock: Arc::clone(&clock),
         });
         let node = Self { commands: Arc::new(commands), shared: Arc::clone(&shared) };
+        if let Some(monitor) = &monitor {
+            monitor.attach(node.connector());
+        }
         let run = async move {
             let peer = recovery::recover(&shared.config, storage.as_ref(), clock.as_ref()).await?;
             shared.is_recovering.store(false, Ordering::Relaxed);
@@ -255,6 +258,24 @@ impl Node {
     /// Returns an error if the server has stopped.
     pub async fn members(&self) -> Result<Arc<Ensemble>, NodeStopped> {
         Ok(self.status().await?.members)
+    }
+
+    /// Returns the members and their version.
+    #[cfg(feature = "tokio")]
+    pub(crate) async fn versioned_members(&self) -> Result<(crate::types::Zxid, Arc<Ensemble>), NodeStopped> {
+        let (sender, receiver) = oneshot::channel();
+        self.command(Command::VersionedMembers(sender))?;
+        receiver.await.map_err(|_| NodeStopped)
+    }
+
+    /// Tells the server of a list of members. It uses the list to find a leader, if it has none and only an older list.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn offer_members(
+        &self,
+        version: crate::types::Zxid,
+        members: Ensemble,
+    ) -> Result<(), NodeStopped> {
+        self.command(Command::OfferMembers(version, members))
     }
 
     /// Flips a bit in the server's memory.
@@ -377,6 +398,13 @@ impl Node {
 }
 
 impl NodeConnector {
+    /// Returns a handle to the server, or `None` if all its handles were dropped. The handle keeps the server running.
+    #[must_use]
+    pub fn upgrade(&self) -> Option<Node> {
+        let Target { commands, shared } = self.target.lock().clone();
+        Some(Node { commands: commands.upgrade()?, shared })
+    }
+
     /// Makes this connector and all its clones connect to `node`, including the clones that clients hold. Use this after the server was
     /// stopped and started again.
     ///
@@ -477,9 +505,7 @@ impl Connector for Node {
 
 impl Connector for NodeConnector {
     fn open(&self, request: SessionRequest) -> Result<Connection, OpenError> {
-        let Target { commands, shared } = self.target.lock().clone();
-        let commands = commands.upgrade().ok_or(OpenError::Stopped)?;
-        shared.open(&commands, request)
+        self.upgrade().ok_or(OpenError::Stopped)?.open(request)
     }
 }
 

@@ -1,3 +1,4 @@
+use super::NodeConnector;
 use crate::peer::{Input, Output, Status};
 use crate::types::Now;
 
@@ -8,6 +9,9 @@ use crate::types::Now;
 /// A *turn* is one iteration of the node's main loop: it passes the ready inputs to the peer, and then carries out the
 /// peer's outputs.
 pub trait Monitor: Send + Sync {
+    /// Called once, before the node starts. With `node`, the monitor can ask the server for more, without keeping it running.
+    fn attach(&self, _node: NodeConnector) {}
+
     /// Called before the peer handles an input.
     fn input(&self, now: Now, input: &Input);
 

@@ -35,6 +35,11 @@ pub(super) async fn recover(
                 "this server has no data, and votes in elections. That is correct in a new ensemble. If the server had data before, \
                  the ensemble could lose acknowledged writes: stop the server and check whether its directory is mounted"
             );
+        } else if config.peer.founds_when_all_are_new {
+            tracing::info!(
+                %server,
+                "this server has no data; it gets that of the others, or founds an ensemble once all voters run and have none"
+            );
         } else {
             tracing::warn!(
                 %server,

@@ -197,6 +197,9 @@ pub struct PeerConfig {
     /// The seed of all random numbers. Use fresh entropy at every start in production, and a fixed seed in tests.
     pub seed: [u8; 32],
     pub(super) waits_for_sync: bool,
+    pub(crate) founds_when_all_are_new: bool,
+    /// Whether `ensemble` counts only until the server has stored members. Then nobody edits it, and it is never adopted.
+    pub(crate) list_is_only_initial: bool,
     /// The feature levels that the server supports. Only tests set it, to simulate other versions of the library.
     pub(crate) levels: VersionRange,
     /// The highest feature level to which this server, as the leader, raises the ensemble. Only tests set it.
@@ -216,6 +219,8 @@ impl PeerConfig {
             limits: Limits::default(),
             seed,
             waits_for_sync: false,
+            founds_when_all_are_new: false,
+            list_is_only_initial: false,
             levels: LEVELS,
             highest_introduced: HIGHEST_INTRODUCED,
         }
@@ -225,6 +230,12 @@ impl PeerConfig {
     /// the first start after its disk was restored from an image, which may lack writes that the server has acknowledged.
     pub fn set_waits_for_sync(&mut self, waits: bool) {
         self.waits_for_sync = waits;
+    }
+
+    /// Sets whether a server whose storage is empty and [possibly lost](crate::types::DiskState::MaybeLost) votes once all
+    /// other voters have reported that they have no data either. Then a host needs no special first start.
+    pub fn set_founds_when_all_are_new(&mut self, founds: bool) {
+        self.founds_when_all_are_new = founds;
     }
 
     /// Checks the configuration.

@@ -19,8 +19,8 @@ pub struct Member {
 }
 
 impl Member {
-    const VOTER: Self = Self { voting: true, weight: 1, group: 0 };
-    const OBSERVER: Self = Self { voting: false, weight: 0, group: 0 };
+    pub(crate) const VOTER: Self = Self { voting: true, weight: 1, group: 0 };
+    pub(crate) const OBSERVER: Self = Self { voting: false, weight: 0, group: 0 };
 }
 
 /// All servers that work together: the voters and the observers. Their addresses may be included.

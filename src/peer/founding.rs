@@ -5,6 +5,9 @@
 //!    restored copy, and a copy is better than none. Every vote shows which of these its sender has.
 //! 3. A new ensemble serves only once a quorum of its voters belongs to it. That is the first epoch of ZAB.
 //!
+//! An empty server cannot tell whether it is new or has lost its disk. Either its host declares it new, or it counts as new
+//! once all voters have reported that they are empty.
+//!
 //! A server that does not answer may have better data too: either the data of an ensemble, or writes that an older disk
 //! image lacks. So until a server has served for the first time, it waits briefly for all answers before it leads.
 //!
@@ -153,8 +156,8 @@ impl Peer {
         let (before, voted) = (self.verdict(), self.candidate().is_some());
         let claim = Claim { ensemble, candidate: vote.candidate, at: self.core.now.time };
         self.founding.claims.insert(from, claim);
-        let verdict = self.verdict();
-        if verdict != before && self.role == Role::Looking {
+        let (verdict, is_new) = (self.verdict(), self.count_as_new_if_all_are());
+        if (verdict != before || is_new) && self.role == Role::Looking {
             self.election.restrain(self.restraint());
             let outranked = self.founding.claims.iter().filter(|(_, claim)| claim.is_outranked(verdict));
             outranked.for_each(|(server, _)| self.election.forget(self.core.now.time, *server));
@@ -164,6 +167,24 @@ impl Peer {
             }
         }
         !claim.is_outranked(verdict)
+    }
+
+    /// Lets an empty voter vote if it is configured to found with all others, and none of them has data. Returns whether
+    /// that has happened now.
+    pub(super) fn count_as_new_if_all_are(&mut self) -> bool {
+        let (config, zab) = (&self.core.config, &self.core.zab);
+        let has_reported = |voter| voter == config.server || self.founding.claims.contains_key(&voter);
+        let is_new = config.founds_when_all_are_new
+            && !config.waits_for_sync
+            && self.role == Role::Looking
+            && zab.may_have_lost_data()
+            && zab.is_voter()
+            && zab.quorum().voters().all(has_reported)
+            && self.verdict() == Verdict::Found(Standing::Empty);
+        if is_new {
+            self.core.zab.count_as_new();
+        }
+        is_new
     }
 
     /// Returns this server's history for an election, or `None` if it must not vote. A server that may have lost data

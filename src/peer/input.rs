@@ -2,7 +2,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{
     ClientId, ConditionalWrite, Conditions, Credentials, Identity, LogEntry, NumberedRequest, Password,
-    PersistId, Read, RequestPath, ServerId, SessionId, SnapshotChunk, WatchMode, WatchTarget, Write, Zxid,
+    PersistId, Query, Read, RequestPath, ServerId, SessionId, SnapshotChunk, WatchMode, WatchTarget, Write,
+    Zxid,
 };
 
 use super::{MemberChange, Message};
@@ -150,8 +151,11 @@ pub enum Request {
     /// Closes the session and deletes its ephemerals.
     CloseSession,
     /// Like [`Write`](Self::Write), with conditions. If the leader, or the server of a remote client, is of a release without
-    /// conditions, it executes the write without them. So the write should check versions as well.
+    /// conditions, the write is refused with `Unimplemented`, or executed without its
+    /// [`CreatedAt`](crate::types::Condition::CreatedAt).
     ConditionalWrite(Box<ConditionalWrite>),
+    /// Reads many nodes or changes with their data. It is answered in the order of the session, whatever its level.
+    Query(Query, ReadLevel),
 }
 
 impl Request {

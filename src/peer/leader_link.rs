@@ -50,13 +50,21 @@ impl Peer {
             self.answer_without_leader(request);
             return true;
         }
+        let level =
+            if self.leader.is_some() { self.core.config.levels.highest } else { self.core.leader_level };
+        let request = match request.for_level(level) {
+            Ok(request) => request,
+            Err(_) if !self.is_serving() => return false,
+            Err((client, number)) => {
+                self.clients.deny_write(&mut self.core, client, number, ErrorCode::Unimplemented);
+                return true;
+            }
+        };
         if self.leader.is_some() {
             self.clients.handle_sent(&request);
-            let request = request.for_level(self.core.config.levels.highest);
             self.handle_leader_request(self.core.config.server, request);
             return true;
         }
-        let request = request.for_level(self.core.leader_level);
         let payload = self.core.message_encoder.encode(&request);
         let is_sent = payload.is_ok_and(|payload| self.core.zab.forward(payload).is_ok());
         if is_sent {

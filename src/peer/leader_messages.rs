@@ -58,10 +58,20 @@ impl LeaderRequest {
     }
 
     /// Returns the request in a form that a leader understands if `level` is the highest feature level that it supports.
-    pub(super) fn for_level(self, level: u16) -> Self {
+    ///
+    /// # Errors
+    ///
+    /// Returns the client and the number of a write that has no such form.
+    pub(super) fn for_level(self, level: u16) -> Result<Self, (ClientId, u64)> {
         match self {
-            Self::ConditionalWrite(write, _) if level < CONDITIONS_LEVEL => Self::Write(write),
-            request => request,
+            Self::ConditionalWrite(write, conditions) if level < CONDITIONS_LEVEL => {
+                if conditions.are_optional() {
+                    Ok(Self::Write(write))
+                } else {
+                    Err((write.client, write.number))
+                }
+            }
+            request => Ok(request),
         }
     }
 }

@@ -23,13 +23,16 @@ use super::{Ensemble, Message, Output, Peer, PeerConfig};
 pub(super) use self::notes::{Edit, Notes};
 
 /// The node with the members in effect.
-pub(super) const CONFIG: &str = "/zookeeper/config";
+pub(crate) const CONFIG: &str = "/zookeeper/config";
 
 /// The node that holds the new members during a membership change.
 pub(super) const NEXT: &str = "/zookeeper/config/next";
 
 /// The node that holds the [`Notes`].
 pub(super) const NOTES: &str = "/zookeeper/config/notes";
+
+/// The node in which servers that were started with seeds keep the rules for their members.
+pub(crate) const REPLICAS: &str = "/zookeeper/replicas";
 
 /// The comment in `/zookeeper/config` that precedes the hashes of the servers' configured lists.
 const LISTS: &str = "# lists in the servers' own configurations:";
@@ -209,7 +212,7 @@ impl Members {
         self.version = stat.map_or(Zxid::ZERO, |stat| stat.mzxid.max(stat.pzxid));
         self.received.take_if(|(received, _)| *received <= self.version);
         self.known = Arc::new(self.combine_lists(config, stored.as_deref()));
-        let differs = self.in_effect().differs_from(&config.ensemble);
+        let differs = !config.list_is_only_initial && self.in_effect().differs_from(&config.ensemble);
         self.next_warning = differs.then(|| self.next_warning.unwrap_or(Time::ZERO));
     }
 
@@ -223,7 +226,8 @@ impl Members {
         let age = self.age_of(config.server, hash_of(configured));
         let is_outdated = age == ListAge::Edited
             && self.current.as_ref().is_some_and(|current| current.is_outdated(configured));
-        let own = if is_outdated { &none } else { configured };
+        let own =
+            if is_outdated || config.list_is_only_initial && stored.is_some() { &none } else { configured };
         let mut known = stored.map(|stored| stored.members.seen_from(own)).unwrap_or_default();
         if age != ListAge::Unedited {
             known.extend([own]);
@@ -295,11 +299,18 @@ impl Peer {
         self.core.emit(Output::Send { to, lane: message.lane(), message });
     }
 
+    /// Returns the members in effect, and their version.
+    pub(crate) fn versioned_members(&self) -> (Zxid, Arc<Ensemble>) {
+        let members = &self.core.members;
+        (
+            members.received.as_ref().map_or(members.version, |(newest, _)| *newest),
+            Arc::clone(members.in_effect()),
+        )
+    }
+
     /// Handles the members that another server has sent. Only a server that looks for a leader needs them.
-    pub(super) fn handle_members(&mut self, version: Zxid, members: Ensemble) {
-        let newest =
-            self.core.members.received.as_ref().map_or(self.core.members.version, |(newest, _)| *newest);
-        if !self.is_serving() && version > newest {
+    pub(crate) fn handle_members(&mut self, version: Zxid, members: Ensemble) {
+        if !self.is_serving() && version > self.versioned_members().0 {
             self.core.members.received = Some((version, Arc::new(members)));
             self.refresh_members();
         }

@@ -72,6 +72,7 @@ use replica::{ApplyQueue, Replica};
 
 pub(crate) use config::LEVELS;
 pub(crate) use leader_messages::{decode_active_sessions, encode_active_sessions};
+pub(crate) use members::{CONFIG, REPLICAS};
 pub(crate) use size::check_write_size;
 
 pub use config::{ConfigError, Limits, PeerConfig, Timing};
@@ -190,6 +191,7 @@ impl Peer {
             core,
         };
         peer.refresh_members();
+        peer.count_as_new_if_all_are();
         peer.begin_election();
         Ok(peer)
     }

@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::types::{
-    ClientId, EnsembleId, Epoch, Identity, Lane, Membership, Password, PersistId, ReadResult, Refusal,
-    ServerId, SessionId, SnapshotChunk, VersionRange, VoterList, WatchEvent, WriteBatch, WriteResult, Zxid,
+    ChangePage, ClientId, EnsembleId, EntryPage, Epoch, Identity, Lane, Membership, Password, PersistId,
+    ReadResult, Refusal, ServerId, SessionId, SnapshotChunk, VersionRange, VoterList, WatchEvent, WriteBatch,
+    WriteResult, Zxid,
 };
 
 use crate::election::MissingVoters;
@@ -206,11 +207,15 @@ pub enum Answer {
         /// The missed events in order, up to the zxid of the answer. Later events follow as usual.
         missed: Vec<WatchEvent>,
     },
-    /// The watch cannot be resumed, because the server no longer remembers the changes after the requested zxid.
+    /// The watch cannot be resumed, or the changes cannot be listed, because the server no longer remembers the changes after the requested zxid.
     Compacted {
         /// The last zxid whose changes are forgotten.
         through: Zxid,
     },
+    /// The answer to [`Query::Entries`](crate::types::Query::Entries).
+    Entries(EntryPage),
+    /// The answer to [`Query::Changes`](crate::types::Query::Changes).
+    Changes(ChangePage),
 }
 
 /// Why a client was closed.

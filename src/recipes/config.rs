@@ -8,7 +8,7 @@ use futures::stream::Stream;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
-use crate::client::{Client, NodeData};
+use crate::client::{Background, Client, NodeData};
 use crate::types::ZnodePath;
 
 use super::{Mirror, MirrorChange, MirrorChanges, RecipeError};
@@ -16,8 +16,8 @@ use super::{Mirror, MirrorChange, MirrorChanges, RecipeError};
 /// Configuration that is stored in a node as JSON, and decoded again whenever it changes. The value is cached, so
 /// [`get`](Self::get) sends no request to the servers.
 ///
-/// [`ConfigChanges`] keeps the value up to date, but only while you poll that stream. While the node does not exist, or
-/// its data cannot be decoded, the last valid value is kept.
+/// After [`follow`](Self::follow), the value keeps itself up to date. After [`open`](Self::open), [`ConfigChanges`] does
+/// that, but only while you poll that stream. While the node does not exist, or its data cannot be decoded, the last valid value is kept.
 ///
 /// ```
 /// # use quorate::client::Client;
@@ -40,7 +40,10 @@ use super::{Mirror, MirrorChange, MirrorChanges, RecipeError};
 /// # Ok(())
 /// # }
 /// ```
-pub struct Config<T>(Arc<Mutex<Arc<T>>>);
+pub struct Config<T> {
+    current: Arc<Mutex<Arc<T>>>,
+    _updating: Option<Arc<Background>>,
+}
 
 impl<T: DeserializeOwned> Config<T> {
     /// Reads the configuration at `path`. The value is `initial` until the node exists.
@@ -54,11 +57,51 @@ impl<T: DeserializeOwned> Config<T> {
         path: impl AsRef<str>,
         initial: T,
     ) -> Result<(Self, ConfigChanges<T>), RecipeError> {
+        let (config, mut changes) = Self::open_or_initial(client, path, initial).await?;
+        changes.first_error.take().map_or(Ok((config, changes)), Err)
+    }
+
+    /// Like [`open`](Self::open), but starts with `initial` if the data cannot be decoded. That error is then the first change.
+    /// So a typo in the configuration does not keep a service from starting.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the path is invalid, the client may not read the node, or the session ends.
+    pub async fn open_or_initial(
+        client: &Client,
+        path: impl AsRef<str>,
+        initial: T,
+    ) -> Result<(Self, ConfigChanges<T>), RecipeError> {
         let path = ZnodePath::parse(path)?;
         let (mirror, changes) = Mirror::of_node(client, &path).await?;
-        let value = mirror.get(path.as_str()).map_or(Ok(initial), |node| decode(&path, &node))?;
+        let (value, first_error) = match mirror.get(path.as_str()).map(|node| decode(&path, &node)) {
+            Some(Ok(value)) => (value, None),
+            other => (initial, other.and_then(Result::err)),
+        };
         let current = Arc::new(Mutex::new(Arc::new(value)));
-        Ok((Self(Arc::clone(&current)), ConfigChanges { current, changes }))
+        let config = Self { current: Arc::clone(&current), _updating: None };
+        Ok((config, ConfigChanges { current, changes, first_error }))
+    }
+
+    /// Like [`open_or_initial`](Self::open_or_initial), but the value keeps itself up to date as long as the session lives.
+    /// Data that cannot be decoded is logged as a warning.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`open_or_initial`](Self::open_or_initial).
+    pub async fn follow(client: &Client, path: impl AsRef<str>, initial: T) -> Result<Self, RecipeError>
+    where
+        T: Send + Sync + 'static,
+    {
+        let (config, mut changes) = Self::open_or_initial(client, path, initial).await?;
+        let updating = client.in_background(async move {
+            while let Some(change) = changes.next().await {
+                if let Err(error) = change {
+                    tracing::warn!(%error, "the configuration keeps its value");
+                }
+            }
+        });
+        Ok(Self { _updating: Some(Arc::new(updating)), ..config })
     }
 }
 
@@ -66,13 +109,13 @@ impl<T> Config<T> {
     /// Returns the last good value.
     #[must_use]
     pub fn get(&self) -> Arc<T> {
-        Arc::clone(&self.0.lock())
+        Arc::clone(&self.current.lock())
     }
 }
 
 impl<T> Clone for Config<T> {
     fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0))
+        Self { current: Arc::clone(&self.current), _updating: self._updating.clone() }
     }
 }
 
@@ -90,6 +133,8 @@ impl<T: fmt::Debug> fmt::Debug for Config<T> {
 pub struct ConfigChanges<T> {
     current: Arc<Mutex<Arc<T>>>,
     changes: MirrorChanges,
+    /// Why the data could not be decoded at the start, until that is reported.
+    first_error: Option<RecipeError>,
 }
 
 impl<T: DeserializeOwned> ConfigChanges<T> {
@@ -103,6 +148,9 @@ impl<T: DeserializeOwned> Stream for ConfigChanges<T> {
     type Item = Result<Arc<T>, RecipeError>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if let Some(error) = self.first_error.take() {
+            return Poll::Ready(Some(Err(error)));
+        }
         loop {
             let (path, node) = match ready!(Pin::new(&mut self.changes).poll_next(context)) {
                 Some(Ok(MirrorChange::Created(path, node) | MirrorChange::Changed(path, node))) => {

@@ -46,6 +46,32 @@ pub enum RecipeError {
     /// The data cannot be written as JSON. Nothing was written.
     #[error("the data cannot be written as JSON; change its type ({0})")]
     NotJson(String),
+    /// The number of shards is 0, or too large. Nothing was changed.
+    #[error("there cannot be {count} shards; choose from 1 to {max}")]
+    #[non_exhaustive]
+    ShardCount {
+        /// The number that was given.
+        count: u32,
+        /// The limit.
+        max: u32,
+    },
+    /// The other users of the path have another number of shards. Nothing was changed.
+    #[error(
+        "{path} has {stored} shards, but this process was given {own}; correct the number. To change it, use a new path, \
+         because keys then belong to other shards"
+    )]
+    #[non_exhaustive]
+    OtherShardCount {
+        /// The path of the shards.
+        path: ZnodePath,
+        /// The number that was given.
+        own: u32,
+        /// The number that the first user has stored.
+        stored: u32,
+    },
+    /// A strategy for shards has returned an invalid assignment. The target was not changed.
+    #[error("the strategy for {0} must return the index of a member for each shard; correct it")]
+    InvalidAssignment(ZnodePath),
 }
 
 impl RecipeError {

@@ -185,3 +185,13 @@ pub(super) async fn write_while_held(
         Err(error) => Err(error.into()),
     }
 }
+
+/// Runs `work`. Returns `None` if the guard was lost before the work finished. The work is dropped before this returns.
+pub(super) async fn run_while_held<T>(guard: &Guard, work: impl Future<Output = T>) -> Option<T> {
+    // `select` polls the first future first. So after a process pause, lost leadership is noticed before the work
+    // continues.
+    match select(pin!(guard.lost()), pin!(work)).await {
+        Either::Left(_) => None,
+        Either::Right((result, _)) => Some(result),
+    }
+}

@@ -1,20 +1,16 @@
 use std::future::Future;
 use std::pin::pin;
-use std::time::Duration;
 
-use futures::future::{Either, select};
+use futures::future::select;
 
 use crate::client::{Client, Created, Multi, OneShotWatch};
-use crate::types::{ErrorCode, PathError, WriteResult, ZnodePath, Zxid};
+use crate::types::{PathError, WriteResult, ZnodePath, Zxid};
 
-use super::guard::write_while_held;
-use super::place::{LOCK, if_exists, names, sorted};
+use super::guard::{run_while_held, write_while_held};
+use super::place::{LOCK, if_exists, names, retry_if_overloaded, sorted};
 use super::recheck::Recheck;
 use super::resumable::Resumable;
-use super::{Contender, Guard, Lock, RecipeError};
-
-/// The pause after the quorum has refused a candidate because of overload.
-const RETRY_DELAY: Duration = Duration::from_millis(100);
+use super::{Contender, Lock, RecipeError};
 
 /// Leader election among clients: one client leads at a time. The others wait, and lead in the order of their arrival.
 ///
@@ -76,15 +72,9 @@ impl Leadership {
     ) -> Result<T, RecipeError> {
         let client = &self.lock.client;
         loop {
-            let guard = match self.lock.acquire().await {
+            let guard = match retry_if_overloaded(client, || self.lock.acquire()).await {
                 // Another client has deleted the candidate's node.
                 Err(RecipeError::Removed(_)) => continue,
-                Err(RecipeError::Client(error))
-                    if error.is(ErrorCode::Throttled) || error.is(ErrorCode::TooManyWatches) =>
-                {
-                    client.clock().sleep_until(client.clock().now().time + RETRY_DELAY).await;
-                    continue;
-                }
                 guard => guard?,
             };
             let term = Term { client: client.clone(), node: guard.node().clone(), token: guard.token() };
@@ -103,16 +93,6 @@ impl Leadership {
     pub fn leaders(&self) -> Leaders {
         let Lock { client, path, .. } = self.lock.clone();
         Leaders { client, path, reported: None, change: None, reading: Resumable::default() }
-    }
-}
-
-/// Runs `work`. Returns `None` if the guard was lost before the work finished. The work is dropped before this returns.
-async fn run_while_held<T>(guard: &Guard, work: impl Future<Output = T>) -> Option<T> {
-    // `select` polls the first future first. So after a process pause, lost leadership is noticed before the work
-    // continues.
-    match select(pin!(guard.lost()), pin!(work)).await {
-        Either::Left(_) => None,
-        Either::Right((result, _)) => Some(result),
     }
 }
 
@@ -139,7 +119,7 @@ impl Term {
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`Guard::write`].
+    /// Returns the same errors as [`Guard::write`](super::Guard::write).
     pub async fn write(&self, add: impl FnOnce(Multi) -> Multi) -> Result<Vec<WriteResult>, RecipeError> {
         write_while_held(&self.client, &[&self.node], add).await
     }

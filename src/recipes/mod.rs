@@ -5,6 +5,7 @@
 //! | [`Barrier`] | holds back all clients until it is removed |
 //! | [`DoubleBarrier`] | a group enters together, and leaves together |
 //! | [`Leadership`] | runs work on one client at a time, and on the next client if the current one fails |
+//! | [`Shards`] | spreads numbered pieces of work over the clients that are present |
 //! | [`Lock`] | one holder at a time, in the order of arrival |
 //! | [`RwLock`] | several readers, or one writer |
 //! | [`Semaphore`] | a fixed number of holders |
@@ -16,6 +17,8 @@
 //! | [`Group`] | the members that are present, each with its data |
 //! | [`Registry`] | services and their instances, as Curator registers them |
 //! | [`Queue`] | items that are each processed at least once, by priority, with delays and a bound |
+//!
+//! All of them belong to a session. [`across_sessions`] starts them again after it has expired.
 //!
 //! A client that holds a lock, a permit or a membership has a [`Guard`] for it. Dropping the guard releases the
 //! resource in the background. Dropping a future before it is complete leaves no ephemeral node behind, and no watch
@@ -51,7 +54,9 @@ mod registry;
 mod resumable;
 mod rw_lock;
 mod semaphore;
+mod sessions;
 mod several;
+mod shards;
 mod value;
 
 pub use barrier::Barrier;
@@ -70,5 +75,7 @@ pub use registration::{Registration, RegistrationDriver};
 pub use registry::{Instances, Registry, ServiceInstance};
 pub use rw_lock::{RwLock, WriteGuard};
 pub use semaphore::Semaphore;
+pub use sessions::across_sessions;
 pub use several::{MultiGuard, MultiLock};
+pub use shards::{Router, Shard, Shards, balance};
 pub use value::{Counter, SharedValue};

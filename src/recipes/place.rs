@@ -17,6 +17,9 @@ use super::recheck::changed;
 /// only if they were deleted again.
 const MAX_ATTEMPTS: usize = 10;
 
+/// The pause after the servers have refused a request because of overload.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
 /// How many bytes of a contender's data are read as its name.
 const MAX_NAME_LEN: usize = 1 << 10;
 
@@ -129,8 +132,9 @@ impl Place {
         client: &Client,
         parent: &ZnodePath,
         node: &str,
+        data: &str,
     ) -> Result<Option<Self>, RecipeError> {
-        match Self::create(client, parent, node, "", CreateMode::EPHEMERAL).await {
+        match Self::create(client, parent, node, data, CreateMode::EPHEMERAL).await {
             Err(RecipeError::Client(error)) if error.is(ErrorCode::NodeExists) => Ok(None),
             place => place.map(Some),
         }
@@ -262,6 +266,21 @@ pub(super) async fn wait_until_deleted(client: &Client, path: &ZnodePath) -> Res
         if changed(client, found.watch).await?.is_some_and(|event| event.kind == WatchEventKind::Deleted) {
             return Ok(());
         }
+    }
+}
+
+/// Runs `attempt` again, after a pause, for as long as the servers refuse it because of overload.
+pub(super) async fn retry_if_overloaded<T, F: Future<Output = Result<T, RecipeError>>>(
+    client: &Client,
+    attempt: impl Fn() -> F,
+) -> Result<T, RecipeError> {
+    loop {
+        match attempt().await {
+            Err(RecipeError::Client(error))
+                if error.is(ErrorCode::Throttled) || error.is(ErrorCode::TooManyWatches) => {}
+            result => return result,
+        }
+        client.clock().sleep_until(client.clock().now().time + RETRY_DELAY).await;
     }
 }
 

@@ -285,7 +285,7 @@ impl Consumer {
     /// not read it.
     async fn claim(&mut self, name: Box<str>) -> Result<Option<Item>, RecipeError> {
         let Queue { client, entries, taken, .. } = &self.queue;
-        let place = Place::claim(client, taken, &name).await?;
+        let place = Place::claim(client, taken, &name, "").await?;
         let path = entries.join(&name)?;
         // The watch reports when the item is free again.
         self.taken.insert(name.clone());

@@ -12,9 +12,10 @@ use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
 
 use super::x509;
-use crate::transport::tcp::HandshakeThreads;
+use crate::transport::links::HandshakeThreads;
 use crate::types::Identity;
 
 /// Why TLS cannot be set up. Certificates that were in use before stay in use.
@@ -99,6 +100,13 @@ impl ClientTls {
         &self,
         stream: TcpStream,
     ) -> io::Result<(impl AsyncRead + AsyncWrite + Send + Unpin + use<>, Option<Identity>)> {
+        self.accept_any(stream).await
+    }
+
+    pub(super) async fn accept_any<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
+        &self,
+        stream: S,
+    ) -> io::Result<(Box<TlsStream<S>>, Option<Identity>)> {
         let config = Arc::clone(&self.current.read());
         let stream = self.threads.run(TlsAcceptor::from(config).accept(stream)).await??;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);

@@ -2,7 +2,7 @@
 
 use crate::node::Delivery;
 use crate::peer::{Answer, Request, WatchRequest};
-use crate::types::{Read, ReadResult, RequestPath, WatchEvent, Write, WriteResult, ZnodePath};
+use crate::types::{Query, Read, ReadResult, RequestPath, WatchEvent, Write, WriteResult, ZnodePath};
 
 /// The node that a client sees as the root.
 #[derive(Clone, Debug)]
@@ -22,6 +22,9 @@ impl Chroot {
             Request::Write { write, .. } => self.enter_write(write),
             Request::ConditionalWrite(conditional) => self.enter_write(&mut conditional.write),
             Request::Read { read, .. } => self.enter_read(read),
+            Request::Query(Query::Entries { path, .. } | Query::Changes { path, .. }, _) => {
+                self.enter_path(path)
+            }
             Request::Watch(watch) => match watch {
                 WatchRequest::Add { path, .. }
                 | WatchRequest::Remove { path, .. }
@@ -46,6 +49,9 @@ impl Chroot {
             Delivery::Reply(reply) => match &mut reply.result {
                 Ok(Answer::Written(written)) => self.leave_written(written),
                 Ok(Answer::Found(found)) => self.leave_found(found),
+                Ok(Answer::Changes(page)) => {
+                    page.changes.iter_mut().for_each(|change| self.leave_path(&mut change.path));
+                }
                 Ok(Answer::Resumed { missed }) => missed.iter_mut().for_each(|event| self.leave_event(event)),
                 _ => {}
             },

@@ -10,7 +10,9 @@ use super::serve::WAITING_KIB;
 use super::server_list::ServerList;
 use super::{ClientCertificates, ConnectError, Servers};
 use crate::client::{Client, ClientOptions};
-use crate::node::{SystemClock, entropy};
+use crate::platform;
+use crate::transport::links::Network;
+use crate::transport::streams::Streams;
 
 /// How [`Client::connect_with`] connects.
 #[derive(Clone, Debug)]
@@ -34,7 +36,7 @@ impl ConnectOptions {
     ///
     /// Returns an error if the operating system provides no entropy.
     pub fn new() -> Result<Self, ConnectError> {
-        let seed = entropy().map_err(|error| ConnectError::System(error.to_string()))?;
+        let seed = platform::current().entropy().map_err(|error| ConnectError::System(error.to_string()))?;
         Ok(Self { client: ClientOptions::new(seed), certificates: None, learn_servers: false })
     }
 }
@@ -43,7 +45,7 @@ impl Client {
     /// Connects to servers in other processes, and waits until there is a session.
     ///
     /// `servers` has the form `host:port,host:port/path`. The client tries the servers in random order, and moves to
-    /// another when it loses its connection. The optional path is a chroot: the client sees only the subtree at that
+    /// another when it loses its connection. A name may stand for several servers. The optional path is a chroot: the client sees only the subtree at that
     /// path. The client has the same guarantees as one in a server's own process, but a request is limited to about
     /// 1 MiB. Requires the feature `tokio`; call this within a tokio runtime that has I/O and time enabled.
     ///
@@ -70,6 +72,28 @@ impl Client {
     ///
     /// Returns the same errors as [`connect`](Self::connect).
     pub async fn connect_with(servers: &str, options: ConnectOptions) -> Result<Self, ConnectError> {
+        Self::connect_on(platform::current().network(), servers, options).await
+    }
+
+    /// Like [`connect_with`](Self::connect_with), over streams that the host opens. The servers pass them to
+    /// [`RemoteClients::serve_stream`](super::RemoteClients::serve_stream).
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`connect`](Self::connect).
+    pub async fn connect_over(
+        streams: &Streams,
+        servers: &str,
+        options: ConnectOptions,
+    ) -> Result<Self, ConnectError> {
+        Self::connect_on(Arc::new(streams.clone()), servers, options).await
+    }
+
+    async fn connect_on(
+        network: Arc<dyn Network>,
+        servers: &str,
+        options: ConnectOptions,
+    ) -> Result<Self, ConnectError> {
         let system = |error: &dyn std::fmt::Display| ConnectError::System(error.to_string());
         let Servers { mut addresses, root } = servers.parse()?;
         addresses.sort_unstable();
@@ -81,14 +105,16 @@ impl Client {
         let mut list = ServerList {
             given: addresses,
             learned,
+            network,
             certificates: options.certificates,
             options: ClientOptions { window_len, ..options.client },
             attempts: Arc::default(),
-            clock: Arc::new(SystemClock::shared().map_err(|error| system(&error))?),
+            clock: platform::current().clock().map_err(|error| system(&error))?,
             runtime: Handle::try_current().map_err(|error| system(&error))?,
         };
         let (client, session) = list.start_client(root)?;
         tokio::select! {
+            biased;
             connected = client.connected() => { connected?; }
             error = list.attempts.all_failed(list.given.len()) => return Err(error),
         }

@@ -1,5 +1,7 @@
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -7,7 +9,6 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -16,10 +17,11 @@ use super::chroot::Chroot;
 use super::message::{ClientMessage, has_too_many_items};
 use super::serve::MAX_REQUEST_LEN;
 use super::{ClientCertificates, ConnectError, greet};
-use crate::codec::{self, CodecError};
+use crate::codec;
 use crate::node::{Connection, Connector, Delivery, Inbound, OpenError, Outbound, ServerEnd};
 use crate::peer::{CloseReason, Reply, Request, SessionRequest};
-use crate::transport::tcp::link::{FrameReader, Stream};
+use crate::transport::links::Network;
+use crate::transport::links::frames::{FrameReader, Stream};
 use crate::types::{ClientId, ErrorCode, ZnodePath, Zxid};
 
 /// How many requests may be unanswered. A server reads this many requests from the network even if it cannot process them yet.
@@ -62,33 +64,49 @@ pub trait Dial: Send + Sync {
     fn spawn(&self, connection: BoxFuture<'static, ()>);
 }
 
-/// A server that is reached over TCP, and over TLS if there are certificates.
-pub(super) struct TcpServer {
+/// A server on a network, which is reached over TLS if there are certificates.
+pub(super) struct NetworkServer {
     pub(super) address: String,
+    pub(super) network: Arc<dyn Network>,
     pub(super) certificates: Option<ClientCertificates>,
     pub(super) runtime: Handle,
+    /// Counts the attempts, from a random number. Each begins at the next address of the name, because the last one may lead to a
+    /// server that accepts connections and does not serve.
+    pub(super) turn: AtomicUsize,
 }
 
-impl Dial for TcpServer {
+impl NetworkServer {
+    async fn connect(&self) -> io::Result<Box<dyn Stream>> {
+        let mut addresses = self.network.resolve(&self.address).await?;
+        addresses.sort_unstable();
+        let first = self.turn.fetch_add(1, Ordering::Relaxed).checked_rem(addresses.len()).unwrap_or(0);
+        addresses.rotate_left(first);
+        let mut error = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+        for address in addresses {
+            match self.network.connect(&address).await {
+                Ok(stream) => return Ok(stream),
+                Err(cause) => error = cause,
+            }
+        }
+        Err(error)
+    }
+}
+
+impl Dial for NetworkServer {
     fn address(&self) -> &str {
         &self.address
     }
 
     fn dial(&self) -> BoxFuture<'_, Result<Box<dyn Stream>, ConnectError>> {
-        let connect = async {
-            let stream = TcpStream::connect(&self.address).await?;
-            stream.set_nodelay(true)?;
-            Ok::<_, std::io::Error>(stream)
-        };
         async {
-            let unreachable = |error: std::io::Error| ConnectError::Unreachable {
+            let unreachable = |error: io::Error| ConnectError::Unreachable {
                 server: self.address.clone(),
                 reason: error.to_string(),
             };
-            let stream = connect.await.map_err(unreachable)?;
+            let stream = self.connect().await.map_err(unreachable)?;
             match &self.certificates {
                 Some(certificates) => certificates.connect(stream, &self.address).await,
-                None => Ok(Box::new(stream) as Box<dyn Stream>),
+                None => Ok(stream),
             }
         }
         .boxed()
@@ -224,9 +242,9 @@ impl RemoteConnector {
         request: SessionRequest,
         inbound: &mut Inbound,
         replies: &Mutex<&mut Outbound>,
-    ) -> std::io::Result<()> {
+    ) -> io::Result<()> {
         let mut batch = BytesMut::new();
-        let open = codec::encode_frame(&ClientMessage::Open(request)).map_err(std::io::Error::other)?;
+        let open = codec::encode_frame(&ClientMessage::Open(request)).map_err(io::Error::other)?;
         batch.extend_from_slice(&open);
         loop {
             // This timeout is only a fallback: the client disconnects from an unresponsive server earlier.
@@ -241,7 +259,7 @@ impl RemoteConnector {
                 self.chroot.enter(&mut request);
                 match encode_request(tag, request, version) {
                     Ok(frame) => batch.extend_from_slice(&frame),
-                    Err(_) => refuse(tag, replies),
+                    Err(code) => refuse(tag, code, replies),
                 }
                 let waiting = if batch.len() < BATCH_LEN { inbound.next().now_or_never() } else { None };
                 next = waiting.flatten();
@@ -283,19 +301,30 @@ impl RemoteConnector {
     }
 }
 
-/// Encodes a request for a server that speaks this version of the protocol. Version 1 has no conditions.
-pub(super) fn encode_request(tag: u64, request: Request, version: u16) -> Result<bytes::Bytes, CodecError> {
-    let request = if version == 1 { request.split_conditions().0 } else { request };
+/// Encodes a request for a server that speaks this version of the protocol. Version 1 has no conditions and no queries.
+///
+/// # Errors
+///
+/// Returns the refusal for a request that the server would not understand, or that is too long.
+pub(super) fn encode_request(tag: u64, request: Request, version: u16) -> Result<bytes::Bytes, ErrorCode> {
+    let request = match request {
+        request if version > 1 => request,
+        Request::Query(..) => return Err(ErrorCode::Unimplemented),
+        request => match request.split_conditions() {
+            (request, conditions) if conditions.are_optional() => request,
+            _ => return Err(ErrorCode::Unimplemented),
+        },
+    };
     if has_too_many_items(&request, version) {
-        return Err(CodecError::TooLong(MAX_REQUEST_LEN));
+        return Err(ErrorCode::BadArguments);
     }
-    let frame = codec::encode_frame(&ClientMessage::Request { tag, request })?;
-    if frame.len() > MAX_REQUEST_LEN { Err(CodecError::TooLong(frame.len())) } else { Ok(frame) }
+    let frame = codec::encode_frame(&ClientMessage::Request { tag, request }).ok();
+    frame.filter(|frame| frame.len() <= MAX_REQUEST_LEN).ok_or(ErrorCode::BadArguments)
 }
 
-/// Refuses a request that is too long to be sent. The servers would refuse it too.
-fn refuse(tag: u64, replies: &Mutex<&mut Outbound>) {
-    let result = Err(ErrorCode::BadArguments.into());
+/// Refuses a request that cannot be sent.
+fn refuse(tag: u64, code: ErrorCode, replies: &Mutex<&mut Outbound>) {
+    let result = Err(code.into());
     let reply = Reply { client: ClientId::new(0), tag, zxid: Zxid::ZERO, result };
     // Fails only if the client is gone.
     let _gone = replies.lock().deliver(Delivery::Reply(reply));

@@ -11,9 +11,10 @@ use crate::peer::{
     Answer, CloseReason, Connected, MemberChange, ReadLevel, Reply, Request, SessionRequest, WatchRequest,
 };
 use crate::types::{
-    Acl, ChildCursor, ClientId, Condition, Conditions, Credentials, ExpectedVersion, Identity,
-    NumberedRequest, Password, Read, ReadResult, RequestId, ServerId, SessionId, Stat, WallTime, WatchEvent,
-    WatchEventKind, WatchMode, WatchTarget, Write, WriteResult, Zxid,
+    Acl, ChangePage, ChildCursor, ClientId, Condition, Conditions, Credentials, Entry, EntryPage, ErrorCode,
+    ExpectedVersion, Identity, NodeChange, NumberedRequest, Password, Query, Read, ReadResult, RequestId,
+    ServerId, SessionId, Stat, WallTime, WatchEvent, WatchEventKind, WatchMode, WatchTarget, Write,
+    WriteResult, Zxid,
 };
 
 const ZXID: Zxid = Zxid::from_u64(3);
@@ -53,6 +54,15 @@ fn requests() -> Vec<Request> {
         Request::WhoAmI,
         Request::CloseSession,
         Request::write_if(write, Conditions::default().with(0, Condition::CreatedAt(ZXID)), Some(number)),
+        Request::Query(Query::Changes { path: "/a".into(), since: ZXID }, ReadLevel::Session),
+    ]
+}
+
+fn queries() -> Vec<Query> {
+    let path = || "/a".into();
+    vec![
+        Query::Entries { path: path(), after: "b".into(), limit: 2 },
+        Query::Changes { path: path(), since: ZXID },
     ]
 }
 
@@ -108,6 +118,14 @@ fn answers() -> Vec<Answer> {
         Answer::Identities(vec![Identity::anyone()]),
         Answer::Resumed { missed: vec![event()] },
         Answer::Compacted { through: ZXID },
+        Answer::Entries(EntryPage {
+            entries: vec![Entry { name: "b".into(), data: "xy".into(), stat: STAT }],
+            next: Some("b".into()),
+        }),
+        Answer::Changes(ChangePage {
+            changes: vec![NodeChange { zxid: ZXID, path: event().path, data: Some("xy".into()) }],
+            through: ZXID,
+        }),
     ]
 }
 
@@ -161,6 +179,13 @@ fn existing_formats_are_unchanged() {
     list.add_plain::<WatchEventKind>();
     list.add_plain::<WatchMode>();
     list.add_plain::<WatchTarget>();
+    list.add(&queries());
+    list.add(&[
+        Condition::CreatedAt(ZXID),
+        Condition::ModifiedAt(ZXID),
+        Condition::Absent,
+        Condition::OrReplace,
+    ]);
     list.compare("src/remote/formats.txt");
 }
 
@@ -172,4 +197,14 @@ fn server_of_version_1_gets_a_write_without_its_conditions() {
     let encode = |request: &Request, version| encode_request(1, request.clone(), version).unwrap();
     assert_eq!(encode(conditional, 1), encode(&requests[0], 1));
     assert_ne!(encode(conditional, 2), encode(&requests[0], 2));
+}
+
+#[test]
+fn server_of_version_1_gets_no_request_that_would_mean_something_else_to_it() {
+    let check = Write::Check { path: "/a".into(), expected: ExpectedVersion::Any };
+    let absent = Request::write_if(check, Conditions::default().with(0, Condition::Absent), None);
+    for request in [absent, Request::Query(queries().remove(0), ReadLevel::Session)] {
+        assert_eq!(encode_request(1, request.clone(), 1), Err(ErrorCode::Unimplemented));
+        assert!(encode_request(1, request, 2).is_ok());
+    }
 }

@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use futures::FutureExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -20,8 +20,9 @@ use super::{ClientTls, ServeError, receive_greeting};
 use crate::codec;
 use crate::node::{Deliveries, Delivery, Node, Requests};
 use crate::peer::{CloseReason, Connected, Request};
-use crate::transport::tcp::LinkError;
-use crate::transport::tcp::link::FrameReader;
+use crate::transport::links::frames::{FrameReader, Stream};
+use crate::transport::links::{self, Incoming, LinkError};
+use crate::transport::streams;
 use crate::types::{ErrorCode, Identity, items};
 
 /// The maximum size of a request in bytes. A server has to keep a request in memory until all of it has arrived.
@@ -111,16 +112,22 @@ impl RemoteClients {
     /// Accepts clients at `listener` until the future is dropped. Dropping it disconnects the clients; their sessions
     /// continue.
     pub async fn accept(self, listener: TcpListener) {
+        self.accept_from(links::incoming(listener)).await;
+    }
+
+    pub(crate) async fn accept_from(self, mut incoming: Incoming) {
         let service = Arc::new(self);
         let (mut tasks, mut pending) = (JoinSet::new(), VecDeque::new());
         loop {
             let accepted = tokio::select! {
-                accepted = listener.accept() => accepted,
+                biased;
                 Some(_) = tasks.join_next() => continue,
+                accepted = incoming.next() => accepted,
             };
             let (stream, address) = match accepted {
-                Ok(accepted) => accepted,
-                Err(error) => {
+                None => return,
+                Some(Ok(accepted)) => accepted,
+                Some(Err(error)) => {
                     tracing::warn!(%error, "cannot accept clients at the moment");
                     pending.drain(..).for_each(|client: Pending| client.task.abort());
                     sleep(ACCEPT_PAUSE).await;
@@ -143,7 +150,7 @@ impl RemoteClients {
             let (service, opened) = (Arc::clone(&service), Arc::clone(&has_session));
             let task = tasks.spawn(async move {
                 let opened = |_: &Connected| opened.store(true, Ordering::Relaxed);
-                if let Err(error) = service.serve_tcp(stream, address, opened).await {
+                if let Err(error) = service.serve_accepted(stream, &address, opened).await {
                     tracing::debug!(%address, %error, "the connection of a client ended");
                 }
             });
@@ -151,17 +158,30 @@ impl RemoteClients {
         }
     }
 
-    async fn serve_tcp(
+    /// Serves one client on a stream of the host's own port, which the client has opened for
+    /// [`Client::connect_over`](crate::Client::connect_over). `identities` are those that the host has verified.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the connection did not end in an orderly way.
+    pub async fn serve_stream(
         &self,
-        stream: TcpStream,
-        address: SocketAddr,
+        stream: impl futures::AsyncRead + futures::AsyncWrite + Send + 'static,
+        identities: Vec<Identity>,
+    ) -> Result<(), ServeError> {
+        self.serve(streams::boxed(stream), identities, |_| ()).await
+    }
+
+    async fn serve_accepted(
+        &self,
+        stream: Box<dyn Stream>,
+        address: &str,
         opened: impl FnOnce(&Connected),
     ) -> Result<(), ServeError> {
-        // Disable Nagle's algorithm. It would delay small replies until TCP has acknowledged the earlier ones.
-        stream.set_nodelay(true)?;
-        let mut identities = vec![Identity::ip(address.ip().to_canonical())];
+        let identity = |address: SocketAddr| Identity::ip(address.ip().to_canonical());
+        let mut identities = Vec::from_iter(address.parse().map(identity));
         let Some(tls) = &self.tls else { return self.serve(stream, identities, opened).await };
-        let encrypted = timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await;
+        let encrypted = timeout(HANDSHAKE_TIMEOUT, tls.accept_any(stream)).await;
         let (stream, identity) = encrypted.map_err(|_| ServeError::Silent)??;
         identities.extend(identity);
         self.serve(stream, identities, opened).await
@@ -191,7 +211,8 @@ impl RemoteClients {
         // Replace the identities that the client claims with those that its connection proves.
         request.identities = identities;
         let Ok(connection) = self.node.open(request) else {
-            return Ok(write.write_all(&encode(&Delivery::Closed(CloseReason::NotServing))?).await?);
+            write.write_all(&encode(&Delivery::Closed(CloseReason::NotServing))?).await?;
+            return Ok(write.flush().await?);
         };
         let (requests, deliveries) = connection.split();
         let unanswered = Unanswered::new(self.node.limits().requests_per_client);

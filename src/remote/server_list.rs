@@ -8,14 +8,12 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::ClientCertificates;
-use super::connector::{Attempts, RemoteConnector, TcpServer};
+use super::connector::{Attempts, NetworkServer, RemoteConnector};
 use crate::client::{Client, ClientError, ClientOptions};
 use crate::node::{Clock, Connector};
-use crate::peer::Ensemble;
+use crate::peer::{CONFIG, Ensemble};
+use crate::transport::links::Network;
 use crate::types::{HostPort, SeededRng, ZnodePath};
-
-/// The znode that lists the members.
-const CONFIG: &str = "/zookeeper/config";
 
 /// The addresses of the servers, and the settings that a client needs to connect to them.
 #[derive(Clone)]
@@ -23,6 +21,7 @@ pub(super) struct ServerList {
     /// The addresses of the connection string. They are kept, because the client may be unable to reach the learned ones.
     pub(super) given: Vec<String>,
     pub(super) learned: watch::Receiver<Vec<String>>,
+    pub(super) network: Arc<dyn Network>,
     pub(super) certificates: Option<ClientCertificates>,
     pub(super) options: ClientOptions,
     pub(super) attempts: Arc<Attempts>,
@@ -40,6 +39,7 @@ impl ServerList {
         let task = self.runtime.spawn(async move {
             loop {
                 tokio::select! {
+                    biased;
                     () = &mut driver => return,
                     Ok(()) = list.learned.changed() => driver.set_servers(list.update(&mut connectors, &root)),
                 }
@@ -55,15 +55,16 @@ impl ServerList {
         root: &ZnodePath,
     ) -> Vec<Arc<dyn Connector>> {
         let addresses = [self.given.as_slice(), self.learned.borrow().as_slice()].concat();
+        let mut rng = SeededRng::new(self.options.seed);
         connectors.retain(|address, _| addresses.contains(address));
         for address in addresses {
             connectors.entry(address.clone()).or_insert_with(|| {
                 let (certificates, runtime) = (self.certificates.clone(), self.runtime.clone());
-                let server = Arc::new(TcpServer { address, certificates, runtime });
+                let (network, turn) = (Arc::clone(&self.network), (rng.next_u64() as usize).into());
+                let server = Arc::new(NetworkServer { address, network, certificates, runtime, turn });
                 Arc::new(RemoteConnector::new(server, root.clone(), Arc::clone(&self.attempts)))
             });
         }
-        let mut rng = SeededRng::new(self.options.seed);
         let mut shuffled: Vec<_> = connectors.values().cloned().collect();
         shuffled.sort_by_cached_key(|_| rng.next_u64());
         shuffled

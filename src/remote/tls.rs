@@ -5,11 +5,10 @@ use std::sync::Arc;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::ConnectError;
-use crate::transport::tcp::link::Stream;
+use crate::transport::links::frames::Stream;
 
 /// The PEM files for a client's encrypted connections. They are read again for every connection, so they can be replaced at any time.
 #[derive(Clone)]
@@ -24,7 +23,7 @@ impl ClientCertificates {
     /// Encrypts a connection. The server's certificate must be valid for the host in `address`.
     pub(super) async fn connect(
         &self,
-        stream: TcpStream,
+        stream: Box<dyn Stream>,
         address: &str,
     ) -> Result<Box<dyn Stream>, ConnectError> {
         let failed = |reason: String| ConnectError::Tls { server: address.to_owned(), reason };

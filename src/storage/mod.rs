@@ -20,6 +20,8 @@ use thiserror::Error;
 
 pub use file::{FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy, removed_entries_file_name};
 pub(crate) use file::{complete_records, has_format_1};
+#[cfg(feature = "tokio")]
+pub(crate) use file::{has_data, io_error, lock_directory};
 pub use memory::MemoryStorage;
 
 use crate::types::{LogEntry, Recovered, SnapshotChunk, VersionRange, WriteBatch, Zxid};

@@ -41,8 +41,14 @@ const STRANGER: ServerId = ServerId::new(99);
 /// The maximum number of `pause` calls while the suite waits for a frame that must arrive.
 const MAX_PAUSES: usize = 10_000;
 
-/// The lengths of the frames' contents: empty, small, around the sizes of packets and buffers, and large.
-const LENGTHS: [usize; 8] = [0, 1, 1_447, 4_096, 65_535, 65_537, 300_000, 4 << 20];
+/// The lengths of the frames' contents: empty, small, around the sizes of packets and buffers, large, and the largest that
+/// leaves room for the [`Label`].
+const LENGTHS: [usize; 9] = [0, 1, 1_447, 4_096, 65_535, 65_537, 300_000, 4 << 20, codec::MAX_BODY_LEN - 64];
+
+/// The suite checks that queues are bounded. This many frames of [`BURST_LEN`] bytes are sent while the receiver reads nothing.
+const BURST: usize = 1 << 20;
+
+const BURST_LEN: usize = 256;
 
 /// The suite checks that an urgent frame overtakes bulk frames. This many bulk frames are sent first. The receiver reads far
 /// fewer frames during the test, so the urgent frame arrives in time only if it skips the queue.
@@ -86,6 +92,23 @@ pub enum Violation {
         /// The phase of the suite, as a phrase for the error message, such as "after server 2 restarted".
         when: &'static str,
     },
+    /// Short frames arrive, but a long one never did.
+    #[error(
+        "a frame of {len} bytes never arrived, although shorter ones did; frames may have up to {} bytes",
+        codec::HEADER_LEN + codec::MAX_BODY_LEN
+    )]
+    #[non_exhaustive]
+    LongFrameDropped {
+        /// The length of the frame, in bytes.
+        len: usize,
+    },
+    /// The transport kept every frame of a burst that nobody read.
+    #[error("all {frames} frames arrived that were sent while the receiver read none; bound the queues")]
+    #[non_exhaustive]
+    Unbounded {
+        /// How many frames were sent.
+        frames: usize,
+    },
     /// The received data is not a frame that was sent: it was truncated, merged, damaged or misdirected.
     #[error("server {at} received {len} bytes that are not a frame that was sent to it")]
     Damaged {
@@ -121,6 +144,7 @@ pub async fn check(network: &dyn TestNetwork) -> Result<(), Violation> {
     frames_arrive_complete_with_their_sender(network, &one, &two).await?;
     absent_servers_do_not_delay_others(network, &one, &two).await?;
     urgent_passes_bulk(network, &one, &two).await?;
+    queues_are_bounded(network, &one, &two).await?;
     added_server_is_reached(network, &one, &two).await?;
     restarted_server_is_reached(network, &one, two).await
 }
@@ -162,7 +186,7 @@ impl Server {
         let damaged = Violation::Damaged { at: self.id, len: frame.len() };
         let (from, to, lane, number, content): (ServerId, ServerId, Lane, u64, Bytes) =
             codec::decode_frame(&frame).map_err(|_| damaged.clone())?;
-        if to != self.id || content.iter().any(|byte| *byte != number as u8) {
+        if to != self.id || content != vec![number as u8; content.len()] {
             return Err(damaged);
         }
         if from != claimed {
@@ -180,9 +204,10 @@ impl Server {
         when: &'static str,
     ) -> Result<(), Violation> {
         let expected = Label { from: self.id, to: to.id, lane, number };
+        // Resend the frame in case it was lost, but not so often that a slow network is flooded.
+        let interval = 100 + (len >> 14);
         for attempt in 0..MAX_PAUSES {
-            // Resend the frame in case it was lost, but not so often that a slow network is flooded.
-            if attempt % 100 == 0 {
+            if attempt % interval == 0 {
                 self.send(to, lane, number, len);
             }
             while let Some(arrived) = to.poll()? {
@@ -203,8 +228,17 @@ async fn frames_arrive_complete_with_their_sender(
 ) -> Result<(), Violation> {
     for (number, len) in (0..).zip(LENGTHS) {
         for lane in [Lane::Urgent, Lane::Bulk] {
-            one.deliver(network, two, (lane, number, len), "under normal conditions").await?;
-            two.deliver(network, one, (lane, number, len), "under normal conditions").await?;
+            for (from, to) in [(one, two), (two, one)] {
+                match from.deliver(network, to, (lane, number, len), "under normal conditions").await {
+                    Err(Violation::NeverArrived { .. }) if len > 0 => {
+                        let frame = Label { from: from.id, to: to.id, lane, number }.frame(len);
+                        return Err(Violation::LongFrameDropped {
+                            len: frame.map_or(len, |frame| frame.len()),
+                        });
+                    }
+                    delivered => delivered?,
+                }
+            }
         }
     }
     Ok(())
@@ -245,6 +279,27 @@ async fn urgent_passes_bulk(network: &dyn TestNetwork, one: &Server, two: &Serve
         network.pause().await;
     }
     Err(Violation::UrgentWaits)
+}
+
+async fn queues_are_bounded(network: &dyn TestNetwork, one: &Server, two: &Server) -> Result<(), Violation> {
+    let label = Label { from: one.id, to: two.id, lane: Lane::Bulk, number: 250 };
+    for frame in label.frame(BURST_LEN).into_iter().cycle().take(BURST) {
+        one.transport.send(two.id, Lane::Bulk, frame);
+    }
+    let (mut arrived, mut idle_pauses) = (0, 0);
+    while idle_pauses < 100 {
+        match two.poll()? {
+            Some(frame) => (arrived, idle_pauses) = (arrived + usize::from(frame == label), 0),
+            None => {
+                idle_pauses += 1;
+                network.pause().await;
+            }
+        }
+        if arrived == BURST {
+            return Err(Violation::Unbounded { frames: BURST });
+        }
+    }
+    Ok(())
 }
 
 async fn added_server_is_reached(

@@ -1,8 +1,8 @@
 //! Layer 5: the network between the servers.
 //!
-//! There are two transports: the [`Hub`], for servers in one process, and, with the feature `tokio`, TCP with mutual TLS
-//! (`transport::tcp`). If your service already has connections between its instances, those connections can carry the servers'
-//! encoded messages (frames) instead.
+//! The [`Hub`] connects servers in one process. With the feature `tokio`, there are also TCP with mutual TLS (`transport::tcp`),
+//! and a transport over any byte stream that your service can open (`transport::streams`). If your service has only messages
+//! between its instances, those can carry the servers' encoded messages (frames).
 //!
 //! # Your own transport
 //!
@@ -96,6 +96,10 @@ pub(crate) mod captured_log;
 pub mod conformance;
 mod hub;
 mod inbox;
+#[cfg(feature = "tokio")]
+pub(crate) mod links;
+#[cfg(feature = "tokio")]
+pub mod streams;
 #[cfg(feature = "tokio")]
 pub mod tcp;
 

@@ -1,8 +1,9 @@
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
 use std::mem;
 
 use super::ids::NodeId;
 use super::listing::Listing;
+use super::name_order::NameOrder;
 use super::quota::Usage;
 
 /// Lists with at most this many slots are not compacted.
@@ -16,6 +17,10 @@ const LISTING_MIN_CHILDREN: usize = 1_000;
 /// the first read. Building such a large listing during a read would take too long.
 const ALWAYS_LISTED_CHILDREN: usize = 4_000;
 const ALWAYS_LISTED_LEN: usize = 1 << 20;
+
+/// Fewer children than this, with fewer bytes of names, are sorted again for each read in the order of names.
+const SORTED_MIN_CHILDREN: usize = 256;
+const SORTED_MIN_LEN: usize = 64 << 10;
 
 /// The children of one node in the order of their creation, which is the same on all replicas.
 ///
@@ -41,6 +46,8 @@ pub(super) struct Children {
     names_len: usize,
     /// A cache of the encoded names, used only if they are many or long.
     listing: OnceCell<Box<Listing>>,
+    /// A cache of the order of the names, used only if they are many or long, and were read in that order.
+    name_order: RefCell<Option<Box<NameOrder>>>,
 }
 
 impl Children {
@@ -91,6 +98,9 @@ impl Children {
         if let Some(listing) = self.listing.get_mut() {
             listing.remove(ordinal, name);
         }
+        if let Some(order) = self.name_order.get_mut() {
+            order.remove(name);
+        }
         if self.len < LISTING_MIN_CHILDREN / 2 && self.names_len < ALWAYS_LISTED_LEN / 2 {
             self.listing.take();
         }
@@ -127,6 +137,18 @@ impl Children {
             self.iter().for_each(|(ordinal, id)| listing.push(ordinal, name_of(id)));
             listing
         }))
+    }
+
+    /// Removes and returns the cached order of the names. It may lack the latest children.
+    pub(super) fn take_name_order(&self) -> Box<NameOrder> {
+        self.name_order.take().unwrap_or_default()
+    }
+
+    /// Caches the order of the names, unless it is cheap to sort them again.
+    pub(super) fn keep_name_order(&self, order: Box<NameOrder>) {
+        if self.len >= SORTED_MIN_CHILDREN || self.names_len >= SORTED_MIN_LEN {
+            self.name_order.replace(Some(order));
+        }
     }
 
     /// Returns the children with their ordinals, in order.

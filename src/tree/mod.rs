@@ -13,10 +13,10 @@
 //! | file | content |
 //! |---|---|
 //! | `slab`, `node`, `ids`, `names` | the nodes by id; look-up by name |
-//! | `children`, `listing`, `acls` | lists of children; their cached, encoded names; shared ACLs |
+//! | `children`, `listing`, `name_order`, `acls` | lists of children; their cached, encoded names; their cached order by name; shared ACLs |
 //! | `edit` | the basic steps of every change, which update the digest and all indexes |
 //! | `prepare`, `outstanding`, `acl_rules`, `quota` | the leader's checks of a write |
-//! | `apply`, `dry_run`, `read`, `reap` | transactions; the dry run of a multi; reads; removal of containers and TTL nodes |
+//! | `apply`, `dry_run`, `read`, `entries`, `reap` | transactions; the dry run of a multi; reads; pages of children with data; removal of containers and TTL nodes |
 //! | `snapshot`, `record`, `restore` | writing a snapshot; its records; reading it |
 
 mod acl_rules;
@@ -26,10 +26,12 @@ mod children;
 mod digest;
 mod dry_run;
 mod edit;
+mod entries;
 mod ids;
 mod limits;
 mod listing;
 pub(crate) mod memory_faults;
+mod name_order;
 mod names;
 mod node;
 mod outstanding;

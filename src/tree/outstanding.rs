@@ -84,6 +84,7 @@ pub(super) struct NodeView {
     pub(super) acl: Acl,
     pub(super) kind: Kind,
     pub(super) czxid: Zxid,
+    pub(super) mzxid: Zxid,
     pub(super) version: i32,
     pub(super) aversion: i32,
     pub(super) created: u64,

@@ -161,6 +161,7 @@ impl Tree {
             acl: self.acls.get(node.acl).clone(),
             kind: node.kind(),
             czxid: node.czxid(),
+            mzxid: node.revision().mzxid,
             version: node.revision().version,
             aversion: node.aversion(),
             created: node.created(),
@@ -237,7 +238,12 @@ impl Validator<'_> {
         self.condition = condition;
         self.work.spend(OPERATION_COST, path_of(write))?;
         match write {
-            Write::Create { .. } if condition.is_some() => Err(ErrorCode::BadArguments),
+            write if condition.is_some_and(|condition| !condition.is_allowed_for(write)) => {
+                Err(ErrorCode::BadArguments)
+            }
+            Write::Create { path, data, .. } if condition.is_some() && self.exists(path) => {
+                self.set_data(path, data.as_ref(), ExpectedVersion::Any)
+            }
             Write::Create { path, data, acl, mode } => self.create(path, data.as_ref(), acl, *mode),
             Write::Delete { path, expected } => self.delete(path, *expected),
             Write::DeleteTree { path, limit } => self.delete_tree(path, *limit),
@@ -287,6 +293,7 @@ impl Validator<'_> {
             acl: acl.clone(),
             kind: Kind::new(mode.lifetime, self.caller.session),
             czxid: self.zxid,
+            mzxid: self.zxid,
             version: 0,
             aversion: 0,
             created: 0,
@@ -366,7 +373,7 @@ impl Validator<'_> {
         }
         self.outstanding.count_soft(verdict);
         let version = next_version(node.version);
-        let node = NodeView { version, mtime: self.time, ..node };
+        let node = NodeView { version, mzxid: self.zxid, mtime: self.time, ..node };
         self.outstanding.record_data(self.tree, self.zxid, &path, node, data);
         Ok(Txn::SetData { path, data: data.cloned(), version })
     }
@@ -394,7 +401,10 @@ impl Validator<'_> {
 
     fn check(&mut self, path: &RequestPath, expected: ExpectedVersion) -> Result<Txn, ErrorCode> {
         let path = path.parse().map_err(|_| ErrorCode::BadArguments)?;
-        let node = self.view(path.as_str())?;
+        let node = match self.view(path.as_str()) {
+            Err(_) if self.condition == Some(Condition::Absent) => return Ok(Txn::Check),
+            node => node?,
+        };
         self.require(&node, Permissions::READ)?;
         self.check_condition(&node)?;
         if expected.matches(node.version) { Ok(Txn::Check) } else { Err(ErrorCode::BadVersion) }
@@ -416,8 +426,14 @@ impl Validator<'_> {
     fn check_condition(&self, node: &NodeView) -> Result<(), ErrorCode> {
         match self.condition {
             Some(Condition::CreatedAt(czxid)) if czxid != node.czxid => Err(ErrorCode::NoNode),
-            Some(Condition::CreatedAt(_)) | None => Ok(()),
+            Some(Condition::ModifiedAt(mzxid)) if mzxid != node.mzxid => Err(ErrorCode::BadVersion),
+            Some(Condition::Absent) => Err(ErrorCode::NodeExists),
+            Some(Condition::CreatedAt(_) | Condition::ModifiedAt(_) | Condition::OrReplace) | None => Ok(()),
         }
+    }
+
+    fn exists(&self, path: &RequestPath) -> bool {
+        path.parse().is_ok_and(|path| self.view(path.as_str()).is_ok())
     }
 
     fn view(&self, path: &str) -> Result<NodeView, ErrorCode> {

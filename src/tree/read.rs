@@ -1,3 +1,5 @@
+use bytes::Bytes;
+
 use crate::types::{
     AclEntry, Caller, ChildCursor, ChildNames, ErrorCode, Permissions, Read, ReadResult, RequestPath,
     SessionId, Stat, ZnodePath,
@@ -123,13 +125,9 @@ impl Tree {
         match read {
             Read::Get { path } => {
                 let node = self.readable(caller, path, budget, Permissions::READ)?;
-                if let Some(usage) = self.shown_usage(node) {
-                    let stat =
-                        Stat { data_length: i32::try_from(usage.len()).unwrap_or(i32::MAX), ..node.stat() };
-                    return Ok(ReadResult::Data { data: Some(usage.into()), stat });
-                }
                 budget.spend(node.data_len())?;
-                Ok(ReadResult::Data { data: node.read_data(), stat: node.stat() })
+                let (data, stat) = self.shown(node);
+                Ok(ReadResult::Data { data, stat })
             }
             Read::Exists { path } => {
                 let node = self.readable(caller, path, budget, Permissions::READ)?;
@@ -206,7 +204,7 @@ impl Tree {
         Ok(paths)
     }
 
-    fn readable(
+    pub(super) fn readable(
         &self,
         caller: &Caller,
         path: &RequestPath,
@@ -221,6 +219,13 @@ impl Tree {
         budget.visit(lookup_visits(path.as_str()), 0);
         budget.visited = budget.visited.saturating_add(permission_cost(acl, &caller.identities));
         if acl.permits(wanted, &caller.identities) { Ok(node) } else { Err(ErrorCode::NoAuth) }
+    }
+
+    /// Returns the data and the stat that clients see.
+    pub(super) fn shown(&self, node: &Node) -> (Option<Bytes>, Stat) {
+        let Some(usage) = self.shown_usage(node) else { return (node.read_data(), node.stat()) };
+        let data_length = i32::try_from(usage.len()).unwrap_or(i32::MAX);
+        (Some(usage.into()), Stat { data_length, ..node.stat() })
     }
 
     /// If `node` is a quota's `zookeeper_stats` node, returns the quota's current usage as text. Clients see this text instead
@@ -316,14 +321,14 @@ const SORTED_PATH_VISITS: usize = 4;
 const LOOKUPS_PER_VISIT: usize = 4;
 
 /// The number of bytes that remain for the results of a request, and the number of nodes that its reads have visited.
-struct ReadBudget {
+pub(super) struct ReadBudget {
     left: usize,
     exceeded: bool,
-    visited: u64,
+    pub(super) visited: u64,
 }
 
 impl ReadBudget {
-    fn of(bytes: usize) -> Self {
+    pub(super) fn of(bytes: usize) -> Self {
         Self { left: bytes, exceeded: false, visited: 0 }
     }
 

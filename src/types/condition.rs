@@ -22,8 +22,28 @@ pub struct ConditionalWrite {
 pub enum Condition {
     /// The node was created by this transaction: this is its [`czxid`](super::Stat::czxid). If a later node has taken the
     /// path, the operation fails with [`NoNode`](super::ErrorCode::NoNode). A version cannot show this, because each new
-    /// node starts at version 0. Not allowed for a create.
+    /// node starts at version 0. Not allowed for a create. Servers of the release 2886e264 ignore it.
     CreatedAt(Zxid),
+    /// The node's data was last written by this transaction: this is its [`mzxid`](super::Stat::mzxid). Otherwise the
+    /// operation fails with [`BadVersion`](super::ErrorCode::BadVersion). Not allowed for a create.
+    ModifiedAt(Zxid),
+    /// Only for a check, whose version is then ignored: there is no such node. Otherwise the check fails with
+    /// [`NodeExists`](super::ErrorCode::NodeExists).
+    Absent,
+    /// Only for a create that is not sequential: if the node exists, its data is replaced instead. That needs WRITE
+    /// permission, and keeps the node's ACL and lifetime.
+    OrReplace,
+}
+
+impl Condition {
+    /// Returns whether `write` may have this condition.
+    pub(crate) const fn is_allowed_for(self, write: &Write) -> bool {
+        match self {
+            Self::CreatedAt(_) | Self::ModifiedAt(_) => !matches!(write, Write::Create { .. }),
+            Self::Absent => matches!(write, Write::Check { .. }),
+            Self::OrReplace => matches!(write, Write::Create { mode, .. } if !mode.sequential),
+        }
+    }
 }
 
 /// The conditions of a [`Write`]: at most one for each of its operations. A write that is not a multi has one operation.
@@ -65,6 +85,11 @@ impl Conditions {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Returns whether a server without conditions may execute the write all the same. If not, the write is refused.
+    pub(crate) fn are_optional(&self) -> bool {
+        self.0.iter().all(|(_, condition)| matches!(condition, Condition::CreatedAt(_)))
     }
 
     /// Returns whether each condition belongs to its own operation of `write`. Decoded conditions may not.

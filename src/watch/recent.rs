@@ -170,6 +170,23 @@ impl RecentChanges {
         Ok(events)
     }
 
+    /// Returns the changes after `since` of the node at `path` and its descendants, in order.
+    pub(crate) fn within(&self, path: &str, since: Zxid) -> Result<impl Iterator<Item = Change>, Compacted> {
+        if since < self.compacted_through {
+            return Err(Compacted { through: self.compacted_through });
+        }
+        let from = self.changes.partition_point(|change| change.zxid <= since);
+        Ok(self.changes.range(from..).filter_map(move |stored| {
+            let changed = Some(self.path_of(stored)).filter(|changed| changed.is_within(path))?;
+            Some(Change {
+                zxid: stored.zxid,
+                path: changed,
+                kind: stored.kind.clone(),
+                acl: stored.acl.clone(),
+            })
+        }))
+    }
+
     /// Returns the number of stored changes after `since`. A [`replay`](Self::replay) has to scan all of them.
     #[must_use]
     pub fn count_after(&self, since: Zxid) -> usize {

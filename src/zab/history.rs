@@ -308,6 +308,11 @@ impl History {
         Some((self.window.range(from..from + count).cloned().collect(), size))
     }
 
+    /// Returns the entry with this zxid, if it is in the window.
+    pub(super) fn entry(&self, zxid: Zxid) -> Option<&LogEntry> {
+        self.window.get(self.offset(zxid)?.checked_sub(1)?)
+    }
+
     /// Returns the last entry of each epoch.
     pub(super) const fn lineage(&self) -> &Lineage {
         &self.lineage

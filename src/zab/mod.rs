@@ -579,6 +579,16 @@ impl Zab {
         self.core.acknowledged = voters.map(|(server, zxid)| (server, zxid.min(tip))).collect();
     }
 
+    /// Returns the payload of an entry that is still in memory.
+    pub(crate) fn payload(&self, zxid: Zxid) -> Option<Bytes> {
+        self.core.history.entry(zxid).map(|entry| entry.payload.clone())
+    }
+
+    /// Declares that this server's empty data is that of a new server, so that it votes.
+    pub(crate) fn count_as_new(&mut self) {
+        self.core.may_have_lost_data = false;
+    }
+
     /// Returns the zxid of the newest saved snapshot, if there is one.
     pub(crate) fn newest_snapshot(&self) -> Option<Zxid> {
         self.core.history.snapshot()

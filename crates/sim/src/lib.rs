@@ -22,6 +22,7 @@
 //! |---|---|
 //! | `machine` | tasks in virtual time, clocks, the network, and disks that lose unsynced data |
 //! | `world` | an ensemble and its clients, the handles that a test uses, random clients, and contenders for locks |
+//! | `host` | processes that run a service's own tokio code, with its server inside |
 //! | `faults` | single faults, plans of random ones, permanent ones, and the mistakes of operators |
 //! | `stress` | heavy load or one fault in a healthy ensemble, and the limits on how much other clients may be affected |
 //! | `checks` | the invariants, the expected replies and watch events, and the progress that a quorum must make |
@@ -34,6 +35,8 @@
 
 mod checks;
 mod faults;
+#[cfg(feature = "tokio")]
+mod host;
 mod machine;
 pub mod model;
 mod report;
@@ -44,6 +47,8 @@ mod world;
 
 pub use checks::{CoveragePoint, OracleCounters, RegisterCounters};
 pub use faults::{CoreShape, Fault, FaultKind, FinalFaults, Outage, Plan, Recipe, Topology};
+#[cfg(feature = "tokio")]
+pub use host::Host;
 pub use machine::{
     Actor, Executor, ExecutorCounters, ExecutorLimits, FrameFault, JoinHandle, Killed, Latency, LinkFaults,
     Network, NetworkCounters, Rate, SimClock, SimSleep, SimTransport, Step, StorageConfig, disk,

@@ -4,9 +4,9 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
+use quorate_admin::parts::BrowseError;
 
 use super::Admin;
-use super::browser::BrowseError;
 
 /// Sends a backup that contains everything acknowledged before the request.
 pub(super) async fn send(State(admin): State<Arc<Admin>>, headers: HeaderMap) -> Response {
@@ -15,12 +15,10 @@ pub(super) async fn send(State(admin): State<Arc<Admin>>, headers: HeaderMap) ->
         return (StatusCode::UNAUTHORIZED, text).into_response();
     }
     let unavailable = |reason: String| (StatusCode::SERVICE_UNAVAILABLE, reason).into_response();
-    match admin.browser.sync().await {
+    match admin.common.sync().await {
         Ok(()) => {}
         Err(BrowseError::Unavailable(reason)) => return unavailable(reason),
-        Err(BrowseError::Refused(code)) => {
-            return unavailable(format!("cannot catch up with the leader: {code}"));
-        }
+        Err(refusal) => return unavailable(format!("cannot catch up with the leader: {refusal}")),
     }
     match admin.node.backup().await {
         Ok(backup) => {

@@ -6,8 +6,9 @@ use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse as _, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use quorate::peer::{Ensemble, Role, WatchReport};
+use quorate::peer::{Ensemble, Role};
 use quorate::{SessionId, ZnodePath};
+use quorate_admin::parts::by_path;
 use quorate_zookeeper::words::{ConnectionReport, VERSION, peer_state};
 use serde_json::{Map, Value, json};
 
@@ -113,7 +114,7 @@ fn fields(admin: &Admin, facts: &Facts, name: &str) -> Map<String, Value> {
         },
         "leader" => leader(facts),
         "monitor" => {
-            let mut fields = metrics::json(&metrics::collect(facts));
+            let mut fields = quorate_admin::parts::metrics::json(&metrics::collect(facts));
             fields.insert("version".to_owned(), json!(version()));
             fields.insert("server_state".to_owned(), json!(facts.mode()));
             fields.insert("peer_state".to_owned(), json!(peer_state(status.role)));
@@ -138,14 +139,14 @@ fn fields(admin: &Admin, facts: &Facts, name: &str) -> Map<String, Value> {
         }
         "voting_view" => voting_view(&status.members),
         "watches" => {
-            let watches = facts.report.inspection.watches.iter();
+            let watches = facts.inspection.watches.iter();
             let by_session: Map<_, _> =
                 watches.map(|report| (session(report.session), json!(strings(&report.paths)))).collect();
             json!({ "session_id_to_watched_paths": by_session })
         }
-        "watches_by_path" => json!({ "path_to_session_ids": by_path(&facts.report.inspection.watches) }),
+        "watches_by_path" => json!({ "path_to_session_ids": by_path(&facts.inspection.watches) }),
         "watch_summary" => {
-            let watches = &facts.report.inspection.watches;
+            let watches = &facts.inspection.watches;
             json!({
                 "num_connections": watches.len(),
                 "num_paths": by_path(watches).len(),
@@ -185,16 +186,6 @@ fn strings(paths: &[ZnodePath]) -> Vec<&str> {
 }
 
 /// Returns the sessions that watch each path.
-pub(super) fn by_path(watches: &[WatchReport]) -> BTreeMap<&str, Vec<String>> {
-    let mut by_path: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for report in watches {
-        for path in &report.paths {
-            by_path.entry(path.as_str()).or_default().push(session(report.session));
-        }
-    }
-    by_path
-}
-
 fn connections(connections: &[ConnectionReport]) -> Value {
     let list = |secure: bool| {
         let matching = connections.iter().filter(|connection| connection.is_secure == secure);
@@ -227,7 +218,7 @@ fn connection(connection: &ConnectionReport) -> Value {
 /// Returns sessions and ephemerals. ZooKeeper groups sessions by the time of their expiry, which only a leader knows; here they are
 /// grouped by their timeout.
 fn dump(facts: &Facts) -> Value {
-    let sessions = &facts.report.inspection.sessions;
+    let sessions = &facts.inspection.sessions;
     let mut by_timeout: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for report in sessions {
         by_timeout.entry(report.timeout_millis.to_string()).or_default().push(session(report.session));

@@ -1,26 +1,29 @@
-use std::time::Duration;
+use std::ops::Deref;
 
-use quorate::Now;
 use quorate::node::NodeStopped;
-use quorate::peer::{Detail, EnsembleProblem, Role, Status};
+use quorate::peer::Detail;
+use quorate_admin::parts;
 use quorate_zookeeper::words::{ServerReport, Word};
 
 use super::Admin;
-use crate::observe::Totals;
 
-/// The current state of a server, as the admin server shows it.
+/// The current state of a server, with what only the program knows.
 #[derive(Clone, Debug)]
 pub(super) struct Facts {
-    pub(super) now: Now,
-    pub(super) up: Duration,
-    pub(super) status: Status,
-    pub(super) problems: Vec<EnsembleProblem>,
-    /// The statistics of the client connections, and the result of `Node::inspect`.
+    common: parts::Facts,
+    /// The statistics of the client connections.
     pub(super) report: ServerReport,
-    pub(super) totals: Totals,
     pub(super) standalone: bool,
     /// Whether the list that the server was started with differs from the members.
     pub(super) members_differ: bool,
+}
+
+impl Deref for Facts {
+    type Target = parts::Facts;
+
+    fn deref(&self) -> &parts::Facts {
+        &self.common
+    }
 }
 
 impl Facts {
@@ -36,34 +39,19 @@ impl Facts {
     }
 
     async fn collect_detail(admin: &Admin, detail: Detail) -> Result<Self, NodeStopped> {
-        let status = admin.node.status().await?;
-        let mut report = match &admin.service {
+        let common = admin.common.facts(detail).await?;
+        let report = match &admin.service {
             Some(service) => {
                 service.report(if detail == Detail::Counts { Word::Srvr } else { Word::Cons }).await
             }
             None => ServerReport::stopped(),
         };
-        report.inspection = admin.node.inspect(detail).await?;
-        let now = admin.clock.now();
-        Ok(Self {
-            now,
-            up: now.time.since(admin.started.time),
-            members_differ: status.members.differs_from(&admin.plan.node.peer.ensemble),
-            status,
-            problems: admin.node.problems().await?,
-            report,
-            totals: admin.counters.totals(),
-            standalone: admin.cfg.standalone,
-        })
+        let members_differ = common.status.members.differs_from(&admin.plan.node.peer.ensemble);
+        Ok(Self { common, report, standalone: admin.cfg.standalone, members_differ })
     }
 
     /// Returns ZooKeeper's name for the server's current mode.
     pub(super) fn mode(&self) -> String {
-        match self.status.role {
-            _ if self.status.read_only => "read-only".to_owned(),
-            _ if !self.status.serving => Role::Looking.to_string(),
-            Role::Leading if self.standalone => "standalone".to_owned(),
-            role => role.to_string(),
-        }
+        self.common.mode(self.standalone)
     }
 }

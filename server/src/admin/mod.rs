@@ -23,18 +23,15 @@
 
 mod api;
 mod backup;
-mod browser;
 pub(crate) mod command;
 mod commands;
 pub(crate) mod disk;
 mod facts;
-mod health;
 mod key;
 mod listener;
 mod members;
 mod metrics;
 mod other_servers;
-mod page;
 pub(crate) mod settings;
 
 use std::net::IpAddr;
@@ -48,13 +45,11 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
-use quorate::Now;
 use quorate::node::{Clock, Node};
 use quorate_zookeeper::Service;
 use tokio::net::TcpListener;
 use tokio::time::sleep;
 
-use self::browser::Browser;
 use self::key::Key;
 use self::listener::BoundedListener;
 use self::other_servers::OtherServers;
@@ -66,13 +61,11 @@ pub struct Admin {
     node: Node,
     service: Option<Service>,
     clock: Arc<dyn Clock>,
-    counters: Arc<Counters>,
-    history: History,
-    browser: Browser,
+    /// What an embedded server has too.
+    common: quorate_admin::Admin,
     other_servers: OtherServers,
     cfg: ZooCfg,
     plan: ServerPlan,
-    started: Now,
     directories: [PathBuf; 2],
     /// `None` if the key file could not be written.
     key: Option<Key>,
@@ -90,19 +83,16 @@ impl Admin {
         plan: ServerPlan,
     ) -> Arc<Self> {
         Arc::new(Self {
-            browser: Browser::new(node.clone(), Arc::clone(&clock)),
+            common: quorate_admin::Admin::of(&node, counters),
             other_servers: OtherServers::new(
                 plan.server(),
                 cfg.clients.plain.as_ref().map(|listen| listen.port),
             ),
-            started: clock.now(),
             directories: plan.directories.both(),
             key: key(&plan.directories.data),
-            history: History::default(),
             node,
             service,
             clock,
-            counters,
             cfg,
             plan,
         })
@@ -111,7 +101,7 @@ impl Admin {
     /// Returns the metric samples of the last ten minutes.
     #[must_use]
     pub fn history(&self) -> &History {
-        &self.history
+        self.common.history()
     }
 
     /// Returns whether the request has the `Key`, which proves that its sender runs as the same user as the server.
@@ -123,21 +113,19 @@ impl Admin {
     /// Returns all routes.
     pub fn router(self: &Arc<Self>) -> Router {
         Router::new()
-            .merge(page::router())
             .merge(api::router())
             .merge(commands::router())
-            .merge(health::router())
             .route("/backup", get(backup::send))
             .route("/members", get(members::show).post(members::change))
             .route("/metrics", get(metrics::show))
+            .fallback_service(self.common.clone())
             .with_state(Arc::clone(self))
     }
 
     /// Adds a sample to the history every second. Returns when the node has stopped.
     pub async fn record_history(self: Arc<Self>) {
         while let Ok(status) = self.node.status().await {
-            self.history.record(self.clock.now(), self.counters.totals(), &status);
-            self.browser.close_if_idle();
+            self.common.sample(self.clock.now(), &status);
             sleep(Duration::from_secs(1)).await;
         }
     }

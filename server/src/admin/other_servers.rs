@@ -4,6 +4,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use quorate::peer::Ensemble;
 use quorate::{ServerId, Time};
+use quorate_admin::parts::OtherServer;
 use tokio::sync::Mutex;
 
 use crate::config::HostPort;
@@ -26,16 +27,7 @@ pub(super) struct OtherServers {
 #[derive(Debug, Default)]
 struct Cache {
     updated: Option<Time>,
-    replies: BTreeMap<ServerId, Option<SrvrReply>>,
-}
-
-/// The reply of a server to `srvr`.
-#[derive(Clone, PartialEq, Debug)]
-pub(super) struct SrvrReply {
-    pub(super) mode: String,
-    pub(super) zxid: String,
-    pub(super) connections: u64,
-    pub(super) latency: String,
+    replies: BTreeMap<ServerId, Option<OtherServer>>,
 }
 
 impl OtherServers {
@@ -72,13 +64,13 @@ impl OtherServers {
         &self,
         now: Time,
         members: &Ensemble,
-    ) -> BTreeMap<ServerId, Option<SrvrReply>> {
+    ) -> BTreeMap<ServerId, Option<OtherServer>> {
         let mut cache = self.cache.lock().await;
         if cache.updated.is_none_or(|updated| now.since(updated) > CACHE_DURATION) {
             let requests = self.addresses(members).into_iter().map(|(id, address)| async move {
                 let text =
                     send_four_letter_word(&address.host, address.port, "srvr", REPLY_TIMEOUT).await.ok();
-                (id, text.as_deref().and_then(SrvrReply::parse))
+                (id, text.as_deref().and_then(parse_reply))
             });
             *cache = Cache { updated: Some(now), replies: join_all(requests).await.into_iter().collect() };
         }
@@ -86,19 +78,16 @@ impl OtherServers {
     }
 }
 
-impl SrvrReply {
-    fn parse(text: &str) -> Option<Self> {
-        let line = |name: &str| {
-            let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-            line.map(str::trim).map(str::to_owned)
-        };
-        Some(Self {
-            mode: line("Mode")?,
-            zxid: line("Zxid")?,
-            connections: line("Connections").and_then(|count| count.parse().ok()).unwrap_or_default(),
-            latency: line("Latency min/avg/max").unwrap_or_default(),
-        })
-    }
+fn parse_reply(text: &str) -> Option<OtherServer> {
+    let line = |name: &str| {
+        let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+        line.map(str::trim).map(str::to_owned)
+    };
+    let mut reply = OtherServer::default();
+    (reply.mode, reply.zxid) = (line("Mode")?, line("Zxid")?);
+    reply.connections = line("Connections").and_then(|count| count.parse().ok()).unwrap_or_default();
+    reply.latency = line("Latency min/avg/max").unwrap_or_default();
+    Some(reply)
 }
 
 #[cfg(test)]
@@ -121,9 +110,9 @@ mod tests {
     fn srvr_reply_is_parsed() {
         let text = "Zookeeper version: 3.8\nLatency min/avg/max: 0/0.5/7\nReceived: 3\nConnections: 2\nZxid: 0x100000003\n\
                     Mode: follower\nNode count: 5\n";
-        let reply = SrvrReply::parse(text).unwrap();
+        let reply = parse_reply(text).unwrap();
         assert_eq!((reply.mode.as_str(), reply.zxid.as_str()), ("follower", "0x100000003"));
         assert_eq!((reply.connections, reply.latency.as_str()), (2, "0/0.5/7"));
-        assert_eq!(SrvrReply::parse("This ZooKeeper instance is not currently serving requests\n"), None);
+        assert_eq!(parse_reply("This ZooKeeper instance is not currently serving requests\n"), None);
     }
 }

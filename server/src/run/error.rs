@@ -3,10 +3,11 @@ use std::path::PathBuf;
 use std::process::{ExitCode, ExitStatus};
 
 use quorate::backup::BackupError;
-use quorate::node::NodeError;
+use quorate::node::{EmbedError, NodeError};
 use quorate::peer::{ConfigError, PeerError};
 use quorate::storage::StorageError;
 use quorate::transport::tcp::TransportError;
+use quorate::{StartError, StopReason};
 use quorate_zookeeper::TlsError;
 use quorate_zookeeper::files::ReadError;
 use thiserror::Error;
@@ -202,6 +203,26 @@ const fn advice(error: &StorageError) -> &'static str {
              zoo.cfg. Otherwise the server votes before it has recovered its data, and the ensemble can lose acknowledged writes"
         }
         _ => "",
+    }
+}
+
+impl From<StartError> for RunError {
+    fn from(error: StartError) -> Self {
+        match error {
+            StartError::Embed(EmbedError::Config(error)) => error.into(),
+            // The program brings its own storage, transport and ports. So only the clock is left to fail.
+            error => Self::System { what: "clock", source: io::Error::other(error) },
+        }
+    }
+}
+
+impl From<StopReason> for RunError {
+    fn from(reason: StopReason) -> Self {
+        match reason {
+            StopReason::Failed(error) => error.into(),
+            // If nothing asked the node to stop, a clean exit is as unexpected as a panic.
+            _ => Self::EndedUnexpectedly,
+        }
     }
 }
 

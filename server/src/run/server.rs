@@ -2,10 +2,11 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::node::{Node, NodeError, SystemClock};
+use quorate::node::Node;
+use quorate::{Server, StopReason};
 use quorate_zookeeper::Service;
 use tokio::net::TcpListener;
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::host::Host;
@@ -24,9 +25,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A running server: the node and its listeners.
 pub struct RunningServer {
-    node: Node,
-    /// `None` once the driver has ended.
-    driver: Option<JoinHandle<Result<(), NodeError>>>,
+    server: Server,
     services: Vec<Service>,
     /// The tasks of `services`.
     service_tasks: JoinSet<()>,
@@ -52,8 +51,6 @@ impl RunningServer {
     pub(super) async fn start_with(loaded: LoadedConfig, forbids_reconfig: bool) -> Result<Self, RunError> {
         let LoadedConfig { cfg, plan, .. } = loaded;
         let mut pid = PidFile::hold(&plan.directories.data)?;
-        let clock =
-            Arc::new(SystemClock::new().map_err(|source| RunError::System { what: "clock", source })?);
         let ports = clients::bind_ports(&plan.clients).await?;
         pid.write()
             .map_err(|source| RunError::DataDirectory { dir: plan.directories.data.clone(), source })?;
@@ -62,9 +59,13 @@ impl RunningServer {
         let mut reloaded = Vec::new();
         let transport = peers::open(&plan.node, plan.peers.as_ref(), &quorum.handle, &mut reloaded).await?;
         let counters = Arc::new(Counters::default());
-        let monitor = Arc::clone(&counters);
-        let (node, driver) =
-            Node::start_monitored(plan.node.clone(), transport, storage, clock.clone(), monitor)?;
+        let builder = Server::builder(&plan.directories.snapshots).config(plan.node.clone());
+        // The ports answer while a large tree is loaded.
+        let builder =
+            builder.transport(transport).storage(storage).monitor(counters.clone()).waits_for_recovery(false);
+        let server =
+            quorum.handle.spawn(builder.start()).await.map_err(|_| RunError::EndedUnexpectedly)??;
+        let node = server.node().clone();
         if forbids_reconfig {
             node.forbid_remote_member_changes();
         }
@@ -74,9 +75,14 @@ impl RunningServer {
             clients::open(&node, &cfg, &plan.clients, ports, host, &mut service_tasks, &mut reloaded)?;
         // From here on nothing can fail.
         certificates::reload_at_sighup(reloaded);
-        let driver = Some(quorum.handle.spawn(driver));
-        let admin =
-            Admin::new(node.clone(), services.first().cloned(), clock, counters, cfg.clone(), plan.clone());
+        let admin = Admin::new(
+            node.clone(),
+            services.first().cloned(),
+            node.clock(),
+            counters,
+            cfg.clone(),
+            plan.clone(),
+        );
         tasks.spawn(Arc::clone(&admin).record_history());
         tasks.spawn(files::record_first_data(node.clone(), plan.directories.data.clone()));
         if let Some(settings) = cfg.backups.clone() {
@@ -89,13 +95,13 @@ impl RunningServer {
             standalone = cfg.standalone,
             "the server is running"
         );
-        Ok(Self { node, driver, services, service_tasks, admin, tasks, _quorum: quorum, _pid: pid })
+        Ok(Self { server, services, service_tasks, admin, tasks, _quorum: quorum, _pid: pid })
     }
 
     /// Returns the node.
     #[must_use]
     pub fn node(&self) -> &Node {
-        &self.node
+        self.server.node()
     }
 
     /// Returns the admin server, which also has the server's statistics.
@@ -106,14 +112,7 @@ impl RunningServer {
 
     /// Waits until the server stops by itself, which happens only if it fails. Returns the reason.
     pub async fn wait_for_failure(&mut self) -> RunError {
-        let Some(driver) = &mut self.driver else { return RunError::EndedUnexpectedly };
-        let result = driver.await;
-        self.driver = None;
-        match result {
-            Ok(Err(error)) => error.into(),
-            // Nothing asked the node to stop, so a clean exit is as unexpected as a panic.
-            Ok(Ok(())) | Err(_) => RunError::EndedUnexpectedly,
-        }
+        self.server.stopped().await.into()
     }
 
     /// Runs until the server fails, or until `stop` resolves with the reason to stop.
@@ -145,18 +144,14 @@ impl RunningServer {
         if timeout(DRAIN_TIMEOUT, drained).await.is_err() {
             tracing::debug!("some clients did not receive all of their replies and events in time");
         }
-        self.node.shutdown();
+        self.node().shutdown();
         self.tasks.abort_all();
-        if let Some(mut driver) = self.driver.take() {
-            match timeout(WRITE_TIMEOUT, &mut driver).await {
-                Ok(result) => result.map_err(|_| RunError::EndedUnexpectedly)??,
-                Err(_) => {
-                    driver.abort();
-                    tracing::warn!(
-                        "the disk is too slow: stopping without waiting for it; no acknowledged write is lost"
-                    );
-                }
-            }
+        match timeout(WRITE_TIMEOUT, self.server.stopped()).await {
+            Ok(StopReason::Requested) => {}
+            Ok(reason) => return Err(reason.into()),
+            Err(_) => tracing::warn!(
+                "the disk is too slow: stopping without waiting for it; no acknowledged write is lost"
+            ),
         }
         tracing::info!("the server has stopped");
         Ok(())

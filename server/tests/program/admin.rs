@@ -199,7 +199,7 @@ async fn admin_page_shows_only_nodes_that_everybody_may_read() {
     let (code, page) = server.get("/").await;
     assert_eq!(code, 200);
     assert!(
-        page.contains("/page.js") && !page.contains("http"),
+        page.contains("page.js") && !page.contains("http"),
         "the page must not load anything from other servers"
     );
     assert_eq!(server.get("/page.js").await.0, 200);

@@ -16,7 +16,7 @@ use super::{ensemble, scenarios};
 use crate::node::Connector;
 use crate::remote::connector::{Attempts, Dial, RemoteConnector};
 use crate::remote::{ConnectError, RemoteClients};
-use crate::transport::tcp::link::Stream;
+use crate::transport::links::frames::Stream;
 use crate::types::ZnodePath;
 
 thread_local! {

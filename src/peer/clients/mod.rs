@@ -7,6 +7,7 @@ mod event_lists;
 mod expensive_in_flight;
 mod heartbeats;
 mod overload;
+mod queries;
 mod read_index;
 mod requests;
 mod table;

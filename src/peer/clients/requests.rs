@@ -67,6 +67,14 @@ impl Clients {
                 }
                 None
             }
+            Request::Query(query, level) => {
+                let confirmed = level != ReadLevel::Linearizable;
+                let number = client.push(tag, PendingBody::Query { query, confirmed });
+                if !confirmed {
+                    self.read_indexes.add(id, number);
+                }
+                None
+            }
             Request::Sync => {
                 let number = client.push(tag, PendingBody::Sync { confirmed: false });
                 self.read_indexes.add(id, number);
@@ -113,7 +121,7 @@ impl Clients {
         let Some((leader_request, size)) = leader_request else {
             // If no other request is queued, this one is answered at once. It is not charged to the work budget,
             // because the host already limits the time that it spends passing in requests.
-            if !may_answer || self.table.get(id).is_some_and(Client::first_restores_watches) {
+            if !may_answer || self.table.get(id).is_some_and(Client::first_scans) {
                 self.answer_ready_requests(core, id);
             } else if is_first
                 && let Some(pending) = self.table.get_mut(id).and_then(|client| client.pop_ready())
@@ -157,6 +165,12 @@ impl Clients {
                 let found = self.read_tree(core, id, &read, watch, &mut work);
                 (applied, found.map(Answer::Found).map_err(Refusal::from))
             }
+            PendingBody::Query { query, .. } => {
+                let answer = self.query(core, id, &query, &mut work);
+                core.work_done += work;
+                work += ANSWER_COST;
+                (applied, answer.map_err(Refusal::from))
+            }
             PendingBody::ChangeMembers { .. } => {
                 work = ANSWER_COST;
                 // The change is complete, so a missing READ permission must not turn the answer into a refusal.
@@ -187,6 +201,7 @@ impl Clients {
     pub(in super::super) fn confirm(&mut self, core: &mut Core, id: ClientId, number: u64) {
         if let Some(pending) = self.table.get_mut(id).and_then(|client| client.pending(number))
             && let PendingBody::Read { confirmed, .. }
+            | PendingBody::Query { confirmed, .. }
             | PendingBody::Sync { confirmed }
             | PendingBody::ChangeMembers { confirmed } = &mut pending.body
         {

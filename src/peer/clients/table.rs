@@ -2,7 +2,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use crate::types::{
-    Caller, ClientId, Identity, IdentityKey, Password, Read, Refusal, SessionId, WriteResult, Zxid,
+    Caller, ClientId, Identity, IdentityKey, Password, Query, Read, Refusal, SessionId, WriteResult, Zxid,
     pop_front_if,
 };
 
@@ -80,6 +80,8 @@ pub(super) enum PendingBody {
     Close(Option<(Zxid, Result<WriteResult, Refusal>)>),
     /// Waits for a read index if the read is linearizable.
     Read { read: Read, watch: bool, confirmed: bool },
+    /// Waits for a read index if the query is linearizable.
+    Query { query: Query, confirmed: bool },
     /// Changes watches.
     Watch(WatchRequest),
     /// Waits for a read index.
@@ -275,13 +277,14 @@ impl Client {
         self.queue.push_front(first);
     }
 
-    /// Returns whether the first request restores watches, of which there can be many.
-    /// Returns whether the first request restores or resumes watches. Both scan much, so they count against the budget.
-    pub(super) fn first_restores_watches(&self) -> bool {
+    /// Returns whether the first request is a query, or restores or resumes watches. These scan much, so they count against
+    /// the budget.
+    pub(super) fn first_scans(&self) -> bool {
         self.queue.front().is_some_and(|first| {
             matches!(
                 first.body,
-                PendingBody::Watch(WatchRequest::Restore { .. } | WatchRequest::Resume { .. })
+                PendingBody::Query { .. }
+                    | PendingBody::Watch(WatchRequest::Restore { .. } | WatchRequest::Resume { .. })
             )
         })
     }
@@ -317,6 +320,7 @@ impl PendingRequest {
         match &self.body {
             PendingBody::Write(outcome) | PendingBody::Close(outcome) => outcome.is_some(),
             PendingBody::Read { confirmed, .. }
+            | PendingBody::Query { confirmed, .. }
             | PendingBody::Sync { confirmed }
             | PendingBody::ChangeMembers { confirmed } => *confirmed,
             PendingBody::Watch(_) | PendingBody::Ready(_) | PendingBody::WhoAmI => true,
@@ -325,13 +329,21 @@ impl PendingRequest {
 
     /// Returns whether the answer still has to be computed.
     fn costs_work(&self) -> bool {
-        matches!(self.body, PendingBody::Read { .. } | PendingBody::Watch(_) | PendingBody::WhoAmI)
+        matches!(
+            self.body,
+            PendingBody::Read { .. }
+                | PendingBody::Query { .. }
+                | PendingBody::Watch(_)
+                | PendingBody::WhoAmI
+        )
     }
 
     fn is_unconfirmed(&self) -> bool {
         matches!(
             self.body,
-            PendingBody::Read { confirmed: false, .. } | PendingBody::Sync { confirmed: false }
+            PendingBody::Read { confirmed: false, .. }
+                | PendingBody::Query { confirmed: false, .. }
+                | PendingBody::Sync { confirmed: false }
         )
     }
 }

@@ -40,7 +40,7 @@ use crate::types::{
 
 use super::super::core::Core;
 use super::super::leader_messages::LeaderReply;
-use super::super::members::{CONFIG, Configuration, NEXT, Notes, may_change_members, superuser};
+use super::super::members::{CONFIG, Configuration, NEXT, Notes, REPLICAS, may_change_members, superuser};
 use super::super::{Ensemble, MemberChange};
 use super::Leader;
 
@@ -291,6 +291,8 @@ impl Leader {
 /// Refuses a client's write to `/zookeeper/config` or a node below it. Only the leader may change these nodes, except
 /// that a client may set their ACLs. The ACL only selects the error code. It must not decide whether the write is
 /// refused, because an outstanding transaction may already have replaced the ACL.
+///
+/// Only a client that may change the members may write `/zookeeper/replicas`, because that node decides who is a member.
 pub(super) fn check_protected(core: &Core, caller: &Caller, write: &Write) -> Result<(), Refusal> {
     let (writes, is_multi) = if let Write::Multi(writes) = write {
         (&writes[..], true)
@@ -299,6 +301,11 @@ pub(super) fn check_protected(core: &Core, caller: &Caller, write: &Write) -> Re
     };
     let is_below = |path: &str| path.strip_prefix(CONFIG).is_some_and(|rest| rest.starts_with('/'));
     let is_protected = |write: &Write| match write {
+        Write::Create { path, .. } | Write::Delete { path, .. } | Write::DeleteTree { path, .. }
+            if path.as_str() == REPLICAS =>
+        {
+            !may_change_members(&core.state.tree, caller)
+        }
         Write::SetData { path, .. } => path.as_str() == CONFIG || is_below(path.as_str()),
         // The tree itself refuses to create or delete `/zookeeper/config`.
         Write::Create { path, .. } | Write::Delete { path, .. } | Write::DeleteTree { path, .. } => {

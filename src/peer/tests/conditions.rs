@@ -96,3 +96,13 @@ fn leader_of_a_release_without_conditions_checks_only_versions() {
     cluster.ask(client, if_created_at(set.clone(), 0, Zxid::ZERO)).unwrap();
     assert_eq!(cluster.ask(client, if_created_at(set, 0, Zxid::ZERO)), Err(ErrorCode::BadVersion.into()));
 }
+
+#[test]
+fn leader_of_a_release_without_conditions_is_sent_no_write_that_needs_one() {
+    let mut cluster = Cluster::new(1).tuned(|config| config.levels = VersionRange::new(1, 2)).run();
+    let client = cluster.connect(sid(1));
+    let put = Conditions::default().with(0, Condition::OrReplace);
+    let refused = cluster.ask(client, Request::write_if(create("/a", CreateMode::PERSISTENT), put, None));
+    assert_eq!(refused, Err(ErrorCode::Unimplemented.into()));
+    assert!(!cluster.exists(client, "/a"));
+}

@@ -375,3 +375,41 @@ fn saved_record_of_acknowledgements_exposes_an_older_image_after_a_restart_of_al
     assert_eq!(serving(&mut cluster, &[2, 3]), [0; 0]);
     assert!(cluster.events.iter().any(|(_, event)| matches!(event, PeerEvent::PeerLostWrites { .. })));
 }
+
+/// Returns three servers whose disks are empty, and which cannot know whether they ever had data.
+fn three_empty() -> Cluster {
+    let mut cluster = Cluster::new(3).tuned(|config| config.set_founds_when_all_are_new(true));
+    (1..=3).for_each(|server| cluster.replace_disk(sid(server)));
+    cluster
+}
+
+#[test]
+fn empty_servers_found_once_all_voters_run() {
+    let mut cluster = three_empty();
+    start(&mut cluster, &[1, 2]);
+    assert!(serving(&mut cluster, &[1, 2]).is_empty());
+    start(&mut cluster, &[3]);
+    assert_eq!(serving(&mut cluster, &[1, 2, 3]), [1, 2, 3]);
+}
+
+#[test]
+fn empty_servers_do_not_found_again_while_one_voter_has_data_or_is_down() {
+    let mut cluster = three_empty();
+    start(&mut cluster, &[1, 2, 3]);
+    cluster.await_serving();
+    create(&mut cluster, 1, "/kept");
+    stop(&mut cluster, &[1, 2, 3]);
+    [2, 3].into_iter().for_each(|server| cluster.replace_disk(sid(server)));
+    start(&mut cluster, &[2, 3]);
+    assert!(serving(&mut cluster, &[2, 3]).is_empty());
+    start(&mut cluster, &[1]);
+    assert!(serving(&mut cluster, &[1, 2, 3]).is_empty());
+}
+
+#[test]
+fn single_empty_voter_founds_at_once() {
+    let mut cluster = Cluster::new(1).tuned(|config| config.set_founds_when_all_are_new(true));
+    cluster.replace_disk(sid(1));
+    start(&mut cluster, &[1]);
+    assert_eq!(serving(&mut cluster, &[1]), [1]);
+}

@@ -44,12 +44,17 @@ pub(super) struct Core {
     _lock: Box<dyn DirLock>,
 }
 
+/// Locks a directory against all other servers.
+pub(crate) fn lock_directory(fs: &dyn FileSystem) -> Result<Box<dyn DirLock>, StorageError> {
+    fs.lock(LOCK).map_err(|error| match error.kind() {
+        std::io::ErrorKind::WouldBlock => StorageError::Locked(fs.display(LOCK)),
+        _ => io_error(|| format!("locking {}", fs.display(LOCK)))(error),
+    })
+}
+
 impl Core {
     pub(super) fn open(fs: Arc<dyn FileSystem>, options: FileStorageOptions) -> Result<Self, StorageError> {
-        let lock = fs.lock(LOCK).map_err(|error| match error.kind() {
-            std::io::ErrorKind::WouldBlock => StorageError::Locked(fs.display(LOCK)),
-            _ => io_error(|| format!("locking {}", fs.display(LOCK)))(error),
-        })?;
+        let lock = lock_directory(&*fs)?;
         let reserve = ReserveFileSystem::new(fs, options.reserve);
         Ok(Self {
             options: options.clamped(),

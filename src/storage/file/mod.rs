@@ -54,6 +54,8 @@ use super::fs::{FileSystem, OsFileSystem};
 use super::{Storage, StorageError};
 use crate::types::{LogEntry, LogOp, Recovered, SnapshotChunk, WriteBatch, Zxid};
 
+#[cfg(feature = "tokio")]
+pub(crate) use self::core::lock_directory;
 pub(crate) use format_1::has_format_1;
 pub use options::{FileStorageOptions, IfEmpty, RecoveryPolicy};
 pub use removed::removed_entries_file_name;
@@ -310,12 +312,20 @@ fn os_file_system(dir: PathBuf) -> Result<Arc<dyn FileSystem>, StorageError> {
     Ok(Arc::new(OsFileSystem::new(dir).map_err(io_error(|| format!("opening {shown}")))?))
 }
 
+/// Returns whether a directory with these files has the data of a server, or has had it.
+#[cfg(feature = "tokio")]
+pub(crate) fn has_data(names: &[String]) -> bool {
+    names
+        .iter()
+        .any(|name| name == control::CONTROL || name.starts_with("log-") || name.starts_with("snapshot-"))
+}
+
 fn ended() -> StorageError {
     StorageError::Poisoned("a thread of the storage has ended".to_owned())
 }
 
 /// Converts an I/O error. `operation` describes the operation that failed.
-fn io_error(operation: impl Fn() -> String) -> impl Fn(io::Error) -> StorageError {
+pub(crate) fn io_error(operation: impl Fn() -> String) -> impl Fn(io::Error) -> StorageError {
     move |error| match error.kind() {
         _ if is_out_of_files(&error) => StorageError::TooManyFiles { operation: operation() },
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {

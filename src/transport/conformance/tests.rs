@@ -101,6 +101,44 @@ fn truncated_frames_are_a_violation() {
 }
 
 #[test]
+fn limit_below_the_longest_frame_is_a_violation_that_names_the_length() {
+    let wrap = |end| -> Box<dyn Transport> {
+        Box::new(ChangedSend(end, |end: &HubTransport, to, lane, frame: Bytes| {
+            if frame.len() <= 8 << 20 {
+                end.send(to, lane, frame);
+            }
+        }))
+    };
+    assert_eq!(check_wrapped(wrap), Err(Violation::LongFrameDropped { len: 16_777_173 }));
+}
+
+#[test]
+fn unbounded_queue_is_a_violation() {
+    /// Moves the bulk frames of the burst from the hub to a queue without a bound.
+    struct Hoarder(HubTransport, Arc<Mutex<VecDeque<Bytes>>>);
+
+    #[async_trait]
+    impl Transport for Hoarder {
+        fn send(&self, to: ServerId, lane: Lane, frame: Bytes) {
+            if (BURST_LEN..2 * BURST_LEN).contains(&frame.len()) {
+                self.1.lock().push_back(frame);
+            } else {
+                self.0.send(to, lane, frame);
+            }
+        }
+
+        async fn recv(&self) -> Option<(ServerId, Bytes)> {
+            let hoarded = self.1.lock().pop_front();
+            if let Some(frame) = hoarded { Some((ONE, frame)) } else { self.0.recv().await }
+        }
+    }
+
+    let queue = Arc::default();
+    let wrap = |end| -> Box<dyn Transport> { Box::new(Hoarder(end, Arc::clone(&queue))) };
+    assert_eq!(check_wrapped(wrap), Err(Violation::Unbounded { frames: BURST }));
+}
+
+#[test]
 fn wrong_senders_are_a_violation() {
     let wrap = |end| -> Box<dyn Transport> { Box::new(ChangedRecv(end, |_, frame| Some((ABSENT, frame)))) };
     assert_eq!(check_wrapped(wrap), Err(Violation::WrongSender { from: ONE, claimed: ABSENT }));

@@ -3,9 +3,9 @@
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
-use super::dial::introduce;
-use super::hello::Hello;
 use super::{ConnectionRefusal, LinkError, TcpConfig, prepare};
+use crate::transport::links::dial::introduce;
+use crate::transport::links::hello::Hello;
 use crate::types::{Lane, ServerId};
 
 impl TcpConfig {
@@ -17,7 +17,7 @@ impl TcpConfig {
     /// Returns [`LinkError::Refused`] or [`LinkError::Tls`] if another server answers. Any other error means that no
     /// server could be asked.
     pub async fn probe(&self, server: ServerId, address: &str) -> Result<(), LinkError> {
-        let tls = prepare(self).map_err(|error| LinkError::Connect(error.to_string()))?;
+        let tls = prepare(self).map_err(|error| LinkError::Connect(error.to_string()))?.tls;
         let connect = async {
             let allowed = |found: &_| self.security.check_address(*found).is_ok();
             let found: Vec<_> = lookup_host(address).await?.filter(allowed).collect();
@@ -27,7 +27,7 @@ impl TcpConfig {
             timeout(self.limits.connect, connect).await.map_err(|_| LinkError::Timeout("connecting"))?;
         let stream = stream.map_err(|error| LinkError::Connect(format!("{address}: {error}")))?;
         let hello = Hello { cluster: self.cluster, from: server, to: server, lane: Lane::Urgent };
-        match timeout(self.limits.handshake, introduce(tls.as_ref(), stream, hello)).await {
+        match timeout(self.limits.handshake, introduce(tls.as_ref(), Box::new(stream), hello)).await {
             // Only `server` itself gives this refusal. An accepted connection would replace a real one.
             Ok(Ok(_) | Err(LinkError::Refused(ConnectionRefusal::SameId))) => Ok(()),
             Ok(Err(error)) => Err(error),

@@ -318,8 +318,11 @@ impl Replica {
         match &request {
             Request::Write { write, .. } => {
                 counters.writes += 1;
+                let plain =
+                    (!conditions.is_empty()).then(|| reference.without_puts(write, &conditions, reply));
+                let write = plain.as_ref().unwrap_or(write);
                 check_write(caller.session, write, reply, reference)?;
-                if !is_server_refusal && !reference.has_failed_condition(write, &conditions, reply.zxid) {
+                if !is_server_refusal && !reference.check_condition(write, &conditions, reply.zxid)? {
                     reference.check_outcome(caller.session, &caller.identities, added, write, reply.zxid)?;
                 }
                 if reply.result.is_ok() {
@@ -425,20 +428,26 @@ impl Replica {
 
 /// Returns whether a request waits until its server has applied everything that was committed when the request arrived.
 const fn asks_for_latest(request: &Request) -> bool {
-    matches!(request, Request::Sync | Request::Read { level: ReadLevel::Linearizable, .. })
+    matches!(
+        request,
+        Request::Sync
+            | Request::Read { level: ReadLevel::Linearizable, .. }
+            | Request::Query(_, ReadLevel::Linearizable)
+    )
 }
 
 /// A server may refuse to list ephemerals if their paths add up to more bytes than this, depending on its limits.
 const LONG_LIST: usize = 1 << 20;
 
 /// The error codes of refusals that come from the server itself, not from the tree.
-const SERVER_REFUSALS: [ErrorCode; 6] = [
+const SERVER_REFUSALS: [ErrorCode; 7] = [
     ErrorCode::SessionExpired,
     ErrorCode::SessionMoved,
     ErrorCode::Throttled,
     ErrorCode::TooManyWatches,
     ErrorCode::DiskFull,
     ErrorCode::NotReadOnly,
+    ErrorCode::Unimplemented,
 ];
 
 /// Checks that an acknowledged write is committed at its zxid, for this session, and with the result that the client

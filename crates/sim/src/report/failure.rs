@@ -4,6 +4,10 @@ use thiserror::Error;
 
 use quorate::types::Time;
 
+/// What to do if a world with hosts does not replay.
+pub(crate) const REPLAY_ADVICE: &str = "In a host, `select!` without `biased` and `tokio::sync::watch` choose at random. To let the \
+    seed decide, set RUSTFLAGS=\"--cfg tokio_unstable\"";
+
 /// Why a simulated world failed. A failed world stops; the same seed reproduces the failure.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
@@ -72,6 +76,24 @@ pub enum Failure {
         /// The trace hash of the second run.
         second: u64,
     },
+    /// Two runs with the same seed were different, and tokio's own random choices may be the cause.
+    #[error("two runs from seed {seed} differ. {REPLAY_ADVICE}")]
+    #[non_exhaustive]
+    DivergedInHost {
+        /// The seed.
+        seed: u64,
+    },
+    /// The main function of a host has returned an error.
+    #[error("at {at}: the process on {host} failed: {error}")]
+    #[non_exhaustive]
+    HostFailed {
+        /// Virtual time.
+        at: Time,
+        /// The name of the host.
+        host: String,
+        /// The text of the error.
+        error: String,
+    },
     /// The world was used incorrectly, for example with an invalid configuration.
     #[error("the world was used incorrectly: {0}")]
     Misused(String),
@@ -94,8 +116,11 @@ impl Failure {
             | Self::Leaked { at, .. }
             | Self::Deadlocked { at, .. }
             | Self::TooSlow { at, .. }
+            | Self::HostFailed { at, .. }
             | Self::Panicked { at, .. } => Some(*at),
-            Self::ForeignWake | Self::Diverged { .. } | Self::Misused(_) => None,
+            Self::ForeignWake | Self::Diverged { .. } | Self::DivergedInHost { .. } | Self::Misused(_) => {
+                None
+            }
         }
     }
 }

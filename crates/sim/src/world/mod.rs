@@ -25,4 +25,6 @@ pub use process::Process;
 pub use runner::{check, check_determinism, check_with};
 pub use server::SimServer;
 pub use workload::Workload;
+#[cfg(feature = "tokio")]
+pub(crate) use world::WeakWorld;
 pub use world::{World, WorldConfig};

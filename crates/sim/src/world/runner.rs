@@ -3,6 +3,7 @@ use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::Path;
 
+use crate::report::REPLAY_ADVICE;
 use crate::{Failure, KeptEvents, Page, World, WorldConfig};
 
 /// How many events before a failure are printed.
@@ -99,7 +100,7 @@ pub fn check_with<F: Future<Output = ()>>(
 ///
 /// # Errors
 ///
-/// Returns [`Failure::Diverged`] if the two runs differ, or the failure of one of them.
+/// Returns [`Failure::Diverged`] or [`Failure::DivergedInHost`] if the two runs differ, or the failure of one of them.
 pub fn check_determinism<F: Future<Output = ()>>(
     seed: u64,
     config: &WorldConfig,
@@ -108,12 +109,15 @@ pub fn check_determinism<F: Future<Output = ()>>(
     let run = || {
         let world = World::with(seed, config.clone());
         let ran = world.run(test(world.clone()));
-        let hash = world.trace_hash();
+        let outcome = (world.trace_hash(), world.may_not_replay());
         world.end();
-        ran.map(|()| hash)
+        ran.map(|()| outcome)
     };
-    let (first, second) = (run()?, run()?);
-    if first == second { Ok(first) } else { Err(Failure::Diverged { seed, first, second }) }
+    match (run()?, run()?) {
+        ((first, _), (second, _)) if first == second => Ok(first),
+        ((_, true), _) => Err(Failure::DivergedInHost { seed }),
+        ((first, _), (second, _)) => Err(Failure::Diverged { seed, first, second }),
+    }
 }
 
 /// Runs a failed test again and writes its page.
@@ -155,6 +159,9 @@ fn print_failure(world: &World, failure: &str) {
     eprintln!("seed {} at {}: {failure}; last events:", world.seed(), world.now());
     for event in world.trace().events() {
         eprintln!("{event}");
+    }
+    if world.may_not_replay() {
+        eprintln!("This seed may not replay. {REPLAY_ADVICE}");
     }
 }
 

@@ -18,6 +18,8 @@ use crate::checks::{
     Checker, Coverage, Ensembles, Holders, Leases, Ledger, Oracle, QueueItems, Reach, Registers, SessionCheck,
 };
 #[cfg(feature = "tokio")]
+use crate::host::Hosts;
+#[cfg(feature = "tokio")]
 use crate::machine::TokioTimers;
 use crate::machine::disk::FaultCounters;
 use crate::machine::{ClientLinks, Machine};
@@ -92,6 +94,14 @@ impl Default for WorldConfig {
     }
 }
 
+impl WorldConfig {
+    /// Returns the default configuration without any server, for a world whose hosts start their own.
+    #[must_use]
+    pub fn without_servers() -> Self {
+        Self { voters: 0, ..Self::default() }
+    }
+}
+
 /// A simulated ensemble with its clients, network, disks and clocks: in one thread, on virtual time, from one seed.
 ///
 /// Servers run the production [`Node`](quorate::node::Node) and codec, and clients are the production [`Client`](quorate::client::Client). Only
@@ -138,6 +148,8 @@ pub(crate) struct WorldParts {
     pub(crate) ensembles: Ensembles,
     pub(crate) holders: Holders,
     pub(crate) queue_items: QueueItems,
+    #[cfg(feature = "tokio")]
+    pub(crate) hosts: Hosts,
     state: Mutex<WorldState>,
     running: AtomicBool,
 }
@@ -199,6 +211,8 @@ impl World {
                 trace,
                 network,
                 checker,
+                #[cfg(feature = "tokio")]
+                hosts: Hosts::default(),
                 state: Mutex::new(state),
                 running: AtomicBool::new(false),
             }),
@@ -473,6 +487,14 @@ impl World {
                 });
             }
         }
+    }
+
+    /// Returns whether tokio may have made random choices that the seed does not decide.
+    pub(super) fn may_not_replay(&self) -> bool {
+        #[cfg(feature = "tokio")]
+        return !cfg!(tokio_unstable) && !self.inner.hosts.is_empty();
+        #[cfg(not(feature = "tokio"))]
+        false
     }
 
     pub(crate) fn inner(&self) -> &WorldParts {

@@ -4,7 +4,7 @@ use serde::Deserialize;
 use quorate::recipes::{Config, RecipeError};
 use quorate_sim::World;
 
-use crate::support::{SEEDS, check};
+use crate::support::{SEEDS, TIMEOUT, assert_nothing_left, check};
 
 #[derive(PartialEq, Debug, Deserialize)]
 struct Limits {
@@ -36,5 +36,23 @@ fn last_good_configuration_stays_while_the_new_one_cannot_be_decoded() {
         client.sync().await.unwrap();
         assert!(changes.next().now_or_never().is_none());
         assert_eq!(limits.get().connections, 4);
+    });
+}
+
+#[test]
+fn undecodable_data_at_the_start_leaves_the_initial_value() {
+    check(SEEDS, async |world: World| {
+        let client = world.client();
+        client.put("/limit", "1O").await.unwrap();
+        assert!(matches!(Config::open(&client, "/limit", 5).await, Err(RecipeError::Undecodable { .. })));
+        let (config, mut changes) = Config::open_or_initial(&client, "/limit", 5).await.unwrap();
+        assert!(matches!(changes.next().await, Some(Err(RecipeError::Undecodable { .. }))));
+        let following = Config::follow(&client, "/limit", 5).await.unwrap();
+        assert_eq!((*config.get(), *following.get()), (5, 5));
+        client.put("/limit", "10").await.unwrap();
+        world.sleep(TIMEOUT).await;
+        assert_eq!(*following.get(), 10);
+        drop((config, changes, following));
+        assert_nothing_left(&world, &client).await;
     });
 }

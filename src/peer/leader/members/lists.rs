@@ -44,7 +44,7 @@ impl Leader {
         });
         if core.config.standalone {
             self.clear_config(core);
-        } else {
+        } else if !core.config.list_is_only_initial {
             self.note_edits(core);
         }
         true
@@ -85,6 +85,7 @@ impl Leader {
     /// competing list can undo the change afterwards.
     pub(in super::super::super) fn adopt_list(&mut self, core: &mut Core) {
         let is_due = !core.config.standalone
+            && (!core.config.list_is_only_initial || core.members.current.is_none())
             && core.members.next.is_none()
             && self.is_idle(core)
             && core.now.time >= self.members.next_adoption;

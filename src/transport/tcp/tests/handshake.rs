@@ -5,9 +5,9 @@ use tokio::net::TcpStream;
 
 use super::*;
 use crate::transport::captured_log::CapturedLog;
-use crate::transport::tcp::accept::explain;
-use crate::transport::tcp::greeting::{ANSWER_LEN, GREETING_LEN, Greeting};
-use crate::transport::tcp::hello::{Hello, PROTOCOL, decode_answer, encode_answer};
+use crate::transport::links::accept::explain;
+use crate::transport::links::greeting::{ANSWER_LEN, GREETING_LEN, Greeting};
+use crate::transport::links::hello::{Hello, PROTOCOL, decode_answer, encode_answer};
 use crate::types::VersionRange;
 
 const HELLO: Hello = Hello { cluster: CLUSTER, from: TWO, to: ONE, lane: Lane::Bulk };
@@ -147,7 +147,7 @@ async fn scn_30_garbage_before_or_after_the_handshake_closes_that_connection_onl
 async fn refusing_server_explains_how_the_lists_differ() {
     let ports = Ports::of([ONE, TWO]);
     let one = ports.start(ONE);
-    let explained = |hello, refusal| explain(&one.shared, &hello, refusal);
+    let explained = |hello, refusal| explain(&one.links.shared, &hello, refusal);
     assert_eq!(
         explained(Hello { from: THREE, ..HELLO }, ConnectionRefusal::Unknown),
         "server 3 is not in this server's list (1, 2), and either runs an older release or exceeds the limit of 32 such \
@@ -284,6 +284,6 @@ async fn guest_above_the_limit_is_refused_until_another_one_leaves() {
     connect_as_peer(&one, HELLO).await;
 
     streams.pop();
-    wait_until(|| one.shared.peers.has_room_for_guest(guest(32).from)).await;
+    wait_until(|| one.links.shared.peers.has_room_for_guest(guest(32).from)).await;
     connect_as_peer(&one, guest(32)).await;
 }

@@ -2,11 +2,11 @@
 
 use futures::FutureExt as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 
 use super::*;
-use crate::transport::tcp::greeting::GREETING_LEN;
-use crate::transport::tcp::hello::{Hello, PROTOCOL, encode_answer};
+use crate::transport::links::greeting::GREETING_LEN;
+use crate::transport::links::hello::{Hello, PROTOCOL, encode_answer};
 
 /// Accepts the next connection as a fake peer, whichever lane it is for, and completes the handshake.
 pub(super) async fn accept_lane(listener: &TcpListener) -> (Lane, TcpStream) {

@@ -4,11 +4,15 @@ mod peers;
 mod tls;
 
 use std::net::Ipv4Addr;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures::FutureExt as _;
 
 use super::*;
+use crate::codec;
 use crate::transport::{QueueLimit, conformance};
+use crate::types::ClusterId;
 
 const CLUSTER: ClusterId = ClusterId::new(0xab);
 const ONE: ServerId = ServerId::new(1);

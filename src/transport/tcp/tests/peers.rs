@@ -140,7 +140,7 @@ async fn no_frame_is_lost_when_a_connection_is_replaced() {
         let (from, frame) = two.recv().await.unwrap();
         assert_eq!((from, codec::decode_frame(&frame).unwrap()), (ONE, (number, content.clone())));
         if number == 100 {
-            one.shared.peers.reconnect();
+            one.links.shared.peers.reconnect();
         }
     }
 }

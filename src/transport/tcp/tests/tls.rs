@@ -5,7 +5,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::*;
-use crate::transport::tcp::hello::Hello;
+use crate::transport::links::hello::Hello;
 
 struct Authority(CertifiedIssuer<'static, KeyPair>);
 
@@ -68,7 +68,7 @@ async fn certificate_of_another_authority_is_refused() {
 async fn answer_to(one: &TcpTransport, tls: &TlsConfig, hello: Hello) -> u8 {
     let impostor = Tls::unchecked(tls, CLUSTER);
     let stream = TcpStream::connect(one.local_addr()).await.unwrap();
-    let mut stream = impostor.connect(stream, ONE).await.unwrap();
+    let mut stream = impostor.connect(Box::new(stream), ONE).await.unwrap();
     stream.write_all(&hello.encode()).await.unwrap();
     stream.flush().await.unwrap();
     let mut answer = [0; 11];
@@ -111,11 +111,13 @@ async fn server_with_a_wildcard_certificate_is_refused() {
     let authority = Authority::new();
     let wildcard = authority.config(&["*.00000000000000ab.quorate".to_owned()]);
     let impostor = Tls::unchecked(&wildcard, CLUSTER);
-    let honest = Tls::new(&authority.server(ONE), CLUSTER, ONE).unwrap();
+    let honest = Tls::with_certificates(&authority.server(ONE), Names::PerServer(CLUSTER, ONE)).unwrap();
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     let (accepted, _) = listener.accept().await.unwrap();
-    let (_, connected) = async { tokio::join!(impostor.accept(accepted), honest.connect(stream, TWO)) }.await;
+    let (_, connected) =
+        async { tokio::join!(impostor.accept(Box::new(accepted)), honest.connect(Box::new(stream), TWO)) }
+            .await;
     assert_eq!(connected.err(), Some(LinkError::Tls("it has a wildcard".to_owned())));
 }
 

@@ -1,8 +1,9 @@
 //! Checks that the leader executed a write as requested, or had a reason to refuse it.
 
+use quorate::peer::{Answer, Reply};
 use quorate::types::{
-    Acl, AclEntry, Condition, Conditions, ErrorCode, Identity, Permissions, Refusal, SessionId, Txn, Write,
-    Zxid,
+    Acl, AclEntry, Condition, Conditions, ErrorCode, ExpectedVersion, Identity, Permissions, Refusal,
+    SessionId, Txn, Write, WriteResult, Zxid,
 };
 
 use super::permission::parent_of;
@@ -37,22 +38,65 @@ impl ReferenceHistory {
         }
     }
 
-    /// Returns whether the transaction at `zxid` refuses `write` because the condition of its first operation did not hold.
-    pub(in super::super) fn has_failed_condition(
+    /// Checks the condition of the first operation of `write`, whose transaction is at `zxid`. Returns whether the write
+    /// was refused because of it.
+    pub(in super::super) fn check_condition(
         &self,
         write: &Write,
         conditions: &Conditions,
         zxid: Zxid,
-    ) -> bool {
+    ) -> Result<bool, Violation> {
         let first = if let Write::Multi(writes) = write { writes.first() } else { Some(write) };
         let node = first.and_then(|first| self.tree.at(path_of(first), just_before(zxid)));
-        let is_no_node =
-            |txn: &Txn| matches!(txn, Txn::Refused(refusal) if refusal.code == ErrorCode::NoNode);
-        match (node, conditions.of(0)) {
-            (Some(node), Some(Condition::CreatedAt(czxid))) => {
-                node.stat.czxid != czxid && self.at(zxid).is_some_and(|entry| is_no_node(&entry.txn))
+        let failure = match (node, conditions.of(0)) {
+            (Some(node), Some(Condition::CreatedAt(czxid))) if node.stat.czxid != czxid => ErrorCode::NoNode,
+            (Some(node), Some(Condition::ModifiedAt(mzxid))) if node.stat.mzxid != mzxid => {
+                ErrorCode::BadVersion
             }
-            _ => false,
+            (Some(_), Some(Condition::Absent)) => ErrorCode::NodeExists,
+            _ => return Ok(false),
+        };
+        match self.at(zxid).filter(|entry| !entry.repeated).map(|entry| &entry.txn) {
+            Some(Txn::Refused(refusal)) => Ok(refusal.code == failure),
+            // A leader of an earlier release ignores `CreatedAt`.
+            Some(_) if failure != ErrorCode::NoNode => Err((
+                "VersionHolds",
+                format!("{write:?} was executed at {zxid}, although {conditions:?} did not hold"),
+            )),
+            _ => Ok(false),
+        }
+    }
+
+    /// Returns `write` with a set in place of each put that found its node. For a refused multi, that is known only of the
+    /// first operation.
+    pub(in super::super) fn without_puts(
+        &self,
+        write: &Write,
+        conditions: &Conditions,
+        reply: &Reply,
+    ) -> Write {
+        let resolve = |index: usize, write: &Write| {
+            let has_found = match &reply.result {
+                Ok(Answer::Written(WriteResult::Multi(results))) => {
+                    matches!(results.get(index), Some(WriteResult::DataSet(_)))
+                }
+                Ok(answer) => matches!(answer, Answer::Written(WriteResult::DataSet(_))),
+                Err(_) => self.tree.at(path_of(write), just_before(reply.zxid)).is_some(),
+            };
+            match write {
+                Write::Create { path, data, .. }
+                    if has_found && conditions.of(index) == Some(Condition::OrReplace) =>
+                {
+                    Write::SetData { path: path.clone(), data: data.clone(), expected: ExpectedVersion::Any }
+                }
+                write => write.clone(),
+            }
+        };
+        match write {
+            Write::Multi(writes) => {
+                Write::Multi(writes.iter().enumerate().map(|(index, write)| resolve(index, write)).collect())
+            }
+            write => resolve(0, write),
         }
     }
 

@@ -1,0 +1,181 @@
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate::node::{Monitor, Node, NodeConnector, NodeStopped};
+use quorate::peer::{Detail, Input, Output, Status};
+use quorate::{Now, Time};
+use tokio::time::timeout;
+
+use crate::browser::{BrowseError, Browser};
+use crate::facts::Facts;
+use crate::metrics;
+use crate::observe::{Counters, History};
+
+/// The time between two samples of the history.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A server that does not report its status within this time fails the health checks.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Observes one server, and answers HTTP requests about it. It does not keep the server running. Cheap to clone.
+///
+/// Create it before the server, so that health checks are answered while the server waits for the other replicas.
+#[derive(Clone, Default)]
+pub struct Admin(pub(crate) Arc<Observed>);
+
+#[derive(Default)]
+pub(crate) struct Observed {
+    /// The server, and when it was started.
+    server: Mutex<Option<(NodeConnector, Time)>>,
+    counters: Arc<Counters>,
+    pub(crate) history: History,
+    next_sample: Mutex<Time>,
+    pub(crate) browser: Browser,
+}
+
+/// The result of a health check.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Health {
+    Starting,
+    Silent,
+    WithoutQuorum,
+    Ready,
+}
+
+impl Admin {
+    /// Creates it, without a server.
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Returns the monitor that connects it to a server. Pass that to `ServerBuilder::monitor` or [`Node::start_monitored`].
+    /// After a restart in the same process, pass it again; the counters continue.
+    #[must_use]
+    pub fn monitor(&self) -> Arc<dyn Monitor> {
+        Arc::clone(&self.0) as _
+    }
+
+    /// Returns whether the server serves clients, like `/health/ready`.
+    pub async fn is_ready(&self) -> bool {
+        self.health().await == Health::Ready
+    }
+
+    /// Returns the text of `/metrics`, for a host that adds it to its own.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if no server runs.
+    pub async fn metrics(&self) -> Result<String, NodeStopped> {
+        Ok(metrics::text(&metrics::collect(&self.facts(Detail::Counts).await?)))
+    }
+
+    /// Returns the counters of the server.
+    #[must_use]
+    pub fn counters(&self) -> &Counters {
+        &self.0.counters
+    }
+
+    /// Returns the samples of the last ten minutes.
+    #[must_use]
+    pub fn history(&self) -> &History {
+        &self.0.history
+    }
+
+    /// Observes a running node whose monitor is `counters`. The caller [samples](Self::sample) it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of(node: &Node, counters: Arc<Counters>) -> Self {
+        let observed = Observed { counters, ..Observed::default() };
+        observed.attach(node.connector());
+        Self(Arc::new(observed))
+    }
+
+    #[doc(hidden)]
+    pub fn sample(&self, now: Now, status: &Status) {
+        self.0.sample(now, status);
+    }
+
+    #[doc(hidden)]
+    pub async fn facts(&self, detail: Detail) -> Result<Facts, NodeStopped> {
+        let (node, started) = self.server()?;
+        let (status, inspection, problems) =
+            (node.status().await?, node.inspect(detail).await?, node.problems().await?);
+        let now = node.clock().now();
+        Ok(Facts {
+            now,
+            up: now.time.since(started),
+            status,
+            problems,
+            inspection,
+            totals: self.0.counters.totals(),
+        })
+    }
+
+    /// Waits until the server has applied everything that was acknowledged before this call.
+    #[doc(hidden)]
+    pub async fn sync(&self) -> Result<(), BrowseError> {
+        self.0.browser.sync(&self.server()?.0).await
+    }
+
+    pub(crate) async fn health(&self) -> Health {
+        if self.0.server.lock().is_none() {
+            return Health::Starting;
+        }
+        match timeout(STATUS_TIMEOUT, async { self.server()?.0.status().await }).await {
+            Ok(Ok(status)) if status.serving => Health::Ready,
+            Ok(Ok(_)) => Health::WithoutQuorum,
+            _ => Health::Silent,
+        }
+    }
+
+    pub(crate) fn server(&self) -> Result<(Node, Time), NodeStopped> {
+        self.0
+            .server
+            .lock()
+            .as_ref()
+            .and_then(|(node, started)| Some((node.upgrade()?, *started)))
+            .ok_or(NodeStopped)
+    }
+}
+
+impl fmt::Debug for Admin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Admin").finish_non_exhaustive()
+    }
+}
+
+impl Observed {
+    fn sample(&self, now: Now, status: &Status) {
+        self.history.record(now, self.counters.totals(), status);
+        self.browser.close_if_idle(now.time);
+    }
+}
+
+impl Monitor for Observed {
+    fn attach(&self, node: NodeConnector) {
+        let started = node.upgrade().map_or(Time::ZERO, |node| node.clock().now().time);
+        *self.server.lock() = Some((node, started));
+        *self.next_sample.lock() = started;
+        self.browser.close();
+    }
+
+    fn input(&self, now: Now, input: &Input) {
+        self.counters.input(now, input);
+    }
+
+    fn output(&self, now: Now, output: &Output) {
+        self.counters.output(now, output);
+    }
+
+    fn turn(&self, now: Now, status: &Status) {
+        self.counters.turn(now, status);
+        let mut next = self.next_sample.lock();
+        if now.time >= *next {
+            *next = now.time + SAMPLE_INTERVAL;
+            self.sample(now, status);
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! The names that the release e7dac91 had for today's items, which were then in `quorate-server`.
+
+use std::time::Duration;
+
+use quorate::Now;
+use quorate::peer::Status;
+
+use crate::observe::{History, Summary, Totals};
+
+#[doc(hidden)]
+impl History {
+    #[deprecated = "use `record`"]
+    pub fn look(&self, now: Now, totals: Totals, status: &Status) {
+        self.record(now, totals, status);
+    }
+}
+
+#[doc(hidden)]
+impl Summary {
+    #[deprecated = "use `add_duration`"]
+    pub fn add_span(&mut self, duration: Duration) {
+        self.add_duration(duration);
+    }
+}

@@ -1,0 +1,37 @@
+use std::time::Duration;
+
+use quorate::Now;
+use quorate::peer::{EnsembleProblem, Inspection, Role, Status};
+
+use crate::observe::Totals;
+
+/// The current state of a server.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Facts {
+    /// When the facts were collected.
+    pub now: Now,
+    /// The time since its start.
+    pub up: Duration,
+    /// Its status.
+    pub status: Status,
+    /// The conditions that an operator has to end.
+    pub problems: Vec<EnsembleProblem>,
+    /// Its contents.
+    pub inspection: Inspection,
+    /// Its counters.
+    pub totals: Totals,
+}
+
+impl Facts {
+    /// Returns ZooKeeper's name for the server's current mode.
+    #[must_use]
+    pub fn mode(&self, is_standalone: bool) -> String {
+        match self.status.role {
+            _ if self.status.read_only => "read-only".to_owned(),
+            _ if !self.status.serving => Role::Looking.to_string(),
+            Role::Leading if is_standalone => "standalone".to_owned(),
+            role => role.to_string(),
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! The JSON forms of common values.
+
+use quorate::recipes::Contender;
+use quorate::{Acl, Stat};
+use serde_json::{Value, json};
+
+/// Formats a zxid or a session id as a hexadecimal string, because some JSON parsers round 64-bit numbers.
+pub fn hex(number: u64) -> String {
+    format!("0x{number:x}")
+}
+
+/// Formats a `Stat`, with ZooKeeper's names.
+pub fn stat(stat: &Stat) -> Value {
+    json!({
+        "czxid": hex(stat.czxid.as_u64()),
+        "mzxid": hex(stat.mzxid.as_u64()),
+        "pzxid": hex(stat.pzxid.as_u64()),
+        "ctime": stat.ctime.as_millis(),
+        "mtime": stat.mtime.as_millis(),
+        "version": stat.version,
+        "cversion": stat.cversion,
+        "aversion": stat.aversion,
+        "ephemeralOwner": hex(stat.ephemeral_owner.as_u64()),
+        "dataLength": stat.data_length,
+        "numChildren": stat.num_children,
+    })
+}
+
+/// Formats an ACL as a list of entries.
+pub fn acl(acl: &Acl) -> Value {
+    let entries = acl.entries().iter().map(|entry| {
+        let letters = [(1, 'r'), (2, 'w'), (4, 'c'), (8, 'd'), (16, 'a')];
+        let bits = entry.permissions.bits();
+        let permissions: String =
+            letters.iter().filter(|(bit, _)| bits & bit != 0).map(|(_, letter)| letter).collect();
+        json!({"scheme": &*entry.identity.scheme, "id": &*entry.identity.id, "permissions": permissions})
+    });
+    entries.collect()
+}
+
+/// Formats the contenders of a lock or leader election: the current holder, then the waiting clients in order.
+pub fn contenders(contenders: &[Contender]) -> Value {
+    let one = |contender: &Contender| {
+        json!({
+            "name": contender.name,
+            "node": contender.path.as_str(),
+            "session": hex(contender.session.as_u64()),
+            "token": hex(contender.joined.as_u64()),
+            "joined": contender.joined_millis,
+        })
+    };
+    let mut all = contenders.iter().map(one);
+    json!({"holder": all.next(), "waiting": all.collect::<Vec<_>>()})
+}

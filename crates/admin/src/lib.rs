@@ -1,0 +1,61 @@
+//! Metrics, health checks and the admin page of an embedded server, as a `tower` service for the host's own router.
+//!
+//! ```no_run
+//! use quorate::Server;
+//! use quorate_admin::Admin;
+//!
+//! # async fn example(listener: tokio::net::TcpListener) -> Result<(), Box<dyn std::error::Error>> {
+//! let admin = Admin::new();
+//! // The prefix ends with a slash, because the page's links are relative.
+//! let router = axum::Router::new().nest_service("/quorate/", admin.clone());
+//! tokio::spawn(axum::serve(listener, router).into_future());
+//! let builder = Server::builder("data").address("127.0.0.1:7100").seeds(["127.0.0.1:7100"]);
+//! let server = builder.monitor(admin.monitor()).start().await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! | path | content |
+//! |---|---|
+//! | `/` | the page: ensemble, charts, tree, sessions, watches |
+//! | `/metrics` | the metrics, in the format of Prometheus |
+//! | `/health/live` | 200, unless the server has stopped or hangs |
+//! | `/health/ready` | 200 while the server serves clients |
+//! | `/api/…` | the data for the page |
+//!
+//! Nothing can be changed through these paths. They have no authentication of their own, and show the data of all nodes that
+//! everyone may read. So mount them where only operators reach them.
+
+#![warn(unreachable_pub)]
+
+mod admin;
+mod api;
+mod browser;
+#[doc(hidden)]
+mod deprecated;
+mod facts;
+mod json;
+mod metrics;
+pub mod observe;
+mod routes;
+
+pub use admin::Admin;
+
+/// The parts to which the program `quorate` adds what only it knows. Not part of the public API.
+#[doc(hidden)]
+pub mod parts {
+    pub use crate::api::{MAX_ROWS, OtherServer, by_path, lists, overview};
+    pub use crate::browser::BrowseError;
+    pub use crate::facts::Facts;
+    pub use crate::routes::{failure, json_response, metrics_response};
+
+    /// JSON for the page, and for the subcommands that print JSON.
+    pub mod json {
+        pub use crate::json::{acl, contenders, hex, stat};
+    }
+
+    /// The metrics, and their formats.
+    pub mod metrics {
+        pub use crate::metrics::{Metric, collect, counter, gauge, json, text, total_metrics};
+    }
+}

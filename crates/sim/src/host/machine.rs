@@ -1,0 +1,86 @@
+//! What a process on a host has in place of the operating system.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use quorate::hooks::{Incoming, Network, Platform};
+use quorate::node::{Clock, Monitor};
+use quorate::storage::fs::FileSystem;
+use quorate::transport::tcp::TransportError;
+use quorate::types::SeededRng;
+
+use super::network::Interface;
+use super::watcher::HostWatcher;
+use crate::SimClock;
+use crate::disk::SimDisk;
+
+/// The directories of a host, each on a disk of its own.
+#[derive(Default)]
+pub(super) struct Disks(Mutex<BTreeMap<PathBuf, SimDisk>>);
+
+impl Disks {
+    pub(super) fn get(&self, dir: &Path) -> SimDisk {
+        self.0.lock().entry(dir.to_owned()).or_default().clone()
+    }
+
+    pub(super) fn each(&self, action: impl FnMut(&SimDisk)) {
+        self.0.lock().values().for_each(action);
+    }
+}
+
+pub(super) struct Machine {
+    interface: Arc<Interface>,
+    clock: SimClock,
+    disks: Arc<Disks>,
+    rng: Mutex<SeededRng>,
+    watcher: HostWatcher,
+}
+
+impl Machine {
+    pub(super) fn new(
+        interface: Interface,
+        clock: SimClock,
+        disks: Arc<Disks>,
+        rng: SeededRng,
+        watcher: HostWatcher,
+    ) -> Self {
+        Self { interface: Arc::new(interface), clock, disks, rng: Mutex::new(rng), watcher }
+    }
+}
+
+impl Platform for Machine {
+    fn clock(&self) -> io::Result<Arc<dyn Clock>> {
+        Ok(Arc::new(self.clock.clone()))
+    }
+
+    fn entropy(&self) -> io::Result<[u8; 32]> {
+        let mut bytes = [0; 32];
+        self.rng.lock().fill(&mut bytes);
+        Ok(bytes)
+    }
+
+    fn directory(&self, path: &Path) -> io::Result<Arc<dyn FileSystem>> {
+        Ok(Arc::new(self.disks.get(path)))
+    }
+
+    fn network(&self) -> Arc<dyn Network> {
+        Arc::clone(&self.interface) as _
+    }
+
+    fn listen(&self, address: SocketAddr) -> Result<Incoming, TransportError> {
+        self.interface.listen(address.port()).map_err(|source| TransportError::Listen { address, source })
+    }
+
+    fn has_threads(&self) -> bool {
+        false
+    }
+
+    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
+        Some(self.watcher.monitor())
+    }
+}

@@ -1,0 +1,236 @@
+//! Hosts: processes that run ordinary tokio code, and start servers and clients as they do in production.
+
+mod machine;
+mod network;
+mod pipe;
+mod runtime;
+mod watcher;
+
+use std::fmt;
+use std::future::Future;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+
+use self::machine::{Disks, Machine};
+use self::network::HostNetwork;
+use self::runtime::HostRuntime;
+use self::watcher::{HostWatcher, Watcher};
+use crate::disk::SimDisk;
+use crate::{Actor, Failure, SimClock, World};
+
+/// What the hosts of a world share.
+#[derive(Default)]
+pub(crate) struct Hosts {
+    network: HostNetwork,
+    watcher: Watcher,
+}
+
+impl Hosts {
+    pub(crate) fn is_empty(&self) -> bool {
+        !self.network.has_hosts()
+    }
+}
+
+type Main = dyn Fn(IpAddr) -> BoxFuture<'static, Result<(), String>> + Send + Sync;
+
+/// A machine of a [`World`] with one process, from [`World::host`]. A clone is another handle to the same host.
+#[derive(Clone)]
+pub struct Host {
+    world: World,
+    name: Arc<str>,
+    /// The number of its [`Process`](crate::Process).
+    number: u64,
+    main: Arc<Main>,
+    clock: SimClock,
+    disks: Arc<Disks>,
+    /// The address of the process while it runs.
+    ip: Arc<Mutex<Option<IpAddr>>>,
+}
+
+impl World {
+    /// Creates a host, and starts `main` on it in a tokio runtime of its own. Requires the feature `tokio`.
+    ///
+    /// There, [`Server::builder`](quorate::Server::builder) and [`Client::connect`](quorate::Client::connect) use a simulated
+    /// clock, disk and network. `tokio::spawn`, `tokio::time`, `tokio::sync` and `select!` work as usual. `tokio::net`,
+    /// `tokio::fs` and threads do not.
+    ///
+    /// `main` is called at each start, with the IP address of that start. While the process runs, `name` resolves to this
+    /// address. The part of a name after its first dot resolves to all hosts that share it, and those must form one ensemble.
+    ///
+    /// If `main` returns `Ok`, the process exits. An error, or a panic in any task, fails the world.
+    ///
+    /// ```
+    /// use quorate::Server;
+    /// use quorate_sim::{World, WorldConfig, check_with};
+    ///
+    /// check_with(0..2, &WorldConfig::without_servers(), async |world: World| {
+    ///     let host = world.host("app-0.app", |_| async {
+    ///         let builder = Server::builder("data").address("app-0.app:7100").seeds(["app:7100"]);
+    ///         let server = builder.voters(1).secret([7; 32]).start().await?;
+    ///         server.client()?.put("/started", "").await?;
+    ///         Ok::<(), Box<dyn std::error::Error + Send + Sync>>(())
+    ///     });
+    ///     host.exited().await;
+    /// });
+    /// ```
+    pub fn host<F, E>(&self, name: &str, main: impl Fn(IpAddr) -> F + Send + Sync + 'static) -> Host
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: fmt::Display,
+    {
+        let main = Arc::new(move |ip| main(ip).map(|ended| ended.map_err(|error| error.to_string())).boxed());
+        let (world, number, clock) = (self.clone(), self.process().number(), self.clock());
+        let host =
+            Host { world, name: name.into(), number, main, clock, disks: Arc::default(), ip: Arc::default() };
+        host.restart();
+        host
+    }
+}
+
+impl Host {
+    /// Returns the name of the host.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns whether the process runs, or is paused.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        self.ip.lock().is_some()
+    }
+
+    /// Waits until the process has exited or was killed.
+    pub async fn exited(&self) {
+        while self.is_running() {
+            self.world.sleep(runtime::TICK).await;
+        }
+    }
+
+    /// Starts the process, with a new IP address. If it runs, kills it first.
+    pub fn restart(&self) {
+        self.kill();
+        let (world, hosts) = (&self.world, &self.world.inner().hosts);
+        let interface = hosts.network.attach(world, self.number, &self.name);
+        let ip = interface.ip();
+        *self.ip.lock() = Some(ip);
+        self.note("start");
+        let monitor = HostWatcher::new(world, self.actor(), &self.name);
+        let pump = interface.pump();
+        let machine =
+            Machine::new(interface, self.clock.clone(), Arc::clone(&self.disks), world.fork_rng(), monitor);
+        let (host, main) = (self.clone(), Arc::clone(&self.main));
+        let runtime = HostRuntime::new(world, Arc::new(machine), pump);
+        world.inner().executor().spawn(self.actor(), "host", async move {
+            let ended = match runtime {
+                Ok(runtime) => runtime.run(async move { main(ip).await }).await,
+                Err(failure) => Err(failure),
+            };
+            match ended {
+                Ok(Ok(())) => host.end("exit"),
+                Ok(Err(error)) => host.fail(Failure::HostFailed {
+                    at: host.world.now(),
+                    host: host.name.to_string(),
+                    error,
+                }),
+                Err(failure) => host.fail(failure),
+            }
+        });
+    }
+
+    /// Kills the process, like `SIGKILL`. Its connections are closed, and the disk keeps all that was written.
+    pub fn kill(&self) {
+        self.end("kill");
+        self.world.inner().executor().kill(self.actor());
+    }
+
+    /// Cuts the power. The disk may lose what was not synced, and the others get no sign that their connections have ended.
+    pub fn lose_power(&self) {
+        self.ip.lock().inspect(|ip| self.world.inner().hosts.network.silence(*ip));
+        self.kill();
+        let (mut rng, loss) = (self.world.fork_rng(), self.world.inner().config.files.loss);
+        self.disks.each(|disk| disk.power_loss(&mut rng, loss));
+        self.note("power loss");
+    }
+
+    /// Kills the process, and empties the disk.
+    pub fn wipe(&self) {
+        self.kill();
+        self.disks.each(SimDisk::wipe);
+        self.world.inner().hosts.watcher.forget(&self.name);
+        self.note("wipe");
+    }
+
+    /// Pauses the process, like `SIGSTOP`. Time continues.
+    pub fn pause(&self) {
+        self.note("pause");
+        self.world.inner().executor().pause(self.actor());
+    }
+
+    /// Resumes the process.
+    pub fn resume(&self) {
+        self.note("resume");
+        self.world.inner().executor().resume(self.actor());
+    }
+
+    /// Cuts the host off from all others, until [`reconnect`](Self::reconnect). Neither end gets an error.
+    pub fn cut_off(&self) {
+        self.note("cut off");
+        self.world.inner().hosts.network.cut(self.number, None);
+    }
+
+    /// Like [`cut_off`](Self::cut_off), from one other host only.
+    pub fn cut_off_from(&self, other: &Self) {
+        self.note("cut link");
+        self.world.inner().hosts.network.cut(self.number, Some(other.number));
+    }
+
+    /// Restores all links of this host.
+    pub fn reconnect(&self) {
+        self.note("reconnect");
+        self.world.inner().hosts.network.heal(self.number);
+    }
+
+    /// Returns the disk of a directory, to fill it or to plan faults.
+    #[must_use]
+    pub fn disk(&self, dir: impl AsRef<std::path::Path>) -> SimDisk {
+        self.disks.get(dir.as_ref())
+    }
+
+    /// Returns the clock of the host's servers and clients, to make it jump or drift. It does not affect `tokio::time`.
+    #[must_use]
+    pub fn clock(&self) -> &SimClock {
+        &self.clock
+    }
+
+    /// Takes the name and the files from the process, so that its destructors change nothing.
+    fn end(&self, how: &'static str) {
+        if let Some(ip) = self.ip.lock().take() {
+            self.world.inner().hosts.network.detach(ip);
+            self.disks.each(SimDisk::kill);
+            self.note(how);
+        }
+    }
+
+    fn fail(&self, failure: Failure) {
+        self.world.inner().checker().fail(failure);
+    }
+
+    fn note(&self, kind: &'static str) {
+        self.world.note(self.actor(), kind, &[], || self.name.to_string());
+    }
+
+    const fn actor(&self) -> Actor {
+        Actor::Client(self.number)
+    }
+}
+
+impl fmt::Debug for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Host").field("name", &self.name).field("ip", &*self.ip.lock()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,195 @@
+//! The network between hosts: names, addresses, ports and partitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::task::Waker;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures::StreamExt as _;
+use futures::channel::mpsc;
+use parking_lot::Mutex;
+
+use quorate::hooks::{Incoming, Network, Stream};
+use quorate::types::SeededRng;
+
+use super::pipe;
+use super::runtime::Signal;
+use crate::{Executor, Latency, World};
+
+/// The address of the first process, in the range that is reserved for tests.
+const FIRST_IP: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
+
+type Accepted = io::Result<(Box<dyn Stream>, String)>;
+
+#[derive(Clone, Default)]
+pub(super) struct HostNetwork(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    /// Every address that a process has had. An address is never used again.
+    processes: BTreeMap<IpAddr, Attached>,
+    /// The hosts that are cut off, each with the host that it cannot reach, or `None` for all.
+    cuts: BTreeSet<(u64, Option<u64>)>,
+    /// The readers whose data is held up by a cut.
+    held_up: Vec<Waker>,
+}
+
+struct Attached {
+    host: u64,
+    /// `None` once the process has ended.
+    name: Option<String>,
+    /// Whether its machine has lost power.
+    is_silent: bool,
+    ports: BTreeMap<u16, mpsc::UnboundedSender<Accepted>>,
+    pump: Arc<Signal>,
+}
+
+/// The access of one process to the network.
+pub(super) struct Interface {
+    network: HostNetwork,
+    ip: IpAddr,
+    pump: Arc<Signal>,
+    executor: Executor,
+    latency: Latency,
+    rng: Mutex<SeededRng>,
+}
+
+/// The way from one process to another.
+pub(super) struct Route {
+    network: HostNetwork,
+    ends: [IpAddr; 2],
+    pub(super) executor: Executor,
+    pub(super) latency: Latency,
+}
+
+impl HostNetwork {
+    pub(super) fn has_hosts(&self) -> bool {
+        !self.0.lock().processes.is_empty()
+    }
+
+    /// Gives a new process its address.
+    pub(super) fn attach(&self, world: &World, host: u64, name: &str) -> Interface {
+        let (mut state, pump) = (self.0.lock(), Arc::<Signal>::default());
+        let ip = Ipv4Addr::from_bits(FIRST_IP.to_bits() + state.processes.len() as u32).into();
+        let (name, ports) = (Some(name.to_owned()), BTreeMap::new());
+        state.processes.insert(ip, Attached { host, name, is_silent: false, ports, pump: Arc::clone(&pump) });
+        let (executor, latency) = (world.inner().executor().clone(), world.inner().config.links.latency);
+        Interface { network: self.clone(), ip, pump, executor, latency, rng: Mutex::new(world.fork_rng()) }
+    }
+
+    pub(super) fn detach(&self, ip: IpAddr) {
+        let ports = self.0.lock().processes.get_mut(&ip).map(|process| {
+            process.name = None;
+            std::mem::take(&mut process.ports)
+        });
+        drop(ports);
+    }
+
+    pub(super) fn silence(&self, ip: IpAddr) {
+        self.0.lock().processes.entry(ip).and_modify(|process| process.is_silent = true);
+    }
+
+    pub(super) fn cut(&self, host: u64, from: Option<u64>) {
+        self.0.lock().cuts.insert((host, from));
+    }
+
+    pub(super) fn heal(&self, host: u64) {
+        let mut state = self.0.lock();
+        state.cuts.retain(|(one, other)| *one != host && *other != Some(host));
+        let held_up = std::mem::take(&mut state.held_up);
+        drop(state);
+        held_up.into_iter().for_each(Waker::wake);
+    }
+}
+
+impl Route {
+    /// Returns whether data gets through. If not, wakes `waker` when that may have changed.
+    pub(super) fn is_open(&self, waker: &Waker) -> bool {
+        let mut state = self.network.0.lock();
+        let host =
+            |ip| state.processes.get(ip).filter(|process| !process.is_silent).map(|process| process.host);
+        let (Some(one), Some(other)) = (host(&self.ends[0]), host(&self.ends[1])) else { return false };
+        let cuts = [(one, None), (other, None), (one, Some(other)), (other, Some(one))];
+        let is_open = one == other || !cuts.iter().any(|cut| state.cuts.contains(cut));
+        if !is_open {
+            state.held_up.push(waker.clone());
+        }
+        is_open
+    }
+}
+
+impl Interface {
+    pub(super) const fn ip(&self) -> IpAddr {
+        self.ip
+    }
+
+    /// Returns the signal that is set when something has arrived for the process.
+    pub(super) fn pump(&self) -> Arc<Signal> {
+        Arc::clone(&self.pump)
+    }
+
+    pub(super) fn listen(&self, port: u16) -> io::Result<Incoming> {
+        let mut state = self.network.0.lock();
+        let process = state.processes.get_mut(&self.ip).ok_or(io::ErrorKind::AddrNotAvailable)?;
+        if process.ports.get(&port).is_some_and(|listener| !listener.is_closed()) {
+            return Err(io::ErrorKind::AddrInUse.into());
+        }
+        let (sender, receiver) = mpsc::unbounded();
+        process.ports.insert(port, sender);
+        Ok(receiver.boxed())
+    }
+
+    fn round_trip(&self) -> Duration {
+        self.latency.draw(&mut self.rng.lock()) * 2
+    }
+}
+
+#[async_trait]
+impl Network for Interface {
+    async fn resolve(&self, address: &str) -> io::Result<Vec<String>> {
+        let (host, port) = address.rsplit_once(':').ok_or(io::ErrorKind::InvalidInput)?;
+        if address.parse::<SocketAddr>().is_ok() {
+            return Ok(vec![address.to_owned()]);
+        } else if host == "localhost" {
+            return Ok(vec![format!("127.0.0.1:{port}")]);
+        }
+        let is_named = |name: &String| name == host || domain(name) == host;
+        let state = self.network.0.lock();
+        let named = state.processes.iter().filter(|(_, process)| process.name.as_ref().is_some_and(is_named));
+        let found: Vec<_> = named.map(|(ip, _)| format!("{ip}:{port}")).collect();
+        if found.is_empty() {
+            Err(io::Error::other(format!("no running host has the name {host}")))
+        } else {
+            Ok(found)
+        }
+    }
+
+    async fn connect(&self, resolved: &str) -> io::Result<Box<dyn Stream>> {
+        let address: SocketAddr = resolved.parse().map_err(|_| io::ErrorKind::InvalidInput)?;
+        let ip = if address.ip().is_loopback() { self.ip } else { address.ip() };
+        let (network, executor) = (self.network.clone(), self.executor.clone());
+        let route = Route { network, ends: [self.ip, ip], executor, latency: self.latency };
+        self.executor.sleep(self.round_trip()).await;
+        std::future::poll_fn(|context| {
+            if route.is_open(context.waker()) { ().into() } else { std::task::Poll::Pending }
+        })
+        .await;
+        let listener = self.network.0.lock().processes.get(&ip).and_then(|process| {
+            Some((process.ports.get(&address.port())?.clone(), Arc::clone(&process.pump)))
+        });
+        let (listener, pump) = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
+        let (near, far) = pipe::pair(route, [self.pump(), Arc::clone(&pump)], &mut self.rng.lock());
+        let accepted = (Box::new(far) as _, SocketAddr::new(self.ip, 0).to_string());
+        listener.unbounded_send(Ok(accepted)).map_err(|_| io::ErrorKind::ConnectionRefused)?;
+        pump.set();
+        Ok(Box::new(near))
+    }
+}
+
+/// Returns the part of a name after its first dot, or the whole name if it has none.
+pub(super) fn domain(name: &str) -> &str {
+    name.split_once('.').map_or(name, |(_, domain)| domain)
+}

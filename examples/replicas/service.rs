@@ -1,0 +1,80 @@
+//! All coordination of the service, from the start of its server to its shutdown. The tests run this file in the simulator.
+
+use std::error::Error;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use quorate::recipes::{Config, Leadership, Shard, Shards, Term};
+use quorate::{Client, Server};
+use quorate_admin::Admin;
+
+pub type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
+
+pub const SHARDS: u32 = 12;
+
+/// The settings of a replica. On separate machines, only `address` differs.
+pub struct Replica {
+    pub dir: PathBuf,
+    pub address: String,
+    pub seeds: Vec<String>,
+    pub secret: String,
+    /// Where it accepts clients in other processes.
+    pub clients: String,
+}
+
+#[derive(Clone, Copy)]
+pub enum Stop {
+    ForRestart,
+    ForGood,
+}
+
+/// The work of the service. `pause` is its live configuration: the milliseconds between two jobs.
+pub trait App: Sync {
+    /// Runs while this replica owns the shard.
+    fn work(&self, client: &Client, shard: Shard, pause: &Config<u64>) -> impl Future<Output = ()> + Send;
+
+    /// Runs in one replica at a time.
+    fn schedule(&self, term: Term, pause: &Config<u64>) -> impl Future<Output = ()> + Send;
+}
+
+/// Runs a replica until `stop` completes. Meanwhile `admin` has its readiness and its metrics.
+pub async fn run(
+    replica: &Replica,
+    admin: &Admin,
+    app: &impl App,
+    stop: impl Future<Output = Stop>,
+) -> Result {
+    // The same call at every start: the first one, a restart, after the loss of the disk, and for an added replica.
+    let server = Server::builder(&replica.dir)
+        .address(&replica.address)
+        .seeds(&replica.seeds)
+        .voters(3)
+        .secret(&replica.secret)
+        .clients(&replica.clients)
+        .session_timeout(Duration::from_secs(2))
+        .replace_after(Duration::from_secs(5))
+        .monitor(admin.monitor())
+        .start()
+        .await?;
+    let stop = &stop.shared();
+    // If the session expires, this runs again with a new one.
+    let coordination = server.coordinate(|client| async move {
+        let pause = Config::follow(&client, "/app/pause", 200).await?;
+        let shards = Shards::new(&client, "/app/shards", SHARDS)?;
+        let scheduler = Leadership::new(&client, "/app/scheduler")?.named(&replica.address);
+        let work = |shard| app.work(&client, shard, &pause);
+        tokio::select! {
+            biased;
+            // At `stop`, this hands the shards over and returns.
+            served = shards.serve_until(&replica.address, stop.clone().map(drop), work) => served,
+            scheduled = scheduler.lead(|term| app.schedule(term, &pause)) => scheduled,
+        }
+    });
+    coordination.await??;
+    match stop.clone().await {
+        Stop::ForRestart => server.stop().await,
+        Stop::ForGood => server.leave().await?,
+    }
+    Ok(())
+}

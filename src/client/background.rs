@@ -1,0 +1,48 @@
+//! Work that the client's driver does on behalf of a recipe, so that the recipe needs no executor.
+
+use std::convert::Infallible;
+use std::task::{Context, Poll};
+
+use futures::channel::{mpsc, oneshot};
+use futures::future::{BoxFuture, select};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+
+use super::Client;
+
+/// A task of the client's driver. It is dropped with this value, or when the session ends.
+#[derive(Debug)]
+pub(crate) struct Background {
+    _alive: oneshot::Sender<Infallible>,
+}
+
+/// The tasks of a driver.
+pub(super) struct Tasks {
+    new: mpsc::UnboundedReceiver<BoxFuture<'static, ()>>,
+    running: FuturesUnordered<BoxFuture<'static, ()>>,
+}
+
+pub(super) fn channel() -> (mpsc::UnboundedSender<BoxFuture<'static, ()>>, Tasks) {
+    let (sender, new) = mpsc::unbounded();
+    (sender, Tasks { new, running: FuturesUnordered::new() })
+}
+
+impl Client {
+    /// Lets the driver run `task`. The driver sends no heartbeats while it polls the task, so each poll must be short.
+    pub(crate) fn in_background(&self, task: impl Future<Output = ()> + Send + 'static) -> Background {
+        let (alive, dropped) = oneshot::channel();
+        // This fails only if the session has ended.
+        drop(self.handle.background.unbounded_send(select(dropped, Box::pin(task)).map(drop).boxed()));
+        Background { _alive: alive }
+    }
+}
+
+impl Tasks {
+    /// Polls the tasks that were woken.
+    pub(super) fn poll(&mut self, context: &mut Context<'_>) {
+        while let Poll::Ready(Some(task)) = self.new.poll_next_unpin(context) {
+            self.running.push(task);
+        }
+        while !self.running.is_empty() && self.running.poll_next_unpin(context).is_ready() {}
+    }
+}

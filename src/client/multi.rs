@@ -1,0 +1,114 @@
+use std::future::IntoFuture;
+
+use bytes::Bytes;
+
+use super::writes::write_if;
+use super::{Call, Client, ClientError};
+
+use crate::types::{
+    Condition, Conditions, CreateMode, ExpectedVersion, RequestPath, Write, WriteResult, Zxid,
+};
+
+/// A transaction of several writes. Sent when awaited. Either all writes are executed, at one zxid, or none. Each
+/// write sees the effects of those before it. A refusal names the [operation](crate::Refusal::operation) that failed.
+#[must_use = "nothing is written unless it is awaited"]
+#[derive(Debug)]
+pub struct Multi {
+    client: Client,
+    writes: Vec<Write>,
+    conditions: Conditions,
+}
+
+impl Multi {
+    pub(super) fn new(client: &Client) -> Self {
+        Self { client: client.clone(), writes: Vec::new(), conditions: Conditions::default() }
+    }
+
+    /// Creates a node with the client's [default ACL](Client::with_default_acl).
+    pub fn create(self, path: impl Into<RequestPath>, data: impl AsRef<[u8]>, mode: CreateMode) -> Self {
+        let (path, data) = (path.into(), Some(Bytes::copy_from_slice(data.as_ref())));
+        let acl = self.client.default_acl();
+        self.write(Write::Create { path, data, acl, mode })
+    }
+
+    /// Replaces a node's data.
+    pub fn set(
+        self,
+        path: impl Into<RequestPath>,
+        data: impl AsRef<[u8]>,
+        expected: ExpectedVersion,
+    ) -> Self {
+        let (path, data) = (path.into(), Some(Bytes::copy_from_slice(data.as_ref())));
+        self.write(Write::SetData { path, data, expected })
+    }
+
+    /// Creates a persistent node, or replaces its data if it exists, like [`Client::put`].
+    pub fn put(self, path: impl Into<RequestPath>, data: impl AsRef<[u8]>) -> Self {
+        self.create(path, data, CreateMode::PERSISTENT).with(Condition::OrReplace)
+    }
+
+    /// Deletes a node that has no children.
+    pub fn delete(self, path: impl Into<RequestPath>, expected: ExpectedVersion) -> Self {
+        self.write(Write::Delete { path: path.into(), expected })
+    }
+
+    /// Checks that the node exists and has the expected version. If not, the transaction fails.
+    pub fn check(self, path: impl Into<RequestPath>, expected: ExpectedVersion) -> Self {
+        self.write(Write::Check { path: path.into(), expected })
+    }
+
+    /// Checks that the node does not exist. Otherwise the transaction fails with [`NodeExists`](crate::ErrorCode::NodeExists).
+    pub fn check_absent(self, path: impl Into<RequestPath>) -> Self {
+        self.check(path, ExpectedVersion::Any).with(Condition::Absent)
+    }
+
+    /// Adds any [`Write`].
+    pub fn write(mut self, write: Write) -> Self {
+        self.writes.push(write);
+        self
+    }
+
+    /// Gives the set, delete or check that was added last the condition [`CreatedAt`](Condition::CreatedAt), in place of
+    /// any other.
+    pub fn if_created_at(self, czxid: Zxid) -> Self {
+        self.with(Condition::CreatedAt(czxid))
+    }
+
+    /// Gives the set, delete or check that was added last the condition [`ModifiedAt`](Condition::ModifiedAt), in place of
+    /// any other.
+    pub fn if_modified_at(self, mzxid: Zxid) -> Self {
+        self.with(Condition::ModifiedAt(mzxid))
+    }
+
+    fn with(self, condition: Condition) -> Self {
+        // Without an operation, the condition belongs to none, and the servers refuse the transaction.
+        let last = self.writes.len().checked_sub(1).unwrap_or(usize::MAX);
+        Self { conditions: self.conditions.with(last, condition), ..self }
+    }
+
+    /// Adds the operations of `other`.
+    pub(crate) fn followed_by(mut self, other: Self) -> Self {
+        if let Some(misplaced) = other.conditions.of(u32::MAX as usize) {
+            self.conditions = self.conditions.with(usize::MAX, misplaced);
+        }
+        for (index, write) in other.writes.into_iter().enumerate() {
+            if let Some(condition) = other.conditions.of(index) {
+                self.conditions = self.conditions.with(self.writes.len(), condition);
+            }
+            self.writes.push(write);
+        }
+        self
+    }
+}
+
+impl IntoFuture for Multi {
+    type Output = Result<Vec<WriteResult>, ClientError>;
+    type IntoFuture = Call<Vec<WriteResult>>;
+
+    fn into_future(self) -> Call<Vec<WriteResult>> {
+        write_if(self.client, Write::Multi(self.writes), self.conditions, |written| match written {
+            WriteResult::Multi(results) => Some(results),
+            _ => None,
+        })
+    }
+}

@@ -1,0 +1,98 @@
+//! Answers queries.
+//!
+//! The recent changes do not have the data that they wrote. The log entries in memory do, so a query for changes takes the data
+//! from there. That costs nothing as long as nobody asks.
+
+use crate::codec;
+use crate::types::{
+    Change, ChangeKind, ChangePage, ClientId, ErrorCode, LoggedTransaction, NodeChange, Query, Transaction,
+    Txn, WatchMode, ZnodePath, Zxid,
+};
+use crate::watch::Compacted;
+
+use super::super::Answer;
+use super::super::core::Core;
+use super::Clients;
+use super::watching::may_read;
+
+/// How many bytes of a transaction are decoded in the time of one visit of a node.
+const DECODED_PER_VISIT: usize = 32;
+
+impl Clients {
+    /// Answers a query, and adds its cost in visited nodes to `work`.
+    pub(super) fn query(
+        &self,
+        core: &Core,
+        id: ClientId,
+        query: &Query,
+        work: &mut u64,
+    ) -> Result<Answer, ErrorCode> {
+        let client = self.table.get(id).ok_or(ErrorCode::SessionExpired)?;
+        match query {
+            Query::Entries { path, after, limit } => {
+                core.state.tree.entries(&client.caller, path, after, *limit, work).map(Answer::Entries)
+            }
+            Query::Changes { path, since } => {
+                let path = path.parse().map_err(|_| ErrorCode::BadArguments)?;
+                *work += (self.recent.count_after(*since) + self.access.count_after(*since)) as u64;
+                let page = self.changes(core, id, &path, *since, work);
+                Ok(page.map_or_else(|Compacted { through }| Answer::Compacted { through }, Answer::Changes))
+            }
+        }
+    }
+
+    fn changes(
+        &self,
+        core: &Core,
+        id: ClientId,
+        path: &ZnodePath,
+        since: Zxid,
+        work: &mut u64,
+    ) -> Result<ChangePage, Compacted> {
+        if let Some(through) = self.last_interruption(id, path, WatchMode::PersistentRecursive, since) {
+            return Err(Compacted { through });
+        }
+        let mut rest = self.recent.within(path.as_str(), since)?.peekable();
+        let (mut page, mut len, mut count) = (ChangePage::default(), 0, 0);
+        while let Some(zxid) = rest.peek().map(|change| change.zxid) {
+            if len >= Query::PAGE_LEN || count >= Query::PAGE_ITEMS {
+                return Ok(page);
+            }
+            let (mut operations, size) = operations(core, zxid).ok_or(Compacted { through: zxid })?;
+            while let Some(Change { path, kind, acl, .. }) = rest.next_if(|change| change.zxid == zxid) {
+                // Each change that writes data comes from one operation, in the same order.
+                let written = |operation| match operation {
+                    Txn::Create { path: at, data, .. } | Txn::SetData { path: at, data, .. }
+                        if at == path =>
+                    {
+                        Some(data.unwrap_or_default())
+                    }
+                    _ => None,
+                };
+                let data = match kind {
+                    ChangeKind::Deleted { .. } => None,
+                    _ => Some(operations.find_map(written).ok_or(Compacted { through: zxid })?),
+                };
+                (len, count) = (len + path.as_str().len(), count + 1);
+                if may_read(&self.table, id, &acl) {
+                    page.changes.push(NodeChange { zxid, path, data });
+                }
+            }
+            (page.through, len) = (zxid, len + size);
+            *work += (size / DECODED_PER_VISIT) as u64;
+        }
+        Ok(ChangePage { through: core.state.applied, ..page })
+    }
+}
+
+/// Returns the operations of the transaction at `zxid` and its size in bytes, if it is still in memory.
+fn operations(core: &Core, zxid: Zxid) -> Option<(impl Iterator<Item = Txn>, usize)> {
+    let payload = core.zab.payload(zxid)?;
+    let size = payload.len();
+    let LoggedTransaction::<Transaction>::V1(transaction) = codec::decode_shared(payload).ok()?;
+    let operations = match transaction.txn {
+        Txn::Multi(operations) => operations,
+        operation => vec![operation],
+    };
+    Some((operations.into_iter(), size))
+}

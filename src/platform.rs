@@ -1,0 +1,82 @@
+//! Layer 7: what [`Server`](crate::Server) and remote clients take from their surroundings. Requires the feature `tokio`.
+//!
+//! That is the operating system, unless the simulator has put itself in its place. So the code that starts a server runs
+//! unchanged in a test.
+
+use std::cell::RefCell;
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::{Arc, LazyLock};
+
+use crate::node::{Clock, Monitor, SystemClock, entropy};
+use crate::storage::fs::{FileSystem, OsFileSystem};
+use crate::transport::links::{self, Incoming, Network, TcpNetwork, TransportError};
+
+/// A machine: its clock, entropy, disk and network.
+pub trait Platform: Send + Sync {
+    /// Returns the clock.
+    fn clock(&self) -> io::Result<Arc<dyn Clock>>;
+
+    /// Returns fresh random bytes.
+    fn entropy(&self) -> io::Result<[u8; 32]>;
+
+    /// Opens a directory, and creates it if it does not exist.
+    fn directory(&self, path: &Path) -> io::Result<Arc<dyn FileSystem>>;
+
+    /// Returns the network.
+    fn network(&self) -> Arc<dyn Network>;
+
+    /// Binds a port.
+    fn listen(&self, address: SocketAddr) -> Result<Incoming, TransportError>;
+
+    /// Returns whether slow work may move to threads of its own.
+    fn has_threads(&self) -> bool {
+        true
+    }
+
+    /// Returns a monitor for a server that starts now.
+    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
+        None
+    }
+}
+
+thread_local! {
+    static SUBSTITUTE: RefCell<Option<Arc<dyn Platform>>> = const { RefCell::new(None) };
+}
+
+/// Makes `platform` that of the servers and clients that start on this thread; `None` stands for the operating system. Returns
+/// the previous value.
+pub fn substitute(platform: Option<Arc<dyn Platform>>) -> Option<Arc<dyn Platform>> {
+    SUBSTITUTE.replace(platform)
+}
+
+/// Returns the platform of this thread.
+pub(crate) fn current() -> Arc<dyn Platform> {
+    static SYSTEM: LazyLock<Arc<dyn Platform>> = LazyLock::new(|| Arc::new(System));
+    SUBSTITUTE.with_borrow(|substitute| Arc::clone(substitute.as_ref().unwrap_or(&SYSTEM)))
+}
+
+struct System;
+
+impl Platform for System {
+    fn clock(&self) -> io::Result<Arc<dyn Clock>> {
+        Ok(Arc::new(SystemClock::shared()?))
+    }
+
+    fn entropy(&self) -> io::Result<[u8; 32]> {
+        entropy()
+    }
+
+    fn directory(&self, path: &Path) -> io::Result<Arc<dyn FileSystem>> {
+        Ok(Arc::new(OsFileSystem::new(path)?))
+    }
+
+    fn network(&self) -> Arc<dyn Network> {
+        Arc::new(TcpNetwork)
+    }
+
+    fn listen(&self, address: SocketAddr) -> Result<Incoming, TransportError> {
+        links::listen(address).map(links::incoming)
+    }
+}

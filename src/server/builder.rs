@@ -1,0 +1,266 @@
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::local_options;
+use crate::client::ClientOptions;
+use crate::node::{Monitor, NodeConfig};
+use crate::peer::{Limits, Timing};
+use crate::remote::{CONNECTIONS, ClientTlsConfig};
+use crate::storage::Storage;
+use crate::transport::Transport;
+use crate::transport::links::{Security, TcpLimits};
+use crate::transport::streams::Streams;
+use crate::types::{ClusterId, ServerId};
+
+/// The settings of a [`Server`](super::Server). [`start`](Self::start) checks them.
+///
+/// The servers of an ensemble find each other in one of two ways. With an [`address`](Self::address) and
+/// [`seeds`](Self::seeds), they number themselves and keep their own list. With [`members`](Self::members), you do both.
+#[must_use = "nothing is started until `start` is awaited"]
+pub struct ServerBuilder {
+    pub(super) dir: PathBuf,
+    pub(super) address: Option<String>,
+    pub(super) seeds: Option<Vec<String>>,
+    pub(super) voters: Option<usize>,
+    pub(super) replace_after: Option<Duration>,
+    pub(super) backup: Option<PathBuf>,
+    pub(super) members: Option<(ServerId, BTreeMap<ServerId, String>)>,
+    pub(super) observers: BTreeSet<ServerId>,
+    pub(super) cluster: Option<ClusterId>,
+    pub(super) config: Option<NodeConfig>,
+    pub(super) may_found: bool,
+    /// Whether the directory is formatted first, so that a majority of such servers founds the ensemble.
+    pub(crate) is_declared_new: bool,
+    pub(super) waits_for_sync: bool,
+    pub(super) waits_for_recovery: bool,
+    pub(super) listen: Option<SocketAddr>,
+    pub(super) secret: Option<Vec<u8>>,
+    pub(super) security: Option<Security>,
+    pub(super) streams: Option<Streams>,
+    pub(super) link_limits: TcpLimits,
+    pub(super) transport: Option<Arc<dyn Transport>>,
+    pub(super) storage: Option<Arc<dyn Storage>>,
+    pub(super) timing: Option<Timing>,
+    pub(super) limits: Option<Limits>,
+    pub(super) monitors: Vec<Arc<dyn Monitor>>,
+    pub(super) client_options: ClientOptions,
+    pub(super) clients: Option<String>,
+    pub(super) client_tls: Option<ClientTlsConfig>,
+    pub(super) connections: usize,
+}
+
+/// # Replicas that find each other
+impl ServerBuilder {
+    pub(super) fn new(dir: PathBuf) -> Self {
+        Self {
+            dir,
+            address: None,
+            seeds: None,
+            voters: None,
+            replace_after: Some(Duration::from_secs(60)),
+            backup: None,
+            members: None,
+            observers: BTreeSet::new(),
+            cluster: None,
+            config: None,
+            may_found: true,
+            is_declared_new: false,
+            waits_for_sync: false,
+            waits_for_recovery: true,
+            listen: None,
+            secret: None,
+            security: None,
+            streams: None,
+            link_limits: TcpLimits::default(),
+            transport: None,
+            storage: None,
+            timing: None,
+            limits: None,
+            monitors: Vec::new(),
+            client_options: local_options(),
+            clients: None,
+            client_tls: None,
+            connections: CONNECTIONS,
+        }
+    }
+
+    /// Sets the address at which the others reach this replica, as `host:port`. It may differ at each start.
+    ///
+    /// The replica listens there. If the host is a name other than `localhost`, it listens at every IPv4 address of the machine.
+    pub fn address(self, address: impl Into<String>) -> Self {
+        Self { address: Some(address.into()), ..self }
+    }
+
+    /// Sets where to look for other replicas, each as `host:port`. A name may have several addresses, and may resolve late or
+    /// change. It is enough that the seeds lead to one running replica.
+    pub fn seeds(self, seeds: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        Self { seeds: Some(seeds.into_iter().map(Into::into).collect()), ..self }
+    }
+
+    /// Sets how many replicas found the ensemble and vote in it; 3 by default. Further replicas are observers. Once the ensemble
+    /// exists, only [`Server::set_voters`](super::Server::set_voters) changes the number.
+    pub fn voters(self, voters: usize) -> Self {
+        Self { voters: Some(voters), ..self }
+    }
+
+    /// Sets how long a member may be absent before it is removed; 60 seconds by default, and never with `None`. A voter is removed
+    /// only if an observer can take its place. If it returns, it becomes an observer. The leader's setting counts.
+    pub fn replace_after(self, absence: impl Into<Option<Duration>>) -> Self {
+        Self { replace_after: absence.into(), ..self }
+    }
+
+    /// Sets whether this server may found an ensemble; by default it may. An ensemble is founded once all its voters run and
+    /// none has data.
+    ///
+    /// So enough servers without data, which reach no server with data, found a second ensemble. To rule that out, pass `false`
+    /// once the ensemble exists.
+    pub fn may_found(self, may_found: bool) -> Self {
+        Self { may_found, ..self }
+    }
+
+    /// Founds the ensemble with the data of a [backup](crate::backup), instead of none. Give all replicas the same backup. This
+    /// has no effect on a replica that has data, or that finds an ensemble.
+    pub fn found_from(self, backup: impl Into<PathBuf>) -> Self {
+        Self { backup: Some(backup.into()), ..self }
+    }
+}
+
+/// # A fixed list
+impl ServerBuilder {
+    /// Sets the id of this server, and the id and address of each server. Use this in place of seeds.
+    pub fn members(self, own: u64, members: impl IntoIterator<Item = (u64, impl Into<String>)>) -> Self {
+        let members = members.into_iter().map(|(id, address)| (ServerId::new(id), address.into())).collect();
+        Self { members: Some((ServerId::new(own), members)), ..self }
+    }
+
+    /// Sets which of the [`members`](Self::members) do not vote.
+    pub fn observers(self, observers: impl IntoIterator<Item = u64>) -> Self {
+        Self { observers: observers.into_iter().map(ServerId::new).collect(), ..self }
+    }
+
+    /// Sets the id of the ensemble of these [`members`](Self::members); 1 by default. Ensembles that could reach each other by
+    /// mistake need different ids.
+    pub fn cluster(self, cluster: ClusterId) -> Self {
+        Self { cluster: Some(cluster), ..self }
+    }
+
+    /// Sets the whole configuration of the node, in place of [`members`](Self::members). The addresses are those in its ensemble.
+    /// It also decides whether the server may found one.
+    pub fn config(self, config: NodeConfig) -> Self {
+        Self { config: Some(config), ..self }
+    }
+
+    /// Carries the frames between the servers over the host's own transport. Needs a fixed list; with seeds, use
+    /// [`streams`](Self::streams).
+    pub fn transport(self, transport: Arc<dyn Transport>) -> Self {
+        Self { transport: Some(transport), ..self }
+    }
+
+    /// Keeps the data in the host's own storage, and not in the directory. Needs a fixed list.
+    pub fn storage(self, storage: Arc<dyn Storage>) -> Self {
+        Self { storage: Some(storage), ..self }
+    }
+}
+
+/// # The links between the servers
+impl ServerBuilder {
+    /// Authenticates and encrypts the links with a secret that all servers share: at least 32 random bytes. White space around a
+    /// text is ignored. Whoever has the secret can read and change all data.
+    ///
+    /// Without a secret or another [`security`](Self::security), the servers use only loopback addresses.
+    pub fn secret(self, secret: impl AsRef<[u8]>) -> Self {
+        Self { secret: Some(secret.as_ref().to_vec()), ..self }
+    }
+
+    /// Uses certificates or a trusted network, in place of a secret. With seeds, each certificate must have the name
+    /// [`TlsConfig::REPLICA_NAME`](crate::transport::tcp::TlsConfig::REPLICA_NAME).
+    pub fn security(self, security: Security) -> Self {
+        Self { security: Some(security), ..self }
+    }
+
+    /// Listens at another address than the one that the others use, as behind NAT.
+    pub fn listen(self, listen: SocketAddr) -> Self {
+        Self { listen: Some(listen), ..self }
+    }
+
+    /// Binds no port, and uses the host's own streams instead. The host must accept streams while [`start`](Self::start) waits.
+    pub fn streams(self, streams: Streams) -> Self {
+        Self { streams: Some(streams), ..self }
+    }
+
+    /// Sets the queue limits and timeouts of the links.
+    pub fn link_limits(self, link_limits: TcpLimits) -> Self {
+        Self { link_limits, ..self }
+    }
+}
+
+/// # The server and its clients
+impl ServerBuilder {
+    /// Sets the timeouts of elections and sessions.
+    pub fn timing(self, timing: Timing) -> Self {
+        Self { timing: Some(timing), ..self }
+    }
+
+    /// Sets the limits of the server.
+    pub fn limits(self, limits: Limits) -> Self {
+        Self { limits: Some(limits), ..self }
+    }
+
+    /// Adds a monitor.
+    pub fn monitor(mut self, monitor: Arc<dyn Monitor>) -> Self {
+        self.monitors.push(monitor);
+        self
+    }
+
+    /// Withholds the server's vote until a leader has synchronised it. Use this for one start, after its directory was restored
+    /// from an older image.
+    pub fn waits_for_sync(self, waits_for_sync: bool) -> Self {
+        Self { waits_for_sync, ..self }
+    }
+
+    /// Sets whether [`start`](Self::start) waits until the stored data is loaded; by default it does. Otherwise
+    /// [`Server::stopped`](super::Server::stopped) reports data that cannot be loaded.
+    pub fn waits_for_recovery(self, waits_for_recovery: bool) -> Self {
+        Self { waits_for_recovery, ..self }
+    }
+
+    /// Sets the session timeout of the clients of [`Server::client`](super::Server::client) and
+    /// [`Server::coordinate`](super::Server::coordinate); 10 seconds by default. After that time, the locks and shards of a
+    /// dead process pass on.
+    pub fn session_timeout(mut self, timeout: Duration) -> Self {
+        self.client_options.session_timeout = timeout;
+        self
+    }
+
+    /// Accepts clients in other processes at `host:port`; see [`Client::connect`](crate::Client::connect).
+    pub fn clients(self, address: impl Into<String>) -> Self {
+        Self { clients: Some(address.into()), ..self }
+    }
+
+    /// Encrypts the connections of those clients.
+    pub fn client_tls(self, certificates: ClientTlsConfig) -> Self {
+        Self { client_tls: Some(certificates), ..self }
+    }
+
+    /// Sets how many of those clients may be connected; see
+    /// [`RemoteClients::with_limit`](crate::remote::RemoteClients::with_limit).
+    pub fn connections(self, connections: usize) -> Self {
+        Self { connections, ..self }
+    }
+}
+
+/// Hides the secret.
+impl fmt::Debug for ServerBuilder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ServerBuilder")
+            .field("dir", &self.dir)
+            .field("address", &self.address)
+            .field("seeds", &self.seeds)
+            .field("members", &self.members)
+            .finish_non_exhaustive()
+    }
+}

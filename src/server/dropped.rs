@@ -1,0 +1,45 @@
+//! The servers that were dropped and are still stopping. A drop cannot wait, so the next start on the same directory does.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::watch::Receiver;
+use tokio::time::timeout;
+
+use super::StopReason;
+use crate::platform::Platform;
+
+/// How long a start waits. A dropped server keeps running if the host has a clone of its node.
+const WAIT: Duration = Duration::from_secs(5);
+
+struct Stopping {
+    platform: Weak<dyn Platform>,
+    dir: PathBuf,
+    ended: Receiver<Option<StopReason>>,
+}
+
+static STOPPING: Mutex<Vec<Stopping>> = Mutex::new(Vec::new());
+
+pub(super) fn record(platform: &Arc<dyn Platform>, dir: &Path, ended: Receiver<Option<StopReason>>) {
+    let mut stopping = STOPPING.lock();
+    stopping.push(Stopping { platform: Arc::downgrade(platform), dir: dir.to_owned(), ended });
+    stopping.retain(|server| server.ended.has_changed().is_ok());
+}
+
+/// Waits until no dropped server of this process uses `dir`, but not for long.
+pub(super) async fn wait_for(platform: &Arc<dyn Platform>, dir: &Path) {
+    let is_same = |server: &&Stopping| server.dir == dir && server.platform.ptr_eq(&Arc::downgrade(platform));
+    let ended = STOPPING.lock().iter().rev().find(is_same).map(|server| server.ended.clone());
+    if let Some(ended) = ended {
+        // If it still runs, the start finds its port or its directory in use.
+        drop(timeout(WAIT, reason(ended)).await);
+    }
+}
+
+/// Waits until a server has ended.
+pub(super) async fn reason(mut ended: Receiver<Option<StopReason>>) -> StopReason {
+    let reason = ended.wait_for(Option::is_some).await;
+    reason.ok().and_then(|reason| reason.clone()).unwrap_or(StopReason::Aborted)
+}

@@ -1,0 +1,218 @@
+//! Layer 9: [`Server`], the way to embed a server in your own process. Requires the feature `tokio`.
+
+mod builder;
+mod dropped;
+mod error;
+mod monitors;
+mod replicas;
+mod start;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+use std::future::ready;
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+
+use tokio::sync::watch;
+
+use self::replicas::Replica;
+use crate::client::{Client, ClientError, ClientOptions};
+use crate::node::Node;
+use crate::platform::Platform;
+use crate::recipes::across_sessions;
+use crate::remote::{ClientTls, ClientTlsConfig, TlsError};
+use crate::transport::links::{Links, Task, TlsConfig, TransportError};
+
+pub use self::builder::ServerBuilder;
+pub use self::error::{ReplicaError, StartError, StopReason};
+
+/// A running server of the ensemble, inside your own process.
+///
+/// Each replica of your service starts one, with the same call at every start. Only the address differs.
+///
+/// ```no_run
+/// use quorate::Server;
+///
+/// # async fn example(secret: String) -> Result<(), Box<dyn std::error::Error>> {
+/// let builder = Server::builder("data").address("app-0.app:7100").seeds(["app:7100"]);
+/// let server = builder.voters(3).secret(secret).start().await?;
+/// server.client()?.put("/hello", "world").await?;
+/// # Ok(())
+/// # }
+/// ```
+///
+/// Dropping it stops the server, unless you keep a clone of its [`Node`]. For another executor than tokio, use `Node` itself.
+pub struct Server {
+    node: Node,
+    /// The connections to the other servers. They are closed when the node stops.
+    links: Weak<Links>,
+    /// `None` with a fixed list of members.
+    replica: Option<Replica>,
+    /// Accepts remote clients.
+    accepting: Option<Task>,
+    client_tls: Option<Arc<ClientTls>>,
+    client_options: ClientOptions,
+    /// Set once the server has released its directory and its port.
+    ended: watch::Receiver<Option<StopReason>>,
+    dir: PathBuf,
+    platform: Arc<dyn Platform>,
+}
+
+impl Server {
+    /// Begins the settings of a server that keeps its data in `dir`. The directory is created if it does not exist.
+    pub fn builder(dir: impl Into<PathBuf>) -> ServerBuilder {
+        ServerBuilder::new(dir.into())
+    }
+
+    /// Starts a client of this server, with a session of its own. Its calls wait while the server has no quorum.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the [session timeout](ServerBuilder::session_timeout) is zero.
+    pub fn client(&self) -> Result<Client, ClientError> {
+        self.client_with(self.client_options.clone())
+    }
+
+    /// Like [`client`](Self::client), with other options.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if an option is invalid.
+    pub fn client_with(&self, options: ClientOptions) -> Result<Client, ClientError> {
+        start_client(&self.node, options)
+    }
+
+    /// Runs `work` with a new client, and again with another one each time the session expires; see [`across_sessions`].
+    /// Returns the result of `work`.
+    ///
+    /// # Errors
+    ///
+    /// If the server stops first, drops `work` and returns the reason.
+    pub async fn coordinate<T, E: From<ClientError>, Work: Future<Output = Result<T, E>>>(
+        &self,
+        work: impl FnMut(Client) -> Work,
+    ) -> Result<Result<T, E>, StopReason> {
+        tokio::select! {
+            biased;
+            reason = self.stopped() => Err(reason),
+            result = across_sessions(|| ready(self.client()), work) => match result {
+                // The clients of a stopped server fail before its reason is known.
+                Ok(Err(_)) if self.node.status().await.is_err() => Err(self.stopped().await),
+                result => Ok(result.unwrap_or_else(|error| Err(error.into()))),
+            },
+        }
+    }
+
+    /// Waits until the server has stopped, and returns why. Then its directory can be opened again.
+    pub async fn stopped(&self) -> StopReason {
+        dropped::reason(self.ended.clone()).await
+    }
+
+    /// Stops the server, and waits until its directory can be opened again. It stays a member, as for a restart. Sessions
+    /// continue at the other servers.
+    pub async fn stop(mut self) {
+        if let Some(mut accepting) = self.accepting.take() {
+            accepting.0.abort();
+            // Wait for the task to end, so that the port is free. The error only reports that the task was aborted.
+            drop((&mut accepting.0).await);
+        }
+        self.node.shutdown();
+        self.stopped().await;
+    }
+
+    /// Leaves the ensemble, and stops. If this replica votes, an observer takes its place; without one, the ensemble has
+    /// one voter fewer until a replica joins. If the replica is started again, it joins again.
+    ///
+    /// This waits while the other voters have no quorum. Dropping the future stops the server.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the server was started without seeds, or is the only member. It stops all the same.
+    pub async fn leave(self) -> Result<(), ReplicaError> {
+        let left = match &self.replica {
+            Some(replica) => self.unless_stopped(replica.leave()).await,
+            None => Err(ReplicaError::NoSeeds),
+        };
+        self.stop().await;
+        left
+    }
+
+    /// Sets how many replicas vote, for the whole ensemble and across restarts. Returns once the number is stored. Observers
+    /// become voters, or voters observers, as soon as that is possible.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the server was started without seeds, or the number is not from 1 to 31.
+    pub async fn set_voters(&self, voters: usize) -> Result<(), ReplicaError> {
+        let replica = self.replica.as_ref().ok_or(ReplicaError::NoSeeds)?;
+        self.unless_stopped(replica.set_voters(&self.node, voters)).await
+    }
+
+    async fn unless_stopped(
+        &self,
+        work: impl Future<Output = Result<(), ReplicaError>>,
+    ) -> Result<(), ReplicaError> {
+        tokio::select! {
+            biased;
+            result = work => result,
+            _ = self.stopped() => Err(ReplicaError::Stopped),
+        }
+    }
+
+    /// Replaces the certificates that this server uses for connections to other servers, without a restart. Use this to
+    /// renew a certificate before it expires; see [`TcpTransport::replace_certificates`]. Does nothing if the server
+    /// has stopped, or has a transport of the host.
+    ///
+    /// [`TcpTransport::replace_certificates`]: crate::transport::tcp::TcpTransport::replace_certificates
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the certificates cannot be used, or the server was started without any. Then nothing changes.
+    pub fn replace_certificates(&self, certificates: &TlsConfig) -> Result<(), TransportError> {
+        self.links.upgrade().map_or(Ok(()), |links| links.replace_certificates(certificates))
+    }
+
+    /// Replaces the certificates for remote clients. New connections use them; existing ones are not affected.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the certificates cannot be used, or the server was started without any. Then nothing changes.
+    pub fn replace_client_certificates(&self, certificates: &ClientTlsConfig) -> Result<(), TlsError> {
+        let cause = "the server was started without `client_tls`; set it and restart the server".to_owned();
+        let tls = self.client_tls.as_ref().ok_or(TlsError { part: "the port for clients", cause })?;
+        tls.replace(certificates)
+    }
+
+    /// Returns the handle to the server. It gives access to the server's status and events, and opens connections for
+    /// your own protocols.
+    #[must_use]
+    pub fn node(&self) -> &Node {
+        &self.node
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        dropped::record(&self.platform, &self.dir, self.ended.clone());
+    }
+}
+
+impl fmt::Debug for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Server").field("dir", &self.dir).field("node", &self.node).finish_non_exhaustive()
+    }
+}
+
+/// Starts a client that does not keep `node` running.
+fn start_client(node: &Node, options: ClientOptions) -> Result<Client, ClientError> {
+    let (client, driver) = Client::new([node], node.clock(), options)?;
+    tokio::spawn(driver);
+    Ok(client)
+}
+
+/// Returns the default options of a client in this process.
+fn local_options() -> ClientOptions {
+    // A fixed seed is enough. It is only used for retry jitter, which does not matter within a process.
+    ClientOptions::new([0; 32])
+}

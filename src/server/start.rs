@@ -1,0 +1,329 @@
+//! Turns the settings into a running server. It checks them, binds the ports, and only then touches the directory.
+
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::io;
+use std::sync::{Arc, Weak};
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use tokio::sync::watch;
+
+use super::replicas::{self, Joined, Replica};
+use super::{ReplicaError, Server, ServerBuilder, StartError, StopReason, dropped, monitors};
+use crate::node::{EmbedError, Node, NodeConfig, NodeConnector, NodeDriver};
+use crate::peer::{Ensemble, PeerConfig};
+use crate::platform::{self, Platform};
+use crate::remote::{ClientTls, RemoteClients};
+use crate::storage::fs::FileSystem;
+use crate::storage::{FileStorage, FileStorageOptions, IfEmpty, Storage, io_error};
+use crate::transport::Transport;
+use crate::transport::links::{
+    Endpoint, Incoming, Links, Names, Network, Port, Security, Task, Tls, TransportError, check_runtime,
+    listen_address,
+};
+use crate::types::{ClusterId, ServerId};
+
+/// Runs beside the node. Returns only if the server must stop.
+type Companion = Box<dyn FnOnce(NodeConnector) -> BoxFuture<'static, ReplicaError> + Send>;
+
+/// What a node is made of.
+struct Parts {
+    config: NodeConfig,
+    transport: Arc<dyn Transport>,
+    links: Weak<Links>,
+    storage: Arc<dyn Storage>,
+    replica: Option<(Replica, Companion)>,
+}
+
+/// A start in progress.
+struct Start {
+    settings: ServerBuilder,
+    platform: Arc<dyn Platform>,
+}
+
+impl ServerBuilder {
+    /// Starts the server. Call this within a tokio runtime that has I/O and time enabled and lives as long as the server.
+    ///
+    /// A replica with seeds and an empty directory waits here until it has founded the ensemble with the others, or was admitted
+    /// to it. Any other server waits only for its own data, and the calls of its clients wait for a quorum. Dropping the future
+    /// has the effect of a crash, which is safe.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the settings are invalid, an address cannot be bound, the directory or its data cannot be used, or the
+    /// replica must not take part.
+    pub async fn start(self) -> Result<Server, StartError> {
+        check_runtime()?;
+        self.check()?;
+        let platform = platform::current();
+        dropped::wait_for(&platform, &self.dir).await;
+        Start { settings: self, platform }.run().await
+    }
+
+    /// Refuses a setting that would have no effect.
+    fn check(&self) -> Result<(), StartError> {
+        let seeds = [
+            ("address", self.address.is_some()),
+            ("seeds", self.seeds.is_some()),
+            ("voters", self.voters.is_some()),
+            ("found_from", self.backup.is_some()),
+        ];
+        let list = [
+            ("members", self.members.is_some()),
+            ("observers", !self.observers.is_empty()),
+            ("cluster", self.cluster.is_some()),
+        ];
+        let (secret, security) = (("secret", self.secret.is_some()), ("security", self.security.is_some()));
+        let (listen, streams) = (("listen", self.listen.is_some()), ("streams", self.streams.is_some()));
+        let (config, transport) =
+            (("config", self.config.is_some()), ("transport", self.transport.is_some()));
+        let exclusive: [(&[_], &[_]); 6] = [
+            (&seeds, &list),
+            (&seeds, &[config, transport, ("storage", self.storage.is_some())]),
+            (&list, &[config]),
+            (&[transport], &[secret, security, listen, streams]),
+            (&[secret], &[security]),
+            (&[listen], &[streams]),
+        ];
+        let first_set =
+            |settings: &[(&'static str, bool)]| settings.iter().find(|(_, is_set)| *is_set).map(|set| set.0);
+        match exclusive.iter().find_map(|(some, others)| first_set(some).zip(first_set(others))) {
+            Some((one, other)) => {
+                Err(StartError::Settings(format!("`{one}` does not go with `{other}`; remove one")))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+impl Start {
+    async fn run(self) -> Result<Server, StartError> {
+        let settings = &self.settings;
+        let client_tls = settings.client_tls.as_ref().map(ClientTls::new).transpose()?.map(Arc::new);
+        let clock = self.platform.clock().map_err(EmbedError::System)?;
+        let listener = match &settings.clients {
+            Some(address) => Some(self.listen_for_clients(address).await?),
+            None => None,
+        };
+        let Parts { config, transport, links, storage, replica } = match self.fixed_config()? {
+            Some((config, peers)) => self.with_list(config, &peers)?,
+            None => self.with_seeds().await?,
+        };
+        let monitor =
+            monitors::combine(settings.monitors.iter().cloned().chain(self.platform.monitor()).collect());
+        let (node, driver) = Node::start_with(config, transport, storage, clock, monitor)?;
+        let (replica, companion) = replica.unzip();
+        let (end, ended) = watch::channel(None);
+        let (connector, server) = (node.connector(), node.server());
+        tokio::spawn(async move {
+            let reason = supervise(driver, connector, companion).await;
+            if reason != StopReason::Requested {
+                tracing::error!(%server, error = %reason, "the server has stopped");
+            }
+            end.send_replace(Some(reason));
+        });
+        let Self { settings, platform } = self;
+        let ServerBuilder { dir, client_options, connections, waits_for_recovery, .. } = settings;
+        let mut server = Server {
+            node,
+            links,
+            replica,
+            accepting: None,
+            client_tls,
+            client_options,
+            ended,
+            dir,
+            platform,
+        };
+        if waits_for_recovery && server.node.status().await.is_err() {
+            return Err(server.stopped().await.into());
+        }
+        server.accepting = listener.map(|listener| {
+            let clients = RemoteClients::new(&server.node).with_limit(connections);
+            let clients =
+                if let Some(tls) = server.client_tls.clone() { clients.with_tls(tls) } else { clients };
+            Task(tokio::spawn(clients.accept_from(listener)))
+        });
+        Ok(server)
+    }
+
+    async fn listen_for_clients(&self, address: &str) -> Result<Incoming, StartError> {
+        let failed = |source| StartError::Clients { address: address.to_owned(), source };
+        let mut error = io::Error::from(io::ErrorKind::AddrNotAvailable);
+        let found = self.platform.network().resolve(address).await.map_err(failed)?;
+        for resolved in found.iter().filter_map(|resolved| resolved.parse().ok()) {
+            match self.platform.listen(resolved) {
+                Err(TransportError::Listen { source, .. }) => error = source,
+                listening => return Ok(listening?),
+            }
+        }
+        Err(failed(error))
+    }
+
+    /// Returns the configuration and the addresses, if the server has a fixed list.
+    fn fixed_config(&self) -> Result<Option<(NodeConfig, BTreeMap<ServerId, String>)>, StartError> {
+        let settings = &self.settings;
+        if let Some(config) = &settings.config {
+            let ensemble = &config.peer.ensemble;
+            let address = |(server, _)| Some((server, ensemble.address(server)?.quorum.to_string()));
+            return Ok(Some((
+                self.configure(config.clone())?,
+                ensemble.members().filter_map(address).collect(),
+            )));
+        }
+        let Some((server, peers)) = &settings.members else { return Ok(None) };
+        if let Some(unknown) = settings.observers.iter().find(|observer| !peers.contains_key(observer)) {
+            return Err(StartError::Settings(format!("the observer {unknown} is not among the `members`")));
+        }
+        let ensemble = Ensemble::majority(peers.keys().copied()).with_observers(settings.observers.clone());
+        let mut peer = self.peer_config(settings.cluster.unwrap_or(ClusterId::new(1)), *server, ensemble)?;
+        peer.set_founds_when_all_are_new(settings.may_found);
+        Ok(Some((self.configure(peer.into())?, peers.clone())))
+    }
+
+    fn peer_config(
+        &self,
+        cluster: ClusterId,
+        server: ServerId,
+        ensemble: Ensemble,
+    ) -> Result<PeerConfig, StartError> {
+        let mut peer =
+            PeerConfig::new(cluster, server, ensemble, self.platform.entropy().map_err(EmbedError::System)?);
+        // The defaults of the node depend on the limits.
+        peer.limits = self.settings.limits.clone().unwrap_or(peer.limits);
+        Ok(peer)
+    }
+
+    /// Applies the settings of the node, and checks the result.
+    fn configure(&self, mut config: NodeConfig) -> Result<NodeConfig, StartError> {
+        config.peer.timing = self.settings.timing.clone().unwrap_or(config.peer.timing);
+        config.peer.limits = self.settings.limits.clone().unwrap_or(config.peer.limits);
+        if self.settings.waits_for_sync {
+            config.peer.set_waits_for_sync(true);
+        }
+        config.validate()?;
+        Ok(config)
+    }
+
+    fn with_list(&self, config: NodeConfig, peers: &BTreeMap<ServerId, String>) -> Result<Parts, StartError> {
+        let (cluster, server) = (config.peer.cluster, config.peer.server);
+        let (transport, links) = match &self.settings.transport {
+            Some(transport) => (Arc::clone(transport), Weak::new()),
+            None => {
+                let address = peers.get(&server).cloned().unwrap_or_default();
+                let malformed = TransportError::PeerAddress { peer: server, address: address.clone() };
+                self.security().check_peers(peers)?;
+                let port = self.open_port(&address, Names::PerServer(cluster, server), malformed.into())?;
+                let links = Arc::new(Links::start(port, cluster, server, peers));
+                (Arc::clone(&links) as _, Arc::downgrade(&links))
+            }
+        };
+        let storage = match &self.settings.storage {
+            Some(storage) => Arc::clone(storage),
+            None => {
+                let (files, options) = (self.directory()?, file_options(cluster, server));
+                if self.settings.is_declared_new {
+                    FileStorage::format_on(Arc::clone(&files), &options)?;
+                }
+                self.open_storage(files, options)?
+            }
+        };
+        Ok(Parts { config, transport, links, storage, replica: None })
+    }
+
+    async fn with_seeds(&self) -> Result<Parts, StartError> {
+        let settings = replicas::Settings::of(&self.settings)?;
+        let config = |cluster, server, ensemble| {
+            let mut peer = self.peer_config(cluster, server, ensemble)?;
+            peer.list_is_only_initial = true;
+            self.configure(peer.into())
+        };
+        // An invalid setting must be found before the replica takes part in a founding.
+        let one = ServerId::new(1);
+        config(ClusterId::new(1), one, Ensemble::majority([one]))?;
+        let malformed = replicas::malformed("address", &settings.address);
+        let port = self.open_port(&settings.address, Names::Replicas, malformed)?;
+        let files = self.directory()?;
+        let Joined { cluster, server, initial, transport, links, replica, keeper } =
+            replicas::join(settings, port, Arc::clone(&files), &*self.platform).await?;
+        let storage = self.open_storage(files, file_options(cluster, server))?;
+        let companion: Companion = Box::new(move |node| keeper.run(node).boxed());
+        let config = config(cluster, server, initial)?;
+        Ok(Parts { config, transport, links, storage, replica: Some((replica, companion)) })
+    }
+
+    /// Returns the security that decides which addresses are allowed.
+    fn security(&self) -> &Security {
+        match (&self.settings.secret, &self.settings.security) {
+            // The links are encrypted, so any address is allowed.
+            (Some(_), _) => &Security::InsecureTrustedNetwork,
+            (None, security) => security.as_ref().unwrap_or(&Security::LoopbackOnly),
+        }
+    }
+
+    /// Starts to accept streams as the server at `address`. Returns `malformed` if that is not of the form `host:port`.
+    fn open_port(&self, address: &str, names: Names, malformed: StartError) -> Result<Arc<Port>, StartError> {
+        let settings = &self.settings;
+        let listen = settings.listen.or_else(|| listen_address(address)).ok_or(malformed)?;
+        settings.link_limits.validate()?;
+        self.security().check_address(listen)?;
+        let tls = match (&settings.secret, &settings.security) {
+            (Some(secret), _) => Some(Tls::with_secret(secret)?),
+            (None, Some(Security::MutualTls(certificates))) => {
+                Some(Tls::with_certificates(certificates, names)?)
+            }
+            (None, _) => None,
+        };
+        let tls = if self.platform.has_threads() { tls.map(Tls::on_threads).transpose()? } else { tls };
+        let (network, incoming) = match &settings.streams {
+            Some(streams) => (Arc::new(streams.clone()) as Arc<dyn Network>, streams.incoming()),
+            None => (self.platform.network(), self.platform.listen(listen)?),
+        };
+        let is_loopback_only = matches!(self.security(), Security::LoopbackOnly);
+        Ok(Port::open(
+            Endpoint { network, tls, is_loopback_only, limits: settings.link_limits.clone() },
+            incoming,
+        ))
+    }
+
+    fn directory(&self) -> Result<Arc<dyn FileSystem>, StartError> {
+        let dir = &self.settings.dir;
+        Ok(self.platform.directory(dir).map_err(io_error(|| format!("opening {}", dir.display())))?)
+    }
+
+    fn open_storage(
+        &self,
+        files: Arc<dyn FileSystem>,
+        options: FileStorageOptions,
+    ) -> Result<Arc<dyn Storage>, StartError> {
+        let open = if self.platform.has_threads() { FileStorage::open_on } else { FileStorage::open_inline };
+        Ok(Arc::new(open(files, options)?))
+    }
+}
+
+pub(super) const fn file_options(cluster: ClusterId, server: ServerId) -> FileStorageOptions {
+    FileStorageOptions::new(cluster, server, IfEmpty::SyncBeforeVoting)
+}
+
+/// Runs the node and its companion. Returns once the node has released its storage and its transport.
+async fn supervise(mut driver: NodeDriver, node: NodeConnector, companion: Option<Companion>) -> StopReason {
+    // A task of its own, so that the node's many wakes do not poll it.
+    let companion = companion.map(|run| Task(tokio::spawn(run(node.clone()))));
+    let objection = async {
+        match companion {
+            Some(mut companion) => (&mut companion.0).await.map_or(StopReason::Aborted, StopReason::Replica),
+            None => pending().await,
+        }
+    };
+    tokio::select! {
+        biased;
+        ended = &mut driver => ended.map_or_else(StopReason::Failed, |()| StopReason::Requested),
+        reason = objection => {
+            if let Some(node) = node.upgrade() {
+                node.shutdown();
+            }
+            driver.await.map_or_else(StopReason::Failed, |()| reason)
+        }
+    }
+}

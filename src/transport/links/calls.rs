@@ -1,0 +1,76 @@
+//! Calls: one question and one answer on a stream of their own. Replicas use them to find each other before they have ids.
+//!
+//! The caller sends a [`Greeting`] and one frame. The other side sends the answer to the greeting, and one frame.
+
+use std::io;
+
+use bytes::Bytes;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::timeout;
+
+use super::frames::{FrameReader, Stream};
+use super::greeting::{ANSWER_LEN, Greeting};
+use super::port::Answerer;
+use super::{ConnectionRefusal, Endpoint, LinkError};
+use crate::types::{ServerId, VersionRange};
+
+pub(super) const PROTOCOL: Greeting = Greeting { magic: *b"QRT-call", versions: VersionRange::new(1, 1) };
+
+/// The longest question or answer, in bytes.
+const MAX_LEN: usize = 1 << 20;
+
+impl Endpoint {
+    /// Sends the frame `question` to a resolved address, and returns the answer.
+    pub(crate) async fn call(&self, resolved: &str, question: &[u8]) -> Result<Bytes, LinkError> {
+        self.check_address(resolved)?;
+        let stream = timeout(self.limits.connect, self.network.connect(resolved))
+            .await
+            .map_err(|_| LinkError::Timeout("connecting"))?
+            .map_err(|error| LinkError::Connect(format!("{resolved}: {error}")))?;
+        let exchange = async {
+            let mut stream = match &self.tls {
+                // The names of replicas do not depend on the id.
+                Some(tls) => tls.connect(stream, ServerId::new(0)).await?,
+                None => stream,
+            };
+            send(&mut stream, &PROTOCOL.encode(), question).await?;
+            let mut answer = [0; ANSWER_LEN];
+            stream.read_exact(&mut answer).await.map_err(broken)?;
+            match PROTOCOL.decode_answer(&answer) {
+                Some((_, 0)) => self.receive(&mut stream).await,
+                Some(_) => Err(LinkError::Refused(ConnectionRefusal::Version)),
+                None => Err(LinkError::Handshake("it uses another protocol".to_owned())),
+            }
+        };
+        timeout(self.limits.handshake, exchange).await.unwrap_or(Err(LinkError::Timeout("the handshake")))
+    }
+
+    /// Answers a caller that has sent its greeting with these `versions`.
+    pub(super) async fn answer(
+        &self,
+        mut stream: Box<dyn Stream>,
+        versions: VersionRange,
+        answerer: &Answerer,
+    ) -> Result<(), LinkError> {
+        let question = self.receive(&mut stream).await?;
+        let answer = PROTOCOL.versions.common_with(versions).and_then(|_| answerer(question));
+        let greeting = PROTOCOL.encode_answer(versions, u8::from(answer.is_none()));
+        send(&mut stream, &greeting, &answer.unwrap_or_default()).await?;
+        // The caller may have closed the stream already.
+        drop(stream.shutdown().await);
+        Ok(())
+    }
+
+    async fn receive(&self, stream: &mut Box<dyn Stream>) -> Result<Bytes, LinkError> {
+        FrameReader::new(stream, self.limits.handshake).with_max_len(MAX_LEN).next().await
+    }
+}
+
+async fn send(stream: &mut Box<dyn Stream>, greeting: &[u8], frame: &[u8]) -> Result<(), LinkError> {
+    stream.write_all(&[greeting, frame].concat()).await.map_err(broken)?;
+    stream.flush().await.map_err(broken)
+}
+
+fn broken(error: io::Error) -> LinkError {
+    LinkError::Handshake(error.to_string())
+}

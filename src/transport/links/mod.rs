@@ -1,0 +1,181 @@
+//! The links between servers, over byte streams of any kind: handshakes, lanes, bounded queues, pings and reconnects.
+//!
+//! A [`Port`] opens and accepts authenticated streams on a [`Network`]. [`Links`] carries the frames of one server over a port.
+
+pub(super) mod accept;
+mod calls;
+mod config;
+pub(super) mod dial;
+mod error;
+pub(crate) mod frames;
+mod gone_peers;
+pub(crate) mod greeting;
+mod guests;
+mod handshakes;
+pub(super) mod hello;
+mod network;
+mod outbox;
+mod peers;
+mod port;
+mod secret;
+pub(super) mod tls;
+mod traffic;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use tokio::task::JoinHandle;
+
+use self::gone_peers::GonePeers;
+use self::peers::Peers;
+use super::Transport;
+use super::inbox::Inbox;
+use crate::codec;
+use crate::types::{ClusterId, Lane, ServerId};
+
+pub use self::config::{Security, TcpLimits, TlsConfig};
+pub use self::error::{ConnectionRefusal, LinkError, TransportError};
+pub(crate) use self::handshakes::HandshakeThreads;
+pub use self::network::{Incoming, Network};
+pub(crate) use self::network::{TcpNetwork, check_runtime, incoming, listen, listen_address, with_runtime};
+pub(crate) use self::port::{Endpoint, Port};
+pub(crate) use self::tls::{Names, Tls};
+
+/// The connections of one server to its peers. [`TcpTransport`](super::tcp::TcpTransport) describes their behaviour.
+pub(crate) struct Links {
+    pub(super) shared: Arc<Shared>,
+    port: Arc<Port>,
+}
+
+/// The status of the outgoing connection to one peer for one lane.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct LinkStatus {
+    /// The peer.
+    pub peer: ServerId,
+    /// The lane.
+    pub lane: Lane,
+    /// Whether the connection is open.
+    pub connected: bool,
+    /// How many frames wait to be sent.
+    pub waiting_frames: usize,
+    /// The total length of these frames, in bytes.
+    pub waiting_bytes: usize,
+    /// How many frames were dropped so far, because the queue was full, the peer was unreachable for a long time, or
+    /// the data was not exactly one frame. Frames that were in transit when a connection broke are not counted.
+    pub dropped: u64,
+    /// Why there is no connection. If `connected` is true, this is instead the error from reconnecting after a change of
+    /// address or certificate.
+    pub error: Option<LinkError>,
+}
+
+/// The state that all connections of a server share.
+pub(super) struct Shared {
+    cluster: ClusterId,
+    server: ServerId,
+    endpoint: Arc<Endpoint>,
+    limits: TcpLimits,
+    pub(super) peers: Peers,
+    inbox: Inbox,
+    gone_peers: Arc<GonePeers>,
+}
+
+/// A handle that aborts its task when dropped.
+#[derive(Debug)]
+pub(crate) struct Task<T = ()>(pub(crate) JoinHandle<T>);
+
+impl<T> Drop for Task<T> {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+impl Links {
+    /// Starts to connect to `peers`, and to accept their connections at `port`. A port has at most one `Links` in its life.
+    pub(crate) fn start(
+        port: Arc<Port>,
+        cluster: ClusterId,
+        server: ServerId,
+        peers: &BTreeMap<ServerId, String>,
+    ) -> Self {
+        let endpoint = Arc::clone(&port.endpoint);
+        let limits = endpoint.limits.clone();
+        let inbox = Inbox::new(limits.urgent, limits.bulk);
+        let (peers_state, gone_peers) = (Peers::default(), Arc::default());
+        let shared =
+            Arc::new(Shared { cluster, server, endpoint, limits, peers: peers_state, inbox, gone_peers });
+        shared.peers.set(&shared, &port.runtime, peers);
+        *port.listener.links.lock() = Arc::downgrade(&shared);
+        Self { shared, port }
+    }
+
+    /// Returns the status of the connections to the peers, sorted by peer and lane.
+    pub(crate) fn status(&self) -> Vec<LinkStatus> {
+        self.shared.peers.status()
+    }
+
+    pub(crate) fn port(&self) -> &Port {
+        &self.port
+    }
+
+    /// Replaces the certificates. If they have changed, opens the outgoing connections again.
+    pub(crate) fn replace_certificates(&self, certificates: &TlsConfig) -> Result<(), TransportError> {
+        if self.port.endpoint.tls.as_ref().ok_or(TransportError::NoTls)?.replace(certificates)? {
+            self.shared.peers.reconnect();
+        }
+        Ok(())
+    }
+
+    /// Closes all connections and the port.
+    pub(crate) fn close(&self) {
+        self.shared.inbox.close();
+        self.shared.peers.close();
+        self.port.close();
+    }
+}
+
+#[async_trait]
+impl Transport for Links {
+    fn send(&self, to: ServerId, lane: Lane, frame: Bytes) {
+        let Some(outbox) = self.shared.peers.outbox(to, lane) else { return };
+        // If the data is not exactly one frame, the peer would close the connection, and valid frames in transit would
+        // be lost.
+        if codec::frame_len(&frame) != Ok(frame.len()) {
+            outbox.count_dropped();
+            tracing::warn!(peer = %to, ?lane, len = frame.len(), "dropped data that is not one frame");
+            return;
+        }
+        outbox.offer(frame);
+    }
+
+    async fn recv(&self) -> Option<(ServerId, Bytes)> {
+        self.shared.inbox.recv().await
+    }
+
+    fn set_peers(&self, peers: &BTreeMap<ServerId, String>) {
+        self.shared.peers.set(&self.shared, &self.port.runtime, peers);
+    }
+
+    async fn next_gone(&self) -> ServerId {
+        self.shared.gone_peers.next().await
+    }
+}
+
+impl Drop for Links {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+impl fmt::Debug for Links {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Links")
+            .field("cluster", &self.shared.cluster)
+            .field("server", &self.shared.server)
+            .field("links", &self.status())
+            .finish()
+    }
+}

@@ -1,0 +1,170 @@
+//! A transport over the host's own byte streams, so that the servers need no port of their own. Requires the feature `tokio`.
+//!
+//! The host says how to open a stream, and hands over those that it accepts. Everything else is as in the
+//! [TCP transport](super::tcp::TcpTransport): lanes, bounded queues, pings and reconnects.
+//!
+//! ```
+//! use quorate::transport::streams::Streams;
+//! use tokio::net::TcpStream;
+//! use tokio_util::compat::TokioAsyncReadCompatExt as _;
+//!
+//! # async fn example(listener: tokio::net::TcpListener) -> std::io::Result<()> {
+//! let streams = Streams::new(|address| async move { Ok(TcpStream::connect(address).await?.compat()) });
+//! // Give a clone to `Server::builder(…).streams(…)`. Then, in the host's own server:
+//! loop {
+//!     let (stream, _) = listener.accept().await?;
+//!     streams.accept(stream.compat());
+//! }
+//! # }
+//! ```
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::{fmt, io};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::io::{AsyncRead, AsyncWrite};
+use futures::{FutureExt as _, StreamExt as _};
+use parking_lot::Mutex;
+use tokio::io::BufWriter;
+use tokio::sync::mpsc;
+use tokio_util::compat::FuturesAsyncReadCompatExt as _;
+
+use super::Transport;
+use super::links::frames::Stream;
+use super::links::{
+    Endpoint, Incoming, LinkStatus, Links, Network, Port, TcpLimits, TcpNetwork, TransportError,
+    check_runtime,
+};
+use crate::types::{ClusterId, Lane, ServerId};
+
+/// How many accepted streams may wait for the server.
+const BACKLOG: usize = 1024;
+
+/// Small frames are collected up to this many bytes, because each write may become a message of the host's protocol.
+const WRITE_LEN: usize = 16 << 10;
+
+type Open = dyn Fn(String) -> BoxFuture<'static, io::Result<Box<dyn Stream>>> + Send + Sync;
+
+/// The host's way to open byte streams, and the place where it hands over those that it accepts. Cheap to clone.
+#[derive(Clone)]
+pub struct Streams {
+    open: Arc<Open>,
+    /// The queue of the server that uses these streams now.
+    accepted: Arc<Mutex<Option<mpsc::Sender<Box<dyn Stream>>>>>,
+}
+
+impl Streams {
+    /// `open` gets the address of another server, and returns a stream that this server's host passes to [`accept`](Self::accept).
+    ///
+    /// If nothing listens there, return an error of the kind [`ConnectionRefused`](io::ErrorKind::ConnectionRefused). Then the
+    /// servers replace a leader whose process has ended without waiting for a timeout.
+    pub fn new<F, S>(open: impl Fn(String) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = io::Result<S>> + Send + 'static,
+        S: AsyncRead + AsyncWrite + Send + 'static,
+    {
+        let open = Arc::new(move |address| open(address).map(|opened| opened.map(boxed)).boxed());
+        Self { open, accepted: Arc::default() }
+    }
+
+    /// Hands over a stream that another server has opened. It is dropped if no server runs, or 1,024 streams wait already.
+    pub fn accept(&self, stream: impl AsyncRead + AsyncWrite + Send + 'static) {
+        if let Some(accepted) = &*self.accepted.lock() {
+            // The other server tries again.
+            drop(accepted.try_send(boxed(stream)));
+        }
+    }
+
+    /// Returns the streams that are accepted from now on. Those of an earlier call end.
+    pub(crate) fn incoming(&self) -> Incoming {
+        let (sender, mut receiver) = mpsc::channel(BACKLOG);
+        *self.accepted.lock() = Some(sender);
+        let streams = futures::stream::poll_fn(move |context| receiver.poll_recv(context));
+        streams.map(|stream| Ok((stream, "the host".to_owned()))).boxed()
+    }
+}
+
+/// Adapts a stream of `futures::io`.
+pub(crate) fn boxed(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> Box<dyn Stream> {
+    Box::new(BufWriter::with_capacity(WRITE_LEN, Box::pin(stream).compat()))
+}
+
+#[async_trait]
+impl Network for Streams {
+    /// The host may need the name, for its own TLS or a proxy.
+    async fn resolve(&self, address: &str) -> io::Result<Vec<String>> {
+        Ok(vec![address.to_owned()])
+    }
+
+    async fn resolve_each(&self, address: &str) -> io::Result<Vec<String>> {
+        match TcpNetwork.resolve(address).await {
+            Ok(several) if several.len() > 1 => Ok(several),
+            _ => self.resolve(address).await,
+        }
+    }
+
+    async fn connect(&self, resolved: &str) -> io::Result<Box<dyn Stream>> {
+        (self.open)(resolved.to_owned()).await
+    }
+}
+
+impl fmt::Debug for Streams {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Streams")
+    }
+}
+
+/// A [`Transport`] over [`Streams`], for a [`Node`](crate::Node) that you assemble yourself.
+///
+/// It authenticates nobody: the host must hand over only streams of the ensemble's servers. With a
+/// [secret](crate::ServerBuilder::secret), [`ServerBuilder::streams`](crate::ServerBuilder::streams) takes any stream.
+#[derive(Debug)]
+pub struct StreamTransport(Links);
+
+impl StreamTransport {
+    /// Starts to connect to `peers`. Their addresses can be any text that the host understands. Call it within a tokio runtime
+    /// that has time enabled.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if there is no such runtime.
+    pub fn start(
+        streams: &Streams,
+        cluster: ClusterId,
+        server: ServerId,
+        peers: &BTreeMap<ServerId, String>,
+    ) -> Result<Self, TransportError> {
+        check_runtime()?;
+        let network = Arc::new(streams.clone());
+        let endpoint = Endpoint { network, tls: None, is_loopback_only: false, limits: TcpLimits::default() };
+        Ok(Self(Links::start(Port::open(endpoint, streams.incoming()), cluster, server, peers)))
+    }
+
+    /// Returns the status of the connections to the peers, sorted by peer and lane.
+    #[must_use]
+    pub fn links(&self) -> Vec<LinkStatus> {
+        self.0.status()
+    }
+}
+
+#[async_trait]
+impl Transport for StreamTransport {
+    fn send(&self, to: ServerId, lane: Lane, frame: Bytes) {
+        self.0.send(to, lane, frame);
+    }
+
+    async fn recv(&self) -> Option<(ServerId, Bytes)> {
+        self.0.recv().await
+    }
+
+    fn set_peers(&self, peers: &BTreeMap<ServerId, String>) {
+        self.0.set_peers(peers);
+    }
+
+    async fn next_gone(&self) -> ServerId {
+        self.0.next_gone().await
+    }
+}

@@ -1,0 +1,90 @@
+//! Reads whose results have many nodes with their data, and therefore come in pages.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::{RequestPath, Stat, ZnodePath, Zxid};
+
+/// A read that is answered with a page. Nodes that the client may not read are left out.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Query {
+    /// The children of a node with their data, in the byte order of their names.
+    Entries {
+        /// The parent.
+        path: RequestPath,
+        /// The page has only larger names than this one.
+        after: Box<str>,
+        /// The largest number of entries.
+        limit: u32,
+    },
+    /// The changes of a node and its descendants, with the new data. The answer is `Compacted` if the server no longer
+    /// remembers them, or if the client has gained or lost READ permission for one of these nodes since.
+    Changes {
+        /// The top of the subtree.
+        path: RequestPath,
+        /// The page has only changes after this zxid.
+        since: Zxid,
+    },
+}
+
+impl Query {
+    /// The size in bytes at which a page ends.
+    pub(crate) const PAGE_LEN: usize = 1 << 20;
+
+    /// The number of nodes or changes at which a page ends.
+    pub(crate) const PAGE_ITEMS: usize = 1_000;
+
+    /// Returns the node that the query is about.
+    #[must_use]
+    pub const fn path(&self) -> &RequestPath {
+        let (Self::Entries { path, .. } | Self::Changes { path, .. }) = self;
+        path
+    }
+}
+
+/// A child of a node, with its data.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Entry {
+    /// The name of the child.
+    pub name: Box<str>,
+    /// The data; empty if the node has none.
+    #[serde(deserialize_with = "super::shared::bytes")]
+    pub data: Bytes,
+    /// The stat of the child.
+    pub stat: Stat,
+}
+
+/// Some children of a node, as they were at one moment.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct EntryPage {
+    /// The children, in the byte order of their names.
+    pub entries: Vec<Entry>,
+    /// The name after which the next page begins, or `None` if this is the last page.
+    pub next: Option<Box<str>>,
+}
+
+/// A change of one node, with its data.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct NodeChange {
+    /// The transaction that made the change.
+    pub zxid: Zxid,
+    /// The node.
+    pub path: ZnodePath,
+    /// The data after the change, or `None` if the node was deleted. A node without data has empty data here.
+    #[serde(deserialize_with = "super::shared::optional_bytes")]
+    pub data: Option<Bytes>,
+}
+
+/// The changes of whole transactions, in order.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ChangePage {
+    /// The changes.
+    pub changes: Vec<NodeChange>,
+    /// The page has all changes up to this zxid.
+    pub through: Zxid,
+}
