@@ -14,9 +14,9 @@ use std::time::{Duration, Instant};
 use std::{env, error::Error, fs};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use quorate::Server;
 use quorate::client::Client;
 use quorate::peer::Role;
-use quorate::{Server, ServerOptions};
 use tokio::runtime::Runtime;
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
@@ -97,8 +97,8 @@ impl Process {
 /// Starts a server and prints its role. Then runs a round for each line of input, and prints its calls per second.
 fn serve(dir: &Path, number: u64, peers: &[String]) -> Result<()> {
     let (runtime, path) = (Runtime::new()?, format!("/{number}"));
-    let options = ServerOptions::new(dir.join(number.to_string()), number, peers);
-    let server = runtime.block_on(Server::create(options))?;
+    let builder = Server::builder(dir.join(number.to_string())).members(number, (1..).zip(peers));
+    let server = runtime.block_on(builder.start())?;
     let client = runtime.block_on(async {
         let client = server.client()?;
         client.create(path.as_str(), DATA).await?;

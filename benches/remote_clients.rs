@@ -20,10 +20,10 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use futures::{StreamExt as _, stream};
+use quorate::Server;
 use quorate::client::Client;
 use quorate::recipes::Lock;
 use quorate::remote::ConnectOptions;
-use quorate::{Server, ServerOptions};
 use tokio::runtime::Runtime;
 
 const ROUNDS: usize = 9;
@@ -60,9 +60,8 @@ fn main() {
 }
 
 async fn start(dir: &Path, number: u64, peers: &[String], clients: &str) -> Server {
-    let options = ServerOptions::new(dir.join(number.to_string()), number, peers);
-    let options = ServerOptions { clients: Some(clients.to_owned()), connections: 20_000, ..options };
-    Server::create(options).await.expect("a free directory and free ports")
+    let builder = Server::builder(dir.join(number.to_string())).members(number, (1..).zip(peers));
+    builder.clients(clients).connections(20_000).start().await.expect("a free directory and free ports")
 }
 
 fn free_addresses(count: usize) -> Vec<String> {

@@ -12,7 +12,7 @@ use std::{env, error::Error, fs, io, net::TcpListener, path::Path, thread};
 
 use quorate::client::{Client, WatchItem, WatchStream};
 use quorate::recipes::{Guard, Lock};
-use quorate::{Server, ServerOptions, WatchEventKind};
+use quorate::{Server, WatchEventKind};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -23,11 +23,9 @@ fn addresses(port: u16) -> [String; 3] {
 /// Runs one server until this process is killed.
 #[tokio::main]
 async fn serve(number: usize, dir: &Path, port: u16) -> Result {
-    let clients = addresses(port + 3).into_iter().nth(number - 1);
-    let dir = dir.join(number.to_string());
-    let is_new = !dir.exists();
-    let options = ServerOptions { clients, ..ServerOptions::new(dir, number as u64, addresses(port)) };
-    let _server = if is_new { Server::create(options).await? } else { Server::start(options).await? };
+    let builder =
+        Server::builder(dir.join(number.to_string())).members(number as u64, (1..).zip(addresses(port)));
+    let _server = builder.clients(&addresses(port + 3)[number - 1]).start().await?;
     std::future::pending().await
 }
 

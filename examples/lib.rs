@@ -1,8 +1,18 @@
 //! Examples of quorate. Run one with `cargo run --example NAME`; `docs/guide/examples.md` lists them.
 
-/// Compiles and runs the programs in the guide. `quorate-sim` does the same for the page about tests.
-#[cfg(all(doctest, feature = "tokio"))]
+/// Compiles and runs the programs in the guide.
+#[cfg(all(doctest, feature = "tokio", feature = "sim"))]
 mod guide {
+    #[doc = include_str!("../README.md")]
+    struct Readme;
+    #[doc = include_str!("../docs/package.md")]
+    struct Package;
+    #[doc = include_str!("../docs/guide/replicas.md")]
+    struct Replicas;
+    #[doc = include_str!("../docs/guide/shards.md")]
+    struct Shards;
+    #[doc = include_str!("../docs/guide/testing-your-service.md")]
+    struct TestingYourService;
     #[doc = include_str!("../docs/guide/setup.md")]
     struct Setup;
     #[doc = include_str!("../docs/guide/client.md")]

@@ -11,12 +11,11 @@ use std::process::{self, Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use std::{collections::BTreeMap, env, error::Error, net::TcpListener, thread};
 
-use futures::StreamExt as _;
+use quorate::Server;
 use quorate::client::{Client, ClientOptions};
 use quorate::node::entropy;
 use quorate::recipes::{Config, Group, Leadership, Lock, Members};
 use quorate::remote::ConnectOptions;
-use quorate::{Server, ServerOptions};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -30,8 +29,7 @@ async fn run_service(client: Client, name: &str, dir: &Path) -> Result {
     let group = Group::new(&client, "/service/members")?;
     let _membership = group.join(&name).await?;
     // Live configuration: the pause between two jobs in milliseconds, 50 until someone sets it.
-    let (pause, changes) = Config::open(&client, "/service/pause", 50).await?;
-    tokio::spawn(changes.for_each(|_| async {}));
+    let pause = Config::follow(&client, "/service/pause", 50).await?;
     // One active worker. If its process fails, another process takes over.
     let leadership = Leadership::new(&client, "/service/worker")?.named(name);
     leadership.lead(|_| work(name, group.members(), &pause)).await?
@@ -62,8 +60,8 @@ async fn run_process(number: u16, dir: &Path, port: u16) -> Result {
     client.session_timeout = Duration::from_secs(1);
     let name = number.to_string();
     if let Some(own) = clients.get(usize::from(number) - 1) {
-        let options = ServerOptions::new(dir.join(&name), number.into(), peers);
-        let server = Server::create(ServerOptions { clients: Some(own.clone()), ..options }).await?;
+        let builder = Server::builder(dir.join(&name)).members(number.into(), (1..).zip(peers));
+        let server = builder.clients(own).start().await?;
         return run_service(server.client_with(client)?, &name, dir).await;
     }
     let options = ConnectOptions { client, ..ConnectOptions::new()? };

@@ -65,7 +65,7 @@ describe() {
     # Cargo does not know these files. The flag that differs in each run keeps it from skipping rustdoc.
     RUSTDOC=$work/rustdoc RUSTDOCFLAGS="-Z unstable-options --output-format json --document-private-items --document-hidden-items \
         --cap-lints allow --cfg run_$$" \
-        cargo doc --manifest-path "$1/Cargo.toml" --target-dir target --workspace --exclude quorate-examples --all-features --lib --no-deps
+        cargo doc --manifest-path "$1/Cargo.toml" --target-dir target --workspace --exclude quorate-examples --exclude 'quorate-shared-*' --all-features --lib --no-deps
     rm -rf "$2"
     mkdir "$2"
     for crate in "${crates[@]}"; do mv "target/doc/$crate.json" "$2"; done
@@ -81,6 +81,8 @@ compare() {
         git archive "$latest" | tar -x -m -C "$sources"
         # With the same version, cargo would take the release's crates for today's: they share the target folder.
         git show "$latest:Cargo.toml" | sed 's/^version = "\(.*\)"/version = "\1+released"/' >"$sources/Cargo.toml"
+        # cargo-semver-checks does not follow a re-export from another crate. server/tests/program/observe.rs covers this module.
+        sed -i.orig 's/^pub mod observe;/mod observe;/' "$sources/server/src/lib.rs"
         describe "$sources" "$old"
         rm -rf "$sources"
     fi

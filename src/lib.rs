@@ -1,11 +1,16 @@
 //! A coordination quorum inside your own service: ZooKeeper's model, without a second cluster to operate.
 //!
-//! Three or five of your processes each embed a [`Node`]. Together they elect a leader and replicate one tree of znodes
-//! with ZAB. An acknowledged write survives the loss of any minority of these processes. Your code talks to the node in
-//! its own process through a [`Client`]. On top of the client, [`recipes`] offers locks, leadership, membership and
+//! Three or five of your processes each embed a server. Together they elect a leader and replicate one tree of znodes
+//! with ZAB. An acknowledged write survives the loss of any minority of these processes. Your code talks to the server in
+//! its own process through a [`Client`]. On top of the client, [`recipes`] offers shards, locks, leadership, membership and
 //! configuration. Other processes connect with `Client::connect`.
 //!
-//! # What you bring
+//! With the feature `tokio`, `Server::builder` starts such a server in one call, with files and encrypted links. Identical
+//! replicas find each other, and need no ids.
+//!
+//! # What you can bring
+//!
+//! Within a `Server` runs a [`Node`]. You can assemble one yourself, from these parts:
 //!
 //! * A network between the servers: [`Transport`](transport::Transport). TCP with mutual TLS comes with the feature
 //!   `tokio`. An in-memory [`Hub`](transport::Hub) for one process, and a conformance suite for your own transport,
@@ -26,8 +31,7 @@
 //!   after a reconnect where it left off, or reports that events were lost.
 //! * *Sessions* end when they are closed, or when the client is silent for the session timeout. Their ephemeral nodes
 //!   are deleted in the same transaction, or in several if there are very many.
-//! * *All decisions* are made by pure state machines, so that a run can be reproduced from its seed. See
-//!   `ARCHITECTURE.md`.
+//! * *All decisions* are made by pure state machines, so that a run can be reproduced from its seed.
 //!
 //! # Quick start
 //!
@@ -37,7 +41,7 @@
 //! use quorate::recipes::Lock;
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! // Three servers in this process, without files and network. In production, each process starts one `Node`.
+//! // Three servers in this process, without files and network. In production, each process starts one `Server`.
 //! let ensemble = LocalEnsemble::start(3)?;
 //! let client = ensemble.client()?;
 //! block_on(async {
@@ -100,8 +104,3 @@ pub use types::Expected;
 #[doc(hidden)]
 #[expect(deprecated, reason = "programs of 2886e264 import it from here")]
 pub use deprecated::server::ServerOptions;
-
-/// Compiles the examples in the README. They use TCP, hence the feature.
-#[cfg(all(doctest, feature = "tokio"))]
-#[doc = include_str!("../README.md")]
-pub struct Readme;

@@ -11,7 +11,9 @@ use std::sync::{Arc, LazyLock};
 
 use crate::node::{Clock, Monitor, SystemClock, entropy};
 use crate::storage::fs::{FileSystem, OsFileSystem};
+use crate::storage::{FileStorageOptions, IfEmpty};
 use crate::transport::links::{self, Incoming, Network, TcpNetwork, TransportError};
+use crate::types::{ClusterId, ServerId};
 
 /// A machine: its clock, entropy, disk and network.
 pub trait Platform: Send + Sync {
@@ -23,6 +25,11 @@ pub trait Platform: Send + Sync {
 
     /// Opens a directory, and creates it if it does not exist.
     fn directory(&self, path: &Path) -> io::Result<Arc<dyn FileSystem>>;
+
+    /// Returns the options for the files of a server.
+    fn file_options(&self, cluster: ClusterId, server: ServerId) -> FileStorageOptions {
+        FileStorageOptions::new(cluster, server, IfEmpty::SyncBeforeVoting)
+    }
 
     /// Returns the network.
     fn network(&self) -> Arc<dyn Network>;

@@ -9,7 +9,7 @@ use syn::visit::{self, Visit};
 use syn::{Attribute, Item, UseTree, Visibility};
 
 /// The source folder of each crate.
-const CRATES: [&str; 4] = ["src", "crates/sim/src", "crates/zookeeper/src", "server/src"];
+const CRATES: [&str; 5] = ["src", "crates/admin/src", "crates/sim/src", "crates/zookeeper/src", "server/src"];
 
 #[test]
 fn files_import_each_other_only_where_the_architecture_gives_a_reason() {

@@ -56,7 +56,9 @@ async fn obey(admin: Admin, stop: oneshot::Sender<Stop>) {
             Some(_) => {
                 let metrics = admin.metrics().await.unwrap_or_default();
                 let is_shown = |line: &&str| {
-                    ["quorum_size ", "learners ", "commit_count "].iter().any(|name| line.starts_with(name))
+                    ["quorum_size ", "synced_followers ", "learners ", "commit_count "]
+                        .iter()
+                        .any(|name| line.starts_with(name))
                 };
                 let shown: Vec<_> = metrics.lines().filter(is_shown).collect();
                 println!("ready {}, {}", admin.is_ready().await, shown.join(", "));

@@ -23,7 +23,10 @@ const PAGES: usize = 16;
 
 impl Client {
     /// Returns a stream that gives the node at `path` with all its descendants, and then every change of these nodes with
-    /// its data. The node need not exist. Nodes that the client may not read are left out.
+    /// its data. The node need not exist.
+    ///
+    /// If the client may not read that node, the stream ends with `NoAuth`. Other nodes that it may not read are left out. Their
+    /// descendants cannot be listed, so they appear only in changes.
     ///
     /// ```
     /// # use quorate::client::{Client, ClientError, SubtreeItem};

@@ -188,6 +188,7 @@ impl ServerBuilder {
     }
 
     /// Binds no port, and uses the host's own streams instead. The host must accept streams while [`start`](Self::start) waits.
+    /// Needs a secret or a [`security`](Self::security).
     pub fn streams(self, streams: Streams) -> Self {
         Self { streams: Some(streams), ..self }
     }

@@ -83,6 +83,12 @@ pub enum ReplicaError {
         "server {0} was removed from the ensemble; to join as a new replica, start with an empty directory"
     )]
     Removed(ServerId),
+    /// This replica was absent for long while it founded the ensemble, and the other founders have started again without it. Its
+    /// directory has no write that was acknowledged.
+    #[error(
+        "the other founders have started again without this replica; to join them, start with an empty directory"
+    )]
+    Abandoned,
     /// The directory has the data of a server with a fixed list, or has lost its file `replica`.
     #[error(
         "{0} has the data of a server that was not started with seeds; start it with its list of members, or found a new \

@@ -16,7 +16,7 @@ use crate::peer::{Ensemble, PeerConfig};
 use crate::platform::{self, Platform};
 use crate::remote::{ClientTls, RemoteClients};
 use crate::storage::fs::FileSystem;
-use crate::storage::{FileStorage, FileStorageOptions, IfEmpty, Storage, io_error};
+use crate::storage::{FileStorage, FileStorageOptions, Storage, io_error};
 use crate::transport::Transport;
 use crate::transport::links::{
     Endpoint, Incoming, Links, Names, Network, Port, Security, Task, Tls, TransportError, check_runtime,
@@ -86,6 +86,10 @@ impl ServerBuilder {
             (&[secret], &[security]),
             (&[listen], &[streams]),
         ];
+        if streams.1 && !secret.1 && !security.1 {
+            let problem = "anyone who reaches the host's port could join through `streams`; set a `secret`, or a `security`";
+            return Err(StartError::Settings(problem.to_owned()));
+        }
         let first_set =
             |settings: &[(&'static str, bool)]| settings.iter().find(|(_, is_set)| *is_set).map(|set| set.0);
         match exclusive.iter().find_map(|(some, others)| first_set(some).zip(first_set(others))) {
@@ -222,7 +226,7 @@ impl Start {
         let storage = match &self.settings.storage {
             Some(storage) => Arc::clone(storage),
             None => {
-                let (files, options) = (self.directory()?, file_options(cluster, server));
+                let (files, options) = (self.directory()?, self.platform.file_options(cluster, server));
                 if self.settings.is_declared_new {
                     FileStorage::format_on(Arc::clone(&files), &options)?;
                 }
@@ -247,7 +251,7 @@ impl Start {
         let files = self.directory()?;
         let Joined { cluster, server, initial, transport, links, replica, keeper } =
             replicas::join(settings, port, Arc::clone(&files), &*self.platform).await?;
-        let storage = self.open_storage(files, file_options(cluster, server))?;
+        let storage = self.open_storage(files, self.platform.file_options(cluster, server))?;
         let companion: Companion = Box::new(move |node| keeper.run(node).boxed());
         let config = config(cluster, server, initial)?;
         Ok(Parts { config, transport, links, storage, replica: Some((replica, companion)) })
@@ -277,7 +281,7 @@ impl Start {
         };
         let tls = if self.platform.has_threads() { tls.map(Tls::on_threads).transpose()? } else { tls };
         let (network, incoming) = match &settings.streams {
-            Some(streams) => (Arc::new(streams.clone()) as Arc<dyn Network>, streams.incoming()),
+            Some(streams) => (Arc::new(streams.clone()) as Arc<dyn Network>, streams.incoming()?),
             None => (self.platform.network(), self.platform.listen(listen)?),
         };
         let is_loopback_only = matches!(self.security(), Security::LoopbackOnly);
@@ -300,10 +304,6 @@ impl Start {
         let open = if self.platform.has_threads() { FileStorage::open_on } else { FileStorage::open_inline };
         Ok(Arc::new(open(files, options)?))
     }
-}
-
-pub(super) const fn file_options(cluster: ClusterId, server: ServerId) -> FileStorageOptions {
-    FileStorageOptions::new(cluster, server, IfEmpty::SyncBeforeVoting)
 }
 
 /// Runs the node and its companion. Returns once the node has released its storage and its transport.

@@ -1,1 +1,226 @@
+//! Servers with real files and ports. `crates/sim/tests/hosts` has the tests of several replicas under faults.
 
+use std::fs;
+use std::net::TcpListener;
+use std::path::Path;
+
+use futures::future::try_join_all;
+use tokio_util::compat::TokioAsyncReadCompatExt as _;
+
+use super::*;
+use crate::node::EmbedError;
+use crate::remote::{ClientCertificates, ConnectError, ConnectOptions, RemoteClients};
+use crate::storage::StorageError;
+use crate::transport::streams::Streams;
+use crate::transport::tcp::Security;
+
+/// A directory that is removed when this is dropped. It is not created.
+struct Dir(PathBuf);
+
+impl Dir {
+    fn new(name: &str) -> Self {
+        Self(std::env::temp_dir().join(format!("quorate-server-{name}-{}", std::process::id())))
+    }
+}
+
+impl Drop for Dir {
+    fn drop(&mut self) {
+        drop(fs::remove_dir_all(&self.0));
+    }
+}
+
+fn free_address() -> String {
+    TcpListener::bind((crate::transport::tcp::tests::own_host(), 0))
+        .unwrap()
+        .local_addr()
+        .unwrap()
+        .to_string()
+}
+
+fn alone(dir: &Path, address: &str) -> ServerBuilder {
+    Server::builder(dir).address(address).seeds([address]).voters(1)
+}
+
+fn no_streams() -> Streams {
+    Streams::new(|_| {
+        ready(Err::<futures::io::Cursor<Vec<u8>>, _>(std::io::ErrorKind::ConnectionRefused.into()))
+    })
+}
+
+#[tokio::test]
+async fn second_start_on_the_same_streams_leaves_the_first_server_running() {
+    let (dir, streams) = (Dir::new("same-streams"), no_streams());
+    let start = || alone(&dir.0, "127.0.0.1:1").streams(streams.clone()).secret([7; 32]).start();
+    let server = start().await.unwrap();
+    assert!(matches!(
+        start().await,
+        Err(StartError::Embed(EmbedError::Transport(TransportError::StreamsInUse)))
+    ));
+    server.client().unwrap().put("/a", "").await.unwrap();
+}
+
+#[tokio::test]
+async fn server_starts_again_at_once_after_a_drop_and_keeps_its_data() {
+    let (dir, address, clients) = (Dir::new("drop"), free_address(), free_address());
+    let start = || alone(&dir.0, &address).clients(&clients).start();
+    let server = start().await.unwrap();
+    server.client().unwrap().create("/a", "x").await.unwrap();
+    let in_use = alone(&dir.0, &free_address()).start().await;
+    assert!(
+        matches!(in_use, Err(StartError::Embed(EmbedError::Storage(StorageError::Locked(_))))),
+        "{in_use:?}"
+    );
+    drop(server);
+    let server = start().await.unwrap();
+    assert_eq!(Client::connect(&clients).await.unwrap().get("/a").await.unwrap().bytes(), "x");
+    server.node().shutdown();
+    assert_eq!(server.stopped().await, StopReason::Requested);
+}
+
+#[tokio::test]
+async fn wrong_settings_are_named_and_leave_no_directory() {
+    let (dir, address) = (Dir::new("settings"), free_address());
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let taken = taken.local_addr().unwrap().to_string();
+    let (replica, listed) =
+        (|| alone(&dir.0, &address), || Server::builder(&dir.0).members(1, [(1, &address)]));
+    for (builder, expected) in [
+        (Server::builder(&dir.0), "set `address` and `seeds`"),
+        (replica().address("app"), "the address \"app\" is not of the form"),
+        (replica().address("0.0.0.0:7100"), "pass that to `listen`"),
+        (replica().address("app-0.app:7100"), "set a secret"),
+        (replica().seeds(["a:1,b:2"]), "the seed \"a:1,b:2\""),
+        (replica().voters(0), "from 1 to 31"),
+        (replica().secret("password\n"), "the secret has 8 bytes"),
+        (
+            replica().secret([7; 32]).security(Security::InsecureTrustedNetwork),
+            "`secret` does not go with `security`",
+        ),
+        (replica().members(1, [(1, &address)]), "`address` does not go with `members`"),
+        (replica().limits(crate::peer::Limits { sessions: 0, ..Default::default() }), "sessions"),
+        (replica().address(&taken), "could not listen"),
+        (replica().clients(&taken), "cannot accept clients"),
+        (replica().streams(no_streams()), "set a `secret`"),
+        (listed().observers([2]), "the observer 2"),
+        (listed().members(2, [(1, &address)]), "server 2"),
+    ] {
+        let error = builder.start().await.unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+        assert!(!dir.0.exists(), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn start_reports_a_directory_that_it_must_not_use() {
+    let (dir, address) = (Dir::new("owner"), free_address());
+    let listed = |id| Server::builder(&dir.0).members(id, [(id, &address)]).start();
+    let server = listed(1).await.unwrap();
+    server.client().unwrap().create("/a", "").await.unwrap();
+    server.stop().await;
+    let other = listed(2).await;
+    assert!(
+        matches!(other, Err(StartError::Embed(EmbedError::Storage(StorageError::WrongOwner { .. })))),
+        "{other:?}"
+    );
+    let with_seeds = alone(&dir.0, &address).start().await;
+    assert!(matches!(with_seeds, Err(StartError::Replica(ReplicaError::NotAReplica(_)))), "{with_seeds:?}");
+    let below_a_file = alone(&dir.0.join("control/data"), &address).start().await;
+    assert!(
+        matches!(below_a_file, Err(StartError::Embed(EmbedError::Storage(StorageError::Io { .. })))),
+        "{below_a_file:?}"
+    );
+    let server = listed(1).await.unwrap();
+    assert!(server.client().unwrap().exists("/a").await.unwrap().is_some());
+}
+
+#[tokio::test]
+async fn edited_record_is_refused() {
+    let (dir, address) = (Dir::new("record"), free_address());
+    alone(&dir.0, &address).start().await.unwrap().stop().await;
+    let (file, start) = (dir.0.join("replica"), || alone(&dir.0, &address).start());
+    let text = fs::read_to_string(&file).unwrap();
+    fs::write(&file, text.replace("\"needs_format\": false", "\"needs_format\": true")).unwrap();
+    assert!(start().await.unwrap_err().to_string().contains("the checksum differs"));
+    fs::write(&file, text.replace('\n', "\r\n")).unwrap();
+    start().await.unwrap().stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replicas_with_certificates_found_an_ensemble_from_a_backup() {
+    let (dir, addresses) = (Dir::new("backup"), [(); 3].map(|()| free_address()));
+    let old = alone(&dir.0.join("old"), &addresses[0]).start().await.unwrap();
+    let token = old.client().unwrap().put("/a", "x").await.unwrap().mzxid;
+    let mut backup = old.node().backup().await.unwrap();
+    let mut bytes = Vec::new();
+    while let Some(chunk) = futures::StreamExt::next(&mut backup).await {
+        bytes.extend(chunk.unwrap());
+    }
+    fs::write(dir.0.join("backup"), bytes).unwrap();
+    old.stop().await;
+
+    let issued = rcgen::generate_simple_self_signed([TlsConfig::REPLICA_NAME.to_owned()]).unwrap();
+    let (chain, key) = (bytes::Bytes::from(issued.cert.pem()), issued.signing_key.serialize_pem().into());
+    let security = Security::MutualTls(TlsConfig { authorities: chain.clone(), chain, key });
+    let start = |(number, address)| {
+        let builder =
+            Server::builder(dir.0.join(format!("{number}"))).address(address).seeds([&addresses[0]]);
+        builder.security(security.clone()).found_from(dir.0.join("backup")).start()
+    };
+    let servers = try_join_all(addresses.iter().enumerate().map(start)).await.unwrap();
+    let client = servers[2].client().unwrap();
+    assert_eq!(client.get("/a").await.unwrap().bytes(), "x");
+    assert!(client.put("/a", "y").await.unwrap().mzxid.epoch() > token.epoch());
+    servers.into_iter().next().unwrap().leave().await.unwrap();
+}
+
+#[tokio::test]
+async fn remote_client_uses_the_streams_of_the_host() {
+    let dir = Dir::new("streams");
+    let server = alone(&dir.0, &free_address()).start().await.unwrap();
+    let clients = Arc::new(RemoteClients::new(server.node()));
+    let streams = Streams::new(move |_| {
+        let ((near, far), clients) = (tokio::io::duplex(100), Arc::clone(&clients));
+        tokio::spawn(async move { clients.serve_stream(far.compat(), Vec::new()).await });
+        ready(Ok(near.compat()))
+    });
+    let client = Client::connect_over(&streams, "known-only-to-the-host", ConnectOptions::new().unwrap())
+        .await
+        .unwrap();
+    client.put("/a", vec![7; 100_000]).await.unwrap();
+    assert_eq!(client.get("/a").await.unwrap().bytes().len(), 100_000);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn certificate_for_remote_clients_is_replaced_while_the_server_runs() {
+    let (dir, address) = (Dir::new("certificate"), free_address());
+    let [old, new] = [(); 2].map(|()| {
+        let issued =
+            rcgen::generate_simple_self_signed([address.rsplit_once(':').unwrap().0.to_owned()]).unwrap();
+        let (chain, key) = (issued.cert.pem().into(), issued.signing_key.serialize_pem().into());
+        ClientTlsConfig { chain, key, client_authorities: None, require_client_certificate: false }
+    });
+    let server = alone(&dir.0, &free_address()).clients(&address).client_tls(old).start().await.unwrap();
+    let authorities = dir.0.join("authorities.pem");
+    fs::write(&authorities, &new.chain).unwrap();
+    let certificates = Some(ClientCertificates { authorities, identity: None });
+    let trust_new = ConnectOptions { certificates, ..ConnectOptions::new().unwrap() };
+    assert!(matches!(Client::connect_with(&address, trust_new.clone()).await, Err(ConnectError::Tls { .. })));
+    server.replace_client_certificates(&new).unwrap();
+    Client::connect_with(&address, trust_new).await.unwrap();
+}
+
+#[tokio::test]
+#[expect(deprecated, reason = "programs of 2886e264 start their servers like this")]
+async fn create_founds_with_a_majority_and_only_once() {
+    let (dir, addresses) = (Dir::new("create"), [(); 3].map(|()| free_address()));
+    let options = |id: u64| crate::ServerOptions::new(dir.0.join(id.to_string()), id, &addresses);
+    let taken = TcpListener::bind(&addresses[0]).unwrap();
+    assert!(matches!(Server::create(options(1)).await, Err(StartError::Embed(EmbedError::Transport(_)))));
+    drop(taken);
+    let (one, _two) = (Server::create(options(1)).await.unwrap(), Server::create(options(2)).await.unwrap());
+    one.client().unwrap().create("/a", "x").await.unwrap();
+    one.stop().await;
+    assert!(matches!(Server::create(options(1)).await, Err(StartError::Embed(EmbedError::Storage(_)))));
+    let one = Server::start(options(1)).await.unwrap();
+    assert_eq!(one.client().unwrap().get("/a").await.unwrap().bytes(), "x");
+}

@@ -78,12 +78,15 @@ impl Streams {
         }
     }
 
-    /// Returns the streams that are accepted from now on. Those of an earlier call end.
-    pub(crate) fn incoming(&self) -> Incoming {
-        let (sender, mut receiver) = mpsc::channel(BACKLOG);
-        *self.accepted.lock() = Some(sender);
+    /// Returns the streams that are accepted from now on.
+    pub(crate) fn incoming(&self) -> Result<Incoming, TransportError> {
+        let (mut accepted, (sender, mut receiver)) = (self.accepted.lock(), mpsc::channel(BACKLOG));
+        if accepted.as_ref().is_some_and(|earlier| !earlier.is_closed()) {
+            return Err(TransportError::StreamsInUse);
+        }
+        *accepted = Some(sender);
         let streams = futures::stream::poll_fn(move |context| receiver.poll_recv(context));
-        streams.map(|stream| Ok((stream, "the host".to_owned()))).boxed()
+        Ok(streams.map(|stream| Ok((stream, "the host".to_owned()))).boxed())
     }
 }
 
@@ -130,7 +133,7 @@ impl StreamTransport {
     ///
     /// # Errors
     ///
-    /// Returns an error if there is no such runtime.
+    /// Returns an error if there is no such runtime, or another server uses these streams.
     pub fn start(
         streams: &Streams,
         cluster: ClusterId,
@@ -140,7 +143,7 @@ impl StreamTransport {
         check_runtime()?;
         let network = Arc::new(streams.clone());
         let endpoint = Endpoint { network, tls: None, is_loopback_only: false, limits: TcpLimits::default() };
-        Ok(Self(Links::start(Port::open(endpoint, streams.incoming()), cluster, server, peers)))
+        Ok(Self(Links::start(Port::open(endpoint, streams.incoming()?), cluster, server, peers)))
     }
 
     /// Returns the status of the connections to the peers, sorted by peer and lane.

@@ -70,7 +70,7 @@ fn pages_that_the_sources_name_exist() {
 
 #[test]
 fn every_page_of_the_guide_with_a_program_is_a_doc_test() {
-    let included = read("examples/lib.rs") + &read("crates/sim/src/lib.rs");
+    let included = read("examples/lib.rs");
     let mut pages = files(&["md"]);
     pages.retain(|page| {
         page.starts_with("docs/") && read(page).contains("```rust") && !included.contains(page)

@@ -25,6 +25,8 @@ fn every_error_is_listed() {
         ("ClientError", "src/client/error.rs"),
         ("RecipeError", "src/recipes/error.rs"),
         ("ConnectError", "src/remote/error.rs"),
+        ("StartError", "src/server/error.rs"),
+        ("ReplicaError", "src/server/error.rs"),
     ] {
         let listed = rows(section(&page, name), "error").into_iter().map(|row| row[0]);
         assert_lists(
@@ -59,6 +61,14 @@ fn every_option_is_listed_with_its_default() {
         let listed = rows(section(&page, name), "field").into_iter().map(|row| row[..2].join(" "));
         assert_lists(OPTIONS, listed, fields.map(|(field, default)| format!("`{field}` `{default}`")));
     }
+}
+
+#[test]
+fn every_setting_of_the_builder_is_listed() {
+    let (page, source) = (read(OPTIONS), read("src/server/builder.rs"));
+    let listed = rows(section(&page, "ServerBuilder"), "method").into_iter().map(|row| row[0]);
+    let methods = source.lines().filter_map(|line| line.trim().strip_prefix("pub fn ")?.split_once('('));
+    assert_lists(OPTIONS, listed, methods.map(|(name, _)| format!("`{name}`")));
 }
 
 /// In a quoted message, `…` stands for any text.

@@ -61,8 +61,3 @@ pub use stress::Stress;
 pub use world::{
     Process, SimServer, Workload, World, WorldConfig, WorldCounters, check, check_determinism, check_with,
 };
-
-/// Runs the examples in the guide for users of the simulator.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/guide/testing-your-service.md")]
-pub struct TestingYourService;

@@ -17,6 +17,7 @@ mod harness;
 mod holders;
 mod load;
 mod members;
+mod observe;
 mod output;
 mod process;
 mod reference;

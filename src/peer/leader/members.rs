@@ -34,8 +34,8 @@ use std::time::Duration;
 
 use crate::quorum::Quorum;
 use crate::types::{
-    Acl, Caller, CreateMode, ErrorCode, ExpectedVersion, Origin, Refusal, ServerId, SessionId, Time, Write,
-    Zxid,
+    Acl, Caller, Condition, Conditions, CreateMode, ErrorCode, ExpectedVersion, Origin, Refusal, ServerId,
+    SessionId, Time, Write, Zxid,
 };
 
 use super::super::core::Core;
@@ -293,14 +293,22 @@ impl Leader {
 /// refused, because an outstanding transaction may already have replaced the ACL.
 ///
 /// Only a client that may change the members may write `/zookeeper/replicas`, because that node decides who is a member.
-pub(super) fn check_protected(core: &Core, caller: &Caller, write: &Write) -> Result<(), Refusal> {
+pub(super) fn check_protected(
+    core: &Core,
+    caller: &Caller,
+    write: &Write,
+    conditions: &Conditions,
+) -> Result<(), Refusal> {
     let (writes, is_multi) = if let Write::Multi(writes) = write {
         (&writes[..], true)
     } else {
         (std::slice::from_ref(write), false)
     };
     let is_below = |path: &str| path.strip_prefix(CONFIG).is_some_and(|rest| rest.starts_with('/'));
-    let is_protected = |write: &Write| match write {
+    let is_protected = |(index, write): (usize, &Write)| match write {
+        Write::Create { path, .. } if path.as_str() == CONFIG => {
+            conditions.of(index) == Some(Condition::OrReplace)
+        }
         Write::Create { path, .. } | Write::Delete { path, .. } | Write::DeleteTree { path, .. }
             if path.as_str() == REPLICAS =>
         {
@@ -313,7 +321,7 @@ pub(super) fn check_protected(core: &Core, caller: &Caller, write: &Write) -> Re
         }
         Write::SetAcl { .. } | Write::Check { .. } | Write::Multi(_) => false,
     };
-    let Some(index) = writes.iter().position(is_protected) else { return Ok(()) };
+    let Some(index) = writes.iter().enumerate().position(is_protected) else { return Ok(()) };
     let may_write = may_change_members(&core.state.tree, caller);
     let code = if may_write { ErrorCode::BadArguments } else { ErrorCode::NoAuth };
     Err(Refusal { code, operation: u32::try_from(index).ok().filter(|_| is_multi) })

@@ -70,7 +70,7 @@ impl Leader {
             core.work_done += cost;
             // The client's server has already checked the size. Check again in case that server is faulty.
             let prepared = check_write_size(&write, &caller.identities)
-                .and_then(|_| check_protected(core, &caller, &write))
+                .and_then(|_| check_protected(core, &caller, &write, conditions))
                 .and_then(|()| {
                     tree.prepare_if(&mut self.outstanding, &caller, zxid, core.now.wall, &write, conditions)
                 });

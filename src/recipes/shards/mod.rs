@@ -176,7 +176,11 @@ impl Shards {
         match stored.ok_or(RecipeError::ForeignData(count))? {
             stored if stored == self.count => {}
             stored => {
-                return Err(RecipeError::OtherShardCount { path: self.path.clone(), own: self.count, stored });
+                return Err(RecipeError::OtherShardCount {
+                    path: self.path.clone(),
+                    own: self.count,
+                    stored,
+                });
             }
         }
         for name in ["members", "owners", "target"] {

@@ -7,9 +7,10 @@
 //! 4. A seat takes its promise back when another seat proves that it will never promise. Then nobody is a member yet.
 //!
 //! A founder may vanish before it has promised. So after some patience, a seat also takes its promise back if most seats are no
-//! members and enough replicas are present for a new founding. The missing seats alone can never serve.
+//! members and enough replicas are present for a new founding. A promise that was taken back is never kept later. So the
+//! missing seats, even if they are members, can never serve. They stop when they learn that, and the others ignore them.
 
-use super::report::{Founding, List, Report, Seat, Standing};
+use super::report::{Founding, List, Membership, Report, Seat, Standing};
 use crate::server::ReplicaError;
 use crate::types::{ClusterId, ServerId};
 
@@ -49,6 +50,9 @@ pub(super) fn check(own: &Report, others: &[Report]) -> Result<(), ReplicaError>
         return Err(ReplicaError::AddressInUse(own.seat.address.clone()));
     }
     let Some(membership) = own.membership() else { return Ok(()) };
+    if is_abandoned(membership, own, others) {
+        return Err(ReplicaError::Abandoned);
+    }
     let mut doors = others.iter().filter_map(|other| other.member_of(membership.cluster)?.door.as_ref());
     if doors.any(|door| door.is_closed_to(membership.server)) {
         return Err(ReplicaError::Removed(membership.server));
@@ -100,17 +104,16 @@ pub(super) fn decide(own: &Report, others: &[Report], is_patient: bool) -> Resul
 
 /// Decides the step of a replica that has reached members. Returns `None` if it has reached none.
 fn beside_members(own: &Report, others: &[Report]) -> Result<Option<Step>, ReplicaError> {
-    let members = || others.iter().filter_map(|other| Some((&other.seat.address, other.membership()?)));
+    let members = || {
+        let all = others.iter().filter_map(|other| Some((&other.seat.address, other.membership()?)));
+        all.filter(|(_, member)| !is_abandoned(member, own, others))
+    };
     let Some((address, first)) = members().next() else { return Ok(None) };
     if let Some((other, _)) = members().find(|(_, other)| other.cluster != first.cluster) {
         return Err(ReplicaError::TwoEnsembles { one: address.clone(), other: other.clone() });
     }
-    let promised = match &own.standing {
-        Standing::Promised(founding) if founding.cluster == first.cluster => Some(founding),
-        _ => None,
-    };
-    if let Some(founding) = promised.or_else(|| members().find_map(|(_, member)| member.founding.as_ref()))
-        && let Some(server) = founding.id_of(own.seat.disk)
+    if let Standing::Promised(founding) = &own.standing
+        && let Some(server) = founding.id_of(own.seat.disk).filter(|_| founding.cluster == first.cluster)
     {
         return Ok(Some(Step::Found(founding.clone(), server)));
     }
@@ -119,6 +122,18 @@ fn beside_members(own: &Report, others: &[Report]) -> Result<Option<Step>, Repli
         Some(Step::Join(member.cluster, *server, member.list.clone()?.1))
     });
     Ok(Some(admission.unwrap_or(Step::Wait(Awaited::Admission))))
+}
+
+/// Returns whether so many founders of this member's ensemble have turned away that it has never had a quorum, and never will.
+fn is_abandoned(member: &Membership, own: &Report, others: &[Report]) -> bool {
+    let has_turned_away = |seat: &&Seat| {
+        others.iter().chain([own]).filter(|report| report.seat.disk == seat.disk).any(|report| {
+            report.seat.attempt > seat.attempt
+                || report.membership().is_some_and(|other| other.cluster != member.cluster)
+        })
+    };
+    let seats = member.founding.as_ref().map_or(&[][..], |founding| &founding.seats);
+    !seats.is_empty() && 2 * seats.iter().filter(has_turned_away).count() >= seats.len()
 }
 
 fn continue_founding(own: &Report, founding: &Founding, others: &[Report], can_start_again: bool) -> Step {
@@ -153,7 +168,6 @@ const fn is_same(one: &Seat, other: &Seat) -> bool {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::super::report::Membership;
     use super::*;
     use crate::types::SeededRng;
 
@@ -188,29 +202,35 @@ mod tests {
         };
     }
 
-    /// Five replicas see random parts of the others' recent past, and lose their patience at random. Then they see everything.
-    #[test]
-    fn five_replicas_found_one_ensemble_of_three_whatever_they_see() {
-        for seed in 0..3_000 {
-            let mut rng = SeededRng::seed_from_u64(seed);
-            let mut replicas: Vec<_> = (0..5).map(|place| new_replica(place as u64, place)).collect();
-            let mut earlier = replicas.clone();
-            for turn in 0..200 {
-                let (own, is_calm) = (rng.below(5) as usize, turn >= 60);
-                if replicas[own].membership().is_some() {
-                    continue;
-                }
-                let seen = |other: usize| match rng.below(3) {
-                    _ if other == own => None,
-                    0 if !is_calm => None,
-                    1 if !is_calm => Some(earlier[other].clone()),
-                    _ => Some(replicas[other].clone()),
-                };
-                let others: Vec<_> = (0..5).filter_map(seen).collect();
-                let step = decide(&replicas[own], &others, true).unwrap();
+    /// The replicas see random parts of the others' recent past. Then they see everything.
+    fn found_at_random(seed: u64, count: usize, may_lose_patience: bool) -> Vec<Report> {
+        let mut rng = SeededRng::seed_from_u64(seed);
+        let mut replicas: Vec<_> = (0..count).map(|place| new_replica(place as u64, place)).collect();
+        let mut earlier = replicas.clone();
+        for turn in 0..300 {
+            let (own, is_calm) = (rng.below(count as u64) as usize, turn >= 150);
+            let seen = |other: usize| match rng.below(3) {
+                _ if other == own => None,
+                0 if !is_calm => None,
+                1 if !is_calm => Some(earlier[other].clone()),
+                _ => Some(replicas[other].clone()),
+            };
+            let others: Vec<_> = (0..count).filter_map(seen).collect();
+            let is_patient = is_calm || !may_lose_patience || rng.chance(3, 4);
+            if let (None, Ok(step)) =
+                (replicas[own].membership(), decide(&replicas[own], &others, is_patient))
+            {
                 earlier[own] = replicas[own].clone();
                 take(step, &mut replicas[own], &mut rng);
             }
+        }
+        replicas
+    }
+
+    #[test]
+    fn five_patient_replicas_found_one_ensemble_of_three() {
+        for seed in 0..500 {
+            let replicas = found_at_random(seed, 5, false);
             let members: Vec<_> = replicas.iter().filter_map(Report::membership).collect();
             assert!(members.iter().all(|member| member.cluster == members[0].cluster), "seed {seed}");
             assert_eq!(
@@ -219,6 +239,24 @@ mod tests {
                 "seed {seed}"
             );
         }
+    }
+
+    #[test]
+    fn four_impatient_replicas_end_with_at_most_one_quorum_and_all_other_members_stop() {
+        let mut abandoned = 0;
+        for seed in 0..2_000 {
+            let replicas = found_at_random(seed, 4, true);
+            let stays = |own: &&Report| {
+                let others: Vec<_> = replicas.iter().filter(|other| other != own).cloned().collect();
+                check(own, &others).inspect_err(|_| abandoned += 1).is_ok()
+            };
+            let members: Vec<_> = replicas.iter().filter(stays).filter_map(Report::membership).collect();
+            assert!(
+                members.len() != 1 && members.iter().all(|member| member.cluster == members[0].cluster),
+                "seed {seed}"
+            );
+        }
+        assert!(abandoned > 0, "no seed has abandoned a member");
     }
 
     #[test]

@@ -20,12 +20,11 @@ use crate::node::EmbedError;
 use crate::peer::Ensemble;
 use crate::platform::Platform;
 use crate::server::StartError;
-use crate::server::start::file_options;
 use crate::storage::fs::FileSystem;
 use crate::storage::{FileStorage, StorageError};
 use crate::transport::Transport;
 use crate::transport::links::{Links, Port};
-use crate::types::{ClusterId, SeededRng, ServerId};
+use crate::types::{ClusterId, SeededRng, ServerId, Zxid};
 
 /// How long a founder waits for the promises of the others before it may start again without them.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -121,7 +120,11 @@ impl Joining {
                 return Ok(identity);
             }
             let step = founding::decide(&own, &round.answers, since.elapsed() < PATIENCE)?;
-            self.board.update(|own| own.is_checked = true);
+            // An ensemble has stored its list once it has served. It still exists when its members no longer answer.
+            let mut lists = round.answers.iter().filter_map(|answer| answer.membership()?.list.as_ref());
+            let has_seen_ensemble = lists.any(|(version, _)| *version > Zxid::ZERO);
+            self.board
+                .update(|own| (own.is_checked, own.may_found) = (true, own.may_found && !has_seen_ensemble));
             if let (Step::Propose(_) | Step::Promise(_), Some(backup)) = (&step, self.settings.backup.clone())
             {
                 off_the_runtime(platform, move || backup::check(backup)).await??;
@@ -179,7 +182,7 @@ impl Joining {
 
     fn log(&self, awaited: Awaited, round: &Round) {
         let awaited = match awaited {
-            Awaited::Ensemble => "an ensemble, because it must not found one".to_owned(),
+            Awaited::Ensemble => "an ensemble, because it must not found one, or has seen one".to_owned(),
             Awaited::Admission => "the leader of the ensemble; a majority of the voters must run".to_owned(),
             Awaited::Founders(present) => {
                 format!("more replicas; {present} of {} are present", self.settings.voters)
@@ -227,7 +230,8 @@ async fn prepare_founder(
     backup: Option<&Path>,
     platform: &dyn Platform,
 ) -> Result<(), StartError> {
-    let (options, backup) = (file_options(identity.cluster, identity.server), backup.map(Path::to_owned));
+    let (options, backup) =
+        (platform.file_options(identity.cluster, identity.server), backup.map(Path::to_owned));
     let founding = FoundingOptions::default().voters(to_ensemble(&identity.initial).voters());
     let prepare = move || match backup {
         Some(backup) => backup::restore_with(backup, files, &options, &founding).map(drop),

@@ -25,17 +25,22 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::report::Standing;
+use tokio::time::sleep;
+
+use self::report::{List, Standing};
 use self::roster::Roster;
 use self::search::Board;
 use super::{ReplicaError, ServerBuilder, StartError};
 use crate::node::Node;
-use crate::types::{ClusterId, ServerId};
+use crate::types::{ClusterId, ServerId, Zxid};
 
 pub(super) use self::join::{Joined, join};
 
 /// The most voters. Each write waits for half of them, so more than seven are rarely useful.
 pub(super) const MAX_VOTERS: usize = 31;
+
+/// How long the last member stays, so that those who leave at the same time learn that they have left.
+const LINGER: Duration = Duration::from_secs(3);
 
 /// The settings that concern replicas.
 #[derive(Clone)]
@@ -101,13 +106,23 @@ impl Replica {
                 membership.is_leaving = true;
             }
         });
+        let is_in = |(version, list): &(Zxid, List)| list.contains_key(&self.server).then_some(*version);
+        let mut listed_at = None;
         loop {
-            tokio::time::sleep(keeper::TICK / 8).await;
+            sleep(keeper::TICK / 8).await;
             let reports = self.board.recent();
-            let doors = reports.iter().filter_map(|report| report.member_of(self.cluster)?.door.as_ref());
-            match doors.max_by_key(|door| door.version) {
+            let members = || reports.iter().filter_map(|report| report.member_of(self.cluster));
+            let lists = || members().filter_map(|member| member.list.as_ref());
+            listed_at = lists().map(is_in).fold(listed_at, Option::max);
+            let is_dropped =
+                lists().any(|(version, _)| listed_at.is_some_and(|listed_at| *version > listed_at));
+            match members().filter_map(|member| member.door.as_ref()).max_by_key(|door| door.version) {
+                _ if is_dropped => return Ok(()),
                 Some(door) if !door.members.contains(&self.server) => return Ok(()),
-                Some(door) if door.members.len() == 1 => return Err(ReplicaError::LastMember),
+                Some(door) if door.members.len() == 1 => {
+                    sleep(LINGER).await;
+                    return Err(ReplicaError::LastMember);
+                }
                 _ => {}
             }
         }

@@ -23,9 +23,23 @@ pub(super) struct Situation {
 
 /// Returns the list that the members should change to. The next plan continues from there.
 pub(super) fn plan(situation: &Situation) -> List {
+    let next = plan_without(situation, &situation.leaving);
+    let (synced, absent): (Vec<_>, Vec<_>) = next
+        .iter()
+        .filter(|(_, entry)| entry.votes)
+        .partition(|(server, _)| situation.synced.contains(server));
+    // Such a change would be refused. The leaving voters stay until others are ready to take over.
+    if synced.len() > absent.len() { next } else { plan_without(situation, &BTreeSet::new()) }
+}
+
+fn plan_without(situation: &Situation, gone: &BTreeSet<ServerId>) -> List {
     let Situation { members, voters, leader, synced, overdue, staying, leaving } = situation;
     let mut next = members.clone();
-    next.retain(|server, _| !leaving.contains(server));
+    let is_dead = |server: &ServerId| overdue.contains(server) && !staying.contains_key(server);
+    let is_claimed = |entry: &Entry| staying.values().any(|address| *address == entry.address);
+    next.retain(|server, entry| {
+        !(gone.contains(server) || is_dead(server) && (!entry.votes || is_claimed(entry)))
+    });
     for (server, address) in staying {
         if let Some(entry) = next.get_mut(server) {
             entry.address.clone_from(address);
@@ -50,14 +64,15 @@ pub(super) fn plan(situation: &Situation) -> List {
             next.insert(*server, Entry { address: address.clone(), votes: false });
         }
     }
-    next.retain(|server, entry| entry.votes || !overdue.contains(server) || staying.contains_key(server));
 
     let count = |list: &List| list.values().filter(|entry| entry.votes).count();
-    let is_ready =
-        |server: &ServerId| members.get(server).is_some_and(|entry| !entry.votes) && synced.contains(server);
+    let is_ready = |server: &ServerId| {
+        members.get(server).is_some_and(|entry| !entry.votes)
+            && synced.contains(server)
+            && !leaving.contains(server)
+    };
     for observer in next.keys().copied().filter(is_ready).collect::<Vec<_>>() {
         if count(&next) >= *voters {
-            let is_dead = |server: &ServerId| overdue.contains(server) && !staying.contains_key(server);
             let Some(dead) = next.keys().copied().find(is_dead) else { break };
             next.remove(&dead);
         }
@@ -145,6 +160,21 @@ mod tests {
         };
         assert_eq!(leaving("1A 2B 3C 4d", &[1]), list("2B 3C 4D"));
         assert_eq!(leaving("1A 2B 3C", &[1, 2, 3]), list("1A"));
+    }
+
+    #[test]
+    fn voter_that_is_needed_for_a_quorum_leaves_once_its_successor_is_ready() {
+        let leaving = |members, staying| {
+            plan(&Situation { leaving: ids(&[2]), ..situation(members, &[1, 2, 4], staying) })
+        };
+        assert_eq!(leaving("1A 2B 3C", "4d"), list("1A 2B 3C 4d"));
+        assert_eq!(leaving("1A 2B 3C 4d", ""), list("1A 3C 4D"));
+    }
+
+    #[test]
+    fn overdue_voter_gives_up_the_address_that_another_member_has_now() {
+        let reused = Situation { overdue: ids(&[3]), ..situation("1A 2B 3C", &[1, 2, 4], "2c 4b") };
+        assert_eq!(plan(&reused), list("1A 2C 4b"));
     }
 
     #[test]

@@ -63,6 +63,9 @@ pub enum TransportError {
         /// The error of the operating system.
         source: io::Error,
     },
+    /// Another server uses the host's streams.
+    #[error("another server uses these streams; stop it first, or create other streams")]
+    StreamsInUse,
     /// The caller is not within a tokio runtime, or the runtime's I/O or time driver is disabled.
     #[error(
         "there is no tokio runtime with I/O and time enabled; build one with `enable_all`, and call this \

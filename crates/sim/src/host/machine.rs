@@ -11,13 +11,14 @@ use parking_lot::Mutex;
 use quorate::hooks::{Incoming, Network, Platform};
 use quorate::node::{Clock, Monitor};
 use quorate::storage::fs::FileSystem;
+use quorate::storage::{FileStorageOptions, IfEmpty};
 use quorate::transport::tcp::TransportError;
-use quorate::types::SeededRng;
+use quorate::types::{ClusterId, SeededRng, ServerId};
 
 use super::network::Interface;
 use super::watcher::HostWatcher;
-use crate::SimClock;
 use crate::disk::SimDisk;
+use crate::{SimClock, StorageConfig};
 
 /// The directories of a host, each on a disk of its own.
 #[derive(Default)]
@@ -34,23 +35,12 @@ impl Disks {
 }
 
 pub(super) struct Machine {
-    interface: Arc<Interface>,
-    clock: SimClock,
-    disks: Arc<Disks>,
-    rng: Mutex<SeededRng>,
-    watcher: HostWatcher,
-}
-
-impl Machine {
-    pub(super) fn new(
-        interface: Interface,
-        clock: SimClock,
-        disks: Arc<Disks>,
-        rng: SeededRng,
-        watcher: HostWatcher,
-    ) -> Self {
-        Self { interface: Arc::new(interface), clock, disks, rng: Mutex::new(rng), watcher }
-    }
+    pub(super) interface: Arc<Interface>,
+    pub(super) clock: SimClock,
+    pub(super) disks: Arc<Disks>,
+    pub(super) files: StorageConfig,
+    pub(super) rng: Mutex<SeededRng>,
+    pub(super) watcher: HostWatcher,
 }
 
 impl Platform for Machine {
@@ -66,6 +56,13 @@ impl Platform for Machine {
 
     fn directory(&self, path: &Path) -> io::Result<Arc<dyn FileSystem>> {
         Ok(Arc::new(self.disks.get(path)))
+    }
+
+    /// The sizes are the world's, because filling 16 MiB at each start would take half the time of a test.
+    fn file_options(&self, cluster: ClusterId, server: ServerId) -> FileStorageOptions {
+        let StorageConfig { segment_len, preallocate, reserve, .. } = self.files;
+        let usual = FileStorageOptions::new(cluster, server, IfEmpty::SyncBeforeVoting);
+        FileStorageOptions { segment_len, preallocate, reserve, ..usual }
     }
 
     fn network(&self) -> Arc<dyn Network> {

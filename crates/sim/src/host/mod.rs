@@ -119,10 +119,15 @@ impl Host {
         let ip = interface.ip();
         *self.ip.lock() = Some(ip);
         self.note("start");
-        let monitor = HostWatcher::new(world, self.actor(), &self.name);
         let pump = interface.pump();
-        let machine =
-            Machine::new(interface, self.clock.clone(), Arc::clone(&self.disks), world.fork_rng(), monitor);
+        let machine = Machine {
+            interface: Arc::new(interface),
+            clock: self.clock.clone(),
+            disks: Arc::clone(&self.disks),
+            files: world.inner().config.files,
+            rng: Mutex::new(world.fork_rng()),
+            watcher: HostWatcher::new(world, self.actor(), &self.name),
+        };
         let (host, main) = (self.clone(), Arc::clone(&self.main));
         let runtime = HostRuntime::new(world, Arc::new(machine), pump);
         world.inner().executor().spawn(self.actor(), "host", async move {

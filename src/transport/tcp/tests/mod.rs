@@ -70,7 +70,7 @@ impl Ports {
 
 /// Returns an address of this machine on which no other test listens, so that a freed port stays free.
 #[cfg(target_os = "linux")]
-fn own_host() -> Ipv4Addr {
+pub(crate) fn own_host() -> Ipv4Addr {
     static NEXT: std::sync::atomic::AtomicU8 = std::sync::atomic::AtomicU8::new(1);
     let [.., high, low] = std::process::id().to_be_bytes();
     Ipv4Addr::new(127, high | 0x80, low, NEXT.fetch_add(1, Ordering::Relaxed))
@@ -78,7 +78,7 @@ fn own_host() -> Ipv4Addr {
 
 /// Returns 127.0.0.1, the only loopback address on systems other than Linux.
 #[cfg(not(target_os = "linux"))]
-fn own_host() -> Ipv4Addr {
+pub(crate) fn own_host() -> Ipv4Addr {
     Ipv4Addr::LOCALHOST
 }
 

@@ -1,0 +1,80 @@
+//! The service, mounted in a router of axum.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use http::Request;
+use quorate::storage::MemoryStorage;
+use quorate::transport::Hub;
+use quorate::{Acl, ClusterId, Server, ServerId};
+use quorate_admin::Admin;
+use tower_service::Service as _;
+
+async fn ask(admin: &Admin, method: &str, path: &str) -> (u16, String) {
+    let request =
+        Request::builder().method(method).uri(format!("/quorate{path}")).body(Body::empty()).unwrap();
+    let response = Router::new().nest_service("/quorate/", admin.clone()).call(request).await.unwrap();
+    let status = response.status().as_u16();
+    (status, String::from_utf8(to_bytes(response.into_body(), usize::MAX).await.unwrap().to_vec()).unwrap())
+}
+
+/// Starts server 1 of this many voters.
+async fn start(admin: &Admin, voters: u64) -> Server {
+    let transport = Arc::new(Hub::new(ClusterId::new(1)).join(ServerId::new(1)));
+    let builder = Server::builder("unused").members(1, (1..=voters).map(|id| (id, "")));
+    builder
+        .transport(transport)
+        .storage(Arc::new(MemoryStorage::new()))
+        .monitor(admin.monitor())
+        .start()
+        .await
+        .unwrap()
+}
+
+#[tokio::test]
+async fn health_follows_the_life_of_the_server() {
+    let admin = Admin::new();
+    let health =
+        async || (ask(&admin, "GET", "/health/live").await.0, ask(&admin, "GET", "/health/ready").await.0);
+    assert_eq!(health().await, (200, 503), "while the server waits for the others");
+    let without_quorum = start(&admin, 3).await;
+    assert_eq!(health().await, (200, 503));
+    without_quorum.stop().await;
+    assert_eq!(health().await, (503, 503));
+    let server = start(&admin, 1).await;
+    server.node().until(|status| status.serving).await.unwrap();
+    assert_eq!((health().await, admin.is_ready().await), ((200, 200), true));
+}
+
+#[tokio::test]
+async fn counters_are_live() {
+    let admin = Admin::new();
+    let server = start(&admin, 1).await;
+    let client = server.client().unwrap();
+    let value = async |name: &str| {
+        let (_, text) = ask(&admin, "GET", "/metrics").await;
+        text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse::<u64>().ok()).unwrap()
+    };
+    client.put("/a", "").await.unwrap();
+    let before = (value("commit_count").await, value("fsynctime_count").await);
+    client.put("/a", "").await.unwrap();
+    assert!(value("commit_count").await > before.0 && value("fsynctime_count").await > before.1);
+}
+
+#[tokio::test]
+async fn page_works_below_a_prefix_and_shows_only_public_nodes() {
+    let admin = Admin::new();
+    let server = start(&admin, 1).await;
+    let client = server.client().unwrap();
+    client.put("/a b", "public").await.unwrap();
+    client.add_auth("digest", "owner:password").await.unwrap();
+    client.create("/private", "hidden").acl(Acl::creator_only()).await.unwrap();
+    let (page, script) = (ask(&admin, "GET", "/").await.1, ask(&admin, "GET", "/page.js").await.1);
+    assert!(page.contains("src=\"page.js\"") && !page.contains("=\"/") && !script.contains("/api/"));
+    assert!(ask(&admin, "GET", "/api/tree?path=%2Fa+b").await.1.contains("public"));
+    assert_eq!(ask(&admin, "GET", "/api/tree?path=/private").await.0, 403);
+    assert!(ask(&admin, "GET", "/api/overview").await.1.contains(r#""mode":"leader""#));
+    assert_eq!((ask(&admin, "POST", "/metrics").await.0, ask(&admin, "GET", "/other").await.0), (405, 404));
+}

@@ -1,0 +1,49 @@
+#!/usr/bin/env bash
+# Checks that the crates work outside this repository, with the newest dependencies. Run it before a release, on a commit.
+#
+#   scripts/packages.sh
+#
+# A new project runs the example `replicas`: once with the crates from a git URL, and once with those of `cargo package`. The
+# packages must build without warnings, pass their doc tests, and have their licences and a README whose links work.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+root=$PWD
+crates=(quorate quorate-admin quorate-server quorate-sim quorate-zookeeper)
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+export CARGO_TARGET_DIR=$root/target/packages CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0
+
+# project DIR SOURCE…: creates a project with the example. SOURCE are the flags for `cargo add`; NAME in them stands for the crate.
+project() {
+    cargo new --quiet --vcs none "$1"
+    cp "$root"/examples/replicas/{main,service,counter}.rs "$1/src"
+    (
+        cd "$1" && shift
+        cargo add --quiet quorate "${@//NAME/quorate}" --features tokio
+        cargo add --quiet quorate-admin "${@//NAME/quorate-admin}"
+        cargo add --quiet futures
+        cargo add --quiet tokio --features macros,rt-multi-thread,time
+    )
+}
+
+project "$work/from-git" --git "file://$root" --rev "$(git rev-parse HEAD)"
+(cd "$work/from-git" && cargo run)
+
+cargo package --no-verify "${crates[@]/#/--package=}"
+mkdir "$work/unpacked"
+cd "$work/unpacked"
+printf '[workspace]\nmembers = ["*"]\nresolver = "2"\n\n[patch.crates-io]\n' >Cargo.toml
+for crate in "${crates[@]}"; do
+    mkdir "$crate"
+    tar -xzmf "$CARGO_TARGET_DIR/package/$crate"-[0-9]*.crate --strip-components 1 -C "$crate"
+    echo "$crate = { path = \"$crate\" }" >>Cargo.toml
+    readme=$crate/$(sed -n 's/^readme = "\(.*\)"/\1/p' "$crate/Cargo.toml")
+    ls "$crate"/LICENSE-{APACHE,MIT} "$readme" >/dev/null
+    if grep -n '](' "$readme" | grep -v '](https://'; then echo "$readme has a relative link" >&2; exit 1; fi
+done
+project from-package --path ../NAME
+cargo run --package from-package
+cargo check --workspace --all-features 2>&1 | tee check.log
+if grep -q '^warning' check.log; then echo 'the packages have warnings' >&2; exit 1; fi
+cargo test --workspace --all-features --doc
