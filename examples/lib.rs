@@ -5,7 +5,7 @@
 mod guide {
     #[doc = include_str!("../README.md")]
     struct Readme;
-    #[doc = include_str!("../docs/package.md")]
+    #[doc = include_str!("../PACKAGE.md")]
     struct Package;
     #[doc = include_str!("../docs/guide/replicas.md")]
     struct Replicas;

@@ -19,7 +19,7 @@ pub use crate::platform::{Platform, substitute as substitute_platform};
 #[cfg(feature = "tokio")]
 pub use crate::remote::connector::{Attempts, Dial, RemoteConnector};
 #[cfg(feature = "tokio")]
-pub use crate::transport::links::{Incoming, Network, frames::Stream};
+pub use crate::transport::links::{Incoming, StreamNetwork, frames::Stream};
 pub use crate::tree::memory_faults::MemoryFault;
 
 /// Flips a bit in the server's memory, as a hardware fault could.

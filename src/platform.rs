@@ -12,7 +12,7 @@ use std::sync::{Arc, LazyLock};
 use crate::node::{Clock, Monitor, SystemClock, entropy};
 use crate::storage::fs::{FileSystem, OsFileSystem};
 use crate::storage::{FileStorageOptions, IfEmpty};
-use crate::transport::links::{self, Incoming, Network, TcpNetwork, TransportError};
+use crate::transport::links::{self, Incoming, StreamNetwork, TcpNetwork, TransportError};
 use crate::types::{ClusterId, ServerId};
 
 /// A machine: its clock, entropy, disk and network.
@@ -32,7 +32,7 @@ pub trait Platform: Send + Sync {
     }
 
     /// Returns the network.
-    fn network(&self) -> Arc<dyn Network>;
+    fn network(&self) -> Arc<dyn StreamNetwork>;
 
     /// Binds a port.
     fn listen(&self, address: SocketAddr) -> Result<Incoming, TransportError>;
@@ -79,7 +79,7 @@ impl Platform for System {
         Ok(Arc::new(OsFileSystem::new(path)?))
     }
 
-    fn network(&self) -> Arc<dyn Network> {
+    fn network(&self) -> Arc<dyn StreamNetwork> {
         Arc::new(TcpNetwork)
     }
 

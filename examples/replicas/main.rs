@@ -20,7 +20,7 @@ use futures::StreamExt as _;
 use futures::channel::{mpsc, oneshot};
 use quorate::Client;
 use quorate::recipes::{Leadership, Router, Shard, Shards};
-use quorate_admin::Admin;
+use quorate_admin::AdminService;
 use tokio::time::{sleep, timeout};
 
 use counter::Counter;
@@ -36,7 +36,7 @@ async fn main() -> Result {
     let (seeds, secret) =
         (seeds.split(',').map(String::from).collect(), env::var("SECRET").map_err(|_| "set SECRET")?);
     let replica = Replica { dir: dir.into(), address, seeds, secret, clients };
-    let (admin, (stop, stopped)) = (Admin::new(), oneshot::channel());
+    let (admin, (stop, stopped)) = (AdminService::new(), oneshot::channel());
     tokio::spawn(obey(admin.clone(), stop));
     let stopped = async { stopped.await.unwrap_or(Stop::ForRestart) };
     let ended = service::run(&replica, &admin, &Counter(|_: &Shard, _| ()), stopped).await;
@@ -44,7 +44,7 @@ async fn main() -> Result {
 }
 
 /// Reads the commands for a replica. A real service would mount `admin` in its HTTP router, and stop at a signal.
-async fn obey(admin: Admin, stop: oneshot::Sender<Stop>) {
+async fn obey(admin: AdminService, stop: oneshot::Sender<Stop>) {
     let (sender, mut commands) = mpsc::unbounded();
     thread::spawn(move || {
         io::stdin().lines().map_while(io::Result::ok).try_for_each(|line| sender.unbounded_send(line))
@@ -63,7 +63,7 @@ async fn obey(admin: Admin, stop: oneshot::Sender<Stop>) {
                 let shown: Vec<_> = metrics.lines().filter(is_shown).collect();
                 println!("ready {}, {}", admin.is_ready().await, shown.join(", "));
             }
-            // Whoever started the replica has ended.
+            // The parent process has ended.
             None => process::exit(1),
         }
     };

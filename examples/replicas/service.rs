@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use quorate::recipes::{Config, Leadership, Shard, Shards, Term};
 use quorate::{Client, Server};
-use quorate_admin::Admin;
+use quorate_admin::AdminService;
 
 pub type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -41,7 +41,7 @@ pub trait App: Sync {
 /// Runs a replica until `stop` completes. Meanwhile `admin` has its readiness and its metrics.
 pub async fn run(
     replica: &Replica,
-    admin: &Admin,
+    admin: &AdminService,
     app: &impl App,
     stop: impl Future<Output = Stop>,
 ) -> Result {

@@ -14,7 +14,7 @@ use futures::channel::oneshot;
 use futures::future::join;
 use quorate::recipes::{Config, Shard, Term};
 use quorate::{Client, SeededRng, Zxid};
-use quorate_admin::Admin;
+use quorate_admin::AdminService;
 use quorate_sim::{Host, World, WorldConfig, check_determinism, check_with};
 use tokio::time::sleep;
 
@@ -99,14 +99,15 @@ impl App for Watched {
 
 struct Machine {
     host: Host,
-    admin: Admin,
+    admin: AdminService,
     stop: Arc<Mutex<Option<oneshot::Sender<Stop>>>>,
 }
 
 impl Machine {
     /// With `uses_ip`, the replica has another address at each start.
     fn start(world: &World, number: usize, uses_ip: bool, app: &Watched) -> Self {
-        let (name, admin, stop) = (format!("app-{number}.app"), Admin::new(), Arc::<Mutex<_>>::default());
+        let (name, admin, stop) =
+            (format!("app-{number}.app"), AdminService::new(), Arc::<Mutex<_>>::default());
         let shared = (name.clone(), admin.clone(), Arc::clone(&stop), app.clone());
         let host = world.host(&name, move |ip| {
             let ((name, admin, stop, app), (sender, stopped)) = (shared.clone(), oneshot::channel());

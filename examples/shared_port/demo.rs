@@ -6,7 +6,7 @@ use std::{env, fs, process};
 use futures::future::try_join_all;
 use quorate::Server;
 use quorate::transport::streams::Streams;
-use quorate_admin::Admin;
+use quorate_admin::AdminService;
 use tokio::net::TcpListener;
 
 pub type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
@@ -15,12 +15,12 @@ pub type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 struct Port {
     address: String,
     streams: Streams,
-    admin: Admin,
+    admin: AdminService,
 }
 
 async fn open_port() -> Result<Port> {
     let (listener, streams, admin) =
-        (TcpListener::bind("127.0.0.1:0").await?, super::glue::streams(), Admin::new());
+        (TcpListener::bind("127.0.0.1:0").await?, super::glue::streams(), AdminService::new());
     let address = listener.local_addr()?.to_string();
     tokio::spawn(super::serve(listener, streams.clone(), admin.clone()));
     Ok(Port { address, streams, admin })

@@ -122,10 +122,16 @@ fn epoch_by_clock(now: WallTime) -> Epoch {
 }
 
 impl Peer {
-    /// Returns the ensemble that this server's votes claim.
+    /// Returns the ensemble that this server's votes claim. That includes one whose founding was interrupted here, if another
+    /// server belongs to it. Otherwise an empty server, which defers to that one, would not follow this one.
     pub(super) fn own_claim(&self) -> Option<EnsembleId> {
         let zab = &self.core.zab;
-        zab.ensemble().or((zab.tip() > Zxid::ZERO).then_some(EnsembleId::UNNAMED))
+        let is_founded = |id: &EnsembleId| {
+            !id.is_copy() && self.listed_claims().any(|(_, claim)| claim.ensemble == Some(*id))
+        };
+        zab.ensemble()
+            .or_else(|| zab.membership().ensemble.filter(is_founded))
+            .or((zab.tip() > Zxid::ZERO).then_some(EnsembleId::UNNAMED))
     }
 
     /// Returns whether this server must not work with one that claims `other`.

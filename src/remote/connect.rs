@@ -11,7 +11,7 @@ use super::server_list::ServerList;
 use super::{ClientCertificates, ConnectError, Servers};
 use crate::client::{Client, ClientOptions};
 use crate::platform;
-use crate::transport::links::Network;
+use crate::transport::links::StreamNetwork;
 use crate::transport::streams::Streams;
 
 /// How [`Client::connect_with`] connects.
@@ -90,7 +90,7 @@ impl Client {
     }
 
     async fn connect_on(
-        network: Arc<dyn Network>,
+        network: Arc<dyn StreamNetwork>,
         servers: &str,
         options: ConnectOptions,
     ) -> Result<Self, ConnectError> {

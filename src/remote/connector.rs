@@ -20,7 +20,7 @@ use super::{ClientCertificates, ConnectError, greet};
 use crate::codec;
 use crate::node::{Connection, Connector, Delivery, Inbound, OpenError, Outbound, ServerEnd};
 use crate::peer::{CloseReason, Reply, Request, SessionRequest};
-use crate::transport::links::Network;
+use crate::transport::links::StreamNetwork;
 use crate::transport::links::frames::{FrameReader, Stream};
 use crate::types::{ClientId, ErrorCode, ZnodePath, Zxid};
 
@@ -67,7 +67,7 @@ pub trait Dial: Send + Sync {
 /// A server on a network, which is reached over TLS if there are certificates.
 pub(super) struct NetworkServer {
     pub(super) address: String,
-    pub(super) network: Arc<dyn Network>,
+    pub(super) network: Arc<dyn StreamNetwork>,
     pub(super) certificates: Option<ClientCertificates>,
     pub(super) runtime: Handle,
     /// Counts the attempts, from a random number. Each begins at the next address of the name, because the last one may lead to a

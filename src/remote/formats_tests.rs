@@ -11,10 +11,10 @@ use crate::peer::{
     Answer, CloseReason, Connected, MemberChange, ReadLevel, Reply, Request, SessionRequest, WatchRequest,
 };
 use crate::types::{
-    Acl, ChangePage, ChildCursor, ClientId, Condition, Conditions, Credentials, Entry, EntryPage, ErrorCode,
-    ExpectedVersion, Identity, NodeChange, NumberedRequest, Password, Query, Read, ReadResult, RequestId,
-    ServerId, SessionId, Stat, WallTime, WatchEvent, WatchEventKind, WatchMode, WatchTarget, Write,
-    WriteResult, Zxid,
+    Acl, ChangePage, ChildCursor, ChildEntry, ClientId, Condition, Conditions, Credentials, EntryPage,
+    ErrorCode, ExpectedVersion, Identity, NodeChange, NumberedRequest, Password, Query, Read, ReadResult,
+    RequestId, ServerId, SessionId, Stat, WallTime, WatchEvent, WatchEventKind, WatchMode, WatchTarget,
+    Write, WriteResult, Zxid,
 };
 
 const ZXID: Zxid = Zxid::from_u64(3);
@@ -119,7 +119,7 @@ fn answers() -> Vec<Answer> {
         Answer::Resumed { missed: vec![event()] },
         Answer::Compacted { through: ZXID },
         Answer::Entries(EntryPage {
-            entries: vec![Entry { name: "b".into(), data: "xy".into(), stat: STAT }],
+            entries: vec![ChildEntry { name: "b".into(), data: "xy".into(), stat: STAT }],
             next: Some("b".into()),
         }),
         Answer::Changes(ChangePage {

@@ -12,7 +12,7 @@ use super::connector::{Attempts, NetworkServer, RemoteConnector};
 use crate::client::{Client, ClientError, ClientOptions};
 use crate::node::{Clock, Connector};
 use crate::peer::{CONFIG, Ensemble};
-use crate::transport::links::Network;
+use crate::transport::links::StreamNetwork;
 use crate::types::{HostPort, SeededRng, ZnodePath};
 
 /// The addresses of the servers, and the settings that a client needs to connect to them.
@@ -21,7 +21,7 @@ pub(super) struct ServerList {
     /// The addresses of the connection string. They are kept, because the client may be unable to reach the learned ones.
     pub(super) given: Vec<String>,
     pub(super) learned: watch::Receiver<Vec<String>>,
-    pub(super) network: Arc<dyn Network>,
+    pub(super) network: Arc<dyn StreamNetwork>,
     pub(super) certificates: Option<ClientCertificates>,
     pub(super) options: ClientOptions,
     pub(super) attempts: Arc<Attempts>,

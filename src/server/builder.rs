@@ -169,7 +169,7 @@ impl ServerBuilder {
 /// # The links between the servers
 impl ServerBuilder {
     /// Authenticates and encrypts the links with a secret that all servers share: at least 32 random bytes. White space around a
-    /// text is ignored. Whoever has the secret can read and change all data.
+    /// text is ignored. Anyone who has the secret can read and change all data.
     ///
     /// Without a secret or another [`security`](Self::security), the servers use only loopback addresses.
     pub fn secret(self, secret: impl AsRef<[u8]>) -> Self {

@@ -2,7 +2,7 @@ use std::io;
 
 use thiserror::Error;
 
-use super::replicas::MAX_VOTERS;
+use super::MAX_VOTERS;
 use crate::backup::BackupError;
 use crate::client::ClientError;
 use crate::node::{EmbedError, NodeError};

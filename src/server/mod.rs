@@ -27,6 +27,9 @@ use crate::transport::links::{Links, Task, TlsConfig, TransportError};
 pub use self::builder::ServerBuilder;
 pub use self::error::{ReplicaError, StartError, StopReason};
 
+/// The most voters. Each write waits for half of them, so more than seven are rarely useful.
+const MAX_VOTERS: usize = 31;
+
 /// A running server of the ensemble, inside your own process.
 ///
 /// Each replica of your service starts one, with the same call at every start. Only the address differs.

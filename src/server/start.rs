@@ -19,8 +19,8 @@ use crate::storage::fs::FileSystem;
 use crate::storage::{FileStorage, FileStorageOptions, Storage, io_error};
 use crate::transport::Transport;
 use crate::transport::links::{
-    Endpoint, Incoming, Links, Names, Network, Port, Security, Task, Tls, TransportError, check_runtime,
-    listen_address,
+    Endpoint, Incoming, Links, Names, Port, Security, StreamNetwork, Task, Tls, TransportError,
+    check_runtime, listen_address,
 };
 use crate::types::{ClusterId, ServerId};
 
@@ -281,7 +281,7 @@ impl Start {
         };
         let tls = if self.platform.has_threads() { tls.map(Tls::on_threads).transpose()? } else { tls };
         let (network, incoming) = match &settings.streams {
-            Some(streams) => (Arc::new(streams.clone()) as Arc<dyn Network>, streams.incoming()?),
+            Some(streams) => (Arc::new(streams.clone()) as Arc<dyn StreamNetwork>, streams.incoming()?),
             None => (self.platform.network(), self.platform.listen(listen)?),
         };
         let is_loopback_only = matches!(self.security(), Security::LoopbackOnly);

@@ -35,7 +35,7 @@ use tokio_util::compat::FuturesAsyncReadCompatExt as _;
 use super::Transport;
 use super::links::frames::Stream;
 use super::links::{
-    Endpoint, Incoming, LinkStatus, Links, Network, Port, TcpLimits, TcpNetwork, TransportError,
+    Endpoint, Incoming, LinkStatus, Links, Port, StreamNetwork, TcpLimits, TcpNetwork, TransportError,
     check_runtime,
 };
 use crate::types::{ClusterId, Lane, ServerId};
@@ -96,7 +96,7 @@ pub(crate) fn boxed(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> Box
 }
 
 #[async_trait]
-impl Network for Streams {
+impl StreamNetwork for Streams {
     /// The host may need the name, for its own TLS or a proxy.
     async fn resolve(&self, address: &str) -> io::Result<Vec<String>> {
         Ok(vec![address.to_owned()])

@@ -1,6 +1,6 @@
 //! Reads the children of a node with their data, in the order of their names.
 
-use crate::types::{Caller, Entry, EntryPage, ErrorCode, Permissions, Query, RequestPath};
+use crate::types::{Caller, ChildEntry, EntryPage, ErrorCode, Permissions, Query, RequestPath};
 
 use super::ids::NodeId;
 use super::prepare::permission_cost;
@@ -66,7 +66,7 @@ impl Tree {
                 let (data, stat) = self.shown(node);
                 let data = data.unwrap_or_default();
                 len += last.len() + data.len();
-                page.entries.push(Entry { name: last.into(), data, stat });
+                page.entries.push(ChildEntry { name: last.into(), data, stat });
             }
         }
         *visited += work;

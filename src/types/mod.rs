@@ -48,7 +48,7 @@ pub use names::ChildNames;
 pub(crate) use path::self_and_ancestors;
 pub use path::{PathError, RequestPath, ZnodePath};
 pub use permissions::Permissions;
-pub use query::{ChangePage, Entry, EntryPage, NodeChange, Query};
+pub use query::{ChangePage, ChildEntry, EntryPage, NodeChange, Query};
 pub(crate) use queue::pop_front_if;
 pub use request::{Caller, ChildCursor, ExpectedVersion, Read, ReadResult, Refusal, Write, WriteResult};
 pub use rng::SeededRng;

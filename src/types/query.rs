@@ -46,7 +46,7 @@ impl Query {
 /// A child of a node, with its data.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct Entry {
+pub struct ChildEntry {
     /// The name of the child.
     pub name: Box<str>,
     /// The data; empty if the node has none.
@@ -61,7 +61,7 @@ pub struct Entry {
 #[non_exhaustive]
 pub struct EntryPage {
     /// The children, in the byte order of their names.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<ChildEntry>,
     /// The name after which the next page begins, or `None` if this is the last page.
     pub next: Option<Box<str>>,
 }

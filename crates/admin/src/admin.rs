@@ -23,7 +23,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// Create it before the server, so that health checks are answered while the server waits for the other replicas.
 #[derive(Clone, Default)]
-pub struct Admin(pub(crate) Arc<Observed>);
+pub struct AdminService(pub(crate) Arc<Observed>);
 
 #[derive(Default)]
 pub(crate) struct Observed {
@@ -44,7 +44,7 @@ pub(crate) enum Health {
     Ready,
 }
 
-impl Admin {
+impl AdminService {
     /// Creates it, without a server.
     #[must_use]
     pub fn new() -> Self {
@@ -141,9 +141,9 @@ impl Admin {
     }
 }
 
-impl fmt::Debug for Admin {
+impl fmt::Debug for AdminService {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Admin").finish_non_exhaustive()
+        f.debug_struct("AdminService").finish_non_exhaustive()
     }
 }
 

@@ -2,10 +2,10 @@
 //!
 //! ```no_run
 //! use quorate::Server;
-//! use quorate_admin::Admin;
+//! use quorate_admin::AdminService;
 //!
 //! # async fn example(listener: tokio::net::TcpListener) -> Result<(), Box<dyn std::error::Error>> {
-//! let admin = Admin::new();
+//! let admin = AdminService::new();
 //! // The prefix ends with a slash, because the page's links are relative.
 //! let router = axum::Router::new().nest_service("/quorate/", admin.clone());
 //! tokio::spawn(axum::serve(listener, router).into_future());
@@ -39,7 +39,7 @@ mod metrics;
 pub mod observe;
 mod routes;
 
-pub use admin::Admin;
+pub use admin::AdminService;
 
 /// The parts to which the program `quorate` adds what only it knows. Not part of the public API.
 #[doc(hidden)]

@@ -1,4 +1,4 @@
-//! The HTTP side of [`Admin`].
+//! The HTTP side of [`AdminService`].
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -14,7 +14,7 @@ use tower_service::Service;
 
 use crate::admin::Health;
 use crate::browser::BrowseError;
-use crate::{Admin, api};
+use crate::{AdminService, api};
 
 /// The content security policy. It allows the admin page to load only its own three files, and to connect only to this server.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
@@ -23,7 +23,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
 const TEXT: &str = "text/plain; charset=utf-8";
 
 /// Ignores the body of a request.
-impl<Body> Service<Request<Body>> for Admin {
+impl<Body> Service<Request<Body>> for AdminService {
     type Response = Response<String>;
     type Error = Infallible;
     type Future = Pin<Box<dyn Future<Output = Result<Response<String>, Infallible>> + Send>>;
@@ -46,7 +46,7 @@ impl<Body> Service<Request<Body>> for Admin {
     }
 }
 
-impl Admin {
+impl AdminService {
     async fn get(&self, uri: &Uri) -> Response<String> {
         let query = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
         let path = query.filter(|(name, _)| name == "path").last().map_or("/".into(), |(_, path)| path);

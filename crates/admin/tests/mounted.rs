@@ -9,10 +9,10 @@ use http::Request;
 use quorate::storage::MemoryStorage;
 use quorate::transport::Hub;
 use quorate::{Acl, ClusterId, Server, ServerId};
-use quorate_admin::Admin;
+use quorate_admin::AdminService;
 use tower_service::Service as _;
 
-async fn ask(admin: &Admin, method: &str, path: &str) -> (u16, String) {
+async fn ask(admin: &AdminService, method: &str, path: &str) -> (u16, String) {
     let request =
         Request::builder().method(method).uri(format!("/quorate{path}")).body(Body::empty()).unwrap();
     let response = Router::new().nest_service("/quorate/", admin.clone()).call(request).await.unwrap();
@@ -21,7 +21,7 @@ async fn ask(admin: &Admin, method: &str, path: &str) -> (u16, String) {
 }
 
 /// Starts server 1 of this many voters.
-async fn start(admin: &Admin, voters: u64) -> Server {
+async fn start(admin: &AdminService, voters: u64) -> Server {
     let transport = Arc::new(Hub::new(ClusterId::new(1)).join(ServerId::new(1)));
     let builder = Server::builder("unused").members(1, (1..=voters).map(|id| (id, "")));
     builder
@@ -35,7 +35,7 @@ async fn start(admin: &Admin, voters: u64) -> Server {
 
 #[tokio::test]
 async fn health_follows_the_life_of_the_server() {
-    let admin = Admin::new();
+    let admin = AdminService::new();
     let health =
         async || (ask(&admin, "GET", "/health/live").await.0, ask(&admin, "GET", "/health/ready").await.0);
     assert_eq!(health().await, (200, 503), "while the server waits for the others");
@@ -50,7 +50,7 @@ async fn health_follows_the_life_of_the_server() {
 
 #[tokio::test]
 async fn counters_are_live() {
-    let admin = Admin::new();
+    let admin = AdminService::new();
     let server = start(&admin, 1).await;
     let client = server.client().unwrap();
     let value = async |name: &str| {
@@ -65,7 +65,7 @@ async fn counters_are_live() {
 
 #[tokio::test]
 async fn page_works_below_a_prefix_and_shows_only_public_nodes() {
-    let admin = Admin::new();
+    let admin = AdminService::new();
     let server = start(&admin, 1).await;
     let client = server.client().unwrap();
     client.put("/a b", "public").await.unwrap();

@@ -9,10 +9,10 @@ use axum::Router;
 use axum::routing::get;
 use axum::serve::ListenerExt as _;
 use quorate::transport::streams::Streams;
-use quorate_admin::Admin;
+use quorate_admin::AdminService;
 use tokio::net::TcpListener;
 
-async fn serve(listener: TcpListener, streams: Streams, admin: Admin) -> demo::Result {
+async fn serve(listener: TcpListener, streams: Streams, admin: AdminService) -> demo::Result {
     let router = Router::new()
         .route("/", get("the service's own route\n"))
         .route("/quorum", get(glue::accept).with_state(streams))

@@ -6,7 +6,7 @@ mod demo;
 mod glue;
 
 use quorate::transport::streams::Streams;
-use quorate_admin::Admin;
+use quorate_admin::AdminService;
 use tokio::net::TcpListener;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
@@ -19,7 +19,7 @@ pub struct Chunk {
     data: bytes::Bytes,
 }
 
-async fn serve(listener: TcpListener, streams: Streams, _: Admin) -> demo::Result {
+async fn serve(listener: TcpListener, streams: Streams, _: AdminService) -> demo::Result {
     // Add the service's own gRPC services here.
     let router = Server::builder().add_service(quorum_server::QuorumServer::new(streams));
     Ok(router.serve_with_incoming(TcpIncoming::from(listener).with_nodelay(Some(true))).await?)

@@ -62,7 +62,7 @@ pub struct Admin {
     service: Option<Service>,
     clock: Arc<dyn Clock>,
     /// What an embedded server has too.
-    common: quorate_admin::Admin,
+    common: quorate_admin::AdminService,
     other_servers: OtherServers,
     cfg: ZooCfg,
     plan: ServerPlan,
@@ -83,7 +83,7 @@ impl Admin {
         plan: ServerPlan,
     ) -> Arc<Self> {
         Arc::new(Self {
-            common: quorate_admin::Admin::of(&node, counters),
+            common: quorate_admin::AdminService::of(&node, counters),
             other_servers: OtherServers::new(
                 plan.server(),
                 cfg.clients.plain.as_ref().map(|listen| listen.port),

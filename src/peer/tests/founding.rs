@@ -413,3 +413,21 @@ fn single_empty_voter_founds_at_once() {
     start(&mut cluster, &[1]);
     assert_eq!(serving(&mut cluster, &[1]), [1]);
 }
+
+#[test]
+fn empty_server_follows_a_founder_that_was_interrupted_before_it_learned_of_its_success() {
+    let mut cluster = Cluster::new(3);
+    for (server, previous) in [(1, None), (3, Some(VoterList::default()))] {
+        let ensemble = Some(EnsembleId::draw(None, 7));
+        let membership = Membership { ensemble, voters: list(&[1, 2, 3]), previous, ..Membership::default() };
+        let epoch = Epoch::new(1);
+        let ops = vec![LogOp::AcceptedEpoch(epoch), LogOp::Membership(membership), LogOp::CurrentEpoch(epoch)];
+        // Server 1 knows that the ensemble exists, but its data may be damaged, so it does not vote.
+        if server == 1 {
+            cluster.replace_disk(sid(server));
+        }
+        block_on(cluster.disk(sid(server)).write(WriteBatch { ops })).unwrap();
+    }
+    start(&mut cluster, &[1, 2, 3]);
+    cluster.await_serving();
+}

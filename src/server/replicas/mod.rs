@@ -30,14 +30,11 @@ use tokio::time::sleep;
 use self::report::{List, Standing};
 use self::roster::Roster;
 use self::search::Board;
-use super::{ReplicaError, ServerBuilder, StartError};
+use super::{MAX_VOTERS, ReplicaError, ServerBuilder, StartError};
 use crate::node::Node;
 use crate::types::{ClusterId, ServerId, Zxid};
 
 pub(super) use self::join::{Joined, join};
-
-/// The most voters. Each write waits for half of them, so more than seven are rarely useful.
-pub(super) const MAX_VOTERS: usize = 31;
 
 /// How long the last member stays, so that those who leave at the same time learn that they have left.
 const LINGER: Duration = Duration::from_secs(3);

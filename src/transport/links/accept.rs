@@ -11,11 +11,11 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
+use super::calls::Answerer;
 use super::frames::Stream;
 use super::greeting::GREETING_LEN;
 use super::guests::{MAX_GUESTS, may_be_guest};
 use super::hello::{self, Hello};
-use super::port::Answerer;
 use super::tls::Identity;
 use super::traffic::receive_frames;
 use super::{ConnectionRefusal, Endpoint, Incoming, LinkError, Shared, Task, calls};

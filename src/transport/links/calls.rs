@@ -10,7 +10,6 @@ use tokio::time::timeout;
 
 use super::frames::{FrameReader, Stream};
 use super::greeting::{ANSWER_LEN, Greeting};
-use super::port::Answerer;
 use super::{ConnectionRefusal, Endpoint, LinkError};
 use crate::types::{ServerId, VersionRange};
 
@@ -18,6 +17,9 @@ pub(super) const PROTOCOL: Greeting = Greeting { magic: *b"QRT-call", versions: 
 
 /// The longest question or answer, in bytes.
 const MAX_LEN: usize = 1 << 20;
+
+/// Answers a [call](Endpoint::call).
+pub(super) type Answerer = Box<dyn Fn(Bytes) -> Option<Bytes> + Send + Sync>;
 
 impl Endpoint {
     /// Sends the frame `question` to a resolved address, and returns the answer.

@@ -1,11 +1,12 @@
 //! The links between servers, over byte streams of any kind: handshakes, lanes, bounded queues, pings and reconnects.
 //!
-//! A [`Port`] opens and accepts authenticated streams on a [`Network`]. [`Links`] carries the frames of one server over a port.
+//! A [`Port`] opens and accepts authenticated streams on a [`StreamNetwork`]. [`Links`] carries the frames of one server over a port.
 
 pub(super) mod accept;
 mod calls;
 mod config;
 pub(super) mod dial;
+mod endpoint;
 mod error;
 pub(crate) mod frames;
 mod gone_peers;
@@ -37,11 +38,12 @@ use crate::codec;
 use crate::types::{ClusterId, Lane, ServerId};
 
 pub use self::config::{Security, TcpLimits, TlsConfig};
+pub(crate) use self::endpoint::Endpoint;
 pub use self::error::{ConnectionRefusal, LinkError, TransportError};
 pub(crate) use self::handshakes::HandshakeThreads;
-pub use self::network::{Incoming, Network};
+pub use self::network::{Incoming, StreamNetwork};
 pub(crate) use self::network::{TcpNetwork, check_runtime, incoming, listen, listen_address, with_runtime};
-pub(crate) use self::port::{Endpoint, Port};
+pub(crate) use self::port::Port;
 pub(crate) use self::tls::{Names, Tls};
 
 /// The connections of one server to its peers. [`TcpTransport`](super::tcp::TcpTransport) describes their behaviour.

@@ -19,7 +19,7 @@ const BACKLOG: u32 = 1024;
 
 /// Opens byte streams.
 #[async_trait]
-pub trait Network: Send + Sync {
+pub trait StreamNetwork: Send + Sync {
     /// Returns the addresses at which to look for the one server that `address` names.
     async fn resolve(&self, address: &str) -> io::Result<Vec<String>>;
 
@@ -39,7 +39,7 @@ pub type Incoming = BoxStream<'static, io::Result<(Box<dyn Stream>, String)>>;
 pub(crate) struct TcpNetwork;
 
 #[async_trait]
-impl Network for TcpNetwork {
+impl StreamNetwork for TcpNetwork {
     async fn resolve(&self, address: &str) -> io::Result<Vec<String>> {
         Ok(lookup_host(address).await?.map(|found| found.to_string()).collect())
     }

@@ -1,6 +1,5 @@
 //! A server's place on the network. It can be used before the server knows its id.
 
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -9,19 +8,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use super::accept::{Acceptor, Listener};
-use super::{Incoming, LinkError, Network, Security, Task, TcpLimits, Tls};
-
-/// How a server opens and secures its streams.
-pub(crate) struct Endpoint {
-    pub(crate) network: Arc<dyn Network>,
-    /// `None` if the network is trusted.
-    pub(crate) tls: Option<Tls>,
-    pub(crate) is_loopback_only: bool,
-    pub(crate) limits: TcpLimits,
-}
-
-/// Answers a [call](Endpoint::call).
-pub(super) type Answerer = Box<dyn Fn(Bytes) -> Option<Bytes> + Send + Sync>;
+use super::{Endpoint, Incoming, Task};
 
 /// An [`Endpoint`] that also accepts streams. Dropping it frees the port at once.
 pub(crate) struct Port {
@@ -30,20 +17,6 @@ pub(crate) struct Port {
     pub(super) runtime: Handle,
     pub(super) listener: Arc<Listener>,
     acceptor: Task,
-}
-
-impl Endpoint {
-    /// Returns an error if a resolved address is not allowed.
-    pub(super) fn check_address(&self, resolved: &str) -> Result<(), LinkError> {
-        match resolved.parse::<SocketAddr>() {
-            Ok(address)
-                if self.is_loopback_only && Security::LoopbackOnly.check_address(address).is_err() =>
-            {
-                Err(LinkError::NotLoopback(address))
-            }
-            _ => Ok(()),
-        }
-    }
 }
 
 impl Port {

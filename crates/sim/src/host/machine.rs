@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use quorate::hooks::{Incoming, Network, Platform};
+use quorate::hooks::{Incoming, Platform, StreamNetwork};
 use quorate::node::{Clock, Monitor};
 use quorate::storage::fs::FileSystem;
 use quorate::storage::{FileStorageOptions, IfEmpty};
@@ -65,7 +65,7 @@ impl Platform for Machine {
         FileStorageOptions { segment_len, preallocate, reserve, ..usual }
     }
 
-    fn network(&self) -> Arc<dyn Network> {
+    fn network(&self) -> Arc<dyn StreamNetwork> {
         Arc::clone(&self.interface) as _
     }
 

@@ -12,7 +12,7 @@ use futures::StreamExt as _;
 use futures::channel::mpsc;
 use parking_lot::Mutex;
 
-use quorate::hooks::{Incoming, Network, Stream};
+use quorate::hooks::{Incoming, Stream, StreamNetwork};
 use quorate::types::SeededRng;
 
 use super::pipe;
@@ -148,7 +148,7 @@ impl Interface {
 }
 
 #[async_trait]
-impl Network for Interface {
+impl StreamNetwork for Interface {
     async fn resolve(&self, address: &str) -> io::Result<Vec<String>> {
         let (host, port) = address.rsplit_once(':').ok_or(io::ErrorKind::InvalidInput)?;
         if address.parse::<SocketAddr>().is_ok() {

@@ -43,7 +43,7 @@ fn majority_without_disks_founds_nothing_once_it_has_reached_a_member() {
         for replica in [&a, &b, &c] {
             replica.host.wipe();
         }
-        [&a, &b, &c].map(|replica| replica.host.restart());
+        [&a, &b, &c].iter().for_each(|replica| replica.host.restart());
         world.sleep(seconds(3)).await;
         d.host.kill();
         world.sleep(seconds(3)).await;
@@ -183,7 +183,7 @@ fn fixed_list_needs_no_first_start_and_survives_a_lost_disk() {
         a.host.cut_off();
         b.host.wipe();
         c.host.wipe();
-        [&b, &c].map(|replica| replica.host.restart());
+        [&b, &c].iter().for_each(|replica| replica.host.restart());
         assert!(
             world.timeout(seconds(5), b.client().await.connected()).await.is_none(),
             "two empty servers have founded"
