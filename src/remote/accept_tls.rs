@@ -15,7 +15,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::x509;
-use crate::transport::links::HandshakeThreads;
+use crate::transport::links::{HandshakeThreads, crypto_provider};
 use crate::types::Identity;
 
 /// Why TLS cannot be set up. Certificates that were in use before stay in use.
@@ -126,7 +126,7 @@ impl fmt::Debug for ClientTls {
 }
 
 fn server_config(config: &ClientTlsConfig) -> Result<ServerConfig, TlsError> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = crypto_provider();
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .map_err(unusable("the protocol versions"))?;

@@ -8,6 +8,7 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio_rustls::TlsConnector;
 
 use super::ConnectError;
+use crate::transport::links::crypto_provider;
 use crate::transport::links::frames::Stream;
 
 /// The PEM files for a client's encrypted connections. They are read again for every connection, so they can be replaced at any time.
@@ -39,7 +40,7 @@ impl ClientCertificates {
         for certificate in certificates(&self.authorities)? {
             roots.add(certificate).map_err(|error| format!("{}: {error}", self.authorities.display()))?;
         }
-        let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        let builder = ClientConfig::builder_with_provider(crypto_provider())
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
             .with_root_certificates(roots);

@@ -27,6 +27,8 @@ use crate::types::{ClusterId, ServerId};
 /// Runs beside the node. Returns only if the server must stop.
 type Companion = Box<dyn FnOnce(NodeConnector) -> BoxFuture<'static, ReplicaError> + Send>;
 
+type Addresses = BTreeMap<ServerId, String>;
+
 /// What a node is made of.
 struct Parts {
     config: NodeConfig,
@@ -166,7 +168,7 @@ impl Start {
     }
 
     /// Returns the configuration and the addresses, if the server has a fixed list.
-    fn fixed_config(&self) -> Result<Option<(NodeConfig, BTreeMap<ServerId, String>)>, StartError> {
+    fn fixed_config(&self) -> Result<Option<(NodeConfig, Addresses)>, StartError> {
         let settings = &self.settings;
         if let Some(config) = &settings.config {
             let ensemble = &config.peer.ensemble;
@@ -210,7 +212,7 @@ impl Start {
         Ok(config)
     }
 
-    fn with_list(&self, config: NodeConfig, peers: &BTreeMap<ServerId, String>) -> Result<Parts, StartError> {
+    fn with_list(&self, config: NodeConfig, peers: &Addresses) -> Result<Parts, StartError> {
         let (cluster, server) = (config.peer.cluster, config.peer.server);
         let (transport, links) = match &self.settings.transport {
             Some(transport) => (Arc::clone(transport), Weak::new()),

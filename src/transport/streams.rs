@@ -46,6 +46,8 @@ const BACKLOG: usize = 1024;
 /// Small frames are collected up to this many bytes, because each write may become a message of the host's protocol.
 const WRITE_LEN: usize = 16 << 10;
 
+type Queue = mpsc::Sender<Box<dyn Stream>>;
+
 type Open = dyn Fn(String) -> BoxFuture<'static, io::Result<Box<dyn Stream>>> + Send + Sync;
 
 /// The host's way to open byte streams, and the place where it hands over those that it accepts. Cheap to clone.
@@ -53,7 +55,7 @@ type Open = dyn Fn(String) -> BoxFuture<'static, io::Result<Box<dyn Stream>>> + 
 pub struct Streams {
     open: Arc<Open>,
     /// The queue of the server that uses these streams now.
-    accepted: Arc<Mutex<Option<mpsc::Sender<Box<dyn Stream>>>>>,
+    accepted: Arc<Mutex<Option<Queue>>>,
 }
 
 impl Streams {

@@ -421,7 +421,8 @@ fn empty_server_follows_a_founder_that_was_interrupted_before_it_learned_of_its_
         let ensemble = Some(EnsembleId::draw(None, 7));
         let membership = Membership { ensemble, voters: list(&[1, 2, 3]), previous, ..Membership::default() };
         let epoch = Epoch::new(1);
-        let ops = vec![LogOp::AcceptedEpoch(epoch), LogOp::Membership(membership), LogOp::CurrentEpoch(epoch)];
+        let ops =
+            vec![LogOp::AcceptedEpoch(epoch), LogOp::Membership(membership), LogOp::CurrentEpoch(epoch)];
         // Server 1 knows that the ensemble exists, but its data may be damaged, so it does not vote.
         if server == 1 {
             cluster.replace_disk(sid(server));

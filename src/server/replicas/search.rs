@@ -146,9 +146,9 @@ impl Search {
         let (mut names, mut called) = (BTreeSet::new(), BTreeSet::new());
         let (mut round, mut answers) = (Round::default(), BTreeMap::new());
         let mut pending = FuturesUnordered::new();
-        let mut is_unseen = |name: &String| names.len() < MAX_REPLICAS && names.insert(name.clone());
-        let first = self.seeds.iter().chain(&own.knows).cloned();
-        pending.extend(first.filter(&mut is_unseen).map(|name| self.resolve(name)));
+        let mut is_unseen = |name: &&String| names.len() < MAX_REPLICAS && names.insert((*name).clone());
+        let first = self.seeds.iter().chain(&own.knows);
+        pending.extend(first.filter(&mut is_unseen).map(|name| self.resolve(name.clone())));
         while let Some((address, found)) = pending.next().await {
             match found {
                 Ok(Found::Addresses(addresses)) => {
@@ -164,7 +164,7 @@ impl Search {
                 Ok(Found::Answer(report)) if report.run == own.run => {}
                 Ok(Found::Answer(report)) => {
                     pending.extend(
-                        report.knows.iter().cloned().filter(&mut is_unseen).map(|name| self.resolve(name)),
+                        report.knows.iter().filter(&mut is_unseen).map(|name| self.resolve(name.clone())),
                     );
                     self.board.hear((*report).clone());
                     answers.insert(report.run, *report);

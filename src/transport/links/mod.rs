@@ -5,6 +5,7 @@
 pub(super) mod accept;
 mod calls;
 mod config;
+mod crypto;
 pub(super) mod dial;
 mod endpoint;
 mod error;
@@ -38,6 +39,7 @@ use crate::codec;
 use crate::types::{ClusterId, Lane, ServerId};
 
 pub use self::config::{Security, TcpLimits, TlsConfig};
+pub(crate) use self::crypto::crypto_provider;
 pub(crate) use self::endpoint::Endpoint;
 pub use self::error::{ConnectionRefusal, LinkError, TransportError};
 pub(crate) use self::handshakes::HandshakeThreads;

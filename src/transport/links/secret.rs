@@ -19,7 +19,7 @@ use rustls::{
     ServerConfig, SignatureScheme,
 };
 
-use super::TransportError;
+use super::{TransportError, crypto_provider};
 
 /// The shortest secret, in bytes. Anyone who reaches the port sees the public key, and can try secrets against it at leisure.
 const MIN_LEN: usize = 32;
@@ -33,7 +33,7 @@ pub(super) fn configs(secret: &[u8]) -> Result<(ClientConfig, ServerConfig), Tra
     if secret.len() < MIN_LEN {
         return Err(TransportError::ShortSecret(secret.len()));
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = crypto_provider();
     let configs = || {
         let key = Arc::new(derive_key(secret, &provider)?);
         let public = key.end_entity_cert()?.to_vec();
@@ -203,7 +203,7 @@ mod tests {
 
     #[tokio::test]
     async fn public_key_without_the_secret_is_refused() {
-        let provider = rustls::crypto::ring::default_provider();
+        let provider = crypto_provider();
         let (mut client, server) = configs(SECRET.as_bytes()).unwrap();
         let public = derive_key(SECRET.as_bytes(), &provider).unwrap().cert;
         let mismatched = CertifiedKey::new(public, derive_key(&[7; 32], &provider).unwrap().key);

@@ -11,7 +11,7 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::frames::Stream;
-use super::{HandshakeThreads, LinkError, TlsConfig, TransportError, secret};
+use super::{HandshakeThreads, LinkError, TlsConfig, TransportError, crypto_provider, secret};
 use crate::types::{ClusterId, ServerId};
 
 /// TLS for all connections of a server. Certificates can be replaced while it is in use.
@@ -131,7 +131,7 @@ impl Credentials {
     }
 
     fn with_chain(config: &TlsConfig, chain: Vec<CertificateDer<'static>>) -> Result<Self, TransportError> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = crypto_provider();
         let roots = Arc::new(authorities(&config.authorities)?);
         let key = PrivateKeyDer::from_pem_slice(&config.key).map_err(unusable("the private key"))?;
 
