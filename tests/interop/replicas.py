@@ -37,7 +37,7 @@ class Network:
         if Path("/etc/host.conf").exists():
             (folder / "host.conf").write_text("multi on\n")
             sh(f"mount --bind {folder}/host.conf /etc/host.conf")
-        sh("ip link add lan type bridge && ip addr add 10.9.0.254/24 dev lan && ip link set lan up")
+        sh("ip link add name lan type bridge && ip addr add 10.9.0.254/24 dev lan && ip link set lan up")
 
     def start(self, name, secret=None):
         self.starts += 1
@@ -48,7 +48,7 @@ class Network:
             cwd=home, env={**os.environ, "SECRET": secret or self.secret}, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
         )
         process.stdout.readline()
-        sh(f"ip link add v{self.starts} master lan up type veth peer name eth0 netns {process.pid}")
+        sh(f"ip link add name v{self.starts} master lan up type veth peer name eth0 netns {process.pid}")
         sh(f"nsenter -t {process.pid} -n sh -c 'ip link set lo up && ip addr add {ip}/24 dev eth0 && ip link set eth0 up'")
         self.running[name] = (process, ip)
         self.tell(name, ip)
@@ -133,7 +133,7 @@ def main():
     if os.getpid() != 1:
         # Only root has `ip` in its usual path.
         os.environ["PATH"] += ":/usr/sbin:/sbin"
-        probe = "ip link add a type bridge && ip link add b type veth peer name c && mount --bind /etc/hosts /etc/hosts"
+        probe = "ip link add name lan type bridge && ip link add name near type veth peer name far"
         if subprocess.run([*UNSHARE, "sh", "-c", probe], check=False).returncode != 0:
             sys.exit(77)
         with tempfile.TemporaryDirectory() as folder:
