@@ -3,8 +3,8 @@
 use quorate::node::EmbedError;
 use quorate::storage::StorageError;
 use quorate::{Client, ErrorCode, ReplicaError, StartError};
-use quorate_sim::World;
 use quorate_sim::disk::DiskFault;
+use quorate_sim::{Failure, World, WorldConfig};
 
 use crate::support::{Replica, check, seconds};
 
@@ -139,4 +139,25 @@ fn nodes_that_decide_the_members_cannot_be_overwritten() {
         assert!(client.put("/zookeeper/replicas", "").await.unwrap_err().is(ErrorCode::NoAuth));
         assert!(client.delete("/zookeeper/replicas").await.unwrap_err().is(ErrorCode::NoAuth));
     });
+}
+
+#[test]
+fn replica_that_reaches_no_data_founds_a_second_ensemble_unless_that_is_forbidden() {
+    let run = |may_found| {
+        let world = World::with(1, WorldConfig::without_servers());
+        let ran = world.run(async {
+            let start = |name, may_found| {
+                Replica::with(&world, name, move |builder| builder.voters(1).may_found(may_found))
+            };
+            let first = [start("app-0.app", true)];
+            settled(&world, &first).await;
+            first[0].host.cut_off();
+            let _second = start("app-1.app", may_found);
+            world.sleep(seconds(5)).await;
+        });
+        world.end();
+        ran
+    };
+    assert!(matches!(run(true), Err(Failure::Violated { invariant: "OneEnsemble", .. })));
+    assert_eq!(run(false), Ok(()));
 }
