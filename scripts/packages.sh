@@ -44,6 +44,5 @@ for crate in "${crates[@]}"; do
 done
 project from-package --path ../NAME
 cargo run --package from-package
-cargo check --workspace --all-features 2>&1 | tee check.log
-if grep -q '^warning' check.log; then echo 'the packages have warnings' >&2; exit 1; fi
-cargo test --workspace --all-features --doc
+cargo test --workspace --all-features --doc 2>&1 | tee test.log
+if grep '^warning: .* generated' test.log; then exit 1; fi

@@ -4,20 +4,16 @@
 use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::time::sleep;
 
 use super::report::{Report, Standing, to_ensemble, to_list};
 use super::search::{Board, Search};
 use super::steward::Steward;
-use super::{Settings, founding};
+use super::{Settings, TICK, founding};
 use crate::node::{NodeConnector, NodeStopped};
 use crate::peer::Role;
 use crate::server::ReplicaError;
-
-/// The time between two looks at a server that needs nothing.
-pub(super) const TICK: Duration = Duration::from_millis(200);
 
 pub(in crate::server) struct Keeper {
     settings: Settings,

@@ -3,9 +3,9 @@
 //! Replicas tell each other about themselves in [reports](report), on [calls](search) outside the links of the ensemble.
 //!
 //! * A replica that is no member [founds](founding) the ensemble with the others, or is admitted by the leader. Its
-//!   [record](record) makes each step durable.
-//! * Beside each running server, a [keeper](keeper) looks for the others whenever the server needs something.
-//! * On the leader, a [steward](steward) changes the members according to a [plan](plan).
+//!   [record] makes each step durable.
+//! * Beside each running server, a [keeper] looks for the others whenever the server needs something.
+//! * On the leader, a [steward] changes the members according to a [plan].
 //!
 //! None of this decides who votes or leads. That is left to ZAB and to the change of members, so a wrong report or plan can cost
 //! time, but no write.
@@ -35,6 +35,9 @@ use crate::node::Node;
 use crate::types::{ClusterId, ServerId, Zxid};
 
 pub(super) use self::join::{Joined, join};
+
+/// The time between two looks at a server that needs nothing.
+const TICK: Duration = Duration::from_millis(200);
 
 /// How long the last member stays, so that those who leave at the same time learn that they have left.
 const LINGER: Duration = Duration::from_secs(3);
@@ -106,7 +109,7 @@ impl Replica {
         let is_in = |(version, list): &(Zxid, List)| list.contains_key(&self.server).then_some(*version);
         let mut listed_at = None;
         loop {
-            sleep(keeper::TICK / 8).await;
+            sleep(TICK / 8).await;
             let reports = self.board.recent();
             let members = || reports.iter().filter_map(|report| report.member_of(self.cluster));
             let lists = || members().filter_map(|member| member.list.as_ref());

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use super::keeper::TICK;
+use super::TICK;
 use crate::client::{Client, ClientError};
 use crate::peer::REPLICAS;
 use crate::types::{Acl, ClusterId, ErrorCode, ServerId, Zxid};

@@ -8,12 +8,11 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Settings;
-use super::keeper::TICK;
 use super::plan::{Situation, plan};
 use super::report::{Door, List, Report, Standing, to_ensemble, to_list};
 use super::roster::Roster;
 use super::search::Board;
+use super::{Settings, TICK};
 use crate::client::{Client, ClientError, ClientOptions};
 use crate::node::{Node, NodeConnector, NodeStopped};
 use crate::peer::{CONFIG, Ensemble, MemberChange, Role, Status};
