@@ -313,9 +313,9 @@ pub(crate) mod server {
         }
     }
 
-    #[doc(hidden)]
     impl Server {
         /// Starts a server for the first time. A majority of such servers founds the ensemble.
+        #[doc(hidden)]
         #[deprecated = "use `Server::builder`, which needs no special first start"]
         pub async fn create(options: ServerOptions) -> Result<Self, StartError> {
             let mut builder = options.into_builder();
@@ -324,6 +324,7 @@ pub(crate) mod server {
         }
 
         /// Starts a server that founds no ensemble.
+        #[doc(hidden)]
         #[deprecated = "use `Server::builder` with `members`"]
         pub async fn start(options: ServerOptions) -> Result<Self, StartError> {
             options.into_builder().start().await

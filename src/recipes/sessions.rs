@@ -16,7 +16,7 @@ use crate::client::{Client, SessionState};
 /// # use quorate::recipes::{Group, RecipeError, across_sessions};
 /// # async fn example(open: fn() -> std::future::Ready<std::io::Result<Client>>) -> Result<(), Box<dyn std::error::Error>> {
 /// let work = |client: Client| async move {
-///     let _membership = Group::new(&client, "/workers")?.join("worker-7").await?;
+///     let _membership = Group::new(&client, "/workers")?.join(&"worker-7").await?;
 ///     std::future::pending::<Result<(), RecipeError>>().await
 /// };
 /// // `open` is, for example, `|| Client::connect("zk1:2181,zk2:2181")`.

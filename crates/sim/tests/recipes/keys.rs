@@ -67,6 +67,9 @@ fn condition_on_the_zxid_detects_a_node_that_was_created_again() {
         let twice = client.multi().put("/a", "4").check("/a", ExpectedVersion::Any).if_modified_at(new).await;
         assert_eq!(twice, Err(refusal(ErrorCode::BadVersion, 1)));
         client.set("/a", "5").if_modified_at(new).await.unwrap();
+        // The oracle would take the server's refusal for the result of this session's last transaction.
+        world.client().put("/b", "").await.unwrap();
+        client.sync().await.unwrap();
         let misplaced = client.multi().if_modified_at(old).put("/a", "6").await;
         assert_eq!(misplaced, Err(ErrorCode::BadArguments.into()));
     });
