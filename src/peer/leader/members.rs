@@ -40,8 +40,8 @@ use crate::types::{
 
 use super::super::core::Core;
 use super::super::leader_messages::LeaderReply;
-use super::super::members::{CONFIG, Configuration, NEXT, Notes, REPLICAS, may_change_members, superuser};
-use super::super::{Ensemble, MemberChange};
+use super::super::members::{CONFIG, Configuration, NEXT, Notes, may_change_members, superuser};
+use super::super::{Ensemble, MemberChange, REPLICAS};
 use super::Leader;
 
 /// The leader's unreplicated state for membership changes. A new leader can continue a change without it.
