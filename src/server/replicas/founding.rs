@@ -1,9 +1,10 @@
 //! The rule by which a replica becomes a member. It is a pure function of the reports.
 //!
-//! 1. A replica that reaches a member founds nothing. It takes its seat if it has one, and otherwise waits for the leader.
+//! 1. A replica that reaches a member founds nothing. It takes its seat if it has promised itself to that member's
+//!    founding, and otherwise waits for the leader.
 //! 2. Once enough new replicas are present, the one with the lowest address proposes a founding. Each seat durably promises
 //!    itself to at most one.
-//! 3. A seat that sees the promises of all seats is a member. From then on the first step completes the founding.
+//! 3. A seat that sees the promises of all seats is a member. The other seats then become members by rule 1.
 //! 4. A seat takes its promise back when another seat proves that it will never promise. Then nobody is a member yet.
 //!
 //! A founder may vanish before it has promised. So after some patience, a seat also takes its promise back if most seats are no
@@ -189,15 +190,7 @@ mod tests {
                 Standing::New
             }
             Step::Found(founding, server) => {
-                let (cluster, founding) = (founding.cluster, Some(founding));
-                Standing::Member(Membership {
-                    cluster,
-                    server,
-                    founding,
-                    is_leaving: false,
-                    list: None,
-                    door: None,
-                })
+                Standing::Member(Membership::new(founding.cluster, server, Some(founding)))
             }
         };
     }

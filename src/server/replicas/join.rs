@@ -212,14 +212,9 @@ fn standing(state: &State) -> Standing {
     match state.clone() {
         State::New => Standing::New,
         State::Promised(founding) => Standing::Promised(founding),
-        State::Member(Identity { cluster, server, founding, .. }) => Standing::Member(Membership {
-            cluster,
-            server,
-            founding,
-            is_leaving: false,
-            list: None,
-            door: None,
-        }),
+        State::Member(Identity { cluster, server, founding, .. }) => {
+            Standing::Member(Membership::new(cluster, server, founding))
+        }
     }
 }
 

@@ -106,6 +106,13 @@ impl Report {
     }
 }
 
+impl Membership {
+    /// Returns that of a replica whose server does not run yet.
+    pub(super) const fn new(cluster: ClusterId, server: ServerId, founding: Option<Founding>) -> Self {
+        Self { cluster, server, founding, is_leaving: false, list: None, door: None }
+    }
+}
+
 impl Founding {
     /// Returns the id that `disk` has in this founding.
     pub(super) fn id_of(&self, disk: u64) -> Option<ServerId> {

@@ -83,7 +83,7 @@ impl fmt::Debug for TlsConfig {
     }
 }
 
-/// The queue limits, timeouts and intervals of a [`TcpTransport`](crate::transport::tcp::TcpTransport).
+/// The queue limits, timeouts and intervals of the links between the servers, over TCP or the host's own streams.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TcpLimits {
     /// The capacity of an urgent queue. There are two for each peer: outgoing and incoming.

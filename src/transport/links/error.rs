@@ -6,7 +6,7 @@ use thiserror::Error;
 use crate::codec::CodecError;
 use crate::types::ServerId;
 
-/// Why a [`TcpTransport`](crate::transport::tcp::TcpTransport) could not be started, or why its certificates could not be replaced. A failed
+/// Why the links between the servers could not be started, or why their certificates could not be replaced. A failed
 /// start leaves no port bound. A failed replacement changes nothing.
 #[derive(Debug, Error)]
 #[non_exhaustive]
