@@ -32,7 +32,8 @@
 //!
 //! The new ensemble has the sessions of the old one. A client that reconnects keeps its session, with its watches and
 //! ephemeral nodes. But a client is refused if it has seen a transaction that the restored data lacks. Sessions whose
-//! clients do not return expire.
+//! clients do not return expire. Start the new ensemble only once the old one has been stopped for the longest session
+//! timeout. Until then, clients may rely on locks that the backup does not know.
 //!
 //! New zxids are larger than any zxid of the old ensemble, so fencing tokens keep growing. After repeated restores, that
 //! needs [`FoundingOptions::min_epoch`].

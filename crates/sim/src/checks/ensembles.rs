@@ -4,7 +4,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use quorate::peer::{Answer, Output, PeerEvent, Reply, Role};
-use quorate::types::{EnsembleId, LogOp, ServerId, Time, WriteBatch, Zxid};
+use quorate::types::{EnsembleId, Epoch, LogOp, ServerId, Time, WriteBatch, Zxid};
 
 use crate::checks::cluster::{CopyFacts, Replacement};
 use crate::checks::{Checker, Cluster, Coverage, Holders, Reach, forks};
@@ -88,6 +88,7 @@ impl Ensembles {
                     state.leaders.insert(server, reason);
                 }
             }
+            Output::Event(PeerEvent::Serving { epoch }) => self.serves(server, *epoch),
             Output::Persist { batch, .. } => {
                 self.state.lock().persists(server, self.ensemble_of(server), batch)
             }
@@ -103,6 +104,15 @@ impl Ensembles {
 
     fn ensemble_of(&self, server: ServerId) -> Option<EnsembleId> {
         self.checker.with_cluster(|cluster| cluster.ensemble_of(server))
+    }
+
+    /// Handles a server that begins to serve. A restored ensemble revives sessions from then on, without any write.
+    fn serves(&self, server: ServerId, epoch: Epoch) {
+        let id = self.ensemble_of(server);
+        let is_new = |own: &Founded| Some(own.id) == id && own.began.is_none();
+        if self.state.lock().all.iter().any(|own| is_new(own) && !matches!(own.reason, Reason::None)) {
+            self.holders.restored(epoch);
+        }
     }
 
     fn acknowledges(&self, at: Time, server: ServerId, zxid: Zxid) -> Result<(), (&'static str, String)> {
@@ -148,7 +158,6 @@ impl Ensembles {
         first: Zxid,
     ) -> Result<(), (&'static str, String)> {
         self.coverage.sometimes(CoveragePoint::RestoredEnsembleWrites);
-        self.holders.restored(first);
         let mut is_restored = false;
         for old in older {
             old.replaced.get_or_insert((new.id, old.logged));

@@ -95,3 +95,17 @@ fn restore_that_repeats_an_epoch_is_found_unless_it_is_repeated_without_a_minimu
         assert_eq!(script.writes(C, 9, 1), expected);
     }
 }
+
+#[test]
+fn restored_ensemble_may_revive_a_contender_before_its_first_write() {
+    for (reason, is_exempt) in [(restore(0), true), (Reason::None, false)] {
+        let script = Script::new();
+        let (holders, token) = (&script.0.holders, |counter| Zxid::new(Epoch::new(5), counter));
+        let revived = holders.ask();
+        let _old = holders.enter(0, "lock", holders.ask(), token(2));
+        script.founds(B, reason);
+        script.0.output(Time::ZERO, B, &Output::Event(PeerEvent::Serving { epoch: Epoch::new(9) }));
+        let _revived = holders.enter(1, "lock", revived, token(1));
+        assert_eq!(script.0.checker.failure().is_none(), is_exempt);
+    }
+}

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use quorate::types::Zxid;
+use quorate::types::{Epoch, Zxid};
 
 use crate::checks::Checker;
 use crate::{Executor, Failure, Fault};
@@ -83,11 +83,11 @@ impl Holders {
         };
     }
 
-    /// Records that a restored ensemble has begun to acknowledge writes, with `first`. It may not know the holders of the
-    /// old ensemble, which continue until their leases end. And it may revive a contender that waited there, with its
-    /// old token.
-    pub(super) fn restored(&self, first: Zxid) {
-        self.state.lock().restored_after = Zxid::new(first.epoch(), 0);
+    /// Records that a restored ensemble has begun to serve in `epoch`. It may not know the holders of the old ensemble,
+    /// which continue until their leases end. And it may revive a contender that waited there, with its old token.
+    pub(super) fn restored(&self, epoch: Epoch) {
+        let mut state = self.state.lock();
+        state.restored_after = state.restored_after.max(Zxid::new(epoch, 0));
     }
 
     /// Ends the checks, because the ensemble cannot know which tokens were given.
@@ -137,7 +137,7 @@ impl Drop for Holding {
 
 #[cfg(test)]
 mod tests {
-    use quorate::types::{Epoch, SeededRng, ServerId};
+    use quorate::types::{SeededRng, ServerId};
 
     use super::*;
 
@@ -197,7 +197,7 @@ mod tests {
         for (epoch, expected) in [(9, None), (2, Some("TokensGrow"))] {
             let found = violated(|holders| {
                 let _old = holders.enter(0, "lock", holders.ask(), token(3, 1));
-                holders.restored(token(epoch, 1));
+                holders.restored(Epoch::new(epoch));
                 let _new = holders.enter(1, "lock", holders.ask(), token(epoch, 2));
             });
             assert_eq!(found, expected);
