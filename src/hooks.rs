@@ -1,4 +1,4 @@
-//! Layer 9: access to internals of the core, for the simulator and the model checker. Not part of the public API.
+//! Layer 10: access to internals of the core, for quorate's other crates. Not part of the public API.
 
 use std::sync::Arc;
 
@@ -14,6 +14,8 @@ use crate::storage::{self, FileStorageOptions};
 use crate::types::{SessionId, Time, VersionRange};
 use crate::zab::Zab;
 
+pub use crate::load::Pacer;
+pub use crate::load::limits::ZOOKEEPER_DECODING;
 #[cfg(feature = "tokio")]
 pub use crate::platform::{Platform, substitute as substitute_platform};
 #[cfg(feature = "tokio")]

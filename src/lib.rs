@@ -60,11 +60,13 @@
 pub mod backup;
 pub mod client;
 pub mod codec;
+pub mod consensus;
 #[doc(hidden)]
 mod deprecated;
 pub mod election;
 #[doc(hidden)]
 pub mod hooks;
+mod load;
 mod local;
 pub mod node;
 pub mod peer;

@@ -8,28 +8,30 @@ use std::path::{Path, PathBuf};
 const MODULES: &[(&str, u8)] = &[
     ("types", 0),
     ("codec", 1),
+    ("load", 2),
     ("quorum", 2),
     ("tree", 2),
     ("session", 2),
     ("watch", 2),
     ("election", 3),
     ("zab", 3),
-    ("peer", 4),
-    ("storage", 5),
-    ("transport", 5),
-    ("node", 6),
-    ("backup", 7),
-    ("client", 7),
-    ("platform", 7),
-    ("local", 8),
-    ("recipes", 8),
-    ("remote", 8),
-    ("hooks", 9),
-    ("server", 9),
+    ("consensus", 4),
+    ("peer", 5),
+    ("storage", 6),
+    ("transport", 6),
+    ("node", 7),
+    ("backup", 8),
+    ("client", 8),
+    ("platform", 8),
+    ("local", 9),
+    ("recipes", 9),
+    ("remote", 9),
+    ("hooks", 10),
+    ("server", 10),
 ];
 
 /// The highest layer of the core. Core modules must be pure functions of their inputs.
-const LAST_PURE_LAYER: u8 = 4;
+const LAST_PURE_LAYER: u8 = 5;
 
 /// Text that must not appear in the core: clocks, entropy, threads, files, sockets, async, and the standard hash maps, whose
 /// order is random. (Maps of `hashbrown` are allowed for look-ups, with a comment at each use.)

@@ -132,7 +132,7 @@ impl ClientDriver {
         any |= self.send(context);
         self.report_validity();
         let answered = self.session.take_answered();
-        if answered.calls > 0 {
+        if answered.count > 0 {
             self.shared.free(answered);
             // The freed space may have let waiting calls into the client's window, so another turn is needed.
             any = true;

@@ -1,4 +1,4 @@
-//! Layer 7: [`Client`], the API for application code.
+//! Layer 8: [`Client`], the API for application code.
 //!
 //! A client keeps one session with the quorum, through whichever of its servers it can reach. It guarantees:
 //!
@@ -75,8 +75,8 @@ use queued_call::{CallOutcome, Operation, WatchStart};
 use shared::Shared;
 use subscription::Subscription;
 use watch::Dropped;
-use window::Load;
 
+use crate::load::Load;
 use crate::node::{Clock, Connector};
 use crate::peer::{Answer, Request};
 use crate::types::{
@@ -150,7 +150,7 @@ impl Client {
         if servers.is_empty() {
             return Err(ClientError::NoServers);
         }
-        let shared = Arc::new(Shared::new(Load { calls: options.window, bytes: options.window_len }));
+        let shared = Arc::new(Shared::new(Load::new(options.window, options.window_len)));
         let (dropped, dropped_receiver) = mpsc::unbounded();
         let session = SessionMachine::new(options.session_timeout, dropped.clone());
         let (background, tasks) = background::channel();

@@ -10,8 +10,9 @@ use super::ClientError;
 use super::mailbox::Mailbox;
 use super::queued_call::QueuedCall;
 use super::state::{STATES_CAPACITY, SessionState, SessionStates};
-use super::window::{Load, Window};
+use super::window::CallWindow;
 
+use crate::load::Load;
 use crate::types::{SessionId, Time, Zxid};
 
 /// State that the handles of a client share with its driver: the window of calls, and the state of the session.
@@ -20,7 +21,7 @@ pub(super) struct Shared(Mutex<SharedState>);
 
 #[derive(Debug)]
 struct SharedState {
-    window: Window,
+    window: CallWindow,
     next_number: u64,
     abandoned: bool,
     ended: Option<ClientError>,
@@ -54,7 +55,7 @@ struct StateListener {
 impl Shared {
     pub(super) fn new(window: Load) -> Self {
         Self(Mutex::new(SharedState {
-            window: Window::new(window),
+            window: CallWindow::new(window),
             next_number: 0,
             abandoned: false,
             ended: None,

@@ -1,5 +1,6 @@
 use std::collections::{BTreeMap, VecDeque};
 
+use crate::load::Load;
 use crate::session::DEFAULT_ANSWERS_LEN;
 
 use super::queued_call::QueuedCall;
@@ -9,7 +10,7 @@ use super::queued_call::QueuedCall;
 /// Calls enter the window in the order in which they were issued. The queue holds the calls themselves, not their
 /// wakers. A call therefore enters the window even if it is not being polled, so an idle task never blocks later calls.
 #[derive(Debug)]
-pub(super) struct Window {
+pub(super) struct CallWindow {
     limit: Load,
     under_way: Load,
     /// Calls that have entered the window and that the driver has not taken yet.
@@ -19,21 +20,7 @@ pub(super) struct Window {
     next_number: u64,
 }
 
-/// A count of calls, and their total size in bytes.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub(super) struct Load {
-    pub(super) calls: usize,
-    pub(super) bytes: usize,
-}
-
-impl Load {
-    pub(super) fn add(&mut self, bytes: usize) {
-        self.calls = self.calls.saturating_add(1);
-        self.bytes = self.bytes.saturating_add(bytes);
-    }
-}
-
-impl Window {
+impl CallWindow {
     pub(super) fn new(limit: Load) -> Self {
         Self {
             limit,
@@ -49,7 +36,7 @@ impl Window {
         // A write takes at least the share of the window that its answer takes of the servers' limit. Otherwise a write
         // behind a large multi would be refused as `Throttled`.
         let answer_len = call.kept_answer_len().min(DEFAULT_ANSWERS_LEN);
-        let share = self.limit.bytes as u128 * answer_len as u128 / DEFAULT_ANSWERS_LEN as u128;
+        let share = u128::from(self.limit.size) * answer_len as u128 / DEFAULT_ANSWERS_LEN as u128;
         call.size = call.size.max(share as usize);
         self.next_number += 1;
         self.waiting.insert(self.next_number, call);
@@ -68,8 +55,7 @@ impl Window {
 
     /// Frees the space of calls that were answered.
     pub(super) fn free(&mut self, answered: Load) {
-        self.under_way.calls = self.under_way.calls.saturating_sub(answered.calls);
-        self.under_way.bytes = self.under_way.bytes.saturating_sub(answered.bytes);
+        self.under_way -= answered;
         self.fill();
     }
 
@@ -93,9 +79,9 @@ impl Window {
     fn fill(&mut self) {
         while let Some(first) = self.waiting.first_entry() {
             let mut load = self.under_way;
-            load.add(first.get().size);
+            load += Load::one(first.get().size);
             // A call that is larger than the window enters when nothing else is under way.
-            if load.calls > 1 && (load.calls > self.limit.calls || load.bytes > self.limit.bytes) {
+            if load.count > 1 && load.exceeds(self.limit) {
                 return;
             }
             self.under_way = load;

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use crate::quorum::Quorum;
-use crate::types::ServerId;
+use crate::types::{ServerId, VoterList};
 
 /// The configuration of an [`Election`](super::Election).
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -23,6 +23,20 @@ pub struct ElectionConfig {
 }
 
 impl ElectionConfig {
+    /// Returns a configuration in which a majority of `voters` decides, with timeouts for servers on one network.
+    #[must_use]
+    pub fn majority(server: ServerId, voters: impl IntoIterator<Item = ServerId>) -> Self {
+        let voters = VoterList::equal(voters);
+        Self {
+            server,
+            quorum: Quorum::from(&voters),
+            peers: voters.iter().map(|voter| voter.server).filter(|voter| *voter != server).collect(),
+            finalize_wait: Duration::from_millis(50),
+            notification_min: Duration::from_millis(50),
+            notification_max: Duration::from_secs(2),
+        }
+    }
+
     /// Returns the grace period: how long a candidate may take to show that it has links in both directions to a quorum.
     pub(super) fn grace(&self) -> Duration {
         self.notification_min.saturating_mul(4)

@@ -35,22 +35,15 @@ use super::{
 };
 
 use crate::codec;
+use crate::consensus::{StorageDone, StorageTask};
+use crate::load::limits::{MAX_INPUTS, TIME_SLICE};
 use crate::peer::{
     Detail, EnsembleProblem, Input, Inspection, ListCursor, Message, Output, Peer, SessionRequest, Status,
 };
-use crate::storage::{Storage, StorageError};
+use crate::storage::{self, Storage, StorageError};
 use crate::transport::Transport;
 use crate::tree::MemoryFault;
-use crate::types::{ClientId, Lane, Now, PersistId, ServerId, Time};
-
-/// How many inputs a turn (one iteration of the driver's loop) takes from one source before it carries out the peer's outputs.
-const MAX_INPUTS: usize = 1_024;
-
-/// How long a turn may process requests. A read takes time in proportion to the size of its result, and meanwhile no
-/// message from another server is processed. With this limit, a heartbeat waits at most for this time plus one request,
-/// and not for all waiting requests. (Reads that are queued behind a write are not subject to this limit: the peer itself answers
-/// them in batches.) After this time, the driver also yields to other tasks of the executor.
-const TIME_SLICE: Duration = Duration::from_millis(2);
+use crate::types::{ClientId, Lane, Now, ServerId, Time};
 
 /// How often the storage is asked to free space while the disk is full.
 const FREE_SPACE_INTERVAL: Duration = Duration::from_secs(10);
@@ -152,9 +145,7 @@ pub(super) type StateRead = (StateReader, Result<Option<StatePart>, StorageError
 
 /// The result of a successful storage call.
 enum Completion {
-    Written(PersistId),
-    Read(Input),
-    Saved(Input),
+    Task(StorageDone),
     Done,
 }
 
@@ -231,6 +222,12 @@ impl Driver {
         self.io.push(Box::pin(async move { (number, call.await) }));
     }
 
+    fn perform(&mut self, now: Now, operation: &'static str, task: StorageTask) {
+        self.call_storage(now, operation, |storage| async move {
+            storage::perform(&*storage, task).await.map(Completion::Task)
+        });
+    }
+
     /// Informs the peer when the disk becomes full, and when it has space again. In between, regularly asks the storage to free
     /// space. Returns whether anything happened.
     fn check_disk_space(&mut self, now: Now) -> bool {
@@ -304,8 +301,7 @@ impl Driver {
             };
             self.calls.end(number);
             let input = match completion? {
-                Completion::Written(id) => Input::Persisted(id),
-                Completion::Read(input) | Completion::Saved(input) => input,
+                Completion::Task(done) => done.into(),
                 Completion::Done => continue,
             };
             self.feed(now, input);
@@ -407,9 +403,7 @@ impl Driver {
                 Output::Persist { .. } | Output::SaveSnapshot(_) if self.stopping => {}
                 Output::Persist { id, mut batch } => {
                     self.backups.restrict_purges(now.time, &mut batch);
-                    self.call_storage(now, "writing the log", |storage| async move {
-                        storage.write(batch).await.map(|()| Completion::Written(id))
-                    });
+                    self.perform(now, "writing the log", StorageTask::Write { id, batch });
                     // Polls the write now, so that the disk works while the next outputs are sent.
                     if let Poll::Ready(Some(completion)) = self.io.poll_next_unpin(context) {
                         self.completed.push_back(completion);
@@ -417,32 +411,14 @@ impl Driver {
                 }
                 Output::Send { to, lane, message } => self.send(to, lane, &message),
                 Output::ReadLog { after, limit } => {
-                    self.call_storage(now, "reading the log", move |storage| async move {
-                        let entries =
-                            none_if_not_found(storage.read_log(after, limit).await)?.unwrap_or_default();
-                        Ok(Completion::Read(Input::LogRead { after, entries }))
-                    });
+                    self.perform(now, "reading the log", StorageTask::ReadLog { after, limit });
                 }
                 Output::ReadSnapshot { learner, zxid, offset, limit } => {
-                    self.call_storage(now, "reading a snapshot", move |storage| async move {
-                        let chunk = none_if_not_found(storage.read_snapshot(zxid, offset, limit).await)?;
-                        Ok(Completion::Read(Input::SnapshotRead { learner, chunk }))
-                    });
+                    let read = StorageTask::ReadSnapshot { learner, zxid, offset, limit };
+                    self.perform(now, "reading a snapshot", read);
                 }
                 Output::SaveSnapshot(chunk) => {
-                    let (zxid, offset) = (chunk.zxid, chunk.offset);
-                    self.call_storage(now, "saving a snapshot", move |storage| async move {
-                        match storage.save_snapshot(chunk).await {
-                            Ok(()) => Ok(Completion::Saved(Input::SnapshotSaved { zxid, offset })),
-                            // Only the snapshot is lost. The log is not affected.
-                            Err(
-                                StorageError::Refused(_)
-                                | StorageError::Full { .. }
-                                | StorageError::TooManyFiles { .. },
-                            ) => Ok(Completion::Saved(Input::SnapshotNotSaved { zxid, offset })),
-                            Err(error) => Err(error),
-                        }
-                    });
+                    self.perform(now, "saving a snapshot", StorageTask::SaveSnapshot(chunk));
                 }
                 Output::SetPeers(peers) => self.transport.set_peers(&peers),
                 Output::Connected(connected) => {
@@ -584,15 +560,5 @@ impl Future for Driver {
         }
         context.waker().wake_by_ref();
         Poll::Pending
-    }
-}
-
-/// Returns `None` if a read failed because the data no longer exists or cannot be opened now. Such errors must not stop
-/// the server.
-fn none_if_not_found<T>(read: Result<T, StorageError>) -> Result<Option<T>, StorageError> {
-    match read {
-        Ok(found) => Ok(Some(found)),
-        Err(StorageError::NotFound(_) | StorageError::TooManyFiles { .. }) => Ok(None),
-        Err(error) => Err(error),
     }
 }

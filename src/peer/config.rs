@@ -2,7 +2,9 @@ use std::time::Duration;
 
 use thiserror::Error;
 
+use crate::consensus::ProtocolConfig;
 use crate::election::ElectionConfig;
+use crate::load::Load;
 use crate::quorum::Quorum;
 use crate::session::{DEFAULT_ANSWERS_LEN, MAX_UNACKNOWLEDGED_ANSWERS};
 use crate::types::{ClusterId, ServerId, VersionRange};
@@ -147,6 +149,13 @@ pub struct Limits {
     pub last_counter: u32,
 }
 
+impl Limits {
+    /// Returns the limit for outstanding writes.
+    pub(super) const fn outstanding_load(&self) -> Load {
+        Load::new(self.outstanding, self.outstanding_len)
+    }
+}
+
 impl Default for Limits {
     fn default() -> Self {
         Self {
@@ -196,7 +205,7 @@ pub struct PeerConfig {
     pub limits: Limits,
     /// The seed of all random numbers. Use fresh entropy at every start in production, and a fixed seed in tests.
     pub seed: [u8; 32],
-    pub(super) waits_for_sync: bool,
+    waits_for_sync: bool,
     pub(crate) founds_when_all_are_new: bool,
     /// Whether `ensemble` counts only until the server has stored members. Then nobody edits it, and it is never adopted.
     pub(crate) list_is_only_initial: bool,
@@ -307,7 +316,16 @@ impl PeerConfig {
         Ok(())
     }
 
-    pub(super) fn election_config(&self) -> ElectionConfig {
+    pub(super) fn protocol_config(&self) -> ProtocolConfig {
+        ProtocolConfig {
+            election: self.election_config(),
+            zab: self.zab_config(),
+            founds_when_all_are_new: self.founds_when_all_are_new,
+            waits_for_sync: self.waits_for_sync,
+        }
+    }
+
+    fn election_config(&self) -> ElectionConfig {
         ElectionConfig {
             server: self.server,
             quorum: Quorum::from(&self.ensemble.voters()),
@@ -323,7 +341,7 @@ impl PeerConfig {
         }
     }
 
-    pub(super) fn zab_config(&self) -> ZabConfig {
+    fn zab_config(&self) -> ZabConfig {
         let timing = &self.timing;
         ZabConfig {
             server: self.server,

@@ -1,22 +1,23 @@
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use crate::codec::Encoder;
-use crate::types::{Now, Recovered, SeededRng};
-use crate::zab::Zab;
+use crate::consensus::Protocol;
+use crate::election::Notification;
+use crate::types::{EnsembleId, Now, Recovered, SeededRng, ServerId, Time};
 
 use super::members::Members;
-use super::{Output, PeerConfig, PeerEvent, ReplicatedState};
+use super::{Message, Output, PeerConfig, PeerEvent, ReplicatedState};
 
-/// How long deferred work pauses before the next step: the resolution of [`Time`](crate::types::Time).
-pub(super) const PAUSE: Duration = Duration::from_micros(1);
+/// The minimum time between two warnings about the same server, if it is unknown or belongs to another ensemble.
+const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The state that all parts of a peer share.
 #[derive(Debug)]
 pub(super) struct Core {
     pub(super) config: PeerConfig,
     pub(super) now: Now,
-    pub(super) zab: Zab,
+    pub(super) protocol: Protocol,
     pub(super) state: ReplicatedState,
     pub(super) members: Members,
     /// The highest feature level that both this server and its leader support, or 0 if the leader has not named one.
@@ -29,6 +30,8 @@ pub(super) struct Core {
     /// A running count of the work done, in units of one output or one visited znode. It excludes visits in the current
     /// tree, which the tree counts itself.
     pub(super) work_done: u64,
+    /// The earliest time at which to warn again about a server that is unknown or belongs to another ensemble.
+    next_reports: BTreeMap<ServerId, Time>,
 }
 
 impl Core {
@@ -37,11 +40,11 @@ impl Core {
         recovered: Recovered,
         state: Option<ReplicatedState>,
         now: Now,
-        mut rng: SeededRng,
     ) -> Self {
+        let mut rng = SeededRng::new(config.seed);
         let lineage = state.as_ref().map(|state| state.lineage.clone()).unwrap_or_default();
         Self {
-            zab: Zab::new(config.zab_config(), recovered, lineage, rng.fork()),
+            protocol: Protocol::new(config.protocol_config(), recovered, lineage, &mut rng),
             state: state.unwrap_or_else(|| ReplicatedState::new(&config)),
             members: Members::new(&config.ensemble),
             leader_level: 0,
@@ -51,6 +54,7 @@ impl Core {
             message_encoder: Encoder::new(),
             outputs: VecDeque::new(),
             work_done: 0,
+            next_reports: BTreeMap::new(),
         }
     }
 
@@ -62,6 +66,41 @@ impl Core {
     /// Returns the work that the server has done since it started, in visited nodes and outputs.
     pub(super) fn work_done(&self) -> u64 {
         self.work_done + self.state.tree.visits()
+    }
+
+    /// Returns whether this server is in read-only mode. It enters the mode after looking for a leader for
+    /// `read_only_after`, if that is set. A server that may have lost data never enters the mode: it waits to be
+    /// synchronised.
+    pub(super) fn is_read_only(&self, now: Time) -> bool {
+        let delay = self.protocol.looking_since().zip(self.config.timing.read_only_after);
+        delay.is_some_and(|(since, delay)| now.since(since) >= delay)
+            && !self.protocol.zab.may_have_lost_data()
+    }
+
+    /// Returns whether `server` is this leader, or is synced with it.
+    pub(super) fn is_synced(&self, server: ServerId) -> bool {
+        let mut learners = self.protocol.zab.learners();
+        server == self.config.server || learners.any(|learner| learner.server == server && learner.synced)
+    }
+
+    /// Returns whether `peer` may be reported again, and starts the next interval if so.
+    pub(super) fn is_report_due(&mut self, peer: ServerId) -> bool {
+        let next = self.next_reports.entry(peer).or_insert(Time::ZERO);
+        let is_due = *next <= self.now.time;
+        if is_due {
+            *next = self.now.time + REPORT_INTERVAL;
+        }
+        is_due
+    }
+
+    pub(super) fn send_vote(
+        &mut self,
+        to: ServerId,
+        ensemble: Option<EnsembleId>,
+        notification: Notification,
+    ) {
+        let message = Message::Election { ensemble, members: self.members.version, notification };
+        self.emit(Output::Send { to, lane: message.lane(), message });
     }
 
     pub(super) fn event(&mut self, event: PeerEvent) {

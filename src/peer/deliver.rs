@@ -98,11 +98,11 @@ impl Peer {
         if self.replica.changes.iter().any(|change| concerns_members(&change.path)) {
             // Persist the commit point, so that a restart applies this change again. The restarted server needs the
             // addresses of all voters.
-            self.core.zab.persist_committed();
+            self.core.protocol.zab.persist_committed();
             // Do not refresh the members while this server catches up with a leader: an older list might not contain
             // that leader. The members are refreshed when the server starts to serve.
-            if self.is_serving() || self.role == Role::Looking {
-                self.refresh_members();
+            if self.is_serving() || self.core.protocol.role() == Role::Looking {
+                self.core.refresh_members();
             }
         }
         if let Some(leader) = &mut self.leader {

@@ -1,5 +1,6 @@
 use serde::{Deserialize, Serialize};
 
+use crate::consensus::StorageDone;
 use crate::types::{
     ClientId, ConditionalWrite, Conditions, Credentials, Identity, LogEntry, NumberedRequest, Password,
     PersistId, Query, Read, RequestPath, ServerId, SessionId, SnapshotChunk, WatchMode, WatchTarget, Write,
@@ -71,6 +72,22 @@ pub enum Input {
     Stop,
     /// The connection of a client was lost. Its session continues until it expires.
     Disconnect(ClientId),
+}
+
+impl From<StorageDone> for Input {
+    fn from(done: StorageDone) -> Self {
+        match done {
+            StorageDone::Written(id) => Self::Persisted(id),
+            StorageDone::LogRead { after, entries } => Self::LogRead { after, entries },
+            StorageDone::SnapshotRead { learner, chunk } => Self::SnapshotRead { learner, chunk },
+            StorageDone::SnapshotSaved { zxid, offset, is_saved: true } => {
+                Self::SnapshotSaved { zxid, offset }
+            }
+            StorageDone::SnapshotSaved { zxid, offset, is_saved: false } => {
+                Self::SnapshotNotSaved { zxid, offset }
+            }
+        }
+    }
 }
 
 /// A client's request to open or resume a session. Every connection begins with one.

@@ -1,10 +1,10 @@
 //! Requests to the leader, and its replies. If this server is the leader, it handles its own requests directly.
 
-use crate::types::{ClientId, ErrorCode, ServerId, pop_front_if};
+use crate::types::{ClientId, ErrorCode, Origin, ServerId, pop_front_if};
 use crate::zab::Confirmation;
 
 use super::leader::ConfirmedReply;
-use super::leader_messages::{DeferredReply, HeartbeatAck, LeaderReply, LeaderRequest, UrgentReply};
+use super::leader::messages::{DeferredReply, HeartbeatAck, LeaderReply, LeaderRequest, UrgentReply};
 use super::members::may_change_members;
 use super::{CloseReason, Connected, Peer};
 
@@ -46,7 +46,7 @@ impl Peer {
     /// Sends a request to the leader, or handles it if this server leads. A read-only server answers the request
     /// itself. Returns `false` if the request was neither sent nor handled.
     pub(super) fn send_to_leader(&mut self, request: LeaderRequest) -> bool {
-        if self.is_read_only(self.core.now.time) {
+        if self.core.is_read_only(self.core.now.time) {
             self.answer_without_leader(request);
             return true;
         }
@@ -66,7 +66,7 @@ impl Peer {
             return true;
         }
         let payload = self.core.message_encoder.encode(&request);
-        let is_sent = payload.is_ok_and(|payload| self.core.zab.forward(payload).is_ok());
+        let is_sent = payload.is_ok_and(|payload| self.core.protocol.zab.forward(payload).is_ok());
         if is_sent {
             self.clients.handle_sent(&request);
         }
@@ -76,13 +76,26 @@ impl Peer {
     /// Sends a request to the leader ahead of clients' writes. Otherwise sessions could expire while a slow link is busy
     /// with the writes. The request may be lost.
     pub(super) fn send_urgently_to_leader(&mut self, request: LeaderRequest) {
-        if self.is_read_only(self.core.now.time) {
+        if self.core.is_read_only(self.core.now.time) {
             self.answer_without_leader(request);
         } else if self.leader.is_some() {
             self.handle_leader_request(self.core.config.server, request);
         } else if let Ok(payload) = self.core.message_encoder.encode(&request) {
             // A failure to send can be ignored, because ZAB reports a lost link separately.
-            let _lost_with_the_link = self.core.zab.forward_urgent(payload);
+            let _lost_with_the_link = self.core.protocol.zab.forward_urgent(payload);
+        }
+    }
+
+    /// Answers a request of a read-only client that would normally go to the leader.
+    fn answer_without_leader(&mut self, request: LeaderRequest) {
+        let LeaderRequest::ReadIndex { token } = request else {
+            return self.clients.answer_without_leader(&mut self.core, request);
+        };
+        for (client, number) in self.clients.take_confirmed(token) {
+            self.clients.answer(&mut self.core, client, number, Err(ErrorCode::NotReadOnly.into()));
+            self.release_requests(client);
+            // The client may have waited for the read index in order to resume its session.
+            self.clients.refuse_connect(&mut self.core, client, CloseReason::NotServing);
         }
     }
 
@@ -111,10 +124,22 @@ impl Peer {
             leader.close_previous_owner(from, write);
             self.send_replies();
         }
-        if let Some(leader) = &mut self.leader {
-            leader.handle_request(&mut self.core, from, request);
-            self.send_replies();
+        let (Some(leader), core) = (&mut self.leader, &mut self.core) else { return };
+        match request {
+            LeaderRequest::ChangeMembers { client, number, caller, change } => {
+                let origin = Origin { server: from, client, number };
+                if let Err(code) = self.member_changes.request(leader, core, origin, &caller, &change) {
+                    leader.deny_request(core, origin, code);
+                }
+            }
+            LeaderRequest::ConfiguredMembers(list) => {
+                // This is the first request of a server that begins to serve.
+                leader.announce_level(core, from);
+                self.member_changes.record_list(from, &list);
+            }
+            request => leader.handle_request(core, from, request),
         }
+        self.send_replies();
     }
 
     /// Compares the states of the servers if this server leads.
@@ -147,7 +172,7 @@ impl Peer {
                 }
                 ConfirmedReply::Heartbeats(ack) => {
                     if let Ok(payload) = self.core.message_encoder.encode(&UrgentReply::Heartbeats(ack)) {
-                        self.core.zab.reply_urgent(server, payload);
+                        self.core.protocol.zab.reply_urgent(server, payload);
                     }
                 }
             }
@@ -167,7 +192,7 @@ impl Peer {
             self.leader_replies.push_back(reply);
             self.handle_leader_replies();
         } else if let Ok(payload) = self.core.message_encoder.encode(&reply) {
-            self.core.zab.reply(to, payload);
+            self.core.protocol.zab.reply(to, payload);
         }
     }
 

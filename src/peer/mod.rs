@@ -1,91 +1,79 @@
-//! Layer 4: [`Peer`], one server of the quorum as a state machine. It combines the layers below, and a host drives it.
+//! Layer 5: [`Peer`], one server of the quorum as a state machine. It combines the layers below, and a host drives it.
 //!
 //! A *step* is one call of [`handle_input`](Peer::handle_input) or [`handle_timeout`](Peer::handle_timeout), with the
 //! outputs that follow.
 //!
-//! A peer has three parts. Each owns its fields, and knows nothing of the others:
+//! A peer has four rooms:
 //!
-//! | folder | part |
+//! | folder | room |
 //! |---|---|
-//! | `replica` | `Replica` keeps the replicated state: applies transactions, saves snapshots, compares digests |
 //! | `clients` | `Clients` serves the clients of this server: requests, watches, heartbeats |
 //! | `leader` | `Leader` exists while this server leads: it validates requests, and expires sessions and nodes |
+//! | `replica` | `Replica` keeps the replicated state: applies transactions, saves snapshots, compares digests |
+//! | `members` | which servers belong to the ensemble; `MemberChanges` has the leader change them |
 //!
-//! All parts use `Core`: the configuration, the clocks, ZAB, the replicated state and the outputs. `Peer` calls the
-//! parts, and passes data between them:
+//! All rooms use `Core`: the configuration, the clocks, the [consensus](crate::consensus) protocol, the replicated state and the
+//! outputs. `Peer` calls the rooms, and passes data between them:
 //!
 //! | file | contents |
 //! |---|---|
 //! | `mod` | the methods that the host calls |
-//! | `protocol` | election and ZAB: roles, messages, the log |
-//! | `founding` | whether this server may found an ensemble |
-//! | `acknowledged` | the record by which a leader recognises an older disk image |
-//! | `leader_link` | requests to the leader, and its replies |
+//! | `protocol` | messages, and the outputs of the election and of ZAB |
 //! | `serving` | what a server does while it has a leader; which requests it has capacity for |
-//! | `read_only` | what a server does without a leader, if it is configured to serve reads |
-//! | `deliver` | applies committed transactions |
-//! | `members` | which servers belong to the ensemble |
+//! | `leader_link` | requests to the leader, and its replies |
+//! | `deliver` | committed transactions |
 //! | `inspect` | details for operators, beyond the status |
 
-mod acknowledged;
 mod clients;
 mod config;
 mod core;
+mod cost;
 mod deliver;
-mod ensemble;
-mod founding;
 mod input;
 mod inspect;
 mod leader;
 mod leader_link;
-mod leader_messages;
-mod member_change;
 mod members;
 mod message;
 mod output;
-mod problem;
 mod protocol;
-mod read_only;
 mod replica;
 mod serving;
-mod size;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use thiserror::Error;
 
-use crate::election::{Election, Servers};
+use crate::consensus::other_voters;
+use crate::election::Servers;
 use crate::tree::MemoryFault;
-use crate::types::{
-    DiskState, EnsembleId, LogEntry, LogOp, Now, Recovered, SeededRng, ServerId, Time, WriteBatch, Zxid,
-};
+use crate::types::{EnsembleId, LogEntry, LogOp, Now, Recovered, ServerId, Time, WriteBatch, Zxid};
 
 use self::core::Core;
 use clients::Clients;
-use founding::Founding;
 use leader::Leader;
-use leader_messages::DeferredReply;
+use leader::messages::DeferredReply;
+use members::change::MemberChanges;
 use replica::{ApplyQueue, Replica};
 
 pub(crate) use config::LEVELS;
-pub(crate) use leader_messages::{decode_active_sessions, encode_active_sessions};
+pub(crate) use cost::check_write_size;
+pub(crate) use leader::messages::{decode_active_sessions, encode_active_sessions};
 pub(crate) use members::{CONFIG, REPLICAS};
-pub(crate) use size::check_write_size;
 
+pub use crate::consensus::{EnsembleProblem, Role};
 pub use config::{ConfigError, Limits, PeerConfig, Timing};
-pub use ensemble::{Ensemble, EnsembleError, Member};
 pub use input::{ClientRequest, Input, ReadLevel, Request, SessionRequest, WatchRequest};
 pub use inspect::{Detail, Inspection, ListCursor, SessionReport, WatchReport};
-pub use member_change::MemberChange;
+pub use members::{Ensemble, EnsembleError, Member, MemberChange};
 pub use message::Message;
 pub use output::{
-    Answer, CloseReason, Connected, Halt, LearnerLag, Output, PeerEvent, Reply, Role, Status,
-    UnsupportedLevel,
+    Answer, CloseReason, Connected, Halt, LearnerLag, Output, PeerEvent, Reply, Status, UnsupportedLevel,
 };
-pub use problem::EnsembleProblem;
 pub use replica::{
     BuildError, NodeCopy, ReplicatedState, RestoreError, SnapshotChunks, StateBuilder, StateRestore,
 };
@@ -105,13 +93,6 @@ pub use crate::deprecated::peer::*;
 #[derive(Debug)]
 pub struct Peer {
     core: Core,
-    election: Election,
-    founding: Founding,
-    role: Role,
-    /// When this server last lost its leader, or started.
-    looking_since: Time,
-    /// Whether to start an election as soon as no write or read of the log is in progress.
-    wants_election: bool,
     halted: bool,
     /// When `tick` runs next, which it does twice per `Timing::tick`. `None` while this server does not serve clients.
     next_tick: Option<Time>,
@@ -119,10 +100,10 @@ pub struct Peer {
     clients: Clients,
     /// Present while this server leads, from when its first epoch is established.
     leader: Option<Leader>,
+    /// Empty unless this server leads.
+    member_changes: MemberChanges,
     /// Replies of the leader that take effect once their zxid is applied.
     leader_replies: VecDeque<DeferredReply>,
-    /// The earliest time at which to warn again about a server that is unknown or belongs to another ensemble.
-    next_reports: BTreeMap<ServerId, Time>,
 }
 
 /// Why a peer could not be created. Nothing was started.
@@ -158,41 +139,33 @@ impl Peer {
     /// Returns an error if the configuration is invalid or contradicts the data, or if `state` does not match the snapshot.
     pub fn new(
         config: PeerConfig,
-        mut recovered: Recovered,
+        recovered: Recovered,
         state: Option<ReplicatedState>,
         now: Now,
     ) -> Result<Self, PeerError> {
         config.validate()?;
-        founding::check_standalone(&config, &recovered.membership)?;
-        if config.waits_for_sync {
-            recovered.disk_state = DiskState::MaybeLost("it was started without a vote".to_owned());
+        let others = other_voters(config.server, &recovered.membership);
+        if config.standalone && !others.is_empty() {
+            return Err(PeerError::NotAlone(others));
         }
         let found = state.as_ref().map(ReplicatedState::applied);
         if recovered.snapshot != found {
             return Err(PeerError::State { expected: recovered.snapshot, found });
         }
         let replay_to = recovered.prev_log_zxid();
-        let mut rng = SeededRng::new(config.seed);
-        let election = Election::new(config.election_config(), rng.fork());
-        let mut core = Core::new(config, recovered, state, now, rng);
+        let mut core = Core::new(config, recovered, state, now);
         let mut peer = Self {
-            election,
-            founding: Founding::default(),
-            role: Role::Looking,
-            looking_since: now.time,
-            wants_election: true,
             halted: false,
             next_tick: None,
             replica: Replica::new(&core, replay_to),
             clients: Clients::new(&mut core),
             leader: None,
+            member_changes: MemberChanges::default(),
             leader_replies: VecDeque::new(),
-            next_reports: BTreeMap::new(),
             core,
         };
-        peer.refresh_members();
-        peer.count_as_new_if_all_are();
-        peer.begin_election();
+        peer.core.refresh_members();
+        peer.core.protocol.start(now.time);
         Ok(peer)
     }
 
@@ -212,7 +185,7 @@ impl Peer {
             }
         }
         if self.replay_after().is_none() {
-            self.refresh_members();
+            self.core.refresh_members();
         }
     }
 
@@ -226,18 +199,19 @@ impl Peer {
         match input {
             Input::Message { from, message } => self.handle_message(from, message),
             Input::PeerGone(peer) => {
-                self.election.handle_peer_gone(now.time, peer);
-                self.core.zab.handle_peer_gone(now.time, peer);
-                self.prepare_read_only();
-            }
-            Input::Persisted(id) => {
-                if let Some(ticket) = self.replica.persist_queue.persisted(id) {
-                    self.core.zab.handle_persisted(now.time, ticket);
+                self.core.protocol.handle_peer_gone(now.time, peer);
+                // Otherwise read-only mode could begin only after the init timeout. Without that mode the server keeps
+                // waiting, because the voters may return.
+                if self.core.config.timing.read_only_after.is_some() {
+                    self.core.protocol.give_up_without_quorum(now.time);
                 }
             }
-            Input::LogRead { after, entries } => self.core.zab.handle_log_read(now.time, after, entries),
+            Input::Persisted(id) => self.core.protocol.handle_persisted(now.time, id),
+            Input::LogRead { after, entries } => {
+                self.core.protocol.zab.handle_log_read(now.time, after, entries)
+            }
             Input::SnapshotRead { learner, chunk } => {
-                self.core.zab.handle_snapshot_read(now.time, learner, chunk)
+                self.core.protocol.zab.handle_snapshot_read(now.time, learner, chunk)
             }
             Input::SnapshotSaved { zxid, offset } => {
                 if self.replica.handle_snapshot_saved(&mut self.core, zxid, offset) {
@@ -259,7 +233,11 @@ impl Peer {
                 }
             }
             Input::KeepAlive(client) => self.clients.keep_alive(client),
-            Input::Stop => self.step_down(),
+            Input::Stop => {
+                self.core.protocol.stop(now.time);
+                self.stop_serving();
+                self.handle_notices();
+            }
             Input::Disconnect(client) => self.clients.handle_disconnect(&mut self.core, client),
         }
     }
@@ -271,8 +249,7 @@ impl Peer {
         if self.halted {
             return;
         }
-        self.election.handle_timeout(now.time);
-        self.core.zab.handle_timeout(now.time);
+        self.core.protocol.handle_timeout(now.time);
         if let Some(leader) = &mut self.leader {
             leader.expire_sessions(&mut self.core, || self.clients.take_active());
         }
@@ -310,8 +287,7 @@ impl Peer {
         }
         let expiry = self.leader.as_ref().and_then(|leader| leader.next_expiry(&self.core));
         let due = [
-            self.election.poll_timeout(),
-            self.core.zab.poll_timeout(),
+            self.core.protocol.poll_timeout(),
             self.next_tick,
             expiry,
             self.replica.apply_queue.next_step(),
@@ -328,14 +304,14 @@ impl Peer {
             server: self.core.config.server,
             members: Arc::clone(self.core.members.in_effect()),
             next_members: self.core.members.next.clone(),
-            role: self.role,
+            role: self.core.protocol.role(),
             serving: self.is_serving(),
-            read_only: self.is_read_only(now.time),
-            missing: self.election.missing_voters().filter(|_| !self.is_serving()),
-            leader: if self.role == Role::Looking { None } else { self.core.zab.leader() },
-            epoch: self.core.zab.current_epoch(),
-            logged: self.core.zab.durable_tip(),
-            committed: self.core.zab.committed(),
+            read_only: self.core.is_read_only(now.time),
+            missing: self.core.protocol.missing_voters(),
+            leader: self.core.protocol.leader(),
+            epoch: self.core.protocol.zab.current_epoch(),
+            logged: self.core.protocol.zab.durable_tip(),
+            committed: self.core.protocol.zab.committed(),
             applied: self.core.state.applied,
             has_pending_events: self.clients.has_pending_events(),
             digest: self.core.state.digest(),
@@ -351,7 +327,7 @@ impl Peer {
     /// Returns the conditions that an operator has to end. Usually there are none.
     #[must_use]
     pub fn problems(&self, now: Now) -> Vec<EnsembleProblem> {
-        self.founding_problem(now.time).into_iter().collect()
+        self.core.protocol.founding_problem(now.time).into_iter().collect()
     }
 
     /// Returns how much work the server has done since it started, in visited nodes and outputs. A step takes time in
@@ -366,8 +342,8 @@ impl Peer {
     /// has halted.
     #[must_use]
     pub fn final_batch(&self) -> Option<WriteBatch> {
-        let committed = self.core.zab.committed();
-        let is_recordable = committed > Zxid::ZERO && self.core.zab.is_settled() && !self.halted;
+        let committed = self.core.protocol.zab.committed();
+        let is_recordable = committed > Zxid::ZERO && self.core.protocol.zab.is_settled() && !self.halted;
         is_recordable.then(|| WriteBatch { ops: vec![LogOp::Committed(committed)] })
     }
 
@@ -377,14 +353,44 @@ impl Peer {
         &self.core.state
     }
 
+    /// Returns the record of how far each voter has acknowledged, or `None` if there is none. A leader uses it to
+    /// recognise a voter whose disk was restored from an older image.
+    ///
+    /// Save it from time to time. An older record is safe, but recognises fewer images.
+    #[must_use]
+    pub fn acknowledged(&self) -> Option<Bytes> {
+        self.core.protocol.acknowledged()
+    }
+
+    /// Restores a record that [`acknowledged`](Self::acknowledged) has returned. Call it before the first input. A record
+    /// that is invalid or belongs to another ensemble is ignored.
+    pub fn restore_acknowledged(&mut self, record: &[u8]) {
+        self.core.protocol.restore_acknowledged(record);
+    }
+
+    /// Returns the members in effect, and their version.
+    pub(crate) fn versioned_members(&self) -> (Zxid, Arc<Ensemble>) {
+        self.core.versioned_members()
+    }
+
+    /// Handles the members that another server has sent. Only a server that looks for a leader needs them.
+    pub(crate) fn handle_members(&mut self, version: Zxid, members: Ensemble) {
+        self.core.handle_members(version, members);
+    }
+
+    /// Returns the members if it is time to warn that this server's configured list differs from them.
+    pub(crate) fn poll_differing_members(&mut self, now: Time) -> Option<Arc<Ensemble>> {
+        self.core.poll_differing_members(now)
+    }
+
     /// Returns the ensemble that this server belongs to, or `None` if it has not joined one.
     pub(crate) fn ensemble(&self) -> Option<EnsembleId> {
-        self.core.zab.ensemble()
+        self.core.protocol.zab.ensemble()
     }
 
     /// Returns the zxid of the newest saved snapshot, if there is one.
     pub(crate) fn newest_snapshot(&self) -> Option<Zxid> {
-        self.core.zab.newest_snapshot()
+        self.core.protocol.zab.newest_snapshot()
     }
 
     /// Flips a bit in the tree, as faulty memory could.

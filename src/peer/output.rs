@@ -1,5 +1,4 @@
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +11,7 @@ use crate::types::{
     WriteResult, Zxid,
 };
 
+use crate::consensus::Role;
 use crate::election::MissingVoters;
 use crate::zab::{CONFLICT_HELP, Conflict, SyncMode};
 
@@ -237,32 +237,6 @@ pub enum CloseReason {
     /// The client violated the protocol, has too many requests waiting, or reads its replies and events too slowly. Or
     /// transactions caused [too many events](PeerEvent::TooManyEvents).
     Overloaded,
-}
-
-/// The role of a server in its ensemble.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum Role {
-    /// The server is looking for a leader.
-    Looking,
-    /// The server follows a leader: it votes, and acknowledges proposals.
-    Following,
-    /// The server leads.
-    Leading,
-    /// The server observes a leader: it receives committed transactions, answers reads and forwards writes, but does
-    /// not vote.
-    Observing,
-}
-
-/// Prints ZooKeeper's name of the role.
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Looking => "looking",
-            Self::Following => "follower",
-            Self::Leading => "leader",
-            Self::Observing => "observer",
-        })
-    }
 }
 
 /// An event in a peer, for logs and monitoring only.

@@ -3,8 +3,8 @@
 
 use crate::types::{ClientId, Epoch};
 
-use super::leader_messages::LeaderRequest;
-use super::size::{expensive_cost, is_expensive_read, is_expensive_watch};
+use super::cost::{is_expensive_read, is_expensive_watch, is_expensive_write};
+use super::leader::messages::LeaderRequest;
 use super::{Peer, PeerEvent, Request, SessionRequest};
 
 /// The largest number of sessions in one report to the leader.
@@ -12,14 +12,16 @@ const MAX_TOUCHED: usize = 100_000;
 
 impl Peer {
     pub(super) fn is_serving(&self) -> bool {
-        self.next_tick.is_some()
+        self.core.protocol.is_serving()
     }
 
     pub(super) fn serve(&mut self, epoch: Epoch) {
+        self.replica.forget_transfer();
+        self.core.protocol.begin_serving(self.core.now.time, epoch);
+        self.handle_notices();
         self.next_tick = Some(self.core.now.time + self.core.config.timing.tick / 2);
         self.core.event(PeerEvent::Serving { epoch });
-        self.finish_founding();
-        self.refresh_members();
+        self.core.refresh_members();
         let list = self.core.config.ensemble.to_string();
         // If the link is lost, the list is sent again to the next leader.
         let _lost_with_the_link = self.send_to_leader(LeaderRequest::ConfiguredMembers(list));
@@ -30,10 +32,11 @@ impl Peer {
 
     /// Disconnects all clients, because answers cannot be guaranteed without a leader.
     pub(super) fn stop_serving(&mut self) {
-        if self.next_tick.take().is_some() {
+        self.next_tick = None;
+        if self.core.protocol.end_serving() {
             self.core.event(PeerEvent::NotServing);
         }
-        self.leader = None;
+        (self.leader, self.member_changes) = Default::default();
         self.core.leader_level = 0;
         self.leader_replies.clear();
         self.replica.handle_leader_lost(&mut self.core);
@@ -44,7 +47,7 @@ impl Peer {
     }
 
     pub(super) fn handle_connect(&mut self, client: ClientId, request: SessionRequest) {
-        let is_read_only = request.accepts_read_only && self.is_read_only(self.core.now.time);
+        let is_read_only = request.accepts_read_only && self.core.is_read_only(self.core.now.time);
         let is_serving = self.is_serving() || is_read_only;
         if let Some(request) = self.clients.handle_connect(&mut self.core, is_serving, client, request) {
             self.forward_connect(client, request);
@@ -63,11 +66,13 @@ impl Peer {
         if let Some(leader) = &mut self.leader {
             leader.reap(&mut self.core);
             leader.raise_feature_level(&mut self.core);
-            leader.adopt_list(&mut self.core);
+            self.member_changes.adopt_list(leader, &mut self.core);
         }
-        self.update_role();
-        self.forget_removed();
-        self.probe_absent_servers();
+        self.core.protocol.update_role(self.core.now.time);
+        self.handle_notices();
+        self.core.forget_removed();
+        self.core.protocol.probe_absent_servers(self.core.now.time);
+        self.handle_notices();
     }
 
     /// Reports to the leader whether this server's disk is full.
@@ -87,8 +92,10 @@ impl Peer {
     #[must_use]
     pub fn accepts_writes(&self) -> bool {
         match &self.leader {
-            Some(leader) => self.core.zab.next_zxid().is_some() && leader.has_capacity(&self.core, true),
-            None => self.core.zab.can_forward(),
+            Some(leader) => {
+                self.core.protocol.zab.next_zxid().is_some() && leader.has_capacity(&self.core, true)
+            }
+            None => self.core.protocol.zab.can_forward(),
         }
     }
 
@@ -99,7 +106,7 @@ impl Peer {
         match request {
             Request::Read { read, .. } => is_expensive_read(read),
             Request::Watch(watch) => is_expensive_watch(watch),
-            request => request.as_write().and_then(expensive_cost).is_some(),
+            request => request.as_write().is_some_and(is_expensive_write),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Layer 8: recipes, ready-made coordination on top of [`Client`](crate::client::Client).
+//! Layer 9: recipes, ready-made coordination on top of [`Client`](crate::client::Client).
 //!
 //! | type | purpose |
 //! |---|---|

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::message::{ClientMessage, MAX_ITEMS, refuse_if_too_long};
 use super::{ClientTls, ServeError, receive_greeting};
 use crate::codec;
+use crate::load::limits::REMOTE_DECODING;
 use crate::node::{Deliveries, Delivery, Node, Requests};
 use crate::peer::{CloseReason, Connected, Request};
 use crate::transport::links::frames::{FrameReader, Stream};
@@ -51,10 +52,6 @@ const BATCH_LEN: usize = 64 << 10;
 
 /// A request that takes this long to decode is slow.
 const SLOW: Duration = Duration::from_millis(1);
-
-/// The longest pause after a long request. The pause is proportional to the measured decoding time. Without this cap,
-/// it would be far too long if the process was suspended while decoding.
-const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
 /// How long a client with a session may be silent. This is only a fallback: the session expires much earlier.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
@@ -292,7 +289,7 @@ impl RemoteClients {
         let took = began.elapsed();
         *is_slow = took >= SLOW;
         if *is_slow {
-            sleep((took * 3).min(LONGEST_PAUSE)).await;
+            sleep(REMOTE_DECODING.pause_after(took)).await;
         }
         message
     }

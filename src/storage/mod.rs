@@ -1,4 +1,4 @@
-//! Layer 5: durable state.
+//! Layer 6: durable state.
 //!
 //! [`FileStorage`] keeps the state in files, [`MemoryStorage`] only in memory. To write your own storage, implement
 //! [`Storage`] and run [`conformance::check`] on it. To replace only the disk under a [`FileStorage`], implement
@@ -11,6 +11,7 @@ mod file;
 pub mod fs;
 mod memory;
 mod outline;
+mod perform;
 
 use std::time::Duration;
 
@@ -23,6 +24,7 @@ pub(crate) use file::{complete_records, has_format_1};
 #[cfg(feature = "tokio")]
 pub(crate) use file::{has_data, io_error, lock_directory};
 pub use memory::MemoryStorage;
+pub use perform::perform;
 
 use crate::types::{LogEntry, Recovered, SnapshotChunk, VersionRange, WriteBatch, Zxid};
 

@@ -1,7 +1,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::codec::MAX_BODY_LEN;
+use crate::load::limits::MAX_WRITE_LEN;
 use crate::types::{ServerId, VersionRange, VoterList};
+
+/// The largest payload of a proposal, in bytes. It fits into a frame, together with a chunk of other entries.
+pub const MAX_PAYLOAD_LEN: usize = 10 << 20;
+
+const _: () = assert!(MAX_WRITE_LEN <= MAX_PAYLOAD_LEN && MAX_PAYLOAD_LEN + (5 << 20) <= MAX_BODY_LEN);
 
 /// The configuration of a [`Zab`](super::Zab).
 #[derive(Clone, Hash, Debug)]

@@ -36,7 +36,7 @@ use self::core::Core;
 use self::leader::Leader;
 use self::learner::{Learner, answer_unknown_link};
 
-pub use config::ZabConfig;
+pub use config::{MAX_PAYLOAD_LEN, ZabConfig};
 pub use conflict::{CONFLICT_HELP, Conflict};
 pub use message::{AckEpoch, Body, Join, JoinRefusal, LinkId, Promise, SyncMode, Timeouts, ZabMessage};
 pub use output::{
@@ -413,9 +413,13 @@ impl Zab {
     ///
     /// # Errors
     ///
-    /// Returns an error if this server is not an established leader, or if the epoch's zxid counter is exhausted.
+    /// Returns an error if this server is not an established leader, if the epoch's zxid counter is exhausted, or if
+    /// the payload has more than [`MAX_PAYLOAD_LEN`] bytes.
     pub fn propose(&mut self, payload: Bytes) -> Result<Zxid, ProposeError> {
         let RoleState::Leader(leader) = &self.role else { return Err(ProposeError::NotLeading) };
+        if payload.len() > MAX_PAYLOAD_LEN {
+            return Err(ProposeError::TooLarge);
+        }
         let zxid = leader.next_zxid(&self.core)?;
         let leadership = leader.leadership();
         self.core.history.append(LogEntry { zxid, leadership, payload });

@@ -4,6 +4,7 @@ use thiserror::Error;
 use crate::types::{Epoch, Lane, LogOp, Membership, ServerId, SnapshotChunk, VoterList, Zxid};
 
 use super::ZabMessage;
+use super::config::MAX_PAYLOAD_LEN;
 use super::conflict::{CONFLICT_HELP, Conflict};
 use super::message::{JoinRefusal, SyncMode};
 
@@ -223,6 +224,9 @@ pub enum ProposeError {
     /// The epoch's zxid counter is exhausted. The leader starts the next epoch.
     #[error("the epoch has no counter left; retry when the next epoch is established")]
     CounterExhausted,
+    /// The payload does not fit into a message.
+    #[error("a payload may have at most {MAX_PAYLOAD_LEN} bytes; split it")]
+    TooLarge,
 }
 
 /// Why a request was not forwarded. Nothing changed.

@@ -14,9 +14,9 @@ use super::queued_call::{CallOutcome, Operation, OutcomeSender, QueuedCall, Watc
 use super::subscription::Subscription;
 use super::subscriptions::Subscriptions;
 use super::watch::{Dropped, OneShotKind, OneShots};
-use super::window::Load;
 use super::{ClientError, Created, SessionState};
 
+use crate::load::Load;
 use crate::peer::{Answer, CloseReason, Connected, ReadLevel, Reply, Request, SessionRequest};
 use crate::types::{
     Credentials, ErrorCode, Identity, NumberedRequest, Password, Read, RequestId, RequestPath, SessionId,
@@ -191,14 +191,14 @@ impl SessionMachine {
     pub(super) fn accept(&mut self, call: QueuedCall) {
         let QueuedCall { operation, size, answer } = call;
         if self.closing {
-            self.answered.add(size);
+            self.answered += Load::one(size);
             drop(answer.send(Err(ClientError::Closed)));
             return;
         }
         if matches!(operation, Operation::Subscribe(..)) && answer.is_canceled() {
             // The caller has already dropped the stream. `handle_dropped` may have run for it, so a subscription that
             // is added now might never be removed.
-            self.answered.add(size);
+            self.answered += Load::one(size);
             return;
         }
         let body = match operation {
@@ -335,7 +335,7 @@ impl SessionMachine {
                     // The stream was dropped before the watch was registered.
                     None => {
                         self.calls.remove(self.sent);
-                        self.answered.add(0);
+                        self.answered += Load::one(0);
                         continue;
                     }
                 },
@@ -413,7 +413,7 @@ impl SessionMachine {
         self.sent -= 1;
         // A `Release` is not counted in the client's window of calls.
         if !matches!(call.body, CallBody::Release(_)) {
-            self.answered.add(call.size);
+            self.answered += Load::one(call.size);
         }
         if call.number.is_some() {
             self.count_answer(call.acknowledges, &reply.result);

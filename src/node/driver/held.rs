@@ -1,6 +1,6 @@
 use std::collections::VecDeque;
-use std::time::Duration;
 
+use crate::load::limits::EXPENSIVE_READS;
 use crate::peer::{Peer, Request};
 use crate::types::{ClientId, Time};
 
@@ -21,14 +21,6 @@ pub(super) struct HeldRequests {
     /// When the next read may be processed.
     read_at: Time,
 }
-
-/// The pause between expensive reads, as a multiple of the duration of the turn that processed the previous read. This
-/// leaves most of the time for other requests, even if clients send expensive reads continuously.
-const PAUSE_AFTER_READ: u32 = 3;
-
-/// The upper limit for that pause. Without it, a turn during which the whole process was suspended would cause a very long pause.
-/// It lies above the pause after the most expensive read that the default limits allow.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// A client, the tag of its request, and the request.
 pub(super) type HeldRequest = (ClientId, u64, Request);
@@ -75,7 +67,7 @@ impl HeldRequests {
     /// Starts the pause before the next read, if this turn has processed a read.
     pub(super) fn end_turn(&mut self, began: Time, ended: Time) {
         if std::mem::take(&mut self.has_read) {
-            self.read_at = ended + (ended.since(began) * PAUSE_AFTER_READ).min(LONGEST_PAUSE);
+            self.read_at = ended + EXPENSIVE_READS.pause_after(ended.since(began));
         }
     }
 

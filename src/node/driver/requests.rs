@@ -6,17 +6,13 @@ use std::sync::atomic::Ordering;
 use std::task::Context;
 use std::time::Duration;
 
+use crate::load::Budget;
+use crate::load::limits::{MAX_INPUTS, SLOW_REQUEST, TIME_SLICE, WORK_SLICE};
 use crate::node::{Delivery, ServerEnd, Undeliverable};
 use crate::peer::{ClientRequest, CloseReason, Input, Reply, SessionRequest};
 use crate::types::{ClientId, ErrorCode, Now, Refusal, WatchEvent};
 
-use super::{Driver, MAX_INPUTS, TIME_SLICE};
-
-/// How much work the peer may do for requests in one turn of the driver's loop, as measured by `Peer::work_done`.
-const WORK_SLICE: u64 = 20_000;
-
-/// If a request takes this long, the driver moves on to the next client.
-const SLOW_REQUEST: Duration = Duration::from_micros(50);
+use super::Driver;
 
 /// How often the driver passes `Input::KeepAlive` to the peer on behalf of clients with held requests. This keeps their
 /// sessions from expiring.
@@ -26,12 +22,13 @@ impl Driver {
     /// Processes waiting requests until the turn's time or work limit is reached. The first request is always
     /// processed. Returns whether there were any requests.
     pub(super) fn process_requests(&mut self, context: &mut Context<'_>, now: Now) -> bool {
-        let (started, work_before) = (self.clock.now().time, self.peer.work_done());
+        let (started, mut budget) = (self.clock.now().time, Budget::new(WORK_SLICE));
         let mut previous = started;
         for count in 0..MAX_INPUTS {
             // End the turn after `WORK_SLICE`, so that the answers reach the clients' queues. Backpressure depends on
             // this: a client's requests are paused only once its queue is too long.
-            let is_slice_used = self.peer.work_done() - work_before >= WORK_SLICE;
+            budget.spend_up_to(self.peer.work_done());
+            let is_slice_used = budget.is_spent();
             let time = if count > 0 { self.clock.now().time } else { started };
             if is_slice_used || time.since(std::mem::replace(&mut previous, time)) >= SLOW_REQUEST {
                 self.requests.end_run();

@@ -7,11 +7,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::types::{ClientId, Write};
+use crate::types::ClientId;
 
 use super::super::Limits;
-use super::super::leader_messages::{ForwardedWrite, LeaderRequest};
-use super::super::size::{cost_in_flight, expensive_cost};
+use super::super::cost::{Cost, cost_in_flight};
+use super::super::leader::messages::{ForwardedWrite, LeaderRequest};
 use super::Clients;
 
 /// Expensive writes of this server's clients, by client and request number, with their costs.
@@ -23,8 +23,8 @@ pub(super) struct ExpensiveInFlight {
 
 impl ExpensiveInFlight {
     /// Records a write that is sent to the leader.
-    pub(super) fn add(&mut self, client: ClientId, number: u64, write: &Write) {
-        if let Some(cost) = expensive_cost(write) {
+    pub(super) fn add(&mut self, client: ClientId, number: u64, cost: Cost) {
+        if let Some(cost) = cost.if_expensive() {
             self.cost += cost;
             self.writes.insert((client, number), cost);
         }
@@ -43,8 +43,8 @@ impl ExpensiveInFlight {
 impl Clients {
     /// Records a request that was sent to the leader.
     pub(in super::super) fn handle_sent(&mut self, request: &LeaderRequest) {
-        if let Some(ForwardedWrite { client, number, write, .. }) = request.as_write() {
-            self.expensive.add(*client, *number, write);
+        if let Some(ForwardedWrite { client, number, cost, .. }) = request.as_write() {
+            self.expensive.add(*client, *number, *cost);
         }
     }
 

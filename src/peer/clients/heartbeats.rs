@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use crate::types::{ClientId, SessionId, Time};
 
 use super::super::core::Core;
-use super::super::leader_messages::{HeartbeatAck, LeaderRequest};
+use super::super::leader::messages::{HeartbeatAck, LeaderRequest};
 use super::super::{Answer, Output, Reply};
 use super::Clients;
 

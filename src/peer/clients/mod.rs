@@ -9,6 +9,7 @@ mod heartbeats;
 mod overload;
 mod queries;
 mod read_index;
+mod read_only;
 mod requests;
 mod table;
 mod watch_load;
@@ -57,7 +58,7 @@ impl Clients {
             access: AccessChanges::default(),
             pending_events: None,
             watch_load: WatchLoad::default(),
-            backlog: Backlog::new(core.now.time, limits.answer_work),
+            backlog: Backlog::new(core),
             expensive: ExpensiveInFlight::default(),
             heartbeats: Heartbeats::default(),
             read_indexes: ReadIndexes::new(&mut core.rng),

@@ -9,7 +9,7 @@ use crate::types::{Change, Transaction};
 use crate::watch::EventLimiter;
 
 use super::super::core::Core;
-use super::super::leader_messages::HeartbeatAck;
+use super::super::leader::messages::HeartbeatAck;
 use super::super::replica::ApplyOutcome;
 use super::super::{CloseReason, PeerEvent};
 use super::{Clients, local_origin};

@@ -87,7 +87,7 @@ impl Clients {
 
 /// Returns the operations of the transaction at `zxid` and its size in bytes, if it is still in memory.
 fn operations(core: &Core, zxid: Zxid) -> Option<(impl Iterator<Item = Txn>, usize)> {
-    let payload = core.zab.payload(zxid)?;
+    let payload = core.protocol.zab.payload(zxid)?;
     let size = payload.len();
     let LoggedTransaction::<Transaction>::V1(transaction) = codec::decode_shared(payload).ok()?;
     let operations = match transaction.txn {

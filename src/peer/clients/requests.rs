@@ -2,24 +2,22 @@
 
 use std::sync::Arc;
 
+use crate::load::limits::ANSWER_COST;
 use crate::types::{
     ClientId, ConditionalWrite, Conditions, ErrorCode, Identity, IdentityKey, NumberedRequest, Read,
     ReadResult, Refusal, Write,
 };
 
 use super::super::core::Core;
-use super::super::leader_messages::{ForwardedWrite, LeaderRequest};
+use super::super::cost::Cost;
+use super::super::leader::messages::{ForwardedWrite, LeaderRequest};
 use super::super::members::{CONFIG, superuser};
-use super::super::size::check_write_size;
 use super::super::{Answer, ClientRequest, CloseReason, Limits, Output, ReadLevel, Reply, Request};
 use super::Clients;
 use super::table::{Client, PendingBody, PendingRequest};
 
 /// Sending this many bytes of child names is as much work as visiting one node.
 const TEXT_PER_VISIT: usize = 256;
-
-/// The fixed cost of an answer, measured in visited nodes. The nodes that the answer contains are counted on top.
-const ANSWER_COST: u64 = 5;
 
 impl Clients {
     /// Handles a request. Returns a request for the leader if one has to be sent now.
@@ -294,14 +292,13 @@ fn queue_write(
     conditions: Conditions,
     request: Option<NumberedRequest>,
 ) -> Option<(LeaderRequest, usize)> {
-    let size = match conditions.fit(&write) {
-        true => check_write_size(&write, &client.caller.identities),
-        false => Err(ErrorCode::BadArguments.into()),
-    };
+    let cost = Cost::of(&write, &client.caller.identities);
+    let size = if conditions.fit(&write) { cost.len } else { Err(ErrorCode::BadArguments.into()) };
     let size = size.map_err(|refusal| client.push(tag, PendingBody::Ready(Err(refusal)))).ok()?;
     client.await_changes();
     let number = client.push(tag, PendingBody::Write(None));
-    let write = ForwardedWrite { client: id, number, caller: Arc::clone(&client.caller), write, request };
+    let write =
+        ForwardedWrite { client: id, number, caller: Arc::clone(&client.caller), write, request, cost };
     if conditions.is_empty() {
         return Some((LeaderRequest::Write(write), size));
     }

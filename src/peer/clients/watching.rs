@@ -1,5 +1,6 @@
 //! Registers watches, notifies their clients of changes, and returns missed events.
 
+use crate::load::limits::{RESTORE_BATCH, RESTORE_COST};
 use crate::types::{Acl, Change, ClientId, ErrorCode, Permissions, RequestPath, WatchMode, ZnodePath, Zxid};
 use crate::watch::{Compacted, WatchesToRestore};
 
@@ -14,12 +15,6 @@ const KEPT_CAPACITY: usize = 1_000;
 
 /// Each client may always watch paths totalling this many bytes, even if the server-wide limit is reached.
 const MIN_WATCHED_LEN: usize = 64 << 10;
-
-/// The cost of registering one watch again after a reconnect, in visited nodes.
-pub(super) const RESTORE_COST: u64 = 10;
-
-/// How many watches are restored in one batch.
-const RESTORE_BATCH: usize = 200;
 
 impl Clients {
     /// Notifies the clients that watch these changes. Then moves the changes into `recent`, so that they can be

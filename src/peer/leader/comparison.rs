@@ -6,9 +6,9 @@ use crate::types::{ServerId, Time, Zxid};
 
 use super::super::PeerEvent;
 use super::super::core::Core;
-use super::super::leader_messages::LeaderReply;
 use super::super::replica::Digest;
 use super::Leader;
+use super::messages::LeaderReply;
 
 /// The latest comparison that the leader started.
 #[derive(Debug, Default)]
@@ -36,8 +36,9 @@ impl Leader {
     /// Starts the next comparison, unless one is running, or the last one covered the same zxid and all synced servers.
     /// A running comparison is abandoned after the sync timeout.
     pub(in super::super) fn compare_states(&mut self, core: &Core) {
-        let (now, zxid) = (core.now.time, core.zab.tip());
-        let synced = core.zab.learners().filter(|learner| learner.synced).map(|learner| learner.server);
+        let (now, zxid) = (core.now.time, core.protocol.zab.tip());
+        let synced =
+            core.protocol.zab.learners().filter(|learner| learner.synced).map(|learner| learner.server);
         let servers: BTreeSet<ServerId> = synced.chain([core.config.server]).collect();
         let last = &self.comparison;
         let is_settled = last.verified || last.is_complete();
@@ -68,7 +69,7 @@ impl Leader {
         }
         comparison.digests.insert(server, digest);
         let digests = &comparison.digests;
-        if core.zab.quorum().is_reached(|voter| digests.get(&voter) == Some(&digest)) {
+        if core.protocol.zab.quorum().is_reached(|voter| digests.get(&voter) == Some(&digest)) {
             (comparison.verified, comparison.reported) = (true, false);
             for server in comparison.asked.clone() {
                 self.reply(server, Zxid::ZERO, LeaderReply::QuorumDigest { zxid, digest });

@@ -24,12 +24,8 @@ impl Leader {
         if self.full_disks.is_empty() || frees_space(write) {
             return Ok(());
         }
-        let is_synced = |server| {
-            server == core.config.server
-                || core.zab.learners().any(|learner| learner.server == server && learner.synced)
-        };
-        let has_space = |server| !self.full_disks.contains(&server) && is_synced(server);
-        if core.zab.quorum().is_reached(has_space) { Ok(()) } else { Err(ErrorCode::DiskFull) }
+        let has_space = |server| !self.full_disks.contains(&server) && core.is_synced(server);
+        if core.protocol.zab.quorum().is_reached(has_space) { Ok(()) } else { Err(ErrorCode::DiskFull) }
     }
 }
 

@@ -9,47 +9,30 @@
 //! could then pile up at a follower that the quorum does not need. To prevent this, the next expensive write also waits
 //! briefly for all followers to acknowledge the earlier multis.
 
-use std::collections::VecDeque;
 use std::collections::btree_map::{BTreeMap, Entry};
-use std::time::Duration;
 
-use crate::types::{ClientId, ServerId, Time, Write, Zxid, pop_front_if};
+use crate::load::limits::{FOLLOWER_WAIT, MAX_COST_IN_FLIGHT, MIN_EXPENSIVE, QUICK_COMMIT};
+use crate::load::{Load, Window};
+use crate::types::{ClientId, ServerId, Time, Write, Zxid};
 use crate::zab::Zab;
 
 use super::super::Limits;
-use super::super::leader_messages::{ForwardedWrite, LeaderRequest};
-use super::super::size::{
-    MAX_COST_IN_FLIGHT, MIN_EXPENSIVE, check_write_size, cost_in_flight, expensive_cost,
-};
-use super::proposals::Load;
-
-/// How long the leader waits for the slowest follower to acknowledge a multi. There is no timer, so the wait may last
-/// until the first heartbeat after this time has passed. The wait for a multi that costs more than twice
-/// [`MAX_COST_IN_FLIGHT`] is longer in proportion.
-const FOLLOWER_WAIT: Duration = Duration::from_millis(100);
-
-/// As long as expensive writes are applied within this time of being proposed, the limit on their total cost is
-/// doubled. That keeps disks and links busy, and other writes still wait only briefly. Proposing a multi restores the
-/// normal limit, because a multi keeps the processors busy.
-const QUICK_COMMIT: Duration = Duration::from_millis(30);
+use super::super::cost::cost_in_flight;
+use super::messages::{ForwardedWrite, LeaderRequest};
 
 #[derive(Debug, Default)]
 pub(super) struct ExpensiveQueue {
-    /// Expensive writes that are proposed but not applied, with the times of their proposals and their costs.
-    proposed: VecDeque<(Zxid, Time, u64)>,
-    cost: u64,
+    /// Expensive writes that are proposed but not applied, with the times of their proposals.
+    proposed: Window<(Zxid, Time)>,
     /// Whether the last expensive write was applied within [`QUICK_COMMIT`], and no multi was proposed since.
     is_quick: bool,
     /// Whether a follower is behind. If so, only one expensive write may be in flight, which leaves disk bandwidth for
     /// that follower to catch up.
     has_follower_behind: bool,
-    /// Expensive multis that some follower has not acknowledged, with the times at which the waits end and their costs.
-    unacknowledged: VecDeque<(Zxid, Time, u64)>,
-    unacknowledged_cost: u64,
+    /// Expensive multis that some follower has not acknowledged, with the times at which the waits end.
+    unacknowledged: Window<(Zxid, Time)>,
     /// The expensive writes waiting to be proposed, and any later requests from the same clients.
-    waiting: VecDeque<WaitingRequest>,
-    /// The total size of the waiting requests in bytes.
-    size: usize,
+    waiting: Window<WaitingRequest>,
     /// How many waiting requests each client has.
     clients: BTreeMap<(ServerId, ClientId), usize>,
 }
@@ -59,7 +42,6 @@ struct WaitingRequest {
     from: ServerId,
     client: ClientId,
     request: LeaderRequest,
-    size: usize,
     is_expensive: bool,
 }
 
@@ -68,7 +50,7 @@ impl ExpensiveQueue {
         let limit = cost_in_flight(limits);
         let factor = if self.is_quick { 2 } else { 1 };
         let proposed_limit = if self.has_follower_behind { 1 } else { limit.saturating_mul(factor) };
-        self.cost < proposed_limit && self.unacknowledged_cost < limit
+        self.proposed.load().size < proposed_limit && self.unacknowledged.load().size < limit
     }
 
     /// Returns the request if it can be handled now. Otherwise queues it. A request is queued if an earlier request of
@@ -80,32 +62,30 @@ impl ExpensiveQueue {
         from: ServerId,
         request: LeaderRequest,
     ) -> Option<LeaderRequest> {
-        let (client, write) = match &request {
-            LeaderRequest::Write(ForwardedWrite { client, write, .. })
-            | LeaderRequest::ConditionalWrite(ForwardedWrite { client, write, .. }, _) => {
-                (*client, Some(write))
+        let (client, cost) = match &request {
+            LeaderRequest::Write(ForwardedWrite { client, cost, .. })
+            | LeaderRequest::ConditionalWrite(ForwardedWrite { client, cost, .. }, _) => {
+                (*client, Some(*cost))
             }
             LeaderRequest::Close { client, .. } => (*client, None),
             _ => return Some(request),
         };
-        let is_expensive = write.is_some_and(|write| expensive_cost(write).is_some());
+        let is_expensive = cost.is_some_and(|cost| cost.if_expensive().is_some());
         let must_wait = is_expensive && !(self.waiting.is_empty() && self.has_capacity(limits));
         if !must_wait && !self.clients.contains_key(&(from, client)) {
             return Some(request);
         }
-        let size = write.map_or(0, |write| check_write_size(write, &[]).unwrap_or(0));
-        self.size += size;
+        let len = cost.and_then(|cost| cost.len.ok()).unwrap_or(0);
         *self.clients.entry((from, client)).or_default() += 1;
-        self.waiting.push_back(WaitingRequest { from, client, request, size, is_expensive });
+        self.waiting.push(WaitingRequest { from, client, request, is_expensive }, Load::one(len));
         None
     }
 
     /// Removes and returns the next request that can be handled.
     pub(super) fn next(&mut self, limits: &Limits) -> Option<(ServerId, LeaderRequest)> {
         let has_capacity = self.has_capacity(limits);
-        let next = pop_front_if(&mut self.waiting, |next| has_capacity || !next.is_expensive)?;
-        let WaitingRequest { from, client, request, size, .. } = next;
-        self.size -= size;
+        let (next, _) = self.waiting.pop_if(|next| has_capacity || !next.is_expensive)?;
+        let WaitingRequest { from, client, request, .. } = next;
         if let Entry::Occupied(mut count) = self.clients.entry((from, client)) {
             *count.get_mut() -= 1;
             if *count.get() == 0 {
@@ -120,13 +100,11 @@ impl ExpensiveQueue {
         if cost < MIN_EXPENSIVE {
             return;
         }
-        self.proposed.push_back((zxid, now, cost));
-        self.cost += cost;
+        self.proposed.push((zxid, now), Load::work(cost));
         if matches!(write, Write::Multi(_)) {
             self.is_quick = false;
             let factor = u32::try_from(cost / (2 * MAX_COST_IN_FLIGHT)).unwrap_or(u32::MAX).max(1);
-            self.unacknowledged.push_back((zxid, now + FOLLOWER_WAIT * factor, cost));
-            self.unacknowledged_cost += cost;
+            self.unacknowledged.push((zxid, now + FOLLOWER_WAIT * factor), Load::work(cost));
         }
     }
 
@@ -134,26 +112,23 @@ impl ExpensiveQueue {
     /// Records whether a follower is behind.
     pub(super) fn check_followers(&mut self, now: Time, zab: &Zab) {
         self.has_follower_behind = zab.has_follower_behind();
-        let is_done = |&(zxid, until, _): &(Zxid, Time, u64)| {
+        let is_done = |&(zxid, until): &(Zxid, Time)| {
             let mut followers = zab.learners().filter(|learner| learner.voting && learner.synced);
             until <= now || followers.all(|follower| follower.acknowledged >= zxid)
         };
-        while let Some((.., cost)) = pop_front_if(&mut self.unacknowledged, is_done) {
-            self.unacknowledged_cost -= cost;
-        }
+        while self.unacknowledged.pop_if(is_done).is_some() {}
     }
 
     /// Removes the writes up to `applied`. Each of them is applied, or is committed and held until this server has
     /// answered a client's earlier requests.
     pub(super) fn applied(&mut self, now: Time, applied: Zxid) {
-        while let Some((_, since, cost)) = pop_front_if(&mut self.proposed, |(zxid, ..)| *zxid <= applied) {
-            self.cost -= cost;
+        while let Some(((_, since), _)) = self.proposed.pop_if(|(zxid, _)| *zxid <= applied) {
             self.is_quick = now < since + QUICK_COMMIT;
         }
     }
 
     /// Returns the load of the waiting requests.
     pub(super) fn waiting(&self) -> Load {
-        Load { writes: self.waiting.len(), bytes: self.size }
+        self.waiting.load()
     }
 }

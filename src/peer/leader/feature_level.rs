@@ -1,14 +1,19 @@
 use crate::types::{ServerId, SessionId, Txn, Zxid};
 
 use super::super::core::Core;
-use super::super::leader_messages::{CONDITIONS_LEVEL, LeaderReply};
 use super::Leader;
+use super::messages::{CONDITIONS_LEVEL, LeaderReply};
 
 impl Leader {
     /// Sends the highest feature level that this server supports to a learner, if the learner understands that message.
-    pub(super) fn announce_level(&mut self, core: &Core, learner: ServerId) {
+    pub(in super::super) fn announce_level(&mut self, core: &Core, learner: ServerId) {
         let level = core.config.levels.highest;
-        if core.zab.highest_level_of(learner).is_some_and(|other| other.min(level) >= CONDITIONS_LEVEL) {
+        if core
+            .protocol
+            .zab
+            .highest_level_of(learner)
+            .is_some_and(|other| other.min(level) >= CONDITIONS_LEVEL)
+        {
             self.reply(learner, Zxid::ZERO, LeaderReply::Supports { level });
         }
     }
@@ -21,7 +26,7 @@ impl Leader {
         if core.config.highest_introduced <= known {
             return;
         }
-        let common = core.zab.common_feature_level().unwrap_or_default();
+        let common = core.protocol.zab.common_feature_level().unwrap_or_default();
         let level = common.min(core.config.highest_introduced).max(core.config.levels.lowest);
         if level > known
             && let Some(zxid) = self.available_zxid(core)

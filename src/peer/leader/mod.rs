@@ -5,9 +5,10 @@ mod comparison;
 mod disk_space;
 mod expensive_queue;
 mod feature_level;
-mod members;
+pub(super) mod messages;
 mod numbered_writes;
 mod proposals;
+mod protected;
 mod reaping;
 mod session_tracker;
 mod sessions;
@@ -16,22 +17,23 @@ mod writes;
 use std::collections::{BTreeSet, VecDeque};
 
 use crate::codec::Encoder;
+use crate::load::Load;
+use crate::load::limits::{SHARE, SHARE_WHILE_BEHIND};
 use crate::tree::OutstandingChanges;
 use crate::types::{
-    ClientId, Conditions, ErrorCode, LoggedTransaction, NumberedRequest, Origin, ServerId, SessionId, Time,
-    Transaction, Txn, Zxid, pop_front_if,
+    Conditions, ErrorCode, LoggedTransaction, NumberedRequest, Origin, ServerId, SessionId, Time,
+    Transaction, Txn, Write, Zxid, pop_front_if,
 };
 use crate::zab::Confirmation;
 
-use super::config::Limits;
+use self::messages::{DeferredReply, HeartbeatAck, LeaderReply, LeaderRequest};
 use super::core::Core;
-use super::leader_messages::{DeferredReply, HeartbeatAck, LeaderReply, LeaderRequest};
+use super::members::superuser;
 
 use comparison::Comparison;
 use expensive_queue::ExpensiveQueue;
-use members::MemberChanges;
 use numbered_writes::NumberedWrites;
-use proposals::{Load, Proposals};
+use proposals::Proposals;
 use reaping::TrustedClock;
 use session_tracker::SessionTracker;
 
@@ -50,7 +52,6 @@ pub(super) struct Leader {
     /// be wrong if another leader has taken over.
     confirmations: VecDeque<(Confirmation, Vec<(ServerId, ConfirmedReply)>)>,
     comparison: Comparison,
-    members: MemberChanges,
     /// The servers whose disks are full.
     full_disks: BTreeSet<ServerId>,
     clock: TrustedClock,
@@ -83,7 +84,6 @@ impl Leader {
             numbered: NumberedWrites::default(),
             confirmations: VecDeque::new(),
             comparison: Comparison::default(),
-            members: MemberChanges::default(),
             full_disks: BTreeSet::new(),
             clock: TrustedClock::new(core.now),
             awaiting_epoch: Vec::new(),
@@ -111,7 +111,7 @@ impl Leader {
 
     /// Removes and returns the next request from the queue of expensive writes, if it can be handled now.
     pub(super) fn next_expensive(&mut self, core: &Core) -> Option<(ServerId, LeaderRequest)> {
-        self.expensive.check_followers(core.now.time, &core.zab);
+        self.expensive.check_followers(core.now.time, &core.protocol.zab);
         if self.epoch_accepts_proposals(core) { self.expensive.next(&core.config.limits) } else { None }
     }
 
@@ -138,19 +138,8 @@ impl Leader {
             LeaderRequest::Close { client, number, session } => {
                 let origin = Origin { server: from, client, number };
                 if let Err(code) = self.close_on_request(core, origin, session) {
-                    self.deny_request(core, from, client, number, code);
+                    self.deny_request(core, origin, code);
                 }
-            }
-            LeaderRequest::ChangeMembers { client, number, caller, change } => {
-                let origin = Origin { server: from, client, number };
-                if let Err(code) = self.change_members(core, origin, &caller, &change) {
-                    self.deny_request(core, from, client, number, code);
-                }
-            }
-            LeaderRequest::ConfiguredMembers(list) => {
-                // This is the first request of a server that begins to serve.
-                self.announce_level(core, from);
-                self.record_list(from, &list);
             }
             LeaderRequest::DiskFull(full) => self.record_disk_full(from, full),
             LeaderRequest::Touch(sessions) => self.touch_sessions(core.now.time, &sessions),
@@ -161,10 +150,12 @@ impl Leader {
                 self.send_if_leading(core, from, ConfirmedReply::Heartbeats(ack));
             }
             LeaderRequest::ReadIndex { token } => {
-                let committed = core.zab.committed();
+                let committed = core.protocol.zab.committed();
                 self.reply_if_leading(core, from, committed, LeaderReply::ReadIndex { token });
             }
             LeaderRequest::Digest { zxid, digest } => self.record_digest(core, from, zxid, digest),
+            // The peer passes these to `members`.
+            LeaderRequest::ChangeMembers { .. } | LeaderRequest::ConfiguredMembers(_) => {}
         }
     }
 
@@ -222,40 +213,45 @@ impl Leader {
     /// Returns whether there is capacity for writes of this server's own clients (`own`), or for those of other
     /// servers.
     ///
-    /// Writes normally use only an eighth of the limit for outstanding proposals. This part is called the *share*. With
-    /// a larger share, no write would be executed sooner, and a client with a single write would wait behind all
-    /// others. The other seven eighths are a reserve for requests that are already in flight. Two sides compete for the
-    /// share: this server's clients, and the other servers. Each side may use half of the share even if the other side
-    /// has used the whole share, so that neither starves the other. Together they stay below twice the share.
-    ///
-    /// While a follower is behind, the share is much smaller. That gives the follower time to catch up.
+    /// These two sides compete for the [share](SHARE). Each may use half of it even if the other has used the whole, so that
+    /// neither starves the other. Together they stay below twice the share.
     pub(super) fn has_capacity(&self, core: &Core, own: bool) -> bool {
-        let limits = &core.config.limits;
+        let limit = core.config.limits.outstanding_load();
         // Try the smaller share first. Under light load, this avoids the expensive call to `has_follower_behind`.
-        self.fits_share::<192>(limits, own)
-            || (self.fits_share::<8>(limits, own) && !core.zab.has_follower_behind())
+        self.fits_share::<SHARE_WHILE_BEHIND>(limit, own)
+            || (self.fits_share::<SHARE>(limit, own) && !core.protocol.zab.has_follower_behind())
     }
 
     /// Like [`has_capacity`](Self::has_capacity), for a share that is the limit divided by `DIVISOR`. This runs many times
     /// for each write, and a division by a constant is cheap.
-    fn fits_share<const DIVISOR: usize>(&self, limits: &Limits, own: bool) -> bool {
-        let fills = |load: Load, divisor: usize| {
-            load.writes >= (limits.outstanding / divisor).max(1)
-                || load.bytes >= (limits.outstanding_len / divisor).max(1)
-        };
-        let (all, side) = (self.proposed.load(), self.proposed.load_of(own));
-        let may_exceed = !fills(side, 2 * DIVISOR) && !fills(all, DIVISOR / 2);
-        !fills(self.expensive.waiting(), DIVISOR) && (may_exceed || !fills(all, DIVISOR))
+    fn fits_share<const DIVISOR: usize>(&self, limit: Load, own: bool) -> bool {
+        let fills = |load: Load, divisor: usize| load.reaches(limit.part(divisor));
+        let all = self.proposed.load();
+        let may_exceed = || !fills(self.proposed.load_of(own), 2 * DIVISOR) && !fills(all, DIVISOR / 2);
+        !fills(self.expensive.waiting(), DIVISOR) && (!fills(all, DIVISOR) || may_exceed())
     }
 
     /// Returns whether the epoch has zxids left, and no request waits for the next epoch.
-    fn epoch_accepts_proposals(&self, core: &Core) -> bool {
-        self.awaiting_epoch.is_empty() && core.zab.next_zxid().is_some()
+    pub(super) fn epoch_accepts_proposals(&self, core: &Core) -> bool {
+        self.awaiting_epoch.is_empty() && core.protocol.zab.next_zxid().is_some()
     }
 
     /// Returns the zxid of the next proposal, unless too many proposals are outstanding or the next epoch is starting.
     fn available_zxid(&self, core: &Core) -> Option<Zxid> {
-        if self.proposed.is_full(&core.config.limits) { None } else { core.zab.next_zxid() }
+        if self.proposed.is_full(&core.config.limits) { None } else { core.protocol.zab.next_zxid() }
+    }
+
+    /// Returns an error unless the session may make requests.
+    pub(super) fn check_session(&self, core: &Core, session: SessionId) -> Result<(), ErrorCode> {
+        if self.sessions.is_live(&core.state, session) { Ok(()) } else { Err(self.sessions.refusal(session)) }
+    }
+
+    /// Proposes a write of the servers themselves.
+    pub(super) fn propose_own(&mut self, core: &mut Core, write: &Write) -> Result<Zxid, ErrorCode> {
+        let zxid = core.protocol.zab.next_zxid().ok_or(ErrorCode::Throttled)?;
+        let txn = core.state.tree.prepare(&mut self.outstanding, &superuser(), zxid, core.now.wall, write);
+        self.propose(core, zxid, SessionId::NONE, None, None, txn.map_err(|refusal| refusal.code)?);
+        Ok(zxid)
     }
 
     fn propose(
@@ -271,21 +267,23 @@ impl Leader {
         // This cannot fail: the size of writes was checked, and all other transactions are small.
         let Ok(payload) = self.entry_encoder.encode(&LoggedTransaction::V1(&transaction)) else { return };
         let len = payload.len();
-        let proposed = core.zab.propose(payload).ok();
+        let proposed = core.protocol.zab.propose(payload).ok();
         debug_assert_eq!(proposed, Some(zxid), "the caller must pass ZAB's next zxid");
         self.numbered.proposed(&transaction);
         self.proposed.push(zxid, transaction, len);
     }
 
-    fn deny_request(&mut self, core: &Core, to: ServerId, client: ClientId, number: u64, code: ErrorCode) {
+    /// Refuses a request without a transaction.
+    pub(super) fn deny_request(&mut self, core: &Core, origin: Origin, code: ErrorCode) {
+        let Origin { server, client, number } = origin;
         // If the session has ended, the client's server must first apply the session's earlier requests and the transaction
         // that closes it. So those requests are answered before this refusal.
-        let after = if code == ErrorCode::SessionExpired { core.zab.tip() } else { Zxid::ZERO };
-        self.reply(to, after, LeaderReply::Denied { client, number, code });
+        let after = if code == ErrorCode::SessionExpired { core.protocol.zab.tip() } else { Zxid::ZERO };
+        self.reply(server, after, LeaderReply::Denied { client, number, code });
     }
 
     /// Replies to a server, which acts on the reply after it has applied the zxid `after`.
-    fn reply(&mut self, to: ServerId, after: Zxid, reply: LeaderReply) {
+    pub(super) fn reply(&mut self, to: ServerId, after: Zxid, reply: LeaderReply) {
         self.replies.push((to, DeferredReply { after, reply }));
     }
 
@@ -295,7 +293,7 @@ impl Leader {
     }
 
     fn send_if_leading(&mut self, core: &mut Core, to: ServerId, reply: ConfirmedReply) {
-        let confirmation = core.zab.confirm(core.now.time);
+        let confirmation = core.protocol.zab.confirm(core.now.time);
         match self.confirmations.back_mut() {
             Some((last, replies)) if *last == confirmation => replies.push((to, reply)),
             _ => self.confirmations.push_back((confirmation, vec![(to, reply)])),

@@ -1,9 +1,8 @@
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
+use crate::load::{Load, Window};
 use crate::session::{MAX_UNACKNOWLEDGED_ANSWERS, RecordedAnswer, WriteStatus, answer_len};
-use crate::types::{
-    NumberedRequest, RequestId, SessionId, Transaction, Txn, Write, WriteResult, pop_front_if,
-};
+use crate::types::{NumberedRequest, RequestId, SessionId, Transaction, Txn, Write, WriteResult};
 
 use super::super::ReplicatedState;
 
@@ -19,11 +18,9 @@ pub(super) struct NumberedWrites(BTreeMap<SessionId, ProposedWrites>);
 #[derive(Debug, Default)]
 struct ProposedWrites {
     largest: RequestId,
-    /// Writes that are not applied yet, with the approximate sizes of their answers in bytes, and their numbers of
-    /// operations.
-    waiting: VecDeque<(RequestId, usize, usize)>,
-    /// The sum of the sizes in `waiting`.
-    len: usize,
+    /// Writes that are not applied yet, with their numbers of operations. Their load is the approximate size of their
+    /// answers.
+    waiting: Window<(RequestId, usize)>,
 }
 
 impl NumberedWrites {
@@ -47,8 +44,7 @@ impl NumberedWrites {
                 Some(results.len())
             }
             _ => self.0.get(&session).and_then(|writes| {
-                let index = writes.waiting.binary_search_by_key(&id, |(id, ..)| *id).ok()?;
-                writes.waiting.get(index).map(|(.., operations)| *operations)
+                writes.waiting.find(&id, |(id, _)| *id).map(|(_, operations)| *operations)
             }),
         };
         let operations = if let Write::Multi(writes) = write { writes.len() } else { 1 };
@@ -67,7 +63,7 @@ impl NumberedWrites {
         if id.number().saturating_sub(acknowledged_below.number()) >= MAX_UNACKNOWLEDGED_ANSWERS as u64 {
             return true;
         }
-        let waiting = self.0.get(&session).map_or(0, |writes| writes.len);
+        let waiting = self.0.get(&session).map_or(0, |writes| writes.waiting.load().size as usize);
         let known = state.sessions.get(session);
         // The first check is a cheap upper bound: it also counts the answers that this request acknowledges. The second
         // check is exact.
@@ -83,17 +79,15 @@ impl NumberedWrites {
             let len = answer_len(&transaction.txn);
             writes.largest = writes.largest.max(request.id);
             let operations = if let Txn::Multi(txns) = &transaction.txn { txns.len() } else { 1 };
-            writes.waiting.push_back((request.id, len, operations));
-            writes.len += len;
+            writes.waiting.push((request.id, operations), Load::one(len));
         }
     }
 
     pub(super) fn applied(&mut self, transaction: &Transaction) {
         if let Some(request) = transaction.request
             && let Some(writes) = self.0.get_mut(&transaction.session)
-            && let Some((_, len, _)) = pop_front_if(&mut writes.waiting, |(id, ..)| *id == request.id)
         {
-            writes.len -= len;
+            writes.waiting.pop_if(|(id, _)| *id == request.id);
         }
     }
 

@@ -1,27 +1,19 @@
 //! Opens, resumes and closes sessions, and closes those that have expired.
 
-use std::time::Duration;
-
+use crate::load::Budget;
+use crate::load::limits::{EXPIRY_PAUSE, FEW_EPHEMERALS};
 use crate::session::negotiate_timeout;
 use crate::types::{ClientId, ErrorCode, Origin, Password, ServerId, SessionId, Time, Txn, Zxid};
 
 use super::super::PeerEvent;
 use super::super::core::Core;
-use super::super::leader_messages::{ForwardedWrite, LeaderReply};
 use super::Leader;
-
-/// A client's close request is proposed at once if the session has at most this many ephemerals and the leader has
-/// capacity. Otherwise the session is closed with the next batch of expired sessions. The threshold is capped at
-/// `Limits::deletions_per_step`.
-const FEW_EPHEMERALS: usize = 16;
-
-/// The pause between two batches of expired sessions.
-const EXPIRY_PAUSE: Duration = Duration::from_millis(5);
+use super::messages::{ForwardedWrite, LeaderReply};
 
 impl Leader {
     /// Opens a session. Returns whether that was possible.
     pub(super) fn open_session(&mut self, core: &mut Core, origin: Origin, timeout_millis: u32) -> bool {
-        let Some(zxid) = core.zab.next_zxid() else { return false };
+        let Some(zxid) = core.protocol.zab.next_zxid() else { return false };
         let limits = &core.config.limits;
         if !self.proposed.has_room_to_open(limits) || self.sessions.len(&core.state) >= limits.sessions {
             return false;
@@ -30,7 +22,7 @@ impl Leader {
         let timeout_millis = negotiate_timeout(timeout_millis, timing.session_min, timing.session_max);
         let mut password = [0; 16];
         core.rng.fill(&mut password);
-        let password = match core.zab.membership().ensemble {
+        let password = match core.protocol.zab.membership().ensemble {
             Some(ensemble) => Password::for_ensemble(ensemble, password),
             None => Password::new(password),
         };
@@ -58,7 +50,7 @@ impl Leader {
             // yet. In that case, the other leader may have created the session. Or this server may have proposed to
             // close the session, and that proposal will never be committed. So a quorum has to confirm first that this
             // server leads.
-            let tip = core.zab.tip();
+            let tip = core.protocol.zab.tip();
             return self.reply_if_leading(core, server, tip, LeaderReply::NotResumed { client });
         };
         let displaced = self.sessions.owners.set(session, (server, client));
@@ -69,7 +61,7 @@ impl Leader {
         // the session while the client believes it to be alive.
         // A session's id is normally the zxid of its creation. But an id imported from ZooKeeper can be larger than
         // every zxid, so the zxid to wait for is capped at the end of the log.
-        let known = Zxid::from_u64(session.as_u64()).min(core.zab.tip());
+        let known = Zxid::from_u64(session.as_u64()).min(core.protocol.zab.tip());
         let resumed = LeaderReply::Resumed { client, session, password, timeout_millis };
         self.reply_if_leading(core, server, known, resumed);
     }
@@ -101,9 +93,7 @@ impl Leader {
         origin: Origin,
         session: SessionId,
     ) -> Result<(), ErrorCode> {
-        if !self.sessions.is_live(&core.state, session) {
-            return Err(self.sessions.refusal(session));
-        }
+        self.check_session(core, session)?;
         self.sessions.close(session);
         let few = FEW_EPHEMERALS.min(core.config.limits.deletions_per_step);
         if core.state.tree.has_at_most_ephemerals(session, few) && self.has_capacity_to_close(core) {
@@ -140,33 +130,30 @@ impl Leader {
         }
         // Half of the work is for newly expired sessions, and half for those that are already closing. So neither group
         // delays the other.
-        let budget = core.config.limits.deletions_per_step.div_ceil(2);
-        let mut expired_left = budget;
-        while expired_left > 0 {
+        let [mut expired, mut closing] =
+            [Budget::new(core.config.limits.deletions_per_step.div_ceil(2) as u64); 2];
+        while !expired.is_spent() {
             if !self.has_capacity_to_close(core) {
                 return;
             }
             let Some(session) = self.sessions.deadlines.poll_expired(now) else { break };
             self.sessions.close(session);
-            if core.state.tree.has_at_most_ephemerals(session, expired_left) {
-                let work = self.close_session(core, session, None, expired_left);
-                expired_left = expired_left.saturating_sub(work);
+            if core.state.tree.has_at_most_ephemerals(session, expired.left()) {
+                expired.spend(self.close_session(core, session, None, expired.left()));
             } else {
                 self.sessions.close_later(now, session, None);
-                expired_left -= 1;
+                expired.spend(1);
             }
             core.event(PeerEvent::SessionExpired { session });
         }
-        let mut closing_left = budget;
-        while closing_left > 0 {
+        while !closing.is_spent() {
             if !self.has_capacity_to_close(core) || self.sessions.has_part_in_flight() {
                 return;
             }
             let Some((session, origin)) = self.sessions.next_half_closed() else { break };
-            let work = self.close_session(core, session, origin, closing_left);
-            closing_left = closing_left.saturating_sub(work);
+            closing.spend(self.close_session(core, session, origin, closing.left()));
         }
-        if expired_left > 0 && closing_left > 0 {
+        if !expired.is_spent() && !closing.is_spent() {
             // Everything fitted into this batch, so the next one need not wait.
             self.sessions.expire_from = now;
         }
@@ -176,7 +163,7 @@ impl Leader {
         self.epoch_accepts_proposals(core) && self.proposed.has_room_to_close(&core.config.limits)
     }
 
-    /// Proposes the end of a closing session (SCN-54). If the session has more than `limit` ephemerals, proposes only
+    /// Proposes the end of a closing session. If the session has more than `limit` ephemerals, proposes only
     /// to delete that many of them; the rest follows once that deletion is applied. Returns the work, in visited nodes.
     fn close_session(
         &mut self,
@@ -184,8 +171,8 @@ impl Leader {
         session: SessionId,
         origin: Option<Origin>,
         limit: usize,
-    ) -> usize {
-        let Some(zxid) = core.zab.next_zxid() else { return 1 };
+    ) -> u64 {
+        let Some(zxid) = core.protocol.zab.next_zxid() else { return 1 };
         let (tree, outstanding) = (&core.state.tree, &mut self.outstanding);
         let (txn, removed) = match tree.prepare_partial_close(outstanding, zxid, session, limit) {
             Some(paths) => {
@@ -200,6 +187,6 @@ impl Leader {
         };
         self.sessions.close_proposed(session);
         self.propose(core, zxid, session, origin, None, txn);
-        removed + 1
+        removed as u64 + 1
     }
 }

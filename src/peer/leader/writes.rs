@@ -1,13 +1,11 @@
 //! Validates writes and proposes the resulting transactions.
 
-use crate::tree::cost_of;
 use crate::types::{Conditions, ErrorCode, Origin, ServerId, Txn};
 
 use super::super::core::Core;
-use super::super::leader_messages::ForwardedWrite;
-use super::super::size::{MIN_EXPENSIVE, check_write_size};
 use super::Leader;
-use super::members::check_protected;
+use super::messages::ForwardedWrite;
+use super::protected::check_protected;
 
 impl Leader {
     /// Proposes the transaction for a write, or denies the request.
@@ -18,9 +16,9 @@ impl Leader {
         write: ForwardedWrite,
         conditions: &Conditions,
     ) {
-        let (client, number) = (write.client, write.number);
+        let origin = Origin { server: from, client: write.client, number: write.number };
         if let Err(code) = self.propose_write(core, from, write, conditions) {
-            self.deny_request(core, from, client, number, code);
+            self.deny_request(core, origin, code);
         }
     }
 
@@ -36,11 +34,9 @@ impl Leader {
         write: ForwardedWrite,
         conditions: &Conditions,
     ) -> Result<(), ErrorCode> {
-        let ForwardedWrite { client, number, caller, write, request } = write;
+        let ForwardedWrite { client, number, caller, write, request, cost } = write;
         let session = caller.session;
-        if !self.sessions.is_live(&core.state, session) {
-            return Err(self.sessions.refusal(session));
-        }
+        self.check_session(core, session)?;
         if !self.sessions.is_owner(session, from, client) {
             return Err(ErrorCode::SessionMoved);
         }
@@ -51,7 +47,7 @@ impl Leader {
             if request.is_some_and(|r| self.numbered.is_false_retry(&core.state, session, r.id, &write)) {
                 return Err(ErrorCode::BadArguments);
             }
-            core.zab.next_zxid()
+            core.protocol.zab.next_zxid()
         } else if request.is_some_and(|r| {
             self.numbered.has_too_many_answers(&core.state, session, r, core.config.limits.answers_len)
         }) {
@@ -65,19 +61,16 @@ impl Leader {
             Txn::Repeated
         } else {
             let (tree, visits) = (&core.state.tree, core.state.tree.visits());
-            let estimate = cost_of(&write);
-            let cost = estimate.min(core.config.limits.request_work);
-            core.work_done += cost;
-            // The client's server has already checked the size. Check again in case that server is faulty.
-            let prepared = check_write_size(&write, &caller.identities)
-                .and_then(|_| check_protected(core, &caller, &write, conditions))
-                .and_then(|()| {
+            let work = cost.work.min(core.config.limits.request_work);
+            core.work_done += work;
+            let prepared =
+                cost.len.and_then(|_| check_protected(core, &caller, &write, conditions)).and_then(|()| {
                     tree.prepare_if(&mut self.outstanding, &caller, zxid, core.now.wall, &write, conditions)
                 });
             // Count the cost only if the write was estimated as expensive. All other writes bypass the queue of expensive
             // writes. If their cost counted too, the queued writes could wait forever.
-            if estimate >= MIN_EXPENSIVE {
-                self.expensive.proposed(core.now.time, zxid, &write, cost.max(tree.visits() - visits));
+            if cost.if_expensive().is_some() {
+                self.expensive.proposed(core.now.time, zxid, &write, work.max(tree.visits() - visits));
             }
             prepared.unwrap_or_else(Txn::Refused)
         };

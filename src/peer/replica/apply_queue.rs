@@ -1,24 +1,17 @@
-use std::collections::VecDeque;
-
-use crate::types::{Time, Transaction, Zxid, pop_front_if};
+use crate::load::limits::{MAX_APPLY_WORK, PAUSE};
+use crate::load::{Budget, Load, Window};
+use crate::types::{Time, Transaction, Zxid};
 
 use super::super::Limits;
-use super::super::core::{Core, PAUSE};
-
-/// The work limit for applying transactions in one step, counted in visited znodes. It is checked before each
-/// transaction, so the last transaction of a step may go over the limit.
-const MAX_APPLY_WORK: u64 = 10_000;
+use super::super::core::Core;
 
 /// Holds committed transactions that cannot be applied yet. A transaction waits until pending watch events are sent, and until
 /// its client's earlier requests are answered. The queue also limits the work of applying transactions in one step.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(in super::super) struct ApplyQueue {
     /// The first committed transaction that has to wait, and all later transactions.
-    held: VecDeque<HeldTransaction>,
-    /// The total encoded size of the held transactions in bytes.
-    held_len: usize,
-    /// The work that the server had done before this step applied its first transaction.
-    work_before_step: Option<u64>,
+    held: Window<HeldTransaction>,
+    budget: Budget,
     /// The time at which the step reached its work limit, if it has.
     step_full_at: Option<Time>,
 }
@@ -32,10 +25,16 @@ pub(in super::super) struct HeldTransaction {
     pub(in super::super) len: usize,
 }
 
+impl Default for ApplyQueue {
+    fn default() -> Self {
+        Self { held: Window::default(), budget: Budget::new(MAX_APPLY_WORK), step_full_at: None }
+    }
+}
+
 impl ApplyQueue {
     pub(in super::super) fn hold(&mut self, held: HeldTransaction) {
-        self.held_len += held.len;
-        self.held.push_back(held);
+        let load = Load::one(held.len);
+        self.held.push(held, load);
     }
 
     pub(in super::super) fn has_held(&self) -> bool {
@@ -44,11 +43,11 @@ impl ApplyQueue {
 
     /// Returns whether the held transactions exceed the limits for outstanding writes.
     pub(in super::super) fn exceeds_limits(&self, limits: &Limits) -> bool {
-        self.held.len() > limits.outstanding || self.held_len > limits.outstanding_len
+        self.held.load().exceeds(limits.outstanding_load())
     }
 
     pub(in super::super) fn first_held(&self) -> Option<&HeldTransaction> {
-        self.held.front()
+        self.held.first()
     }
 
     /// Removes and returns the first transaction if `may` allows it.
@@ -56,25 +55,22 @@ impl ApplyQueue {
         &mut self,
         may: impl FnOnce(&HeldTransaction) -> bool,
     ) -> Option<HeldTransaction> {
-        let held = pop_front_if(&mut self.held, may)?;
-        self.held_len -= held.len;
-        Some(held)
+        self.held.pop_if(may).map(|(held, _)| held)
     }
 
     /// Starts a new step, with a new limit for the transactions applied in it.
     pub(in super::super) fn begin_step(&mut self) {
-        (self.work_before_step, self.step_full_at) = (None, None);
+        (self.budget, self.step_full_at) = (Budget::new(MAX_APPLY_WORK), None);
     }
 
     /// Returns whether this step has reached its work limit. If so, it must stop applying transactions and handling
     /// requests of other servers. Each step can apply at least one transaction.
     pub(in super::super) fn is_step_full(&mut self, core: &Core) -> bool {
-        let done = core.work_done();
-        let is_step_full = done - *self.work_before_step.get_or_insert(done) >= MAX_APPLY_WORK;
-        if is_step_full {
+        self.budget.spend_up_to(core.work_done());
+        if self.budget.is_spent() {
             self.step_full_at = Some(core.now.time);
         }
-        is_step_full
+        self.budget.is_spent()
     }
 
     /// Returns when the next step can continue, if this one has reached its limit.

@@ -16,7 +16,7 @@ use crate::types::Zxid;
 
 use super::super::Halt;
 use super::super::core::Core;
-use super::super::leader_messages::LeaderRequest;
+use super::super::leader::messages::LeaderRequest;
 use super::{Digest, Replica};
 
 /// How many comparisons a slow server may have open. At this limit, it ignores further requests for a digest.

@@ -5,7 +5,6 @@ mod apply_queue;
 mod builder;
 mod digest;
 mod digests;
-mod persist_queue;
 mod snapshot;
 mod snapshot_tasks;
 mod state;
@@ -16,7 +15,6 @@ use super::core::Core;
 use super::{PeerConfig, PeerEvent, UnsupportedLevel};
 
 use digests::Checkpoints;
-use persist_queue::PersistQueue;
 use snapshot_tasks::SnapshotTasks;
 
 pub(super) use apply_queue::{ApplyQueue, HeldTransaction};
@@ -35,7 +33,6 @@ pub(super) struct Replica {
     /// The last zxid that [`replay`](super::Peer::replay) has to apply before the peer has any outputs.
     replay_to: Option<Zxid>,
     pub(super) apply_queue: ApplyQueue,
-    pub(super) persist_queue: PersistQueue,
     snapshots: SnapshotTasks,
     checkpoints: Checkpoints,
     /// Whether the disk is full.
@@ -48,7 +45,6 @@ impl Replica {
             replay_to: Some(replay_to).filter(|last| *last > core.state.applied),
             changes: Vec::new(),
             apply_queue: ApplyQueue::default(),
-            persist_queue: PersistQueue::new(),
             snapshots: SnapshotTasks::new(core.config.seed),
             checkpoints: Checkpoints::default(),
             disk_full: false,

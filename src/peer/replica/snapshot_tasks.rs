@@ -165,7 +165,7 @@ impl Replica {
         let is_due = snapshots.is_due(&core.config.limits, nodes, state_len, || has_turn(core))
             || snapshots.needed.is_some_and(|at_least| at_least <= core.state.applied);
         if is_due && snapshots.own.is_none() && snapshots.restore.is_none() {
-            let lineage = core.zab.lineage(core.state.applied);
+            let lineage = core.protocol.zab.lineage(core.state.applied);
             snapshots.unverified = Some(SnapshotWriter::begin(&mut core.state, lineage));
         }
     }
@@ -229,7 +229,7 @@ impl Replica {
         let Some(chunk) = self.snapshots.take_in_flight(zxid, offset) else { return false };
         if chunk.own {
             if chunk.last && self.snapshots.own.take_if(|own| own.zxid() == zxid).is_some() {
-                core.zab.handle_own_snapshot(zxid);
+                core.protocol.zab.handle_own_snapshot(zxid);
                 core.event(PeerEvent::SnapshotSaved { zxid, bytes: chunk.end });
             }
             return false;
@@ -239,7 +239,7 @@ impl Replica {
             let restore = self.snapshots.restore.take();
             match restore.map_or(Err(RestoreError::Truncated), StateRestore::finish) {
                 Ok(state) => {
-                    if !core.zab.accept_snapshot(core.now.time, state.lineage.clone()) {
+                    if !core.protocol.zab.accept_snapshot(core.now.time, state.lineage.clone()) {
                         return false;
                     }
                     self.install(core, state);
@@ -250,7 +250,7 @@ impl Replica {
                 }
             }
         }
-        core.zab.handle_chunk_saved(core.now.time, zxid, offset);
+        core.protocol.zab.handle_chunk_saved(core.now.time, zxid, offset);
         chunk.last
     }
 
@@ -263,7 +263,7 @@ impl Replica {
             }
         } else {
             self.snapshots.restore = None;
-            core.zab.handle_snapshot_refused(core.now.time);
+            core.protocol.zab.handle_snapshot_refused(core.now.time);
         }
     }
 
@@ -283,11 +283,11 @@ impl Replica {
 
     fn refuse_snapshot(&mut self, core: &mut Core, error: &RestoreError) {
         self.snapshots.restore = None;
-        if let Some(leader) = core.zab.leader() {
+        if let Some(leader) = core.protocol.zab.leader() {
             let what = format!("an invalid snapshot: {error}");
             core.event(PeerEvent::PeerMisbehaved { peer: leader, what });
         }
-        core.zab.handle_snapshot_refused(core.now.time);
+        core.protocol.zab.handle_snapshot_refused(core.now.time);
     }
 }
 

@@ -158,7 +158,7 @@ fn scn_29_all_members_of_an_epoch_send_the_same_vote() {
     cluster.start(sid(3));
     cluster.await_serving();
     cluster.create(client, "/b", CreateMode::PERSISTENT);
-    let vote_of = |cluster: &Cluster, server| cluster.peer(sid(server)).election.vote();
+    let vote_of = |cluster: &Cluster, server| cluster.peer(sid(server)).core.protocol.vote();
     let vote = vote_of(&cluster, 2).unwrap();
     let before = cluster.status(sid(2));
     assert_eq!((vote.sid, vote.epoch, before.role), (sid(2), before.epoch, Role::Leading));

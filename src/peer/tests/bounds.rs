@@ -160,9 +160,11 @@ fn leader_takes_less_while_a_follower_catches_up() {
         cluster.run_for(Duration::from_millis(100));
     }
     cluster.start(follower);
-    cluster.run_until("the leader waits for the follower", |c| c.peer(leader).core.zab.has_follower_behind());
+    cluster.run_until("the leader waits for the follower", |c| {
+        c.peer(leader).core.protocol.zab.has_follower_behind()
+    });
     assert!(!write_ten(&mut cluster));
-    cluster.run_until("the follower catches up", |c| !c.peer(leader).core.zab.has_follower_behind());
+    cluster.run_until("the follower catches up", |c| !c.peer(leader).core.protocol.zab.has_follower_behind());
     cluster.run_for(Duration::from_millis(100));
     assert!(write_ten(&mut cluster));
 }
@@ -372,7 +374,7 @@ fn limits_larger_than_a_frame_are_invalid() {
     config.timing.sync_limit = config.timing.init_limit;
     config.timing.tick = Duration::MAX;
     assert_eq!(config.validate(), Ok(()));
-    let _does_not_overflow = config.zab_config();
+    let _does_not_overflow = config.protocol_config();
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::election::{Notification, ServerState, Vote};
-use crate::peer::leader_messages::{ForwardedWrite, HeartbeatAck, LeaderReply, LeaderRequest, UrgentReply};
+use crate::peer::leader::messages::{ForwardedWrite, HeartbeatAck, LeaderReply, LeaderRequest, UrgentReply};
 use crate::peer::replica::Digest;
 use crate::peer::{Ensemble, MemberChange, Message};
 use crate::session::{RecordedAnswer, SessionRecord};
@@ -136,7 +136,7 @@ pub(super) fn leader_requests() -> Vec<LeaderRequest> {
     let caller = Arc::new(Caller { session: SESSION, identities: vec![Identity::new("ip", "::1")] });
     let other_caller = Arc::clone(&caller);
     let write = Write::Check { path: "/a".into(), expected: ExpectedVersion::Exactly(1) };
-    let write = ForwardedWrite { client: CLIENT, number: 1, caller, write, request: Some(REQUEST) };
+    let write = ForwardedWrite::from((CLIENT, 1, caller, write, Some(REQUEST)));
     let remove = vec![ServerId::new(3)];
     let change = MemberChange { add: members(), remove, remove_others: false, expected: Some(ZXID) };
     vec![

@@ -1,6 +1,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use quorate::hooks::ZOOKEEPER_DECODING;
 use quorate::types::Time;
 
 /// Limits the share of time that is spent on decoding long requests. A request of a megabyte can contain 200,000 paths, which
@@ -14,14 +15,6 @@ pub(super) struct LongRequests {
 /// A request with at least this many strings is costly to decode. Znode data does not count as a string.
 pub(super) const MANY_STRINGS: usize = 2_000;
 
-/// The ratio of the pause after a costly request to the time spent decoding that request. Long requests wait during the
-/// pause, so decoding costly requests takes about a quarter of the total time at most.
-const PAUSE_FACTOR: u32 = 3;
-
-/// The upper limit for the pause after a costly request. Without a limit, the pause would be very long if the process
-/// was suspended while decoding.
-const LONGEST_PAUSE: Duration = Duration::from_millis(200);
-
 impl LongRequests {
     /// Returns how long to wait before the next long request is decoded, or `None` if there is no need to wait.
     pub(super) fn pause(&self, now: Time) -> Option<Duration> {
@@ -31,7 +24,7 @@ impl LongRequests {
 
     /// Records the times at which the decoding of a costly request began and ended.
     pub(super) fn record(&self, began: Time, ended: Time) {
-        let pause = (ended.since(began) * PAUSE_FACTOR).min(LONGEST_PAUSE);
+        let pause = ZOOKEEPER_DECODING.pause_after(ended.since(began));
         self.next_at.fetch_max((ended + pause).as_micros(), Ordering::Relaxed);
     }
 }
@@ -48,6 +41,6 @@ mod tests {
         assert_eq!(requests.pause(at(30)), Some(Duration::from_millis(20)));
         assert_eq!(requests.pause(at(50)), None);
         requests.record(at(50), at(60_000));
-        assert_eq!(requests.pause(at(60_000)), Some(LONGEST_PAUSE));
+        assert_eq!(requests.pause(at(60_000)), Some(Duration::from_millis(200)));
     }
 }

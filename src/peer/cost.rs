@@ -1,14 +1,13 @@
-//! The size limit of a request, and which requests are expensive.
+//! What a request costs, and which requests are expensive.
 
-use crate::codec;
+use crate::load::limits::{
+    MAX_CHEAP_NAMES, MAX_COST_IN_FLIGHT, MAX_WRITE_LEN, MIN_EXPENSIVE, MIN_EXPENSIVE_PATHS_LEN,
+    MIN_EXPENSIVE_READS,
+};
 use crate::tree::cost_of;
 use crate::types::{Acl, ErrorCode, Identity, Read, Refusal, Write};
 
 use super::{Limits, WatchRequest};
-
-/// The largest size of a write in bytes. The limit ensures that the write's transaction fits in a frame, as does every
-/// message that carries the transaction.
-pub(super) const MAX_SIZE: usize = codec::MAX_BODY_LEN / 2;
 
 /// An upper limit for the overhead of one operation or one ACL entry, in bytes. For an operation, the overhead is
 /// everything except its path, data and ACL. For an ACL entry, it is everything except its text. The limit holds for
@@ -19,25 +18,28 @@ const OVERHEAD: usize = 96;
 /// for each operation and identity.
 const AUTH_OVERHEAD: usize = 24;
 
-/// A write is expensive if `cost_of` estimates at least this cost for it. Cheaper writes are limited only by their
-/// number and size.
-pub(super) const MIN_EXPENSIVE: u64 = 200;
+/// What a write costs. A server computes this once, when the write arrives.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Cost {
+    /// The estimated work.
+    pub(super) work: u64,
+    /// The result of [`check_write_size`].
+    pub(super) len: Result<usize, Refusal>,
+}
 
-/// The total cost of the expensive writes in flight at which further ones wait. It takes a few milliseconds.
-pub(super) const MAX_COST_IN_FLIGHT: u64 = 15_000;
+impl Cost {
+    pub(super) fn of(write: &Write, identities: &[Identity]) -> Self {
+        Self { work: cost_of(write), len: check_write_size(write, identities) }
+    }
 
-/// A read is expensive if it may return more names or paths than this, apart from whole lists of children. Those are cached.
-const MAX_CHEAP_NAMES: u64 = 10_000;
+    /// Returns the work if the write is expensive.
+    pub(super) fn if_expensive(self) -> Option<u64> {
+        Some(self.work).filter(|work| *work >= MIN_EXPENSIVE)
+    }
+}
 
-/// A multi-read with at least this many reads is expensive.
-const MIN_EXPENSIVE_READS: usize = 40;
-
-/// A read or a watch is expensive if its paths total at least this many bytes.
-const MIN_EXPENSIVE_PATHS_LEN: usize = 32 << 10;
-
-/// Returns the cost of a write if it is expensive.
-pub(super) fn expensive_cost(write: &Write) -> Option<u64> {
-    Some(cost_of(write)).filter(|cost| *cost >= MIN_EXPENSIVE)
+pub(super) fn is_expensive_write(write: &Write) -> bool {
+    cost_of(write) >= MIN_EXPENSIVE
 }
 
 /// Returns the total cost of the expensive writes in flight at which further ones wait. A high `request_work` allows larger
@@ -110,7 +112,7 @@ pub(crate) fn check_write_size(write: &Write, identities: &[Identity]) -> Result
     } else {
         size = size.saturating_add(operation_size(write, caller));
     }
-    if size <= MAX_SIZE { Ok(size) } else { Err(ErrorCode::BadArguments.into()) }
+    if size <= MAX_WRITE_LEN { Ok(size) } else { Err(ErrorCode::BadArguments.into()) }
 }
 
 fn operation_size(write: &Write, caller: usize) -> usize {

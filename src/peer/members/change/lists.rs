@@ -9,53 +9,55 @@ use std::collections::BTreeMap;
 use crate::quorum::Quorum;
 use crate::types::{ExpectedVersion, ServerId, Write};
 
+use super::super::super::PeerEvent;
 use super::super::super::core::Core;
-use super::super::super::members::{CONFIG, Edit, ListAge, fingerprint, hash_of};
-use super::super::super::{Ensemble, PeerEvent};
-use super::super::Leader;
-use super::{is_synced, joining_timeout};
+use super::super::super::leader::Leader;
+use super::super::notes::Edit;
+use super::super::stored::{fingerprint, hash_of};
+use super::super::{CONFIG, Ensemble, ListAge};
+use super::{MemberChanges, joining_timeout};
 
 /// How many outdated lists `/zookeeper/config` records.
 const MAX_OUTDATED: usize = 64;
 
 type Lists<'a> = BTreeMap<ServerId, &'a Ensemble>;
 
-impl Leader {
+impl MemberChanges {
     /// Records a server's configured member list.
-    pub(in super::super) fn record_list(&mut self, server: ServerId, list: &str) {
+    pub(in super::super::super) fn record_list(&mut self, server: ServerId, list: &str) {
         if let Ok(list) = Ensemble::from_stored(list) {
             let hash = hash_of(&list);
-            self.members.lists.insert(server, (list, hash));
-            self.members.has_new_lists = true;
+            self.lists.insert(server, (list, hash));
+            self.has_new_lists = true;
         }
     }
 
     /// Updates the replicated state after servers have reported their lists. Returns whether there were such reports.
-    pub(super) fn handle_new_lists(&mut self, core: &mut Core) -> bool {
-        if !self.members.has_new_lists || !self.is_idle(core) {
+    pub(super) fn handle_new_lists(&mut self, leader: &mut Leader, core: &mut Core) -> bool {
+        if !self.has_new_lists || !self.is_idle(leader, core) {
             return false;
         }
-        self.members.has_new_lists = false;
+        self.has_new_lists = false;
         let members = &core.members;
-        self.members.lists.retain(|server, _| {
+        self.lists.retain(|server, _| {
             members.known.member(*server).is_some()
                 || members.notes.guests.contains(server)
                 || *server == core.config.server
         });
         if core.config.standalone {
-            self.clear_config(core);
+            self.clear_config(leader, core);
         } else if !core.config.list_is_only_initial {
-            self.note_edits(core);
+            self.note_edits(leader, core);
         }
         true
     }
 
     /// Notes the members that run with another list than before. Any later list of theirs then counts as edited too,
     /// even the one from the time of the last change.
-    fn note_edits(&mut self, core: &mut Core) {
+    fn note_edits(&mut self, leader: &mut Leader, core: &mut Core) {
         let Some(current) = &core.members.current else { return };
         let mut notes = core.members.notes.clone();
-        for (server, (_, hash)) in &self.members.lists {
+        for (server, (_, hash)) in &self.lists {
             let age = core.members.age_of(*server, *hash);
             // Without a stored hash every list counts as edited, and the note matters only for outdated lists.
             let is_needed = current.lists.contains_key(server) || !current.outdated.is_empty();
@@ -64,18 +66,18 @@ impl Leader {
                 notes.edits.insert(*server, Edit { hash: *hash, is_repeated, version: current.version });
             }
         }
-        self.propose_notes(core, notes);
+        self.propose_notes(leader, core, notes);
     }
 
     /// Empties `/zookeeper/config` of a standalone server, as in ZooKeeper: Curator connects only to the addresses that
     /// it finds there. The node is kept if it has observers, because the server may be standalone by mistake.
-    fn clear_config(&mut self, core: &mut Core) {
+    fn clear_config(&mut self, leader: &mut Leader, core: &mut Core) {
         let has_observers =
             core.members.current.as_ref().is_some_and(|current| current.members.members().count() > 1);
         if !has_observers && core.state.tree.data(CONFIG).is_some_and(|data| !data.is_empty()) {
             let (data, expected) = (Some(Vec::new().into()), ExpectedVersion::Any);
             let clear = Write::SetData { path: CONFIG.into(), data, expected };
-            let _tried_again_at_the_next_start = self.propose_own(core, &clear);
+            let _tried_again_at_the_next_start = leader.propose_own(core, &clear);
         }
     }
 
@@ -83,13 +85,13 @@ impl Leader {
     /// voters and a quorum of the new voters must be configured with the list. At most one list qualifies at a time,
     /// because each server has one list, and any two quorums of the same voters overlap. For the same reason, no
     /// competing list can undo the change afterwards.
-    pub(in super::super::super) fn adopt_list(&mut self, core: &mut Core) {
+    pub(in super::super::super) fn adopt_list(&mut self, leader: &mut Leader, core: &mut Core) {
         let is_due = !core.config.standalone
             && (!core.config.list_is_only_initial || core.members.current.is_none())
             && core.members.next.is_none()
-            && self.is_idle(core)
-            && core.now.time >= self.members.next_adoption;
-        if !is_due || !self.quorum_reported_lists(core) || core.zab.membership().previous.is_some() {
+            && self.is_idle(leader, core)
+            && core.now.time >= self.next_adoption;
+        if !is_due || !self.quorum_reported_lists(core) || core.protocol.zab.membership().previous.is_some() {
             return;
         }
         let edited = self.edited_lists(core);
@@ -103,7 +105,7 @@ impl Leader {
             || is_agreed(core, &self.lists_of_age(core, &[ListAge::EditedAgain]), list);
         let is_new = match &core.members.current {
             Some(current) if current.is_outdated(&members) && !is_written_after_the_change() => {
-                if !std::mem::replace(&mut self.members.has_reported_outdated, true) {
+                if !std::mem::replace(&mut self.has_reported_outdated, true) {
                     core.event(PeerEvent::OutdatedList { voters: members.voters() });
                 }
                 false
@@ -113,12 +115,15 @@ impl Leader {
             // A list without addresses is first written to `/zookeeper/config` when the voters change. An earlier write
             // would record the hashes of lists that are already edited, and those lists would then count as unedited
             // and never be adopted.
-            None => members.address(*server).is_some() || members.voters() != core.zab.membership().voters,
+            None => {
+                members.address(*server).is_some()
+                    || members.voters() != core.protocol.zab.membership().voters
+            }
         };
         if is_new {
-            self.members.next_adoption = core.now.time + 4 * joining_timeout(core);
+            self.next_adoption = core.now.time + 4 * joining_timeout(core);
             // `begin` fails only if no zxid is available for a proposal right now.
-            let _tried_again_later = self.begin(core, &members.with_overridable(|_| true), true);
+            let _tried_again_later = self.begin(leader, core, &members.with_overridable(|_| true), true);
         }
     }
 
@@ -133,8 +138,8 @@ impl Leader {
     }
 
     fn lists_of_age(&self, core: &Core, ages: &[ListAge]) -> Lists<'_> {
-        let lists = self.members.lists.iter().filter(|(server, (_, hash))| {
-            ages.contains(&core.members.age_of(**server, *hash)) && is_synced(core, **server)
+        let lists = self.lists.iter().filter(|(server, (_, hash))| {
+            ages.contains(&core.members.age_of(**server, *hash)) && core.is_synced(**server)
         });
         lists.map(|(server, (list, _))| (*server, list)).collect()
     }
@@ -147,8 +152,9 @@ impl Leader {
         let mut hashes =
             core.members.current.as_ref().map(|current| current.lists.clone()).unwrap_or_default();
         hashes.extend(core.members.notes.edits.iter().map(|(server, edit)| (*server, edit.hash)));
-        let is_adopted = self.members.is_adopted && self.members.begun.as_ref() == Some(members);
-        for (server, (list, hash)) in &self.members.lists {
+        let is_adopted =
+            self.begun.as_ref().is_some_and(|begun| begun.is_adopted && begun.members == *members);
+        for (server, (list, hash)) in &self.lists {
             let is_edited = core.members.age_of(*server, *hash) != ListAge::Unedited;
             if is_adopted && is_edited && !list.has_same_members(members) {
                 hashes.remove(server);
@@ -163,7 +169,7 @@ impl Leader {
     /// Returns `list`, with the address of `server` taken from another server's list if one has it. In its own list, a
     /// server may have the address `0.0.0.0`.
     pub(super) fn with_reachable_address(&self, server: ServerId, list: Ensemble) -> Ensemble {
-        let others = self.members.lists.iter().filter(|(other, _)| **other != server);
+        let others = self.lists.iter().filter(|(other, _)| **other != server);
         match others.filter_map(|(_, (list, _))| list.address(server)).next() {
             Some(line) => list.with_address(server, line.clone()),
             None => list,
@@ -179,10 +185,7 @@ impl Leader {
             if current.address(server).is_some() {
                 return current.is_overridable(server) && is_kept_in(current);
             }
-            self.members
-                .lists
-                .iter()
-                .all(|(owner, (list, _))| current.member(*owner).is_none() || is_kept_in(list))
+            self.lists.iter().all(|(owner, (list, _))| current.member(*owner).is_none() || is_kept_in(list))
         })
     }
 
@@ -198,10 +201,9 @@ impl Leader {
             .notes
             .guests
             .iter()
-            .filter(|guest| members.member(**guest).is_none() && is_synced(core, **guest));
-        let taken: Vec<_> = guests
-            .filter_map(|guest| Some(&self.members.lists.get(guest)?.0.address(*guest)?.quorum))
-            .collect();
+            .filter(|guest| members.member(**guest).is_none() && core.is_synced(**guest));
+        let taken: Vec<_> =
+            guests.filter_map(|guest| Some(&self.lists.get(guest)?.0.address(*guest)?.quorum)).collect();
         members.members().any(|(server, _)| {
             let is_new = current.address(server).is_none() || is_moved(server, current, members);
             is_new && members.address(server).is_some_and(|line| taken.contains(&&line.quorum))
@@ -211,7 +213,7 @@ impl Leader {
     /// Returns whether a quorum of servers have reported their configured lists. The next change records the hashes of
     /// these lists, so a list from before that change cannot be adopted afterwards.
     pub(super) fn quorum_reported_lists(&self, core: &Core) -> bool {
-        core.zab.quorum().is_reached(|server| self.members.lists.contains_key(&server))
+        core.protocol.zab.quorum().is_reached(|server| self.lists.contains_key(&server))
     }
 
     /// Returns the fingerprints of the lists that are outdated once `members` take effect.
@@ -251,5 +253,5 @@ fn is_moved(server: ServerId, from: &Ensemble, to: &Ensemble) -> bool {
 /// agrees if its entry in `lists` has the same members as `list`.
 fn is_agreed(core: &Core, lists: &Lists<'_>, list: &Ensemble) -> bool {
     let has = |server| lists.get(&server).is_some_and(|other| other.has_same_members(list));
-    core.zab.quorum().is_reached(has) && Quorum::from(&list.voters()).is_reached(has)
+    core.protocol.zab.quorum().is_reached(has) && Quorum::from(&list.voters()).is_reached(has)
 }

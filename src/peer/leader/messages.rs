@@ -10,17 +10,18 @@ use crate::types::{
     Caller, ClientId, Conditions, ErrorCode, NumberedRequest, Password, SessionId, Write, Zxid,
 };
 
-use super::MemberChange;
-use super::replica::Digest;
+use super::super::MemberChange;
+use super::super::cost::Cost;
+use super::super::replica::Digest;
 
 /// The lowest feature level whose servers understand [`LeaderRequest::ConditionalWrite`] and [`LeaderReply::Supports`].
 /// Neither leaves anything new on a disk, so two servers use them as soon as both support the level.
-pub(super) const CONDITIONS_LEVEL: u16 = 3;
+pub(in super::super) const CONDITIONS_LEVEL: u16 = 3;
 
 /// A request from a server to its leader. Sent in the order of the clients' requests, except that `Touch` and
 /// `Heartbeats` can overtake others.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) enum LeaderRequest {
+pub(in super::super) enum LeaderRequest {
     /// Opens a new session for a client.
     Open { client: ClientId, number: u64, timeout_millis: u32 },
     /// Resumes a session.
@@ -50,7 +51,7 @@ pub(super) enum LeaderRequest {
 
 impl LeaderRequest {
     /// Returns the write, with or without conditions. Returns `None` for other requests.
-    pub(super) fn as_write(&self) -> Option<&ForwardedWrite> {
+    pub(in super::super) fn as_write(&self) -> Option<&ForwardedWrite> {
         match self {
             Self::Write(write) | Self::ConditionalWrite(write, _) => Some(write),
             _ => None,
@@ -62,7 +63,7 @@ impl LeaderRequest {
     /// # Errors
     ///
     /// Returns the client and the number of a write that has no such form.
-    pub(super) fn for_level(self, level: u16) -> Result<Self, (ClientId, u64)> {
+    pub(in super::super) fn for_level(self, level: u16) -> Result<Self, (ClientId, u64)> {
         match self {
             Self::ConditionalWrite(write, conditions) if level < CONDITIONS_LEVEL => {
                 if conditions.are_optional() {
@@ -91,41 +92,54 @@ pub(crate) fn encode_active_sessions(sessions: Vec<SessionId>) -> Result<Bytes, 
 
 /// A write that is forwarded to the leader.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct ForwardedWrite {
-    pub(super) client: ClientId,
+#[serde(from = "SentWrite")]
+pub(in super::super) struct ForwardedWrite {
+    pub(in super::super) client: ClientId,
     /// The number of the request on its connection.
-    pub(super) number: u64,
-    pub(super) caller: Arc<Caller>,
-    pub(super) write: Write,
-    pub(super) request: Option<NumberedRequest>,
+    pub(in super::super) number: u64,
+    pub(in super::super) caller: Arc<Caller>,
+    pub(in super::super) write: Write,
+    pub(in super::super) request: Option<NumberedRequest>,
+    /// The leader computes this again, in case the client's server is faulty.
+    #[serde(skip)]
+    pub(in super::super) cost: Cost,
+}
+
+/// The fields of a [`ForwardedWrite`] that are sent.
+type SentWrite = (ClientId, u64, Arc<Caller>, Write, Option<NumberedRequest>);
+
+impl From<SentWrite> for ForwardedWrite {
+    fn from((client, number, caller, write, request): SentWrite) -> Self {
+        Self { cost: Cost::of(&write, &caller.identities), client, number, caller, write, request }
+    }
 }
 
 /// A reply from the leader to a server. Sent in order with the commits.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct DeferredReply {
+pub(in super::super) struct DeferredReply {
     /// The server acts on the reply only after applying this zxid.
-    pub(super) after: Zxid,
-    pub(super) reply: LeaderReply,
+    pub(in super::super) after: Zxid,
+    pub(in super::super) reply: LeaderReply,
 }
 
 /// A reply that the leader sends ahead of all other messages.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) enum UrgentReply {
+pub(in super::super) enum UrgentReply {
     Heartbeats(HeartbeatAck),
 }
 
 /// Acknowledges the heartbeats of `round` and all earlier rounds. The leader first recorded the heartbeats, and a
 /// quorum then confirmed its leadership. Sent ahead of all other messages.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct HeartbeatAck {
-    pub(super) round: u64,
+pub(in super::super) struct HeartbeatAck {
+    pub(in super::super) round: u64,
     /// Sessions of this round that are closing or closed. Their heartbeats are not acknowledged.
-    pub(super) ended: Vec<SessionId>,
+    pub(in super::super) ended: Vec<SessionId>,
 }
 
 /// A message from the leader that is not a transaction.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) enum LeaderReply {
+pub(in super::super) enum LeaderReply {
     /// The client has resumed its session, with this timeout.
     Resumed { client: ClientId, session: SessionId, password: Password, timeout_millis: u32 },
     /// The session does not exist or is closing, or the password is wrong.

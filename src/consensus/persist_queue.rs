@@ -6,7 +6,7 @@ use crate::zab::Ticket;
 /// Collects log operations into batches (group commit). One batch is in flight at a time. Operations that arrive
 /// meanwhile become the next batch.
 #[derive(Debug)]
-pub(in super::super) struct PersistQueue {
+pub(super) struct PersistQueue {
     queue: VecDeque<(Ticket, LogOp)>,
     in_flight: Option<(PersistId, Ticket)>,
     next: PersistId,
@@ -17,12 +17,12 @@ impl PersistQueue {
         Self { queue: VecDeque::new(), in_flight: None, next: PersistId::FIRST }
     }
 
-    pub(in super::super) fn push(&mut self, ticket: Ticket, op: LogOp) {
+    pub(super) fn push(&mut self, ticket: Ticket, op: LogOp) {
         self.queue.push_back((ticket, op));
     }
 
     /// Returns the next batch, unless one is in flight or there is nothing to write.
-    pub(in super::super) fn next_batch(&mut self) -> Option<(PersistId, WriteBatch)> {
+    pub(super) fn next_batch(&mut self) -> Option<(PersistId, WriteBatch)> {
         if self.in_flight.is_some() {
             return None;
         }
@@ -47,7 +47,7 @@ impl PersistQueue {
     }
 
     /// Records that batch `id` is durable. Returns the ticket of its last operation, or `None` if that batch is not in flight.
-    pub(in super::super) fn persisted(&mut self, id: PersistId) -> Option<Ticket> {
+    pub(super) fn persisted(&mut self, id: PersistId) -> Option<Ticket> {
         let (_, ticket) = self.in_flight.take_if(|(in_flight, _)| *in_flight == id)?;
         Some(ticket)
     }

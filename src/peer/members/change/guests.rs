@@ -1,18 +1,20 @@
-//! Keeps the replicated [`Notes`] up to date.
+//! Admits guests, and keeps the replicated [`Notes`] up to date.
 
 use crate::types::{Acl, CreateMode, ExpectedVersion, ServerId, Write};
 
 use super::super::super::core::Core;
-use super::super::super::members::{NOTES, Notes};
-use super::super::Leader;
+use super::super::super::leader::Leader;
+use super::super::NOTES;
+use super::super::notes::Notes;
+use super::MemberChanges;
 
 /// How many guests the ensemble remembers.
 const MAX_GUESTS: usize = 32;
 
-impl Leader {
+impl MemberChanges {
     /// Records a server without data as a guest, unless it is a member. If there are too many guests, forgets the
     /// earliest one that is not connected. If that is not possible now, the server's next request for votes tries again.
-    pub(in super::super::super) fn admit_guest(&mut self, core: &mut Core, server: ServerId) {
+    pub(in super::super) fn admit_guest(&mut self, leader: &mut Leader, core: &mut Core, server: ServerId) {
         let members = &core.members;
         let is_member = members.in_effect().member(server).is_some()
             || members.next.as_ref().is_some_and(|next| next.member(server).is_some());
@@ -20,23 +22,24 @@ impl Leader {
         if is_member
             || members.notes.guests.contains(&server)
             || core.config.standalone
-            || !self.is_idle(core)
+            || !self.is_idle(leader, core)
         {
             return;
         }
         let mut notes = members.notes.clone();
         if notes.guests.len() >= MAX_GUESTS {
-            let is_absent = |guest: &ServerId| core.zab.learners().all(|learner| learner.server != *guest);
+            let is_absent =
+                |guest: &ServerId| core.protocol.zab.learners().all(|learner| learner.server != *guest);
             let Some(absent) = notes.guests.iter().position(is_absent) else { return };
             notes.guests.remove(absent);
         }
         notes.guests.push(server);
-        self.propose_notes(core, notes);
+        self.propose_notes(leader, core, notes);
     }
 
     /// Returns the notes as they will be once all proposals are applied.
     pub(super) fn latest_notes<'a>(&'a self, core: &'a Core) -> &'a Notes {
-        let proposed = self.members.notes.as_ref().filter(|(zxid, _)| *zxid > core.state.applied);
+        let proposed = self.notes.as_ref().filter(|(zxid, _)| *zxid > core.state.applied);
         proposed.map_or(&core.members.notes, |(_, notes)| notes)
     }
 
@@ -45,7 +48,7 @@ impl Leader {
         if notes == self.latest_notes(core) {
             return None;
         }
-        let exists = match &self.members.notes {
+        let exists = match &self.notes {
             Some((zxid, proposed)) if *zxid > core.state.applied => *proposed != Notes::default(),
             _ => core.state.tree.lookup(NOTES).is_some(),
         };
@@ -60,16 +63,16 @@ impl Leader {
     }
 
     /// Returns whether all proposals about members and notes are applied, and another one can be made.
-    pub(super) fn is_idle(&self, core: &Core) -> bool {
-        let noted = self.members.notes.as_ref().map(|(zxid, _)| *zxid).unwrap_or_default();
-        self.members.proposed.max(noted) <= core.state.applied && self.epoch_accepts_proposals(core)
+    pub(super) fn is_idle(&self, leader: &Leader, core: &Core) -> bool {
+        let noted = self.notes.as_ref().map(|(zxid, _)| *zxid).unwrap_or_default();
+        self.proposed.max(noted) <= core.state.applied && leader.epoch_accepts_proposals(core)
     }
 
-    pub(super) fn propose_notes(&mut self, core: &mut Core, notes: Notes) {
+    pub(super) fn propose_notes(&mut self, leader: &mut Leader, core: &mut Core, notes: Notes) {
         if let Some(write) = self.write_notes(core, &notes)
-            && let Ok(zxid) = self.propose_own(core, &write)
+            && let Ok(zxid) = leader.propose_own(core, &write)
         {
-            self.members.notes = Some((zxid, notes));
+            self.notes = Some((zxid, notes));
         }
     }
 }

@@ -1,0 +1,142 @@
+//! The rule for founding an ensemble. Every second ensemble is a second holder of each lock, so all entrances use it.
+//!
+//! 1. A server that has the data of an ensemble never leaves it because of its configuration.
+//! 2. A server founds nothing while a server in its list has better data. The data of an ensemble is better than a
+//!    restored copy, and a copy is better than none. Every vote shows which of these its sender has.
+//! 3. A new ensemble serves only once a quorum of its voters belongs to it. That is the first epoch of ZAB.
+//!
+//! An empty server cannot tell whether it is new or has lost its disk. Either its host declares it new, or it counts as new
+//! once all voters have reported that they are empty.
+//!
+//! A server that does not answer may have better data too: either the data of an ensemble, or writes that an older disk
+//! image lacks. So until a server has served for the first time, it waits briefly for all answers before it leads.
+//!
+//! One case remains. Enough servers without the data of an ensemble, which reach no server that has it, found a second one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::election::Vote;
+use crate::quorum::Quorum;
+use crate::types::{EnsembleId, Epoch, Membership, ServerId, Time, WallTime};
+
+/// The start of the year 2026, in seconds since 1970.
+const YEAR_2026: i64 = 1_767_225_600;
+
+/// A clock that shows this many seconds since [`YEAR_2026`] is taken to be wrong. The limit keeps epochs far below 2³¹,
+/// where zxids become negative for ZooKeeper's clients.
+const MAX_SECONDS: u32 = 1 << 30;
+
+/// What a server knows about the data of the others.
+#[derive(Debug)]
+pub(super) struct Founding {
+    /// The servers in this server's own configuration.
+    pub(super) listed: BTreeSet<ServerId>,
+    /// Whether an empty server counts as new once all voters have reported that they are empty.
+    pub(super) counts_as_new_with_all: bool,
+    pub(super) sync_timeout: Duration,
+    /// The last claim of each member. A claim does not expire: an ensemble still exists while its servers are down.
+    pub(super) claims: BTreeMap<ServerId, Claim>,
+    pub(super) has_served: bool,
+    /// When a leader next asks the absent servers.
+    pub(super) next_probe: Time,
+}
+
+/// What a server has reported about its data.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Claim {
+    pub(super) ensemble: Option<EnsembleId>,
+    pub(super) candidate: Option<Vote>,
+    pub(super) at: Time,
+}
+
+/// The kinds of data that a server can have, from worst to best.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Standing {
+    /// No data.
+    Empty,
+    /// Restored data, from which no ensemble was founded as far as the server knows.
+    Copy,
+    /// The data of an ensemble.
+    Member,
+}
+
+impl Standing {
+    pub(super) fn of(ensemble: Option<EnsembleId>) -> Self {
+        ensemble.map_or(Self::Empty, |id| if id.is_copy() { Self::Copy } else { Self::Member })
+    }
+}
+
+/// Whether a server may found an ensemble.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Verdict {
+    /// Its ensemble exists, so there is nothing to found.
+    Founded,
+    /// It may found an ensemble from its own data, which is of this kind.
+    Found(Standing),
+    /// It must leave the lead to a server with this kind of data.
+    Defer(Standing),
+}
+
+/// Decides whether a server may found an ensemble. `own` is the ensemble that it belongs to. `begun` is its stored id,
+/// which differs while a founding is not complete. `others` are the ensembles that the servers in its list have reported.
+pub(super) fn decide(
+    own: Option<EnsembleId>,
+    begun: Option<EnsembleId>,
+    others: impl Iterator<Item = EnsembleId>,
+) -> Verdict {
+    let own = Standing::of(own);
+    let mut best = own;
+    for other in others {
+        if Some(other) == begun && !other.is_copy() {
+            return Verdict::Founded;
+        }
+        best = best.max(Standing::of(Some(other)));
+    }
+    match own {
+        Standing::Member => Verdict::Founded,
+        _ if best > own => Verdict::Defer(best),
+        _ => Verdict::Found(own),
+    }
+}
+
+/// Returns the other voters in a server's data. The server must not run alone if there are any.
+pub(crate) fn other_voters(server: ServerId, stored: &Membership) -> Vec<ServerId> {
+    Quorum::of(stored).voters().filter(|voter| *voter != server).collect()
+}
+
+/// Returns the lowest epoch for an ensemble that is founded from a copy: the number of seconds since 2026 began.
+///
+/// Otherwise two restores of one backup would start in the same epoch, and the second would repeat the zxids of the first,
+/// and so its fencing tokens.
+pub(super) fn epoch_by_clock(now: WallTime) -> Epoch {
+    let seconds = u32::try_from(now.as_millis() / 1_000 - YEAR_2026).ok();
+    Epoch::new(seconds.filter(|seconds| *seconds < MAX_SECONDS).unwrap_or(0))
+}
+
+impl Claim {
+    /// Returns whether a server with this verdict must neither vote for the claim's server nor follow it. A server without
+    /// data that has an epoch is exempt: it took part in a founding, and may be needed to complete it.
+    pub(super) fn is_outranked(&self, verdict: Verdict) -> bool {
+        let has_begun =
+            self.ensemble.is_none() && self.candidate.is_some_and(|vote| vote.epoch > Epoch::ZERO);
+        matches!(verdict, Verdict::Defer(best) if Standing::of(self.ensemble) < best) && !has_begun
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn day(number: i64) -> WallTime {
+        WallTime::from_millis((YEAR_2026 + number * 24 * 60 * 60) * 1_000)
+    }
+
+    #[test]
+    fn later_founding_has_a_later_epoch_and_a_wrong_clock_has_none() {
+        assert!(epoch_by_clock(day(401)) > epoch_by_clock(day(400)));
+        for wrong in [day(-1), day(100 * 365)] {
+            assert_eq!(epoch_by_clock(wrong), Epoch::ZERO);
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! Layer 4: [`Consensus`], the election and ZAB as one state machine. It gives all servers the same log of opaque entries.
+//!
+//! Use it to replicate a state without the tree, sessions or an executor. To replicate a state beside the tree, with retries
+//! that are safe and without any glue, use a `Machine` instead.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `protocol` | the rules that join the election and ZAB; a `Peer` runs on them too |
+//! | `founding`, `claims` | whether a server may found an ensemble |
+//! | `persist_queue` | batches the writes to the log |
+//! | `acknowledged` | the record by which a leader recognises an older disk image |
+//! | `loading`, `running`, `snapshots` | a `Consensus` while it reads its storage, and afterwards |
+
+mod acknowledged;
+mod claims;
+mod config;
+mod founding;
+mod io;
+mod loading;
+mod persist_queue;
+mod problem;
+mod protocol;
+mod role;
+mod running;
+mod snapshots;
+mod storage_task;
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+use crate::types::{Now, Recovered, ServerId, Time, VoterList};
+use crate::zab::MAX_PAYLOAD_LEN;
+
+use loading::Loading;
+use running::Running;
+
+pub(crate) use founding::other_voters;
+pub(crate) use protocol::{Fatal, Notice, Protocol, ProtocolConfig};
+
+pub use config::ConsensusConfig;
+pub use io::{ConsensusError, ConsensusInput, ConsensusMessage, ConsensusOutput, ProposalError};
+pub use problem::EnsembleProblem;
+pub use role::Role;
+pub use storage_task::{StorageDone, StorageTask};
+
+/// One server of a replicated log, as a pure state machine.
+///
+/// It never reads a clock, touches a file or waits. Its host does this, in a loop:
+///
+/// 1. Call [`poll_output`](Self::poll_output) until it returns `None`, and carry out each output in order.
+/// 2. Wait for an input, or until the time of [`poll_timeout`](Self::poll_timeout).
+/// 3. Call [`handle_input`](Self::handle_input) for what has arrived, and [`handle_timeout`](Self::handle_timeout) if that
+///    time has come. Call [`propose`](Self::propose) at any point.
+///
+/// That is all, also after a restart: the first outputs read the storage, and bring the host's state up to date. The host cannot
+/// send a message too early, because none is output before the writes that it depends on are durable. If the storage fails, drop
+/// the `Consensus`, and start again from [`Storage::recover`](crate::storage::Storage::recover).
+///
+/// The network may lose, repeat, delay and reorder messages, but must name their true sender. Heartbeats are outputs too, so the
+/// host must not block for longer than a fraction of the [`sync_timeout`](ConsensusConfig::sync_timeout).
+#[derive(Debug)]
+pub struct Consensus {
+    stage: Stage,
+    outputs: VecDeque<ConsensusOutput>,
+}
+
+#[derive(Debug)]
+enum Stage {
+    Loading(Box<Loading>),
+    Running(Box<Running>),
+    Halted,
+}
+
+impl Consensus {
+    /// Creates a server from what its storage has recovered.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the configuration is invalid.
+    pub fn new(config: ConsensusConfig, recovered: Recovered, now: Now) -> Result<Self, ConsensusError> {
+        config.validate()?;
+        let loading = Stage::Loading(Box::new(Loading::new(config, recovered)));
+        let mut consensus = Self { stage: loading, outputs: VecDeque::new() };
+        consensus.continue_loading(now);
+        Ok(consensus)
+    }
+
+    /// Handles an input. Until the storage is read, all but [`Stored`](ConsensusInput::Stored) are ignored.
+    pub fn handle_input(&mut self, now: Now, input: ConsensusInput) {
+        let result = match (&mut self.stage, input) {
+            (Stage::Running(running), input) => return running.handle_input(now, input, &mut self.outputs),
+            (Stage::Loading(loading), ConsensusInput::Stored(done)) => {
+                loading.handle(done, &mut self.outputs)
+            }
+            (Stage::Loading(_) | Stage::Halted, _) => return,
+        };
+        match result {
+            Ok(()) => self.continue_loading(now),
+            Err(error) => self.halt(error),
+        }
+    }
+
+    /// Does the work that is due at `now`. Calling it too early is harmless.
+    pub fn handle_timeout(&mut self, now: Now) {
+        if let Stage::Running(running) = &mut self.stage {
+            running.handle_timeout(now);
+        }
+    }
+
+    /// Returns the next output. Several inputs and proposals may precede the first poll; their writes then form one batch.
+    #[must_use]
+    pub fn poll_output(&mut self) -> Option<ConsensusOutput> {
+        if let (Stage::Running(running), true) = (&mut self.stage, self.outputs.is_empty())
+            && let Err(error) = running.advance(&mut self.outputs)
+        {
+            self.halt(error);
+        }
+        self.outputs.pop_front()
+    }
+
+    /// Returns when [`handle_timeout`](Self::handle_timeout) is due. Ask again whenever the outputs have been drained.
+    #[must_use]
+    pub fn poll_timeout(&self) -> Option<Time> {
+        self.running()?.poll_timeout()
+    }
+
+    /// Proposes an entry, on any server that serves. A learner forwards it to the leader.
+    ///
+    /// The proposals of one server are delivered in order, each at most once. All are delivered unless
+    /// [`NotServing`](ConsensusOutput::NotServing) follows. Then those that are still missing may or may not be delivered later.
+    /// To retry one safely, give it an id, and let the state ignore the ids that it has seen.
+    ///
+    /// For a linearizable read, propose an entry that changes nothing, and read when it is delivered.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if nothing was proposed.
+    pub fn propose(&mut self, payload: Bytes) -> Result<(), ProposalError> {
+        match &mut self.stage {
+            _ if payload.len() > MAX_PAYLOAD_LEN => Err(ProposalError::TooLarge),
+            Stage::Running(running) => running.propose(payload),
+            Stage::Loading(_) | Stage::Halted => Err(ProposalError::NotServing),
+        }
+    }
+
+    /// Returns the role of this server.
+    #[must_use]
+    pub fn role(&self) -> Role {
+        self.running().map_or(Role::Looking, |running| running.protocol.role())
+    }
+
+    /// Returns the leader, if one is known.
+    #[must_use]
+    pub fn leader(&self) -> Option<ServerId> {
+        self.running()?.protocol.leader()
+    }
+
+    /// Returns the voters as far as this server knows, or `None` while they change or before it belongs to an ensemble.
+    #[must_use]
+    pub fn voters(&self) -> Option<&VoterList> {
+        let membership = self.running()?.protocol.zab.membership();
+        (membership.ensemble.is_some() && membership.previous.is_none()).then_some(&membership.voters)
+    }
+
+    /// Returns the conditions that an operator has to end. Usually there are none.
+    #[must_use]
+    pub fn problems(&self, now: Now) -> Vec<EnsembleProblem> {
+        self.running().and_then(|running| running.protocol.founding_problem(now.time)).into_iter().collect()
+    }
+
+    fn running(&self) -> Option<&Running> {
+        if let Stage::Running(running) = &self.stage { Some(running) } else { None }
+    }
+
+    /// Requests the next read of the storage, or starts to look for a leader if none is needed.
+    fn continue_loading(&mut self, now: Now) {
+        let Stage::Loading(loading) = std::mem::replace(&mut self.stage, Stage::Halted) else { return };
+        self.stage = match loading.next_read() {
+            Some(read) => {
+                self.outputs.push_back(ConsensusOutput::Store(read));
+                Stage::Loading(loading)
+            }
+            None => Stage::Running(Box::new(loading.finish(now))),
+        };
+    }
+
+    fn halt(&mut self, error: ConsensusError) {
+        self.stage = Stage::Halted;
+        self.outputs.push_back(ConsensusOutput::Halt(error));
+    }
+}

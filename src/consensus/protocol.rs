@@ -1,0 +1,374 @@
+//! The rules that join the election and ZAB.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use crate::election::{
+    Election, ElectionConfig, ElectionOutput, MissingVoters, Notification, ServerState, Vote,
+};
+use crate::types::{
+    DiskState, EnsembleId, Epoch, Lineage, LogOp, Now, PersistId, Recovered, SeededRng, ServerId, Time,
+    WriteBatch, Zxid,
+};
+use crate::zab::{Conflict, JoinRefusal, StepDownReason, Ticket, Zab, ZabConfig};
+
+use super::Role;
+use super::founding::Founding;
+use super::persist_queue::PersistQueue;
+
+/// The election and ZAB of one server, without any state that the log describes. [`Consensus`](super::Consensus) and `Peer`
+/// each add their own state and snapshots.
+///
+/// The owner polls the election and ZAB separately, so that it can limit the work of a step. After any other call, it takes the
+/// [notices](Self::take_notice).
+#[derive(Debug)]
+pub(crate) struct Protocol {
+    /// The owner proposes, forwards and transfers snapshots here. Only `Protocol` assigns roles and polls.
+    pub(crate) zab: Zab,
+    pub(super) server: ServerId,
+    pub(super) election: Election,
+    pub(super) founding: Founding,
+    pub(super) role: Role,
+    pub(super) is_serving: bool,
+    /// When this server last lost its leader, or started.
+    pub(super) looking_since: Time,
+    /// Whether to start an election as soon as no write or read of the log is in progress.
+    pub(super) wants_election: bool,
+    /// The servers that take part in elections or learn their results.
+    members: BTreeSet<ServerId>,
+    is_removed: bool,
+    highest_level: u16,
+    writes: PersistQueue,
+    notices: VecDeque<Notice>,
+}
+
+/// The configuration of a [`Protocol`].
+pub(crate) struct ProtocolConfig {
+    pub(crate) election: ElectionConfig,
+    pub(crate) zab: ZabConfig,
+    pub(crate) founds_when_all_are_new: bool,
+    pub(crate) waits_for_sync: bool,
+}
+
+/// A vote to send, or a report about the election or the role.
+#[derive(Debug)]
+pub(crate) enum Notice {
+    Vote { to: ServerId, ensemble: Option<EnsembleId>, notification: Notification },
+    ElectionStarted { round: u64 },
+    VoteChanged { vote: Vote, proposed_by: ServerId },
+    Elected { leader: ServerId, round: u64 },
+    RoleChanged { role: Role, leader: Option<ServerId>, reason: String },
+    OtherEnsemble { peer: ServerId, own: EnsembleId, other: EnsembleId },
+}
+
+/// Why another election cannot help a server that has stepped down.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Fatal {
+    Conflict(Conflict),
+    /// A single voter would win each election at once, and so never end its step.
+    EpochsExhausted,
+    /// The ensemble has this feature level, which is too high for this server and never decreases.
+    FeatureLevel(u16),
+}
+
+impl Protocol {
+    /// Creates the protocol. Call [`set_members`](Self::set_members), and then [`start`](Self::start).
+    pub(crate) fn new(
+        config: ProtocolConfig,
+        mut recovered: Recovered,
+        lineage: Lineage,
+        rng: &mut SeededRng,
+    ) -> Self {
+        let ProtocolConfig { election, zab, founds_when_all_are_new, waits_for_sync } = config;
+        if waits_for_sync {
+            recovered.disk_state = DiskState::MaybeLost("it was started without a vote".to_owned());
+        }
+        Self {
+            server: zab.server,
+            highest_level: zab.levels.highest,
+            founding: Founding {
+                listed: zab.members.clone(),
+                counts_as_new_with_all: founds_when_all_are_new && !waits_for_sync,
+                sync_timeout: zab.sync_timeout,
+                claims: BTreeMap::new(),
+                has_served: false,
+                next_probe: Time::ZERO,
+            },
+            election: Election::new(election, rng.fork()),
+            zab: Zab::new(zab, recovered, lineage, rng.fork()),
+            role: Role::Looking,
+            is_serving: false,
+            looking_since: Time::ZERO,
+            wants_election: true,
+            members: BTreeSet::new(),
+            is_removed: false,
+            writes: PersistQueue::new(),
+            notices: VecDeque::new(),
+        }
+    }
+
+    /// Starts to look for a leader.
+    pub(crate) fn start(&mut self, now: Time) {
+        self.looking_since = now;
+        self.count_as_new_if_all_are();
+        self.begin_election(now);
+    }
+
+    /// Replaces the members. A leader also synchronises `guests`, which take no part in elections.
+    pub(crate) fn set_members(&mut self, members: BTreeSet<ServerId>, guests: &[ServerId]) {
+        self.election.set_peers(members.iter().copied());
+        self.zab.set_members(members.iter().chain(guests).copied().collect());
+        self.members = members;
+    }
+
+    /// Sets whether this server was removed from the ensemble. It then follows no successor of a leader.
+    pub(crate) fn set_removed(&mut self, is_removed: bool) {
+        self.is_removed = is_removed;
+    }
+
+    /// Handles the vote of a member whose history belongs to `ensemble`.
+    pub(crate) fn handle_vote(
+        &mut self,
+        now: Time,
+        from: ServerId,
+        ensemble: Option<EnsembleId>,
+        notification: Notification,
+    ) {
+        let is_heeded = self.record_claim(now, from, ensemble, &notification);
+        let foreign = self.own_claim().zip(ensemble).filter(|_| self.is_foreign(ensemble));
+        if let Some((own, other)) = foreign {
+            self.election.forget(now, from);
+            self.notices.push_back(Notice::OtherEnsemble { peer: from, own, other });
+        }
+        if foreign.is_some() || !is_heeded {
+            if notification.wants_answer {
+                self.election.send_vote(from);
+            }
+            return;
+        }
+        if let Some(candidate) = notification.candidate {
+            self.zab.handle_candidate(now, from, candidate.epoch);
+        }
+        self.election.handle_notification(now, from, notification);
+    }
+
+    /// Returns this server's ensemble and vote for a server that takes no part in its elections, so that it learns that the
+    /// ensemble exists. Only a welcome one joins this leader.
+    pub(crate) fn answer_for_outsider(&self, is_welcome: bool) -> (Option<EnsembleId>, Notification) {
+        let (state, vote) = (self.election.state(), self.election.vote());
+        let history = self.zab.candidate().filter(|_| state == ServerState::Looking && vote.is_some());
+        let notification = Notification {
+            state,
+            round: self.election.round(),
+            vote,
+            candidate: history.map(|(epoch, zxid)| Vote { epoch, zxid, sid: self.server }),
+            // A server votes for, and joins, only a server that hears it.
+            hears_you: is_welcome && state == ServerState::Leading,
+            reaches_quorum: false,
+            wants_answer: false,
+        };
+        (self.own_claim(), notification)
+    }
+
+    pub(crate) fn handle_peer_gone(&mut self, now: Time, peer: ServerId) {
+        self.election.handle_peer_gone(now, peer);
+        self.zab.handle_peer_gone(now, peer);
+    }
+
+    /// Stops waiting for a new leadership if the processes of too many voters have ended.
+    pub(crate) fn give_up_without_quorum(&mut self, now: Time) {
+        if self.election.is_quorum_gone() {
+            self.zab.give_up_joining(now);
+        }
+    }
+
+    pub(crate) fn handle_persisted(&mut self, now: Time, id: PersistId) {
+        if let Some(ticket) = self.writes.persisted(id) {
+            self.zab.handle_persisted(now, ticket);
+        }
+    }
+
+    pub(crate) fn handle_timeout(&mut self, now: Time) {
+        self.election.handle_timeout(now);
+        self.zab.handle_timeout(now);
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Time> {
+        Time::earliest([self.election.poll_timeout(), self.zab.poll_timeout()])
+    }
+
+    pub(crate) fn take_notice(&mut self) -> Option<Notice> {
+        self.notices.pop_front()
+    }
+
+    /// Carries out the next output of the election, which leaves notices. Returns whether there was one.
+    #[inline]
+    pub(crate) fn advance_election(&mut self, now: Now) -> bool {
+        self.election.poll_output().map(|output| self.handle_election_output(now, output)).is_some()
+    }
+
+    fn handle_election_output(&mut self, now: Now, output: ElectionOutput) {
+        match output {
+            ElectionOutput::Send { to, notification } => self.send_notification(to, notification),
+            ElectionOutput::Started { round } => self.notices.push_back(Notice::ElectionStarted { round }),
+            ElectionOutput::VoteChanged { vote, proposed_by } => {
+                self.notices.push_back(Notice::VoteChanged { vote, proposed_by });
+            }
+            ElectionOutput::Decided { leader, round } => {
+                self.notices.push_back(Notice::Elected { leader, round });
+                if leader == self.server {
+                    self.lead(now);
+                    self.set_role(now.time, Role::Leading, Some(leader), "elected");
+                } else {
+                    self.zab.follow(now.time, leader);
+                    self.set_role(now.time, self.learner_role(), Some(leader), "a leader was found");
+                }
+            }
+        }
+    }
+
+    /// Adds a `ZabOutput::Persist` to the next batch.
+    pub(crate) fn write(&mut self, ticket: Ticket, op: LogOp) {
+        self.writes.push(ticket, op);
+    }
+
+    /// Returns the next batch for the storage, unless one is in flight or there is nothing to write.
+    pub(crate) fn next_batch(&mut self) -> Option<(PersistId, WriteBatch)> {
+        self.writes.next_batch()
+    }
+
+    /// Handles `ZabOutput::Established` and `ZabOutput::Synced`.
+    pub(crate) fn begin_serving(&mut self, now: Time, epoch: Epoch) {
+        (self.is_serving, self.founding.has_served) = (true, true);
+        if let Some(leader) = self.zab.leader() {
+            // All servers that follow this leader send the same vote, so that a server that joins later finds a quorum.
+            self.election.set_quorum(self.zab.quorum().clone());
+            self.election.update_vote(Vote { epoch, zxid: Zxid::new(epoch, 0), sid: leader });
+        }
+        self.update_role(now);
+    }
+
+    /// Records that the server no longer serves. Returns whether it did.
+    pub(crate) fn end_serving(&mut self) -> bool {
+        std::mem::take(&mut self.is_serving)
+    }
+
+    /// Returns why the server must stop after this `ZabOutput::SteppedDown`, if it must.
+    pub(crate) fn fatal(&self, reason: StepDownReason) -> Option<Fatal> {
+        match reason {
+            StepDownReason::Conflict(conflict) => Some(Fatal::Conflict(conflict)),
+            StepDownReason::EpochsExhausted => Some(Fatal::EpochsExhausted),
+            StepDownReason::Refused(JoinRefusal::FeatureLevel(level)) if level > self.highest_level => {
+                Some(Fatal::FeatureLevel(level))
+            }
+            _ => None,
+        }
+    }
+
+    /// Looks for the next leader, after a `ZabOutput::SteppedDown` that is not [fatal](Self::fatal). A successor that the
+    /// previous leader has named needs no election, unless it is unknown or this server was removed.
+    pub(crate) fn find_leader(&mut self, now: Time, reason: StepDownReason) {
+        let StepDownReason::HandedOver(leader) = reason else {
+            // The next election starts once the disk is idle. That can take long if the disk hangs.
+            self.election.stop();
+            self.wants_election = true;
+            return self.set_role(now, Role::Looking, None, &reason.to_string());
+        };
+        if !self.members.contains(&leader) || self.is_removed {
+            self.wants_election = true;
+            return self.set_role(now, Role::Looking, None, "the leader has ended its leadership");
+        }
+        let epoch = self.zab.current_epoch();
+        self.election.set_quorum(self.zab.quorum().clone());
+        self.election.appoint(Vote { epoch, zxid: Zxid::new(epoch, 0), sid: leader });
+    }
+
+    /// Ends the leadership of a server that has lost its vote in a change of the voters. If it did, stop serving, and pass the
+    /// result to [`find_leader`](Self::find_leader).
+    pub(crate) fn hand_over_without_vote(&mut self, now: Time) -> Option<StepDownReason> {
+        let has_vote = self.zab.quorum().weight(self.server) > 0;
+        if has_vote { None } else { self.zab.hand_over(now).map(StepDownReason::HandedOver) }
+    }
+
+    /// Gives up the role permanently, because the host stops the server. A leader names a successor if it can.
+    pub(crate) fn stop(&mut self, now: Time) {
+        if self.zab.hand_over(now).is_none() {
+            self.zab.step_down(now);
+        }
+        self.election.stop();
+        self.wants_election = false;
+        if self.role != Role::Looking {
+            self.set_role(now, Role::Looking, None, "the server is stopping");
+        }
+    }
+
+    /// Starts a pending election once the whole log is durable, because the server's vote contains its last zxid. Returns
+    /// whether an election was started.
+    ///
+    /// The election also waits for reads of the log to finish. Otherwise a leader that stepped down because of a hung
+    /// read would be elected again.
+    pub(crate) fn begin_election(&mut self, now: Time) -> bool {
+        if !self.wants_election || !self.zab.is_settled() || self.zab.is_reading_log() {
+            return false;
+        }
+        self.wants_election = false;
+        self.election.set_quorum(self.zab.quorum().clone());
+        self.election.restrain(self.restraint());
+        self.election.start(now, self.candidate());
+        true
+    }
+
+    /// Updates the role of a learner that has gained or lost its vote.
+    pub(crate) fn update_role(&mut self, now: Time) {
+        let role = self.learner_role();
+        if matches!(self.role, Role::Following | Role::Observing) && self.role != role {
+            self.set_role(now, role, self.zab.leader(), "it gained or lost its right to vote");
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        self.election.vote()
+    }
+
+    pub(crate) fn role(&self) -> Role {
+        self.role
+    }
+
+    pub(crate) fn is_serving(&self) -> bool {
+        self.is_serving
+    }
+
+    pub(crate) fn is_member(&self, server: ServerId) -> bool {
+        self.members.contains(&server)
+    }
+
+    /// Returns the leader, unless the server looks for one.
+    pub(crate) fn leader(&self) -> Option<ServerId> {
+        self.zab.leader().filter(|_| self.role != Role::Looking)
+    }
+
+    /// Returns since when the server looks for a leader, if it does.
+    pub(crate) fn looking_since(&self) -> Option<Time> {
+        (self.role == Role::Looking).then_some(self.looking_since)
+    }
+
+    pub(crate) fn missing_voters(&self) -> Option<MissingVoters> {
+        self.election.missing_voters().filter(|_| !self.is_serving)
+    }
+
+    pub(super) fn send_notification(&mut self, to: ServerId, notification: Notification) {
+        self.notices.push_back(Notice::Vote { to, ensemble: self.own_claim(), notification });
+    }
+
+    fn learner_role(&self) -> Role {
+        if self.zab.is_voter() { Role::Following } else { Role::Observing }
+    }
+
+    fn set_role(&mut self, now: Time, role: Role, leader: Option<ServerId>, reason: &str) {
+        if role == Role::Looking {
+            self.looking_since = now;
+        }
+        self.role = role;
+        self.notices.push_back(Notice::RoleChanged { role, leader, reason: reason.to_owned() });
+    }
+}

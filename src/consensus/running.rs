@@ -1,0 +1,248 @@
+//! A `Consensus` whose storage is read: passes inputs to the protocol, and turns its results into outputs.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+use crate::load::{Load, Window, limits};
+use crate::types::{Lane, Lineage, Now, Recovered, SeededRng, ServerId, Time, Zxid};
+use crate::zab::{ForwardError, MAX_PAYLOAD_LEN, ZabOutput};
+
+use super::io::Content;
+use super::protocol::{Fatal, Notice, Protocol};
+use super::snapshots::Snapshots;
+use super::{
+    ConsensusConfig, ConsensusError, ConsensusInput, ConsensusMessage, ConsensusOutput, ProposalError, Role,
+    StorageDone, StorageTask,
+};
+
+type Outputs = VecDeque<ConsensusOutput>;
+
+#[derive(Debug)]
+pub(super) struct Running {
+    pub(super) protocol: Protocol,
+    server: ServerId,
+    now: Now,
+    snapshots: Snapshots,
+    /// The leader's proposals that are not delivered yet.
+    proposed: Window<Zxid>,
+    /// Proposals that have reached the leader while it begins its next epoch.
+    awaiting_epoch: VecDeque<Bytes>,
+}
+
+impl Running {
+    pub(super) fn new(
+        config: &ConsensusConfig,
+        recovered: Recovered,
+        lineage: Lineage,
+        replayed: u64,
+        now: Now,
+    ) -> Self {
+        let mut protocol =
+            Protocol::new(config.protocol(), recovered, lineage, &mut SeededRng::new(config.seed));
+        protocol.set_members(config.members(), &[]);
+        protocol.start(now.time);
+        Self {
+            protocol,
+            server: config.server,
+            now,
+            snapshots: Snapshots::new(config.snapshot_every, replayed),
+            proposed: Window::default(),
+            awaiting_epoch: VecDeque::new(),
+        }
+    }
+
+    pub(super) fn handle_input(&mut self, now: Now, input: ConsensusInput, outputs: &mut Outputs) {
+        self.now = now;
+        let (protocol, now) = (&mut self.protocol, now.time);
+        match input {
+            ConsensusInput::Message { from, message } => self.handle_message(from, message.0, outputs),
+            ConsensusInput::Stored(StorageDone::Written(id)) => protocol.handle_persisted(now, id),
+            ConsensusInput::Stored(StorageDone::LogRead { after, entries }) => {
+                protocol.zab.handle_log_read(now, after, entries);
+            }
+            ConsensusInput::Stored(StorageDone::SnapshotRead { learner, chunk }) => {
+                protocol.zab.handle_snapshot_read(now, learner, chunk);
+            }
+            ConsensusInput::Stored(StorageDone::SnapshotSaved { zxid, offset, is_saved }) => {
+                self.snapshots.handle_saved(now, &mut protocol.zab, (zxid, offset), is_saved, outputs);
+            }
+            ConsensusInput::Snapshot { zxid, state } => self.snapshots.handle_state(zxid, &state),
+            ConsensusInput::PeerGone(peer) => protocol.handle_peer_gone(now, peer),
+            ConsensusInput::SetMembers(members) => {
+                protocol.set_removed(!members.contains(&self.server));
+                protocol.set_members(members, &[]);
+            }
+            ConsensusInput::ChangeVoters(voters) => {
+                if !voters.is_empty() && voters.iter().all(|voter| protocol.is_member(voter.server)) {
+                    protocol.zab.change_voters(now, voters);
+                }
+            }
+            ConsensusInput::Stop => {
+                protocol.stop(now);
+                self.stop_serving(outputs);
+            }
+        }
+    }
+
+    fn handle_message(&mut self, from: ServerId, message: Content, outputs: &mut Outputs) {
+        let (protocol, now) = (&mut self.protocol, self.now.time);
+        match message {
+            _ if from == self.server => {}
+            Content::Vote { notification, .. } if notification.wants_answer && !protocol.is_member(from) => {
+                let (ensemble, notification) = protocol.answer_for_outsider(false);
+                self.handle_notice(Notice::Vote { to: from, ensemble, notification }, outputs);
+            }
+            _ if !protocol.is_member(from) => {}
+            Content::Vote { ensemble, notification } => {
+                protocol.handle_vote(now, from, ensemble, notification)
+            }
+            Content::Zab(message) => protocol.zab.handle_message(now, from, message),
+        }
+    }
+
+    pub(super) fn handle_timeout(&mut self, now: Now) {
+        self.now = now;
+        self.protocol.handle_timeout(now.time);
+        self.protocol.probe_absent_servers(now.time);
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
+        Time::earliest([self.protocol.poll_timeout(), self.protocol.next_probe()])
+    }
+
+    pub(super) fn propose(&mut self, payload: Bytes) -> Result<(), ProposalError> {
+        match self.protocol.role() {
+            _ if !self.protocol.is_serving() => Err(ProposalError::NotServing),
+            Role::Leading if self.is_full() => Err(ProposalError::Busy),
+            Role::Leading => {
+                self.append(payload);
+                Ok(())
+            }
+            _ => self.protocol.zab.forward(payload).map_err(|error| match error {
+                ForwardError::NotSynced => ProposalError::NotServing,
+                ForwardError::Full => ProposalError::Busy,
+            }),
+        }
+    }
+
+    /// Works until there is an output, or nothing more to do.
+    pub(super) fn advance(&mut self, outputs: &mut Outputs) -> Result<(), ConsensusError> {
+        let now = self.now.time;
+        while outputs.is_empty() {
+            self.protocol.zab.hold_requests(self.is_full());
+            if let Some(notice) = self.protocol.take_notice() {
+                self.handle_notice(notice, outputs);
+            } else if self.protocol.advance_election(self.now) {
+            } else if let Some(output) = self.protocol.zab.poll_output() {
+                self.handle_zab_output(output, outputs)?;
+            } else if let Some((id, batch)) = self.protocol.next_batch() {
+                outputs.push_back(ConsensusOutput::Store(StorageTask::Write { id, batch }));
+            } else if let Some(output) = self.snapshots.poll(now, &mut self.protocol.zab) {
+                outputs.push_back(output);
+            } else if !self.protocol.begin_election(now) && !self.follow_voters(outputs) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn handle_notice(&mut self, notice: Notice, outputs: &mut Outputs) {
+        match notice {
+            Notice::Vote { to, ensemble, notification } => {
+                let message = ConsensusMessage(Content::Vote { ensemble, notification });
+                outputs.push_back(ConsensusOutput::Send { to, lane: Lane::Urgent, message });
+            }
+            Notice::Elected { .. } => self.snapshots.forget_transfer(),
+            _ => {}
+        }
+    }
+
+    fn handle_zab_output(&mut self, output: ZabOutput, outputs: &mut Outputs) -> Result<(), ConsensusError> {
+        let now = self.now.time;
+        match output {
+            ZabOutput::Persist { ticket, op } => self.protocol.write(ticket, op),
+            ZabOutput::Send { to, lane, message } => {
+                let message = ConsensusMessage(Content::Zab(message));
+                outputs.push_back(ConsensusOutput::Send { to, lane, message });
+            }
+            ZabOutput::Deliver { zxid, payload } => {
+                self.proposed.pop_if(|proposed| *proposed == zxid);
+                self.snapshots.count_delivery();
+                outputs.push_back(ConsensusOutput::Deliver { zxid, payload });
+            }
+            ZabOutput::ReadLog { after, limit } => {
+                outputs.push_back(ConsensusOutput::Store(StorageTask::ReadLog { after, limit }));
+            }
+            ZabOutput::ReadSnapshot { learner, zxid, offset, limit } => {
+                let read = StorageTask::ReadSnapshot { learner, zxid, offset, limit };
+                outputs.push_back(ConsensusOutput::Store(read));
+            }
+            ZabOutput::SnapshotNeeded { at_least } => self.snapshots.need(at_least),
+            ZabOutput::SaveChunk(chunk) => self.snapshots.receive(chunk),
+            ZabOutput::Forwarded { from, payload } if payload.len() > MAX_PAYLOAD_LEN => {
+                self.protocol.zab.reject(now, from, "a proposal that is too large".to_owned());
+            }
+            ZabOutput::Forwarded { payload, .. } => self.append(payload),
+            ZabOutput::Established { epoch } | ZabOutput::Synced { epoch } => {
+                self.snapshots.forget_transfer();
+                self.protocol.begin_serving(now, epoch);
+                std::mem::take(&mut self.awaiting_epoch).into_iter().for_each(|payload| self.append(payload));
+                outputs.push_back(ConsensusOutput::Serving { epoch });
+            }
+            ZabOutput::LinkLost => self.stop_serving(outputs),
+            ZabOutput::SteppedDown { reason } => {
+                self.stop_serving(outputs);
+                match self.protocol.fatal(reason) {
+                    Some(Fatal::Conflict(conflict)) => return Err(ConsensusError::Conflict(conflict)),
+                    Some(Fatal::EpochsExhausted) => return Err(ConsensusError::EpochsExhausted),
+                    Some(Fatal::FeatureLevel(level)) => return Err(ConsensusError::FeatureLevel(level)),
+                    None => self.protocol.find_leader(now, reason),
+                }
+            }
+            ZabOutput::Replied { .. }
+            | ZabOutput::RepliedUrgent { .. }
+            | ZabOutput::Confirmed(_)
+            | ZabOutput::Event(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Adapts the role to a change of the voters. Returns whether this server has handed its leadership over.
+    fn follow_voters(&mut self, outputs: &mut Outputs) -> bool {
+        let (protocol, now) = (&mut self.protocol, self.now.time);
+        protocol.update_role(now);
+        let is_settled = protocol.zab.membership().previous.is_none() && self.proposed.is_empty();
+        let Some(reason) = is_settled.then(|| protocol.hand_over_without_vote(now)).flatten() else {
+            return false;
+        };
+        self.stop_serving(outputs);
+        self.protocol.find_leader(now, reason);
+        true
+    }
+
+    /// Adds a proposal to the leader's log, or keeps it for the next epoch.
+    fn append(&mut self, payload: Bytes) {
+        if !self.awaiting_epoch.is_empty() || self.protocol.zab.next_zxid().is_none() {
+            return self.awaiting_epoch.push_back(payload);
+        }
+        let load = Load::one(payload.len());
+        if let Ok(zxid) = self.protocol.zab.propose(payload) {
+            self.proposed.push(zxid, load);
+        }
+    }
+
+    /// Returns whether a leader takes no further proposals for now.
+    fn is_full(&self) -> bool {
+        let zab = &self.protocol.zab;
+        let is_leaving = !self.proposed.is_empty() && zab.quorum().weight(self.server) == 0;
+        is_leaving || !self.awaiting_epoch.is_empty() || self.proposed.load().reaches(limits::PROPOSALS)
+    }
+
+    fn stop_serving(&mut self, outputs: &mut Outputs) {
+        (self.proposed, self.awaiting_epoch) = Default::default();
+        if self.protocol.end_serving() {
+            outputs.push_back(ConsensusOutput::NotServing);
+        }
+    }
+}

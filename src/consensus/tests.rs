@@ -1,0 +1,310 @@
+//! Hosts that know only what the documentation says, on a seeded network with faults.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::FutureExt as _;
+
+use super::*;
+use crate::codec;
+use crate::storage::{MemoryStorage, Storage as _, perform};
+use crate::types::{SeededRng, WallTime};
+
+struct Host {
+    storage: MemoryStorage,
+    consensus: Option<Consensus>,
+    /// The delivered entries.
+    state: Vec<u64>,
+    /// The proposals that must still be delivered, because the server has served ever since.
+    owed: VecDeque<u64>,
+}
+
+enum Event {
+    Input(ConsensusInput),
+    Task(StorageTask),
+}
+
+struct Net {
+    seed: u64,
+    rng: SeededRng,
+    now: Time,
+    voters: u64,
+    hosts: BTreeMap<ServerId, Host>,
+    events: Vec<(Time, ServerId, Event)>,
+    /// Of a hundred messages, how many are lost, and how many are repeated.
+    faults: u64,
+    /// The longest state that any host has had.
+    history: Vec<u64>,
+    proposed: u64,
+    snapshots_sent: usize,
+}
+
+fn sid(number: u64) -> ServerId {
+    ServerId::new(number)
+}
+
+impl Net {
+    fn new(seed: u64, voters: u64, members: u64) -> Self {
+        let host = || Host {
+            storage: MemoryStorage::with_lost_data(),
+            consensus: None,
+            state: vec![],
+            owed: [].into(),
+        };
+        let mut net = Self {
+            seed,
+            rng: SeededRng::seed_from_u64(seed),
+            now: Time::ZERO,
+            voters,
+            hosts: (1..=members).map(|number| (sid(number), host())).collect(),
+            events: Vec::new(),
+            faults: 0,
+            history: Vec::new(),
+            proposed: 0,
+            snapshots_sent: 0,
+        };
+        (1..=members).for_each(|number| net.start(sid(number)));
+        net.run_until("a leader", |net| net.hosts.keys().all(|server| net.get(*server).voters().is_some()));
+        net
+    }
+
+    fn now(&self) -> Now {
+        Now { time: self.now, wall: WallTime::default() }
+    }
+
+    fn get(&self, server: ServerId) -> &Consensus {
+        self.hosts[&server].consensus.as_ref().unwrap()
+    }
+
+    fn host(&mut self, server: ServerId) -> &mut Host {
+        self.hosts.get_mut(&server).unwrap()
+    }
+
+    fn leader(&self) -> Option<ServerId> {
+        let leads = |host: &Host| host.consensus.as_ref().is_some_and(|own| own.role() == Role::Leading);
+        self.hosts.iter().find(|(_, host)| leads(host)).map(|(server, _)| *server)
+    }
+
+    fn start(&mut self, server: ServerId) {
+        self.crash(server);
+        let mut config = ConsensusConfig::new(server, (1..=self.voters).map(sid), [0; 32]);
+        self.rng.fill(&mut config.seed);
+        config.observers = self.hosts.keys().copied().skip(self.voters as usize).collect();
+        config.snapshot_every = 7;
+        let recovered = self.host(server).storage.recover().now_or_never().unwrap().unwrap();
+        self.host(server).consensus = Some(Consensus::new(config, recovered, self.now()).unwrap());
+    }
+
+    fn crash(&mut self, server: ServerId) {
+        self.events.retain(|(_, to, _)| *to != server);
+        let host = self.host(server);
+        (host.consensus, host.state, host.owed) = Default::default();
+    }
+
+    fn later(&mut self, to: ServerId, event: Event) {
+        self.events.push((self.now + Duration::from_millis(self.rng.below(8)), to, event));
+    }
+
+    fn input(&mut self, server: ServerId, input: ConsensusInput) {
+        let now = self.now();
+        self.host(server).consensus.iter_mut().for_each(|own| own.handle_input(now, input.clone()));
+    }
+
+    fn propose(&mut self, server: ServerId) -> bool {
+        self.proposed += 1;
+        let (number, host) = (self.proposed, self.host(server));
+        let accepted =
+            host.consensus.as_mut().is_some_and(|own| own.propose(codec::encode(&number).unwrap()).is_ok());
+        host.owed.extend(accepted.then_some(number));
+        accepted
+    }
+
+    fn carry_out(&mut self, server: ServerId, output: ConsensusOutput) {
+        let seed = self.seed;
+        match output {
+            ConsensusOutput::Send { to, message, .. } => {
+                let is_lost = self.rng.chance(self.faults, 100);
+                for _ in 0..u8::from(!is_lost) + u8::from(self.rng.chance(self.faults, 100)) {
+                    let message = codec::decode(&codec::encode(&message).unwrap()).unwrap();
+                    self.later(to, Event::Input(ConsensusInput::Message { from: server, message }));
+                }
+            }
+            ConsensusOutput::Store(task) => {
+                let is_for_other =
+                    matches!(task, StorageTask::ReadSnapshot { learner, .. } if learner != server);
+                self.snapshots_sent += usize::from(is_for_other);
+                self.later(server, Event::Task(task));
+            }
+            ConsensusOutput::Deliver { payload, .. } => {
+                let (number, host) = (codec::decode(&payload).unwrap(), self.host(server));
+                assert!(!host.state.contains(&number), "seed {seed}: {number} is delivered twice");
+                host.state.push(number);
+                if host.owed.contains(&number) {
+                    assert_eq!(host.owed.pop_front(), Some(number), "seed {seed}: a proposal was skipped");
+                }
+            }
+            ConsensusOutput::TakeSnapshot { zxid } => {
+                let state = codec::encode(&self.host(server).state).unwrap();
+                self.later(server, Event::Input(ConsensusInput::Snapshot { zxid, state }));
+            }
+            ConsensusOutput::Restore { state, .. } => {
+                self.host(server).state = codec::decode(&state).unwrap()
+            }
+            ConsensusOutput::NotServing => self.host(server).owed.clear(),
+            ConsensusOutput::Serving { .. } => {}
+            ConsensusOutput::Halt(error) => panic!("seed {seed}: {error}"),
+        }
+        let state = &self.hosts[&server].state;
+        assert!(
+            state.iter().zip(&self.history).all(|(own, known)| own == known),
+            "seed {seed}: two histories"
+        );
+        if state.len() > self.history.len() {
+            self.history.clone_from(state);
+        }
+    }
+
+    /// Runs one millisecond.
+    fn step(&mut self) {
+        self.now += Duration::from_millis(1);
+        let now = self.now();
+        for (_, server, event) in self.events.extract_if(.., |(due, ..)| *due <= now.time).collect::<Vec<_>>()
+        {
+            let input = match event {
+                Event::Input(input) => input,
+                Event::Task(task) => ConsensusInput::Stored(
+                    perform(&self.hosts[&server].storage, task).now_or_never().unwrap().unwrap(),
+                ),
+            };
+            self.input(server, input);
+        }
+        for server in self.hosts.keys().copied().collect::<Vec<_>>() {
+            let Some(own) = &mut self.host(server).consensus else { continue };
+            if own.poll_timeout().is_some_and(|due| due <= now.time) {
+                own.handle_timeout(now);
+            }
+            while let Some(output) = self.host(server).consensus.as_mut().and_then(Consensus::poll_output) {
+                self.carry_out(server, output);
+            }
+        }
+    }
+
+    fn run_until(&mut self, what: &str, mut is_done: impl FnMut(&mut Self) -> bool) {
+        let limit = self.now + Duration::from_secs(30);
+        while !is_done(self) {
+            assert!(self.now < limit, "seed {}: no {what}", self.seed);
+            self.step();
+        }
+    }
+
+    /// Proposes on `server` until an entry is delivered on all running servers.
+    fn commit(&mut self, server: ServerId) {
+        let first = self.proposed + 1;
+        self.run_until("commit", |net| {
+            let has_it = |host: &Host| host.state.last().is_some_and(|last| *last >= first);
+            if net.hosts[&server].owed.is_empty() && !has_it(&net.hosts[&server]) {
+                net.propose(server);
+            }
+            net.hosts.values().all(|host| host.consensus.is_none() || has_it(host))
+        });
+    }
+}
+
+#[test]
+fn all_servers_get_the_same_entries_despite_crashes_and_a_faulty_network() {
+    let mut snapshots_sent = 0;
+    for seed in 0..20 {
+        let mut net = Net::new(seed, 3, 4);
+        net.faults = seed % 3;
+        for _ in 0..6_000 {
+            let server = sid(1 + net.rng.below(4));
+            match net.rng.below(1_000) {
+                0 => net.crash(server),
+                1..=4 if net.hosts[&server].consensus.is_none() => net.start(server),
+                5..=60 => drop(net.propose(server)),
+                _ => {}
+            }
+            net.step();
+        }
+        net.faults = 0;
+        let stopped: Vec<_> =
+            (1..=4).map(sid).filter(|server| net.hosts[server].consensus.is_none()).collect();
+        stopped.into_iter().for_each(|server| net.start(server));
+        net.commit(sid(4));
+        net.run_until("end of the proposals", |net| net.hosts.values().all(|host| host.owed.is_empty()));
+        assert!(net.history.len() > 10, "seed {seed}");
+        snapshots_sent += net.snapshots_sent;
+    }
+    assert!(snapshots_sent > 0);
+}
+
+#[test]
+fn emptied_server_gets_a_snapshot_and_founds_nothing() {
+    let mut net = Net::new(1, 3, 3);
+    (0..30).for_each(|_| net.commit(sid(1)));
+    (1..=3).for_each(|number| net.crash(sid(number)));
+    net.host(sid(3)).storage = MemoryStorage::with_lost_data();
+    [1, 3].into_iter().for_each(|number| net.start(sid(number)));
+    (0..5_000).for_each(|_| net.step());
+    assert!(!net.propose(sid(1)), "a server that has lost its data must not count");
+    net.start(sid(2));
+    net.commit(sid(3));
+    assert!(net.snapshots_sent > 0 && net.hosts[&sid(3)].state.len() > 30);
+}
+
+#[test]
+fn voters_are_replaced_under_load_and_the_old_leader_hands_over() {
+    for seed in 0..5 {
+        let mut net = Net::new(seed, 3, 6);
+        net.commit(sid(4));
+        let new = VoterList::equal([4, 5, 6].map(sid));
+        net.run_until("new leader", |net| {
+            if net.rng.chance(1, 10) {
+                net.propose(sid(5));
+            }
+            if let Some(leader) = net.leader().filter(|_| net.rng.chance(1, 300)) {
+                net.input(leader, ConsensusInput::ChangeVoters(new.clone()));
+            }
+            net.leader() >= Some(sid(4)) && (4..=6).all(|number| net.get(sid(number)).voters() == Some(&new))
+        });
+        let members: BTreeSet<_> = [4, 5, 6].map(sid).into();
+        (1..=3).for_each(|number| net.crash(sid(number)));
+        (4..=6).for_each(|number| net.input(sid(number), ConsensusInput::SetMembers(members.clone())));
+        net.commit(sid(6));
+    }
+}
+
+#[test]
+fn leader_that_stops_names_a_successor() {
+    let mut net = Net::new(2, 3, 3);
+    net.commit(sid(1));
+    let (old, began) = (net.leader().unwrap(), net.now);
+    net.input(old, ConsensusInput::Stop);
+    net.step();
+    net.host(old).consensus = None;
+    net.commit(if old == sid(1) { sid(2) } else { sid(1) });
+    assert!(net.now.since(began) < Duration::from_millis(500), "the others have waited for a timeout");
+}
+
+#[test]
+fn proposal_is_refused_with_its_reason() {
+    let mut net = Net::new(3, 1, 1);
+    net.commit(sid(1));
+    let own = net.host(sid(1)).consensus.as_mut().unwrap();
+    assert_eq!(own.propose(vec![0; MAX_PAYLOAD_LEN + 1].into()), Err(ProposalError::TooLarge));
+    assert_eq!(own.propose(vec![0; MAX_PAYLOAD_LEN].into()), Ok(()));
+    assert_eq!(own.propose(Bytes::new()), Err(ProposalError::Busy));
+    net.start(sid(1));
+    assert_eq!(
+        net.host(sid(1)).consensus.as_mut().unwrap().propose(Bytes::new()),
+        Err(ProposalError::NotServing)
+    );
+}
+
+#[test]
+fn invalid_configuration_is_refused() {
+    let recovered = MemoryStorage::new().recover().now_or_never().unwrap().unwrap();
+    let now = Now { time: Time::ZERO, wall: WallTime::default() };
+    let error = Consensus::new(ConsensusConfig::new(sid(4), [sid(1)], [0; 32]), recovered, now).unwrap_err();
+    assert!(error.to_string().contains("neither a voter nor an observer"), "{error}");
+}

@@ -1,0 +1,45 @@
+//! The nodes that clients cannot write like others.
+
+use crate::types::{Caller, Condition, Conditions, ErrorCode, Refusal, Write};
+
+use super::super::core::Core;
+use super::super::members::{CONFIG, REPLICAS, may_change_members};
+
+/// Refuses a client's write to `/zookeeper/config` or a node below it. Only the leader may change these nodes, except
+/// that a client may set their ACLs. The ACL only selects the error code. It must not decide whether the write is
+/// refused, because an outstanding transaction may already have replaced the ACL.
+///
+/// Only a client that may change the members may write `/zookeeper/replicas`, because that node decides who is a member.
+pub(super) fn check_protected(
+    core: &Core,
+    caller: &Caller,
+    write: &Write,
+    conditions: &Conditions,
+) -> Result<(), Refusal> {
+    let (writes, is_multi) = if let Write::Multi(writes) = write {
+        (&writes[..], true)
+    } else {
+        (std::slice::from_ref(write), false)
+    };
+    let is_below = |path: &str| path.strip_prefix(CONFIG).is_some_and(|rest| rest.starts_with('/'));
+    let is_protected = |(index, write): (usize, &Write)| match write {
+        Write::Create { path, .. } if path.as_str() == CONFIG => {
+            conditions.of(index) == Some(Condition::OrReplace)
+        }
+        Write::Create { path, .. } | Write::Delete { path, .. } | Write::DeleteTree { path, .. }
+            if path.as_str() == REPLICAS =>
+        {
+            !may_change_members(&core.state.tree, caller)
+        }
+        Write::SetData { path, .. } => path.as_str() == CONFIG || is_below(path.as_str()),
+        // The tree itself refuses to create or delete `/zookeeper/config`.
+        Write::Create { path, .. } | Write::Delete { path, .. } | Write::DeleteTree { path, .. } => {
+            is_below(path.as_str())
+        }
+        Write::SetAcl { .. } | Write::Check { .. } | Write::Multi(_) => false,
+    };
+    let Some(index) = writes.iter().enumerate().position(is_protected) else { return Ok(()) };
+    let may_write = may_change_members(&core.state.tree, caller);
+    let code = if may_write { ErrorCode::BadArguments } else { ErrorCode::NoAuth };
+    Err(Refusal { code, operation: u32::try_from(index).ok().filter(|_| is_multi) })
+}

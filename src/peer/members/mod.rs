@@ -1,0 +1,181 @@
+//! The members of the ensemble: who they are, and how they change.
+//!
+//! They are stored in znodes. `/zookeeper/config` has the members in effect, as in ZooKeeper. Its child `next` exists only
+//! during a membership change, and has the new members. Another child has the notes. A change runs from top to bottom:
+//!
+//! | file | contents |
+//! |---|---|
+//! | `ensemble` | a list of members |
+//! | `request` | a change, as a client requests it |
+//! | `change` | the leader's steps; below it, changes that come from edited `lists`, and the admission of `guests` |
+//! | `stored`, `notes` | the content of the znodes |
+//! | `mod` | what a server makes of these znodes and its own configuration |
+//! | `refresh` | passes that on to the election, ZAB and the host |
+//! | `outsiders` | the messages of servers that are not members |
+
+pub(super) mod change;
+mod ensemble;
+mod notes;
+pub(super) mod outsiders;
+mod refresh;
+mod request;
+mod stored;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::tree::Tree;
+use crate::types::{Caller, Identity, Membership, Permissions, ServerId, SessionId, Time, ZnodePath, Zxid};
+use crate::zab::Zab;
+
+use super::PeerConfig;
+
+use notes::Notes;
+use stored::{Configuration, addresses, hash_of};
+
+pub use ensemble::{Ensemble, EnsembleError, Member};
+pub use request::MemberChange;
+
+/// The node with the members in effect.
+pub(crate) const CONFIG: &str = "/zookeeper/config";
+
+/// The node that holds the new members during a membership change.
+pub(super) const NEXT: &str = "/zookeeper/config/next";
+
+/// The node that holds the [`Notes`].
+pub(super) const NOTES: &str = "/zookeeper/config/notes";
+
+/// The node in which servers that were started with seeds keep the rules for their members.
+pub(crate) const REPLICAS: &str = "/zookeeper/replicas";
+
+/// The members of the ensemble, as far as this server knows them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Members {
+    /// The content of `/zookeeper/config`, or `None` if it is empty or from another ensemble.
+    pub(super) current: Option<Arc<Configuration>>,
+    /// The new members, while a membership change is in progress.
+    pub(super) next: Option<Arc<Ensemble>>,
+    pub(super) notes: Notes,
+    /// The zxid of the last change of `CONFIG`, or of its list of children.
+    pub(super) version: Zxid,
+    /// A newer member list received from another server, and its version.
+    received: Option<(Zxid, Arc<Ensemble>)>,
+    /// The servers that this one exchanges messages with, and their addresses.
+    pub(super) known: Arc<Ensemble>,
+    /// The addresses that were last passed to the host. Initially, these are the configured addresses.
+    addresses: BTreeMap<ServerId, String>,
+    /// Whether some entries of `addresses` belong to servers that are no longer members.
+    has_removed: bool,
+    /// When to warn next that this server's configured list differs from the members. `None` if it does not differ.
+    next_warning: Option<Time>,
+}
+
+/// When a server's configured list was written, compared with the last membership change.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ListAge {
+    /// The server ran with this list at the last change, and with no other since.
+    Unedited,
+    /// The server has started with this list since the last change. It may have been written before that change.
+    Edited,
+    /// The server has started with another edited list in between. So this one was written after the last change.
+    EditedAgain,
+}
+
+/// Returns whether the ACL of `CONFIG` lets `caller` change the members.
+pub(super) fn may_change_members(tree: &Tree, caller: &Caller) -> bool {
+    tree.lookup(CONFIG).is_some_and(|(_, acl)| acl.permits(Permissions::WRITE, &caller.identities))
+}
+
+/// Returns whether `path` is `CONFIG`, `NEXT` or `NOTES`.
+pub(super) fn concerns_members(path: &ZnodePath) -> bool {
+    [CONFIG, NEXT, NOTES].contains(&path.as_str())
+}
+
+/// Returns the caller as which a server itself reads and writes `CONFIG` and `NEXT`.
+pub(super) fn superuser() -> Caller {
+    Caller { session: SessionId::NONE, identities: vec![Identity::new("super", "")] }
+}
+
+impl Members {
+    pub(super) fn new(configured: &Ensemble) -> Self {
+        Self { addresses: addresses(configured), ..Self::default() }
+    }
+
+    /// Returns the members in effect, as far as this server knows.
+    pub(super) fn in_effect(&self) -> &Arc<Ensemble> {
+        match (&self.received, &self.current) {
+            (Some((_, members)), _) => members,
+            (None, Some(current)) => &current.members,
+            (None, None) => &self.known,
+        }
+    }
+
+    /// Returns whether the ensemble has a list of members, and `server` is not in it.
+    pub(super) fn is_removed(&self, server: ServerId) -> bool {
+        self.current.is_some() && self.in_effect().member(server).is_none()
+    }
+
+    /// Reads the members from the znodes `CONFIG` and `NEXT`.
+    fn read(&mut self, config: &PeerConfig, tree: &Tree, zab: &Zab) {
+        let membership = zab.membership();
+        let text = |path| tree.data(path).and_then(|data| String::from_utf8(data.to_vec()).ok());
+        let stat = tree.lookup(CONFIG).map(|(stat, _)| stat);
+        let next = text(NEXT).and_then(|text| Ensemble::from_stored(&text).ok());
+        let stored =
+            text(CONFIG).zip(stat).and_then(|(text, stat)| Configuration::parse(&text, stat.version));
+        // Restored data lists the old ensemble, whose servers may still run at those addresses.
+        let is_restored = membership.ensemble.is_some_and(|id| id.origin().is_some());
+        let is_old = |stored: &Configuration| stored.version.epoch().after_restore() <= zab.accepted_epoch();
+        let stored = stored.filter(|stored| !(is_restored && is_old(stored))).map(Arc::new);
+        // The list is also ignored if it does not have the voters that ZAB counts.
+        let Membership { voters, previous, .. } = membership;
+        let decides = |members: &Ensemble| {
+            let listed = members.voters();
+            listed == *voters || Some(&listed) == previous.as_ref()
+        };
+        self.current =
+            stored.clone().filter(|stored| decides(&stored.members) || next.as_ref().is_some_and(decides));
+        self.next = next.map(Arc::new);
+        self.notes = Notes::parse(
+            &text(NOTES).unwrap_or_default(),
+            self.current.as_ref().map(|current| current.version),
+        );
+        self.version = stat.map_or(Zxid::ZERO, |stat| stat.mzxid.max(stat.pzxid));
+        self.received.take_if(|(received, _)| *received <= self.version);
+        self.known = Arc::new(self.combine_lists(config, stored.as_deref()));
+        let differs = !config.list_is_only_initial && self.in_effect().differs_from(&config.ensemble);
+        self.next_warning = differs.then(|| self.next_warning.unwrap_or(Time::ZERO));
+    }
+
+    /// Returns the servers to exchange messages with: those of the stored, configured, pending and received lists. If
+    /// the lists have different addresses for a server, the last of these counts.
+    fn combine_lists(&self, config: &PeerConfig, stored: Option<&Configuration>) -> Ensemble {
+        let (configured, none) = (&config.ensemble, Ensemble::default());
+        if config.standalone {
+            return configured.clone();
+        }
+        let age = self.age_of(config.server, hash_of(configured));
+        let is_outdated = age == ListAge::Edited
+            && self.current.as_ref().is_some_and(|current| current.is_outdated(configured));
+        let own =
+            if is_outdated || config.list_is_only_initial && stored.is_some() { &none } else { configured };
+        let mut known = stored.map(|stored| stored.members.seen_from(own)).unwrap_or_default();
+        if age != ListAge::Unedited {
+            known.extend([own]);
+        }
+        for newer in self.next.iter().chain(self.received.as_ref().map(|(_, members)| members)) {
+            known.extend([&newer.seen_from(own)]);
+        }
+        // Until the members are stored, this list stands for them. All its addresses come from configurations.
+        known.with_overridable(|_| true)
+    }
+
+    /// Returns the age of the list with this hash, with which `server` runs.
+    pub(super) fn age_of(&self, server: ServerId, hash: u64) -> ListAge {
+        match (self.notes.edits.get(&server), &self.current) {
+            (Some(edit), _) if edit.is_repeated || edit.hash != hash => ListAge::EditedAgain,
+            (None, Some(current)) if current.lists.get(&server) == Some(&hash) => ListAge::Unedited,
+            _ => ListAge::Edited,
+        }
+    }
+}

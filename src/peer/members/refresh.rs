@@ -1,0 +1,100 @@
+//! Passes the members on to the election, ZAB, the host, and servers that have missed a change.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::types::{ServerId, Time, Zxid};
+
+use super::super::core::Core;
+use super::super::{Message, Output};
+use super::Ensemble;
+use super::stored::addresses;
+
+/// The time between two warnings that the configured list differs from the members.
+const WARNING_INTERVAL: Duration = Duration::from_secs(600);
+
+impl Core {
+    /// Reads the members again, because `CONFIG`, `NEXT` or the voters have changed.
+    pub(in super::super) fn refresh_members(&mut self) {
+        let is_serving = self.protocol.is_serving();
+        let members = &mut self.members;
+        let (before, guests_before) = (Arc::clone(&members.known), members.notes.guests.clone());
+        members.read(&self.config, &self.state.tree, &self.protocol.zab);
+        self.protocol.set_removed(members.is_removed(self.config.server));
+        let leader = self.protocol.zab.leader().filter(|leader| members.known.member(*leader).is_none());
+        if !is_serving || leader.is_some() {
+            // Keep the servers that were known before, because the leader may be one of them. Either the znodes are
+            // outdated and do not list the leader, or the leader was removed and has not handed over yet.
+            let mut known = (*before).clone();
+            known.extend([&*members.known]);
+            members.known = Arc::new(known);
+        }
+        if members.known == before && members.notes.guests == guests_before {
+            return;
+        }
+        for guest in guests_before {
+            // So far the guest was answered on its own connections. It must not count as synced before it was reached at
+            // the address that the members have for it.
+            if members.known.address(guest).is_some() && before.address(guest).is_none() {
+                self.protocol.zab.reset_learner(guest, "the guest is becoming a member");
+            }
+        }
+        self.protocol
+            .set_members(members.known.members().map(|(server, _)| server).collect(), &members.notes.guests);
+        // The links to removed servers are closed a little later, so that these servers can first be notified of their
+        // removal.
+        let mut all = members.addresses.clone();
+        let current = addresses(&members.known);
+        members.has_removed = all.keys().any(|server| !current.contains_key(server));
+        all.extend(current);
+        self.send_addresses(all);
+    }
+
+    /// Sends the member list to a server that has missed the last membership change.
+    pub(super) fn send_members(&mut self, to: ServerId) {
+        let (version, members) = (self.members.version, (**self.members.in_effect()).clone());
+        let message = Message::Members { version, members };
+        self.emit(Output::Send { to, lane: message.lane(), message });
+    }
+
+    /// Returns the members in effect, and their version.
+    pub(in super::super) fn versioned_members(&self) -> (Zxid, Arc<Ensemble>) {
+        let members = &self.members;
+        (
+            members.received.as_ref().map_or(members.version, |(newest, _)| *newest),
+            Arc::clone(members.in_effect()),
+        )
+    }
+
+    /// Handles the members that another server has sent. Only a server that looks for a leader needs them.
+    pub(in super::super) fn handle_members(&mut self, version: Zxid, members: Ensemble) {
+        if !self.protocol.is_serving() && version > self.versioned_members().0 {
+            self.members.received = Some((version, Arc::new(members)));
+            self.refresh_members();
+        }
+    }
+
+    /// Returns the members if it is time to warn that this server's configured list differs from them.
+    pub(in super::super) fn poll_differing_members(&mut self, now: Time) -> Option<Arc<Ensemble>> {
+        let is_settled = self.protocol.is_serving() && self.members.next.is_none();
+        let members = &mut self.members;
+        let due = members.next_warning.as_mut().filter(|due| is_settled && **due <= now)?;
+        *due = now + WARNING_INTERVAL;
+        Some(Arc::clone(members.in_effect()))
+    }
+
+    /// Lets the host close the links to servers that are no longer members.
+    pub(in super::super) fn forget_removed(&mut self) {
+        if std::mem::take(&mut self.members.has_removed) {
+            self.send_addresses(addresses(&self.members.known));
+        }
+    }
+
+    fn send_addresses(&mut self, addresses: BTreeMap<ServerId, String>) {
+        if self.members.addresses != addresses {
+            self.members.addresses.clone_from(&addresses);
+            self.emit(Output::SetPeers(addresses));
+        }
+    }
+}
