@@ -31,6 +31,10 @@ mod guide {
     struct RemoteWorkers;
     #[doc = include_str!("../docs/guide/deployment.md")]
     struct Deployment;
+    #[doc = include_str!("../docs/guide/machines.md")]
+    struct Machines;
+    #[doc = include_str!("../docs/guide/by-hand.md")]
+    struct ByHand;
     #[doc = include_str!("../docs/guide/timeouts.md")]
     struct Timeouts;
 }

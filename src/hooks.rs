@@ -36,6 +36,11 @@ pub fn set_feature_levels(config: &mut PeerConfig, supported: VersionRange, intr
     config.highest_introduced = introduced;
 }
 
+/// Makes a server audit each call of its machines, and run their tasks on its own thread.
+pub fn simulate_machines(config: &mut PeerConfig) {
+    config.machines.is_simulated = true;
+}
+
 /// Like [`restore_with`](backup::restore_with), for a backup in memory.
 ///
 /// # Errors

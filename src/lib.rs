@@ -68,6 +68,7 @@ pub mod election;
 pub mod hooks;
 mod load;
 mod local;
+pub mod machine;
 pub mod node;
 pub mod peer;
 #[cfg(feature = "tokio")]

@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
 
 use crate::client::{Client, ClientError, ClientOptions};
+use crate::machine::Machines;
 use crate::node::{Node, SystemClock, entropy};
 use crate::peer::{Ensemble, PeerConfig};
 use crate::storage::MemoryStorage;
@@ -51,6 +52,15 @@ impl LocalEnsemble {
     ///
     /// Returns an error if the operating system provides no entropy or no thread, or if there are too many servers.
     pub fn start(servers: u8) -> io::Result<Self> {
+        Self::start_with(servers, &Machines::new())
+    }
+
+    /// Like [`start`](Self::start), with the host's own machines.
+    ///
+    /// # Errors
+    ///
+    /// Also returns an error if a machine is invalid.
+    pub fn start_with(servers: u8, machines: &Machines) -> io::Result<Self> {
         let (tasks, receiver) = mpsc::unbounded::<BoxFuture<'static, ()>>();
         let run = move || block_on(receiver.for_each_concurrent(None, |task| task));
         thread::Builder::new().name("quorate-ensemble".into()).spawn(run)?;
@@ -60,7 +70,8 @@ impl LocalEnsemble {
         let mut nodes = Vec::new();
         for &server in &servers {
             let ensemble = Ensemble::majority(servers.iter().copied());
-            let config = PeerConfig::new(hub.cluster(), server, ensemble, entropy()?);
+            let mut config = PeerConfig::new(hub.cluster(), server, ensemble, entropy()?);
+            config.set_machines(machines.clone());
             let (transport, storage) = (Arc::new(hub.join(server)), Arc::new(MemoryStorage::new()));
             let (node, driver) =
                 Node::start(config.into(), transport, storage, clock.clone()).map_err(io::Error::other)?;

@@ -9,6 +9,7 @@ const MODULES: &[(&str, u8)] = &[
     ("types", 0),
     ("codec", 1),
     ("load", 2),
+    ("machine", 3),
     ("quorum", 2),
     ("tree", 2),
     ("session", 2),

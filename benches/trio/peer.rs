@@ -26,6 +26,11 @@ pub struct Trio {
 impl Trio {
     /// Starts a leader and two followers, with a client that is connected to the leader or to a follower.
     pub fn new(at_leader: bool) -> Self {
+        Self::tuned(at_leader, |_| {})
+    }
+
+    /// Like `new`, with a change to the configuration of each peer.
+    pub fn tuned(at_leader: bool, tune: fn(&mut PeerConfig)) -> Self {
         let ids = [1, 2, 3].map(ServerId::new);
         let now = Now { time: Time::from_millis(1), wall: WallTime::from_millis(1_700_000_000_000) };
         let peer = |id: ServerId| {
@@ -33,6 +38,7 @@ impl Trio {
             seed[0] = id.number() as u8;
             let mut config = PeerConfig::new(ClusterId::new(1), id, Ensemble::majority(ids), seed);
             config.limits.requests_per_client = 1_024;
+            tune(&mut config);
             let recovered = Recovered {
                 accepted_epoch: Epoch::ZERO,
                 current_epoch: Epoch::ZERO,
@@ -73,8 +79,11 @@ impl Trio {
     }
 
     pub fn request(&mut self, write: Write) {
+        self.send(Request::Write { write, number: None });
+    }
+
+    pub fn send(&mut self, request: Request) {
         self.tag += 1;
-        let request = Request::Write { write, number: None };
         let request = ClientRequest { client: CLIENT, tag: self.tag, request };
         self.peers[self.at].handle_input(self.now, Input::Request(request));
     }

@@ -13,6 +13,7 @@ use crate::members::{self, JoinOptions, RemoveOptions, ReplaceOptions};
 use crate::process;
 use crate::run::{self, LogFormat, StartFlags};
 use crate::shell::{self, ShellArgs};
+use crate::skip::{self, SkipOptions};
 use crate::up;
 
 /// A coordination server: ZooKeeper's model and protocol, without a JVM
@@ -118,6 +119,11 @@ enum Command {
     /// data is. The old data is kept beside the new. The new ensemble serves once a majority of the voters in ZOO_CFG runs, so
     /// start the others without data. To continue with fewer servers, shorten the list and name the others with --lost.
     Recover(RecoverOptions),
+    /// Skip a transaction on which a service's own state machine panics
+    ///
+    /// For a service that embeds its servers. Stop all of them, and run this for the directory of each. From then on, their
+    /// machines do not get this transaction.
+    Skip(SkipOptions),
     /// Export a tree as JSON Lines, for people and scripts
     ///
     /// Prints one line for each node: path, data, ACL. Leaves out the ensemble's own /zookeeper, unless it is the given path.
@@ -222,6 +228,7 @@ async fn dispatch(command: Command) -> ExitCode {
         Command::Backup(options) => backup::main(options).await,
         Command::Restore(options) => backup::restore(&options),
         Command::Recover(options) => backup::recover(&options),
+        Command::Skip(options) => skip::main(&options),
         Command::Dump(options) => dump::dump(options).await,
         Command::Load(options) => dump::load(options).await,
         Command::Import(options) => backup::import(&options).await,

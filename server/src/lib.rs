@@ -31,6 +31,7 @@ pub mod members;
 pub mod process;
 pub mod run;
 pub mod shell;
+mod skip;
 pub mod up;
 
 pub use quorate_admin::observe;

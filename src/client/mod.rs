@@ -16,6 +16,7 @@
 
 mod background;
 mod call;
+mod commands;
 mod created;
 mod driver;
 mod entries;
@@ -55,6 +56,7 @@ use futures::future::{BoxFuture, select};
 pub use crate::types::digest_identity;
 pub(crate) use background::Background;
 pub use call::Call;
+pub use commands::{MachineClient, SendCommand, SendQuery};
 pub use created::Created;
 pub use driver::ClientDriver;
 pub use entries::Entries;

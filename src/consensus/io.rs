@@ -36,7 +36,7 @@ pub enum ConsensusInput {
     /// leader without waiting for a timeout.
     PeerGone(ServerId),
     /// These servers are the members from now on, voters and observers. Tell each server, and put them in its configuration for
-    /// the next start.
+    /// the next start. The voters in effect stay members, even if they are missing here.
     SetMembers(BTreeSet<ServerId>),
     /// Asks the leader to change the voters; other servers ignore it. The new voters must be members. The change is safe between
     /// any two lists, and takes effect if quorums of both are synced. Ask again if
@@ -65,7 +65,7 @@ pub enum ConsensusOutput {
     /// Call the storage, and answer with [`ConsensusInput::Stored`].
     Store(StorageTask),
     /// Apply this entry to the state. It is committed, and all servers get the same entries in the same order. The state starts
-    /// empty in each process.
+    /// empty for each new `Consensus`.
     Deliver {
         /// The position of the entry.
         zxid: Zxid,

@@ -57,10 +57,20 @@ pub use storage_task::{StorageDone, StorageTask};
 ///
 /// That is all, also after a restart: the first outputs read the storage, and bring the host's state up to date. The host cannot
 /// send a message too early, because none is output before the writes that it depends on are durable. If the storage fails, drop
-/// the `Consensus`, and start again from [`Storage::recover`](crate::storage::Storage::recover).
+/// the `Consensus`, the state, and the answers of all unfinished tasks. Wait for these tasks, open the storage again, and start with
+/// an empty state.
 ///
 /// The network may lose, repeat, delay and reorder messages, but must name their true sender. Heartbeats are outputs too, so the
 /// host must not block for longer than a fraction of the [`sync_timeout`](ConsensusConfig::sync_timeout).
+///
+/// # Changing the servers
+///
+/// 1. Start each new server with the *old* [`voters`](ConsensusConfig::voters), with the new servers as
+///    [`observers`](ConsensusConfig::observers), and with [`may_found`](ConsensusConfig::may_found) off. Servers that know only each
+///    other would found a second ensemble.
+/// 2. Pass the old and the new servers to every server, in [`SetMembers`](ConsensusInput::SetMembers).
+/// 3. Pass [`ChangeVoters`](ConsensusInput::ChangeVoters) to the leader, until [`voters`](Self::voters) shows the change.
+/// 4. Pass the remaining servers in `SetMembers`, and stop the others.
 #[derive(Debug)]
 pub struct Consensus {
     stage: Stage,
@@ -133,7 +143,8 @@ impl Consensus {
     /// [`NotServing`](ConsensusOutput::NotServing) follows. Then those that are still missing may or may not be delivered later.
     /// To retry one safely, give it an id, and let the state ignore the ids that it has seen.
     ///
-    /// For a linearizable read, propose an entry that changes nothing, and read when it is delivered.
+    /// For a linearizable read, propose an entry that changes nothing, and read when it is delivered. It needs an id that no server
+    /// has used before, such as a random one, so that an older entry is not taken for it.
     ///
     /// # Errors
     ///

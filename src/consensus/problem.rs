@@ -1,7 +1,7 @@
 use thiserror::Error;
 
 use crate::election::Servers;
-use crate::types::ServerId;
+use crate::types::{ServerId, Zxid};
 
 /// A lasting condition that only an operator can end. Nothing was changed because of it.
 ///
@@ -56,5 +56,15 @@ pub enum EnsembleProblem {
     Emptied {
         /// The voters that have started as new.
         servers: Vec<ServerId>,
+    },
+    /// The servers have different states, and no quorum agrees. They continue, but take no snapshots. Only the leader reports this.
+    #[error(
+        "the states of the servers differ since {zxid} or earlier, and no quorum agrees. Start the servers that are down. If \
+         a machine is not deterministic, correct it. Then restart the servers one by one: each rebuilds its state from its disk"
+    )]
+    #[non_exhaustive]
+    StatesDiffer {
+        /// The zxid at which that was first found.
+        zxid: Zxid,
     },
 }

@@ -1,6 +1,6 @@
 //! A `Consensus` whose storage is read: passes inputs to the protocol, and turns its results into outputs.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
@@ -40,7 +40,7 @@ impl Running {
     ) -> Self {
         let mut protocol =
             Protocol::new(config.protocol(), recovered, lineage, &mut SeededRng::new(config.seed));
-        protocol.set_members(config.members(), &[]);
+        protocol.set_members(with_voters(&protocol, config.members()), &[]);
         protocol.start(now.time);
         Self {
             protocol,
@@ -70,6 +70,7 @@ impl Running {
             ConsensusInput::Snapshot { zxid, state } => self.snapshots.handle_state(zxid, &state),
             ConsensusInput::PeerGone(peer) => protocol.handle_peer_gone(now, peer),
             ConsensusInput::SetMembers(members) => {
+                let members = with_voters(protocol, members);
                 protocol.set_removed(!members.contains(&self.server));
                 protocol.set_members(members, &[]);
             }
@@ -245,4 +246,10 @@ impl Running {
             outputs.push_back(ConsensusOutput::NotServing);
         }
     }
+}
+
+/// Adds the voters in effect, without which there might be no quorum.
+fn with_voters(protocol: &Protocol, mut members: BTreeSet<ServerId>) -> BTreeSet<ServerId> {
+    members.extend(protocol.zab.quorum().voters());
+    members
 }

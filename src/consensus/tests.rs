@@ -275,6 +275,14 @@ fn voters_are_replaced_under_load_and_the_old_leader_hands_over() {
 }
 
 #[test]
+fn voters_stay_members_although_the_host_omits_them() {
+    let mut net = Net::new(0, 3, 3);
+    net.commit(sid(1));
+    (1..=3).for_each(|number| net.input(sid(number), ConsensusInput::SetMembers([sid(number)].into())));
+    net.commit(sid(1));
+}
+
+#[test]
 fn leader_that_stops_names_a_successor() {
     let mut net = Net::new(2, 3, 3);
     net.commit(sid(1));

@@ -32,6 +32,13 @@ pub(crate) const ANSWER_COST: u64 = 5;
 /// The cost of registering one watch again after a reconnect, in visited nodes.
 pub(crate) const RESTORE_COST: u64 = 10;
 
+/// The least cost of a call of a machine. Its reply costs one more unit for each [`REPLY_PER_UNIT`] bytes.
+pub(crate) const CALL_COST: u64 = 5;
+pub(crate) const REPLY_PER_UNIT: u64 = 64;
+
+/// The cost of the time that a call of a machine was measured to take.
+pub(crate) const WORK_PER_MICROSECOND: u64 = 10;
+
 // Windows.
 
 /// The total cost of the expensive writes in flight at which further ones wait. It takes a few milliseconds.

@@ -45,6 +45,7 @@ fn answer_size(answer: &Answer) -> usize {
             page.entries.iter().map(|entry| size_of_val(entry) + entry.name.len() + entry.data.len()).sum()
         }
         Answer::Changes(page) => page.changes.iter().map(change_size).sum(),
+        Answer::Machine(answer) => answer.bytes.len(),
         Answer::Done | Answer::Compacted { .. } => 0,
     }
 }
@@ -57,6 +58,7 @@ fn written_size(written: &WriteResult) -> usize {
     match written {
         WriteResult::Created { path, .. } => path.as_str().len(),
         WriteResult::Multi(all) => all.iter().map(|one| size_of::<WriteResult>() + written_size(one)).sum(),
+        WriteResult::Replied(reply) => reply.bytes.len(),
         WriteResult::Deleted
         | WriteResult::TreeDeleted { .. }
         | WriteResult::DataSet(_)

@@ -2,6 +2,7 @@ mod acknowledged;
 mod backups;
 mod held;
 mod inbounds;
+mod machines;
 mod problems;
 mod requests;
 mod status;
@@ -24,6 +25,7 @@ use acknowledged::SavedRecord;
 use backups::Backups;
 use held::HeldRequests;
 use inbounds::Inbounds;
+use machines::MachineLog;
 use problems::ProblemLog;
 use wakes::DelayedWakes;
 
@@ -37,6 +39,7 @@ use super::{
 use crate::codec;
 use crate::consensus::{StorageDone, StorageTask};
 use crate::load::limits::{MAX_INPUTS, TIME_SLICE};
+use crate::machine::{MachineStatus, MachineTaskDone};
 use crate::peer::{
     Detail, EnsembleProblem, Input, Inspection, ListCursor, Message, Output, Peer, SessionRequest, Status,
 };
@@ -66,6 +69,7 @@ pub(super) enum Command {
     },
     Inspect(Detail, oneshot::Sender<Inspection>),
     Problems(oneshot::Sender<Vec<EnsembleProblem>>),
+    Machines(oneshot::Sender<Vec<MachineStatus>>),
     Subscribe(EventSink),
     /// Asks for the data of a backup. The answer is `None` if the server does not serve.
     Backup(oneshot::Sender<Option<StoredState>>),
@@ -124,6 +128,7 @@ pub(super) struct Driver {
     /// Whether the storage was asked to close.
     closing: bool,
     problems: ProblemLog,
+    machine_log: MachineLog,
     /// When to check again whether the server serves.
     serving_check_at: Time,
     /// Whether the last check found that the server was not serving clients.
@@ -143,9 +148,10 @@ type EndedCall = (u64, Result<Completion, StorageError>);
 /// at the end).
 pub(super) type StateRead = (StateReader, Result<Option<StatePart>, StorageError>);
 
-/// The result of a successful storage call.
+/// The result of a successful storage call, or of a task of the machines.
 enum Completion {
     Task(StorageDone),
+    Machines(MachineTaskDone),
     Done,
 }
 
@@ -199,6 +205,7 @@ impl Driver {
             wrote_final_batch: false,
             closing: false,
             problems: ProblemLog::default(),
+            machine_log: MachineLog::default(),
             serving_check_at: Time::ZERO,
             was_not_serving: false,
         }
@@ -302,6 +309,11 @@ impl Driver {
             self.calls.end(number);
             let input = match completion? {
                 Completion::Task(done) => done.into(),
+                Completion::Machines(done) => {
+                    self.peer.handle_machine_task(now, done);
+                    any = true;
+                    continue;
+                }
                 Completion::Done => continue,
             };
             self.feed(now, input);
@@ -327,6 +339,7 @@ impl Driver {
                     }
                 }
                 Poll::Ready(Some(Command::Problems(answer))) => drop(answer.send(self.peer.problems(now))),
+                Poll::Ready(Some(Command::Machines(answer))) => drop(answer.send(self.peer.machines())),
                 Poll::Ready(Some(Command::Subscribe(sink))) => {
                     self.events.retain(|sink| !sink.is_closed());
                     self.events.push(sink);
@@ -438,7 +451,7 @@ impl Driver {
                 Output::Halt(why) => return Err(why.into()),
             }
         }
-        Ok(any)
+        Ok(self.start_machine_tasks(now) || any)
     }
 
     fn send(&self, to: ServerId, lane: Lane, message: &Message) {
@@ -541,6 +554,7 @@ impl Future for Driver {
                 self.answer_status_waiters(now);
                 self.warn_if_not_serving(now);
                 self.log_problems(now);
+                self.log_machines(now);
             }
             let was_closing = (self.wrote_final_batch, self.closing);
             if self.stopping && self.close_storage(now) {

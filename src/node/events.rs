@@ -104,8 +104,8 @@ pub(super) fn trace(server: ServerId, event: &PeerEvent) {
         PeerEvent::LinkReset { peer, reason } => info!(%server, %peer, reason, "a link was lost"),
         PeerEvent::StatesDiffer { zxid, digests } => error!(
             %server, %zxid, ?digests,
-            "the states of the servers differ, and no majority agrees; start the servers that are down, or \
-             restart the running servers one by one: each rebuilds its state from its disk",
+            "the states of the servers differ, and no majority agrees; start the servers that are down, check that \
+             your machines are deterministic, or restart the running servers one by one: each rebuilds its state from its disk",
         ),
         PeerEvent::TooManyEvents { limit, disconnected } => warn!(
             %server, limit, disconnected,

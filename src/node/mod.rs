@@ -55,6 +55,7 @@ pub(crate) use stored_state::{StatePart, StateReader, StoredState};
 use driver::{Command, Driver, StateRead};
 use unsent::Budget;
 
+use crate::machine::MachineStatus;
 use crate::peer::{
     ConfigError, Detail, Ensemble, EnsembleProblem, Inspection, Limits, SessionRequest, Status,
 };
@@ -167,7 +168,7 @@ impl Node {
             monitor.attach(node.connector());
         }
         let run = async move {
-            let peer = recovery::recover(&shared.config, storage.as_ref(), clock.as_ref()).await?;
+            let peer = recovery::recover(&shared.config, storage.as_ref(), &clock).await?;
             shared.is_recovering.store(false, Ordering::Relaxed);
             Driver::new(peer, shared, transport, storage, clock, receiver, monitor).await
         };
@@ -292,6 +293,17 @@ impl Node {
     pub async fn problems(&self) -> Result<Vec<EnsembleProblem>, NodeStopped> {
         let (sender, receiver) = oneshot::channel();
         self.command(Command::Problems(sender))?;
+        receiver.await.map_err(|_| NodeStopped)
+    }
+
+    /// Returns the status of each of the host's machines: its version, and how long its calls take.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the server has stopped.
+    pub async fn machines(&self) -> Result<Vec<MachineStatus>, NodeStopped> {
+        let (sender, receiver) = oneshot::channel();
+        self.command(Command::Machines(sender))?;
         receiver.await.map_err(|_| NodeStopped)
     }
 

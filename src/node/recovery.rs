@@ -1,8 +1,11 @@
+use std::sync::Arc;
+
 use futures::future::join;
 
 use super::{Clock, NodeConfig, NodeError};
 
-use crate::peer::{Peer, ReplicatedState, RestoreError, StateRestore};
+use crate::machine::Machines;
+use crate::peer::{Halt, Peer, PeerConfig, PeerError, ReplicatedState, RestoreError, StateRestore};
 use crate::storage::Storage;
 use crate::types::{DiskState, Epoch, Zxid};
 
@@ -13,7 +16,7 @@ const REPLAY_LEN: usize = 1 << 20;
 pub(super) async fn recover(
     config: &NodeConfig,
     storage: &dyn Storage,
-    clock: &dyn Clock,
+    clock: &Arc<dyn Clock>,
 ) -> Result<Peer, NodeError> {
     let server = config.peer.server;
     let recovered = storage.recover().await?;
@@ -48,16 +51,25 @@ pub(super) async fn recover(
             );
         }
     }
+    let mut config = config.peer.clone();
+    if !config.machines.is_empty() {
+        config.machines = storage.skipped().await?.into_iter().fold(config.machines, Machines::skipping);
+        let clock = Arc::clone(clock);
+        config.machines.set_stopwatch(move || clock.now().time);
+    }
     let state = match recovered.snapshot {
-        Some(zxid) => Some(restore(config, storage, zxid).await?),
+        Some(zxid) => Some(restore(&config, storage, zxid).await?),
         None => None,
     };
-    let mut peer = Peer::new(config.peer.clone(), recovered, state, clock.now())?;
+    let mut peer = Peer::new(config, recovered, state, clock.now()).map_err(|error| match error {
+        PeerError::Machine(error) => NodeError::Halted(error.into()),
+        error => error.into(),
+    })?;
     if let Some(record) = storage.acknowledged().await {
         peer.restore_acknowledged(&record);
     }
     replay(&mut peer, storage).await?;
-    Ok(peer)
+    peer.failed_machine().map_or(Ok(peer), |error| Err(Halt::Machine(error).into()))
 }
 
 /// Applies the committed entries of the log. The storage reads the next batch while the current batch is applied.
@@ -77,16 +89,17 @@ async fn replay(peer: &mut Peer, storage: &dyn Storage) -> Result<(), NodeError>
 
 /// Restores the snapshot at `zxid`. The storage reads the next chunk while the current chunk is decoded.
 async fn restore(
-    config: &NodeConfig,
+    config: &PeerConfig,
     storage: &dyn Storage,
     zxid: Zxid,
 ) -> Result<ReplicatedState, NodeError> {
-    let limits = &config.peer.limits;
+    let limits = &config.limits;
     let invalid = |cause| match cause {
         RestoreError::FeatureLevel(unsupported) => NodeError::Halted(unsupported.into()),
+        RestoreError::Machine(error) => NodeError::Halted(error.into()),
         cause => NodeError::Restore { zxid, cause },
     };
-    let mut restore = StateRestore::new(&config.peer);
+    let mut restore = StateRestore::new(config);
     let mut offset = 0_u64;
     let read = |offset| storage.read_snapshot(zxid, offset, limits.snapshot_chunk);
     let mut chunk = read(offset).await?;

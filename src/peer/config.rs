@@ -5,6 +5,7 @@ use thiserror::Error;
 use crate::consensus::ProtocolConfig;
 use crate::election::ElectionConfig;
 use crate::load::Load;
+use crate::machine::Machines;
 use crate::quorum::Quorum;
 use crate::session::{DEFAULT_ANSWERS_LEN, MAX_UNACKNOWLEDGED_ANSWERS};
 use crate::types::{ClusterId, ServerId, VersionRange};
@@ -17,10 +18,10 @@ use super::{Ensemble, EnsembleError};
 const MAX_DATA_LEN: usize = 4 << 20;
 
 /// The feature levels that this version of the library supports.
-pub(crate) const LEVELS: VersionRange = VersionRange::new(1, 3);
+pub(crate) const LEVELS: VersionRange = VersionRange::new(1, 4);
 
 /// The highest feature level to which a leader of this version raises the ensemble. The previous release supports this
-/// level as well, so an ensemble can always be downgraded to that release.
+/// level as well, so an ensemble can be downgraded to that release, until it uses a machine.
 const HIGHEST_INTRODUCED: u16 = 1;
 
 /// The timeouts and intervals of elections, heartbeats and sessions.
@@ -205,6 +206,7 @@ pub struct PeerConfig {
     pub limits: Limits,
     /// The seed of all random numbers. Use fresh entropy at every start in production, and a fixed seed in tests.
     pub seed: [u8; 32],
+    pub(crate) machines: Machines,
     waits_for_sync: bool,
     pub(crate) founds_when_all_are_new: bool,
     /// Whether `ensemble` counts only until the server has stored members. Then nobody edits it, and it is never adopted.
@@ -227,6 +229,7 @@ impl PeerConfig {
             timing: Timing::default(),
             limits: Limits::default(),
             seed,
+            machines: Machines::new(),
             waits_for_sync: false,
             founds_when_all_are_new: false,
             list_is_only_initial: false,
@@ -247,6 +250,12 @@ impl PeerConfig {
         self.founds_when_all_are_new = founds;
     }
 
+    /// Sets the host's own state machines. The host of a [`Peer`](super::Peer) must then run its
+    /// [tasks](super::Peer::poll_machine_task).
+    pub fn set_machines(&mut self, machines: Machines) {
+        self.machines = machines;
+    }
+
     /// Checks the configuration.
     ///
     /// # Errors
@@ -257,6 +266,9 @@ impl PeerConfig {
             return Err(ConfigError::NotAMember(self.server));
         }
         self.ensemble.check()?;
+        if let Some((name, problem)) = self.machines.find_invalid() {
+            return Err(ConfigError::Machine(name, problem));
+        }
         if self.standalone && self.waits_for_sync {
             return Err(ConfigError::AloneWithoutVote);
         }
@@ -387,4 +399,7 @@ pub enum ConfigError {
     /// A lower bound is above its upper bound.
     #[error("`{0}` must not be larger than `{1}`")]
     Reversed(&'static str, &'static str),
+    /// The machine with this name cannot be used, for this reason.
+    #[error("the machine {0:?} is invalid: {1}")]
+    Machine(String, &'static str),
 }

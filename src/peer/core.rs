@@ -4,6 +4,7 @@ use std::time::Duration;
 use crate::codec::Encoder;
 use crate::consensus::Protocol;
 use crate::election::Notification;
+use crate::machine::MachineError;
 use crate::types::{EnsembleId, Now, Recovered, SeededRng, ServerId, Time};
 
 use super::members::Members;
@@ -30,6 +31,8 @@ pub(super) struct Core {
     /// A running count of the work done, in units of one output or one visited znode. It excludes visits in the current
     /// tree, which the tree counts itself.
     pub(super) work_done: u64,
+    /// What the simulator has found wrong with a machine during a query. The server halts at the end of the step.
+    pub(super) failed_query: Option<Box<MachineError>>,
     /// The earliest time at which to warn again about a server that is unknown or belongs to another ensemble.
     next_reports: BTreeMap<ServerId, Time>,
 }
@@ -54,6 +57,7 @@ impl Core {
             message_encoder: Encoder::new(),
             outputs: VecDeque::new(),
             work_done: 0,
+            failed_query: None,
             next_reports: BTreeMap::new(),
         }
     }
@@ -65,7 +69,7 @@ impl Core {
 
     /// Returns the work that the server has done since it started, in visited nodes and outputs.
     pub(super) fn work_done(&self) -> u64 {
-        self.work_done + self.state.tree.visits()
+        self.work_done + self.state.tree.visits() + self.state.machines.work_done()
     }
 
     /// Returns whether this server is in read-only mode. It enters the mode after looking for a leader for

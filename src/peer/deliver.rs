@@ -3,10 +3,10 @@
 use bytes::Bytes;
 
 use crate::codec;
-use crate::types::{LoggedTransaction, Transaction, Txn, Zxid};
+use crate::types::{EntryKind, Transaction, Txn, Zxid};
 
 use super::members::concerns_members;
-use super::replica::HeldTransaction;
+use super::replica::Committed;
 use super::{CloseReason, Halt, Peer, Role, UnsupportedLevel};
 
 impl Peer {
@@ -16,23 +16,25 @@ impl Peer {
             return;
         }
         let len = payload.len();
-        let transaction = match self.leader.as_mut().and_then(|leader| leader.take_proposed(zxid)) {
-            Some(transaction) => transaction,
-            None => match codec::decode_shared(payload) {
-                Ok(LoggedTransaction::V1(transaction)) => transaction,
-                Err(error) => return self.halt(Halt::Undecodable { zxid, cause: error.to_string() }),
-            },
-        };
+        let (kind, transaction): (_, Transaction) =
+            match self.leader.as_mut().and_then(|leader| leader.take_proposed(zxid)) {
+                Some(entry) => entry,
+                None => match codec::decode_shared(payload) {
+                    Ok(entry) => entry,
+                    Err(error) => return self.halt(Halt::Undecodable { zxid, cause: error.to_string() }),
+                },
+            };
         if let Txn::FeatureLevel(level) = transaction.txn
             && let Err(unsupported) = UnsupportedLevel::check(level, self.core.config.levels)
         {
             return self.halt(Halt::FeatureLevel(unsupported));
         }
-        if self.has_unfinished() || self.clients.must_wait(&self.core, &transaction) {
-            self.hold(HeldTransaction { zxid, transaction, len });
+        let committed = Committed { zxid, kind, transaction, len };
+        if self.has_unfinished() || self.clients.must_wait(&self.core, &committed.transaction) {
+            self.hold(committed);
             self.apply_some_held();
         } else {
-            self.apply(zxid, &transaction, len);
+            self.apply(&committed);
         }
     }
 
@@ -66,24 +68,23 @@ impl Peer {
             self.handle_leader_replies();
             return true;
         }
-        let may = |held: &HeldTransaction| !self.clients.must_wait(&self.core, &held.transaction);
-        let Some(HeldTransaction { zxid, transaction, len }) = self.replica.apply_queue.release_if(may)
-        else {
+        let may = |held: &Committed| !self.clients.must_wait(&self.core, &held.transaction);
+        let Some(committed) = self.replica.apply_queue.release_if(may) else {
             return false;
         };
-        self.apply(zxid, &transaction, len);
+        self.apply(&committed);
         true
     }
 
     /// Queues a committed transaction to be applied later. If too many are held, disconnects the client whose deferred
     /// answers block the queue.
-    fn hold(&mut self, held: HeldTransaction) {
+    fn hold(&mut self, held: Committed) {
         if let Some(leader) = &mut self.leader {
             leader.handle_held(self.core.now.time, held.zxid);
         }
         self.replica.apply_queue.hold(held);
         while self.replica.apply_queue.exceeds_limits(&self.core.config.limits)
-            && let Some(HeldTransaction { transaction, .. }) = self.replica.apply_queue.first_held()
+            && let Some(Committed { transaction, .. }) = self.replica.apply_queue.first_held()
             && self.clients.must_wait(&self.core, transaction)
             && let Some(origin) = transaction.origin
         {
@@ -92,9 +93,17 @@ impl Peer {
     }
 
     /// Applies a transaction. Watch events are sent before the answers that show the new state.
-    fn apply(&mut self, zxid: Zxid, transaction: &Transaction, len: usize) {
+    fn apply(&mut self, committed: &Committed) {
+        let Committed { zxid, kind, ref transaction, .. } = *committed;
         self.clients.handle_acl_changes(&mut self.core, zxid, &transaction.txn);
-        let outcome = self.replica.apply(&mut self.core, zxid, transaction, len);
+        let outcome = match self.replica.apply(&mut self.core, committed) {
+            Ok(outcome) => outcome,
+            Err(error) => return self.halt(error.into()),
+        };
+        if kind == EntryKind::Install {
+            // So a program without this machine notices that when it starts.
+            self.core.protocol.zab.persist_committed();
+        }
         if self.replica.changes.iter().any(|change| concerns_members(&change.path)) {
             // Persist the commit point, so that a restart applies this change again. The restarted server needs the
             // addresses of all voters.

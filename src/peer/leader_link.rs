@@ -4,9 +4,11 @@ use crate::types::{ClientId, ErrorCode, Origin, ServerId, pop_front_if};
 use crate::zab::Confirmation;
 
 use super::leader::ConfirmedReply;
-use super::leader::messages::{DeferredReply, HeartbeatAck, LeaderReply, LeaderRequest, UrgentReply};
+use super::leader::messages::{
+    DeferredReply, HeartbeatAck, LeaderReply, LeaderRequest, MACHINES_LEVEL, UrgentReply,
+};
 use super::members::may_change_members;
-use super::{CloseReason, Connected, Peer};
+use super::{CloseReason, Connected, Halt, Peer};
 
 impl Peer {
     /// Sends a request of a client to the leader. If there is no leader, closes the client.
@@ -136,6 +138,7 @@ impl Peer {
                 // This is the first request of a server that begins to serve.
                 leader.announce_level(core, from);
                 self.member_changes.record_list(from, &list);
+                leader.install_machines(core);
             }
             request => leader.handle_request(core, from, request),
         }
@@ -145,19 +148,23 @@ impl Peer {
     /// Compares the states of the servers if this server leads.
     pub(super) fn compare_states(&mut self) {
         if let Some(leader) = &mut self.leader {
-            leader.compare_states(&self.core);
+            leader.compare_states(&self.core, self.replica.wants_full_digests(&self.core));
             self.send_replies();
         }
     }
 
     /// Sends the digest of the current state if the leader asked for it.
     pub(super) fn reach_checkpoint(&mut self) {
-        while let Some(digest) = self.replica.reach_checkpoint(&mut self.core) {
-            // A failure to send can be ignored: losing the link to the leader also ends this server's comparison of states.
-            let _lost_with_the_link = self.send_to_leader(digest);
-            let result = self.replica.check_state();
-            self.halt_on_error(result);
+        while let Some(digest) = self.replica.reach_checkpoint(&mut self.core).transpose() {
+            self.send_digest(digest);
         }
+    }
+
+    pub(super) fn send_digest(&mut self, digest: Result<LeaderRequest, Halt>) {
+        // A failure to send can be ignored: losing the link to the leader also ends this server's comparison of states.
+        let result = digest.map(|digest| self.send_to_leader(digest));
+        let result = result.and_then(|_lost_with_the_link| self.replica.check_state(&self.core));
+        self.halt_on_error(result);
     }
 
     /// Sends the replies that waited for this confirmation: a quorum has confirmed that this server still led when it
@@ -240,14 +247,25 @@ impl Peer {
                 self.clients.confirm(core, client, number);
                 self.release_requests(client);
             }
-            LeaderReply::Supports { level } => core.leader_level = level.min(core.config.levels.highest),
-            LeaderReply::SendDigest { zxid } => {
-                if self.replica.open_checkpoint(core, zxid) {
+            LeaderReply::Supports { level } => {
+                core.leader_level = level.min(core.config.levels.highest);
+                if core.leader_level >= MACHINES_LEVEL && !core.config.machines.is_empty() {
+                    let offers = core.config.machines.offers().cloned().collect();
+                    // If the link is lost, the machines are reported to the next leader.
+                    let _lost_with_the_link = self.send_to_leader(LeaderRequest::Machines(offers));
+                }
+            }
+            LeaderReply::SendDigest { zxid } | LeaderReply::SendFullDigest { zxid } => {
+                if self.replica.open_checkpoint(
+                    core,
+                    zxid,
+                    matches!(reply, LeaderReply::SendFullDigest { .. }),
+                ) {
                     self.reach_checkpoint();
                 }
             }
             LeaderReply::QuorumDigest { zxid, digest } => {
-                let result = self.replica.handle_quorum_digest(zxid, digest);
+                let result = self.replica.handle_quorum_digest(core, zxid, digest);
                 self.halt_on_error(result);
             }
             LeaderReply::ReadIndex { token } => {

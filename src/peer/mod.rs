@@ -50,6 +50,7 @@ use thiserror::Error;
 
 use crate::consensus::other_voters;
 use crate::election::Servers;
+use crate::machine::{MachineError, MachineStatus, MachineTask, MachineTaskDone};
 use crate::tree::MemoryFault;
 use crate::types::{EnsembleId, LogEntry, LogOp, Now, Recovered, ServerId, Time, WriteBatch, Zxid};
 
@@ -128,6 +129,9 @@ pub enum PeerError {
         Servers(.0)
     )]
     NotAlone(Vec<ServerId>),
+    /// The data needs a machine that the configuration lacks.
+    #[error(transparent)]
+    Machine(#[from] MachineError),
 }
 
 impl Peer {
@@ -148,6 +152,7 @@ impl Peer {
         if config.standalone && !others.is_empty() {
             return Err(PeerError::NotAlone(others));
         }
+        replica::check_program(&config.machines, &recovered)?;
         let found = state.as_ref().map(ReplicatedState::applied);
         if recovered.snapshot != found {
             return Err(PeerError::State { expected: recovered.snapshot, found });
@@ -180,7 +185,7 @@ impl Peer {
     /// fit in memory. The peer has no outputs until all of them are applied.
     pub fn replay(&mut self, entries: Vec<LogEntry>) {
         for LogEntry { zxid, payload, .. } in entries {
-            if self.replica.replay_after(&self.core).is_some_and(|after| zxid.follows(after)) {
+            if self.replay_after().is_some_and(|after| zxid.follows(after)) {
                 self.deliver(zxid, payload);
             }
         }
@@ -214,8 +219,10 @@ impl Peer {
                 self.core.protocol.zab.handle_snapshot_read(now.time, learner, chunk)
             }
             Input::SnapshotSaved { zxid, offset } => {
-                if self.replica.handle_snapshot_saved(&mut self.core, zxid, offset) {
-                    self.clients.forget_changes(&self.core);
+                match self.replica.handle_snapshot_saved(&mut self.core, zxid, offset) {
+                    Ok(true) => self.clients.forget_changes(&self.core),
+                    Ok(false) => {}
+                    Err(why) => self.halt(why),
                 }
             }
             Input::SnapshotNotSaved { zxid, offset } => {
@@ -275,6 +282,23 @@ impl Peer {
         self.core.outputs.pop_front()
     }
 
+    /// Returns the next task of the host's [machines](PeerConfig::set_machines). Call it after the outputs are drained. Run each
+    /// task, on any thread, and pass its result to [`handle_machine_task`](Self::handle_machine_task).
+    pub fn poll_machine_task(&mut self) -> Option<MachineTask> {
+        self.replica.poll_machine_task()
+    }
+
+    /// Handles the result of a task, like an input.
+    pub fn handle_machine_task(&mut self, now: Now, done: MachineTaskDone) {
+        self.core.now = now;
+        self.replica.apply_queue.begin_step();
+        if !self.halted
+            && let Some(digest) = self.replica.handle_machine_task(&mut self.core, done).transpose()
+        {
+            self.send_digest(digest);
+        }
+    }
+
     /// Returns when [`handle_timeout`](Self::handle_timeout) is due. Only a `handle_` call or draining the outputs can
     /// change it. Once `handle_timeout` has run at `now` and the outputs are drained, the returned time is later than `now`.
     ///
@@ -327,7 +351,26 @@ impl Peer {
     /// Returns the conditions that an operator has to end. Usually there are none.
     #[must_use]
     pub fn problems(&self, now: Now) -> Vec<EnsembleProblem> {
-        self.core.protocol.founding_problem(now.time).into_iter().collect()
+        let differing = self
+            .leader
+            .as_ref()
+            .and_then(Leader::disagreement)
+            .map(|zxid| EnsembleProblem::StatesDiffer { zxid });
+        self.core.protocol.founding_problem(now.time).into_iter().chain(differing).collect()
+    }
+
+    /// Returns the status of each of the host's machines.
+    #[must_use]
+    pub fn machines(&self) -> Vec<MachineStatus> {
+        self.core.state.machines.statuses()
+    }
+
+    /// Returns why the peer has halted, if a machine has failed during the [replay](Self::replay).
+    pub(crate) fn failed_machine(&self) -> Option<MachineError> {
+        self.core.outputs.iter().find_map(|output| match output {
+            Output::Halt(Halt::Machine(error)) => Some(error.clone()),
+            _ => None,
+        })
     }
 
     /// Returns how much work the server has done since it started, in visited nodes and outputs. A step takes time in

@@ -6,13 +6,14 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::types::{
-    ChangePage, ClientId, EnsembleId, EntryPage, Epoch, Identity, Lane, Membership, Password, PersistId,
-    ReadResult, Refusal, ServerId, SessionId, SnapshotChunk, VersionRange, VoterList, WatchEvent, WriteBatch,
-    WriteResult, Zxid,
+    ChangePage, ClientId, Encoded, EnsembleId, EntryPage, Epoch, Identity, Lane, Membership, Password,
+    PersistId, ReadResult, Refusal, ServerId, SessionId, SnapshotChunk, VersionRange, VoterList, WatchEvent,
+    WriteBatch, WriteResult, Zxid,
 };
 
 use crate::consensus::Role;
 use crate::election::MissingVoters;
+use crate::machine::MachineError;
 use crate::zab::{CONFLICT_HELP, Conflict, SyncMode};
 
 use super::{Ensemble, Message};
@@ -139,6 +140,9 @@ pub enum Halt {
          faulty file; use another one"
     )]
     EpochsExhausted,
+    /// A machine of the host is missing, has panicked, or is not deterministic.
+    #[error(transparent)]
+    Machine(#[from] MachineError),
 }
 
 /// The ensemble uses a feature level that this server does not support. Nothing was changed.
@@ -216,6 +220,8 @@ pub enum Answer {
     Entries(EntryPage),
     /// The answer to [`Query::Changes`](crate::types::Query::Changes).
     Changes(ChangePage),
+    /// The answer to [`Query::Machine`](crate::types::Query::Machine).
+    Machine(Encoded),
 }
 
 /// Why a client was closed.

@@ -60,6 +60,9 @@ impl Peer {
                 break;
             }
         }
+        if let Some(error) = self.core.failed_query.take() {
+            self.halt(Halt::Machine(*error));
+        }
         if !self.halted {
             let is_establishing = self.core.protocol.role() == Role::Leading && !self.is_serving();
             let result = self.replica.save_snapshot(&mut self.core, is_establishing);
@@ -223,6 +226,8 @@ impl Peer {
                 if let Some(leader) = &mut self.leader {
                     // The learner reports again if its disk is still full.
                     leader.record_disk_full(learner, false);
+                    leader.forget_offers(learner);
+                    leader.forget_comparison(learner);
                 }
                 self.core.event(PeerEvent::LearnerSync { learner, mode });
             }

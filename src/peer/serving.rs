@@ -66,6 +66,7 @@ impl Peer {
         if let Some(leader) = &mut self.leader {
             leader.reap(&mut self.core);
             leader.raise_feature_level(&mut self.core);
+            leader.install_machines(&mut self.core);
             self.member_changes.adopt_list(leader, &mut self.core);
         }
         self.core.protocol.update_role(self.core.now.time);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Either, Shared, join, select};
 
-use crate::client::{Client, ClientError, Created, Multi, WatchItem};
+use crate::client::{Client, ClientError, Created, Multi, SendCommand, WatchItem};
 use crate::types::{ErrorCode, ExpectedVersion, Refusal, WatchEventKind, WriteResult, ZnodePath, Zxid};
 
 use super::RecipeError;
@@ -128,6 +128,13 @@ impl Guard {
     /// Returns an error if the session has ended. The end of the session also releases the guard.
     pub async fn release(self) -> Result<(), RecipeError> {
         self.place.leave().await
+    }
+}
+
+impl<M> SendCommand<M> {
+    /// Executes the command only if the guard is still held. Otherwise it is refused with [`NoNode`](ErrorCode::NoNode).
+    pub fn guarded_by(self, guard: &Guard) -> Self {
+        self.check_created_at(guard.path(), guard.node().stat.czxid)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Translates paths for a client with a chroot, which sees one subtree as the whole tree.
 
+use crate::machine::name_in;
 use crate::node::Delivery;
 use crate::peer::{Answer, Request, WatchRequest};
 use crate::types::{Query, Read, ReadResult, RequestPath, WatchEvent, Write, WriteResult, ZnodePath};
@@ -19,6 +20,12 @@ impl Chroot {
             return;
         }
         match request {
+            Request::ConditionalWrite(command) if command.conditions.has_command() => {
+                if let Write::Multi(writes) = &mut command.write {
+                    writes.iter_mut().rev().skip(1).for_each(|check| self.enter_write(check));
+                }
+            }
+            Request::Read { read: Read::Exists { path }, .. } => self.enter_watched(path),
             Request::Write { write, .. } => self.enter_write(write),
             Request::ConditionalWrite(conditional) => self.enter_write(&mut conditional.write),
             Request::Read { read, .. } => self.enter_read(read),
@@ -26,13 +33,16 @@ impl Chroot {
                 self.enter_path(path)
             }
             Request::Watch(watch) => match watch {
-                WatchRequest::Add { path, .. }
-                | WatchRequest::Remove { path, .. }
-                | WatchRequest::Check { path, .. }
-                | WatchRequest::Resume { path, .. } => self.enter_path(path),
+                WatchRequest::Add { path, .. } | WatchRequest::Resume { path, .. } => self.enter_path(path),
+                WatchRequest::Remove { path, .. } | WatchRequest::Check { path, .. } => {
+                    self.enter_watched(path)
+                }
                 WatchRequest::Restore { data, exist, child, persistent, recursive, .. } => {
-                    let lists = [data, exist, child, persistent, recursive];
-                    lists.into_iter().flatten().for_each(|path| self.enter_path(path));
+                    [data, exist].into_iter().flatten().for_each(|path| self.enter_watched(path));
+                    [child, persistent, recursive]
+                        .into_iter()
+                        .flatten()
+                        .for_each(|path| self.enter_path(path));
                 }
             },
             _ => {}
@@ -88,6 +98,13 @@ impl Chroot {
         }
     }
 
+    /// Like `enter_path`, for the requests by which a client watches a machine. Machines are the same for all clients.
+    fn enter_watched(&self, path: &mut RequestPath) {
+        if name_in(path.as_str()).is_none() {
+            self.enter_path(path);
+        }
+    }
+
     /// Prepends the chroot to `path`. Leaves a relative path unchanged, so that the servers still refuse it.
     fn enter_path(&self, path: &mut RequestPath) {
         if path.as_str() == "/" {
@@ -132,6 +149,22 @@ impl Chroot {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::{Condition, Conditions, ExpectedVersion};
+
+    #[test]
+    fn only_a_command_leaves_the_root_for_the_node_of_a_machine() {
+        let chroot = Chroot::new(ZnodePath::parse("/app").unwrap());
+        let set =
+            |path: &str| Write::SetData { path: path.into(), data: None, expected: ExpectedVersion::Any };
+        let command = Conditions::default().with(0, Condition::Command);
+        for (conditions, sent) in
+            [(command, "/zookeeper/machines/m"), (Conditions::default(), "/app/zookeeper/machines/m")]
+        {
+            let mut request = Request::write_if(set("/zookeeper/machines/m"), conditions, None);
+            chroot.enter(&mut request);
+            assert_eq!(request.as_write(), Some(&set(sent)));
+        }
+    }
 
     #[test]
     fn prefix_of_ephemerals_matches_nothing_beside_the_root() {

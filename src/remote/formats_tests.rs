@@ -11,10 +11,10 @@ use crate::peer::{
     Answer, CloseReason, Connected, MemberChange, ReadLevel, Reply, Request, SessionRequest, WatchRequest,
 };
 use crate::types::{
-    Acl, ChangePage, ChildCursor, ChildEntry, ClientId, Condition, Conditions, Credentials, EntryPage,
-    ErrorCode, ExpectedVersion, Identity, NodeChange, NumberedRequest, Password, Query, Read, ReadResult,
-    RequestId, ServerId, SessionId, Stat, WallTime, WatchEvent, WatchEventKind, WatchMode, WatchTarget,
-    Write, WriteResult, Zxid,
+    Acl, ChangePage, ChildCursor, ChildEntry, ClientId, Condition, Conditions, Credentials, Encoded,
+    EntryPage, ErrorCode, ExpectedVersion, Identity, NodeChange, NumberedRequest, Password, Query, Read,
+    ReadResult, RequestId, ServerId, SessionId, Stat, WallTime, WatchEvent, WatchEventKind, WatchMode,
+    WatchTarget, Write, WriteResult, Zxid,
 };
 
 const ZXID: Zxid = Zxid::from_u64(3);
@@ -63,6 +63,7 @@ fn queries() -> Vec<Query> {
     vec![
         Query::Entries { path: path(), after: "b".into(), limit: 2 },
         Query::Changes { path: path(), since: ZXID },
+        Query::Machine { path: path(), query: "xy".into() },
     ]
 }
 
@@ -126,6 +127,7 @@ fn answers() -> Vec<Answer> {
             changes: vec![NodeChange { zxid: ZXID, path: event().path, data: Some("xy".into()) }],
             through: ZXID,
         }),
+        Answer::Machine(Encoded { bytes: "xy".into(), hash: 1 }),
     ]
 }
 
@@ -151,6 +153,7 @@ fn write_results() -> Vec<WriteResult> {
         WriteResult::AclSet(STAT),
         WriteResult::Checked,
         WriteResult::Multi(vec![WriteResult::Deleted]),
+        WriteResult::Replied(Encoded { bytes: "xy".into(), hash: 1 }),
     ]
 }
 
@@ -185,6 +188,7 @@ fn existing_formats_are_unchanged() {
         Condition::ModifiedAt(ZXID),
         Condition::Absent,
         Condition::OrReplace,
+        Condition::Command,
     ]);
     list.compare("src/remote/formats.txt");
 }

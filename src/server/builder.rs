@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::local_options;
 use crate::client::ClientOptions;
+use crate::machine::{Machine, Machines};
 use crate::node::{Monitor, NodeConfig};
 use crate::peer::{Limits, Timing};
 use crate::remote::{CONNECTIONS, ClientTlsConfig};
@@ -46,6 +47,7 @@ pub struct ServerBuilder {
     pub(super) storage: Option<Arc<dyn Storage>>,
     pub(super) timing: Option<Timing>,
     pub(super) limits: Option<Limits>,
+    pub(super) machines: Machines,
     pub(super) monitors: Vec<Arc<dyn Monitor>>,
     pub(super) client_options: ClientOptions,
     pub(super) clients: Option<String>,
@@ -80,6 +82,7 @@ impl ServerBuilder {
             storage: None,
             timing: None,
             limits: None,
+            machines: Machines::new(),
             monitors: Vec::new(),
             client_options: local_options(),
             clients: None,
@@ -209,6 +212,17 @@ impl ServerBuilder {
     /// Sets the limits of the server.
     pub fn limits(self, limits: Limits) -> Self {
         Self { limits: Some(limits), ..self }
+    }
+
+    /// Adds a state machine of the host. It takes effect once all members have it. Clients reach it by
+    /// [`Client::machine`](crate::Client::machine).
+    pub fn machine<M: Machine>(self, name: &str) -> Self {
+        Self { machines: self.machines.with::<M>(name), ..self }
+    }
+
+    /// Adds the next version of a [`machine`](Self::machine); see [`Machines::with_upgrade`].
+    pub fn machine_upgrade<Old: Machine, New: Machine + From<Old>>(self, name: &str) -> Self {
+        Self { machines: self.machines.with_upgrade::<Old, New>(name), ..self }
     }
 
     /// Adds a monitor.

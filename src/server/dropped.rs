@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch::Receiver;
-use tokio::time::timeout;
+use tokio::task::AbortHandle;
+use tokio::time::{sleep, timeout};
 
 use super::StopReason;
 use crate::platform::Platform;
@@ -14,28 +15,46 @@ use crate::platform::Platform;
 /// How long a start waits. A dropped server keeps running if the host has a clone of its node.
 const WAIT: Duration = Duration::from_secs(5);
 
+#[derive(Clone)]
 struct Stopping {
     platform: Weak<dyn Platform>,
     dir: PathBuf,
     ended: Receiver<Option<StopReason>>,
+    /// The task that has the port for clients. It ends only after the drop, even if the server has stopped long before.
+    accepting: Option<AbortHandle>,
+}
+
+impl Stopping {
+    fn has_port(&self) -> bool {
+        self.accepting.as_ref().is_some_and(|task| !task.is_finished())
+    }
 }
 
 static STOPPING: Mutex<Vec<Stopping>> = Mutex::new(Vec::new());
 
-pub(super) fn record(platform: &Arc<dyn Platform>, dir: &Path, ended: Receiver<Option<StopReason>>) {
+pub(super) fn record(
+    platform: &Arc<dyn Platform>,
+    dir: &Path,
+    ended: Receiver<Option<StopReason>>,
+    accepting: Option<AbortHandle>,
+) {
     let mut stopping = STOPPING.lock();
-    stopping.push(Stopping { platform: Arc::downgrade(platform), dir: dir.to_owned(), ended });
-    stopping.retain(|server| server.ended.has_changed().is_ok());
+    stopping.push(Stopping { platform: Arc::downgrade(platform), dir: dir.to_owned(), ended, accepting });
+    stopping.retain(|server| server.ended.has_changed().is_ok() || server.has_port());
 }
 
 /// Waits until no dropped server of this process uses `dir`, but not for long.
 pub(super) async fn wait_for(platform: &Arc<dyn Platform>, dir: &Path) {
     let is_same = |server: &&Stopping| server.dir == dir && server.platform.ptr_eq(&Arc::downgrade(platform));
-    let ended = STOPPING.lock().iter().rev().find(is_same).map(|server| server.ended.clone());
-    if let Some(ended) = ended {
-        // If it still runs, the start finds its port or its directory in use.
-        drop(timeout(WAIT, reason(ended)).await);
-    }
+    let Some(server) = STOPPING.lock().iter().rev().find(is_same).cloned() else { return };
+    let is_gone = async {
+        reason(server.ended.clone()).await;
+        while server.has_port() {
+            sleep(Duration::from_millis(1)).await;
+        }
+    };
+    // If it still runs, the start finds its port or its directory in use.
+    drop(timeout(WAIT, is_gone).await);
 }
 
 /// Waits until a server has ended.

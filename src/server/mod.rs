@@ -197,7 +197,8 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        dropped::record(&self.platform, &self.dir, self.ended.clone());
+        let accepting = self.accepting.as_ref().map(|task| task.0.abort_handle());
+        dropped::record(&self.platform, &self.dir, self.ended.clone(), accepting);
     }
 }
 

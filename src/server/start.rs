@@ -205,6 +205,10 @@ impl Start {
     fn configure(&self, mut config: NodeConfig) -> Result<NodeConfig, StartError> {
         config.peer.timing = self.settings.timing.clone().unwrap_or(config.peer.timing);
         config.peer.limits = self.settings.limits.clone().unwrap_or(config.peer.limits);
+        if !self.settings.machines.is_empty() {
+            config.peer.set_machines(self.settings.machines.clone());
+        }
+        config.peer.machines.is_simulated = !self.platform.has_threads();
         if self.settings.waits_for_sync {
             config.peer.set_waits_for_sync(true);
         }

@@ -8,9 +8,13 @@ use futures::future::try_join_all;
 use tokio_util::compat::TokioAsyncReadCompatExt as _;
 
 use super::*;
-use crate::node::EmbedError;
+use crate::machine::MachineError;
+use crate::machine::tests::Sum;
+use crate::node::{EmbedError, NodeError};
+use crate::peer::Halt;
 use crate::remote::{ClientCertificates, ConnectError, ConnectOptions, RemoteClients};
-use crate::storage::StorageError;
+use crate::storage::fs::OsFileSystem;
+use crate::storage::{StorageError, skip_transaction};
 use crate::transport::streams::Streams;
 use crate::transport::tcp::Security;
 
@@ -223,4 +227,37 @@ async fn create_founds_with_a_majority_and_only_once() {
     assert!(matches!(Server::create(options(1)).await, Err(StartError::Embed(EmbedError::Storage(_)))));
     let one = Server::start(options(1)).await.unwrap();
     assert_eq!(one.client().unwrap().get("/a").await.unwrap().bytes(), "x");
+}
+
+#[tokio::test]
+async fn panic_stops_the_server_at_each_start_until_its_command_is_skipped() {
+    let (dir, address, clients) = (Dir::new("panic"), free_address(), free_address());
+    let start = || alone(&dir.0, &address).clients(&clients).machine::<Sum>("sum").start();
+    let server = start().await.unwrap();
+    let sum = Client::connect(&format!("{clients}/zookeeper")).await.unwrap().machine::<Sum>("sum");
+    assert_eq!(sum.send(2).await, Ok(2));
+    let unlucky = tokio::spawn(sum.send(13).into_future());
+    let reason = server.stopped().await;
+    let StopReason::Failed(NodeError::Halted(Halt::Machine(MachineError::Panicked { zxid, .. }))) = reason
+    else {
+        panic!("{reason}")
+    };
+    assert!(reason.to_string().contains("on the command 13: \"assertion"), "{reason}");
+    drop(server);
+    let again = match start().await {
+        Ok(server) => server.stopped().await.to_string(),
+        Err(error) => error.to_string(),
+    };
+    assert!(again.contains(&format!("quorate skip DIRECTORY {zxid}")), "{again}");
+
+    let files = OsFileSystem::new(&dir.0).unwrap();
+    skip_transaction(&files, zxid).unwrap();
+    let server = start().await.unwrap();
+    assert!(matches!(skip_transaction(&files, zxid), Err(StorageError::Locked(_))));
+    assert_eq!(server.client().unwrap().machine::<Sum>("sum").send(3).await, Ok(5));
+    unlucky.abort();
+    server.stop().await;
+
+    let error = alone(&dir.0, &address).start().await.unwrap_err().to_string();
+    assert!(error.contains("version 1 of the machine \"sum\""), "{error}");
 }

@@ -14,6 +14,10 @@ pub const MAX_UNACKNOWLEDGED_ANSWERS: usize = 1024;
 /// The default of [`Limits::answers_len`](crate::peer::Limits::answers_len). A `Client` stays below it.
 pub(crate) const DEFAULT_ANSWERS_LEN: usize = 1 << 20;
 
+/// How many bytes of its machines' replies a session keeps. No leader can foresee their size, so they do not count towards
+/// `answers_len`. A further reply is sent once, but not kept. This is part of the replicated state, and must never change.
+const MAX_REPLIES_LEN: usize = 16 << 20;
+
 /// The largest number of digits that a sequential create appends to its path.
 const SEQUENCE_LEN: usize = 20;
 
@@ -61,6 +65,10 @@ pub(crate) fn expected_answer_len(write: &Write) -> usize {
     }
 }
 
+fn reply_len(answer: &Result<WriteResult, Refusal>) -> usize {
+    if let Ok(WriteResult::Replied(reply)) = answer { reply.bytes.len() } else { 0 }
+}
+
 /// The answers to the numbered writes of one session, ordered by request id.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Answers {
@@ -68,7 +76,9 @@ pub(super) struct Answers {
     /// The client has acknowledged all answers below this request id.
     acknowledged: RequestId,
     kept: VecDeque<StoredAnswer>,
+    /// The encoded size of the answers, without the replies of machines.
     len: usize,
+    replies_len: usize,
     digest: u64,
 }
 
@@ -102,11 +112,16 @@ impl Answers {
             Ok(WriteResult::Multi(results)) if results.iter().any(is_multi) => {
                 Err(ErrorCode::AnswerForgotten.into())
             }
+            answer if self.replies_len + reply_len(&answer) > MAX_REPLIES_LEN => {
+                Err(ErrorCode::AnswerForgotten.into())
+            }
             answer => answer,
         };
         let recorded = RecordedAnswer { zxid, answer };
         let (digest, len) = digest::answer_digest(scratch, request.id, recorded.zxid, &recorded.answer);
+        let len = len.saturating_sub(reply_len(&recorded.answer));
         self.len += len;
+        self.replies_len += reply_len(&recorded.answer);
         self.digest = self.digest.wrapping_add(digest);
         self.kept.push_back(StoredAnswer { number: request.id, len, digest, recorded });
     }
@@ -164,7 +179,33 @@ impl Answers {
     fn forget_oldest(&mut self) {
         if let Some(oldest) = self.kept.pop_front() {
             self.len -= oldest.len;
+            self.replies_len -= reply_len(&oldest.recorded.answer);
             self.digest = self.digest.wrapping_sub(oldest.digest);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::Encoded;
+
+    #[test]
+    fn replies_are_kept_up_to_a_limit_of_their_own() {
+        let reply = WriteResult::Replied(Encoded { bytes: vec![0; MAX_REPLIES_LEN / 4].into(), hash: 0 });
+        let mut answers = Answers::default();
+        for (id, acknowledged_below, is_kept) in
+            [(1, 1, true), (2, 1, true), (3, 1, true), (4, 1, true), (5, 1, false), (6, 2, true)]
+        {
+            let (id, acknowledged_below) = (RequestId::new(id), RequestId::new(acknowledged_below));
+            answers.record(
+                NumberedRequest { id, acknowledged_below },
+                Zxid::ZERO,
+                Ok(reply.clone()),
+                &mut Vec::new(),
+            );
+            assert_eq!(answers.recorded_answer(id).unwrap().answer.is_ok(), is_kept, "{id:?}");
+        }
+        assert!(answers.len_from(RequestId::default()) < 5 * OVERHEAD);
     }
 }

@@ -48,7 +48,8 @@ pub(super) fn answer_digest(
             put_bytes(scratch, &refusal);
         }
     }
-    (XxHash3_64::oneshot(scratch), scratch.len())
+    let unhashed = if let Ok(WriteResult::Replied(reply)) = answer { reply.bytes.len() } else { 0 };
+    (XxHash3_64::oneshot(scratch), scratch.len() + unhashed)
 }
 
 fn put_result(out: &mut Vec<u8>, result: &WriteResult) {
@@ -76,6 +77,10 @@ fn put_result(out: &mut Vec<u8>, result: &WriteResult) {
             out.push(7);
             put_u64(out, results.len() as u64);
             results.iter().for_each(|result| put_result(out, result));
+        }
+        WriteResult::Replied(reply) => {
+            out.push(8);
+            put_u64(out, reply.hash);
         }
     }
 }

@@ -19,7 +19,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use thiserror::Error;
 
-pub use file::{FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy, removed_entries_file_name};
+pub use file::{
+    FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy, removed_entries_file_name, skip_transaction,
+};
 pub(crate) use file::{complete_records, has_format_1};
 #[cfg(feature = "tokio")]
 pub(crate) use file::{has_data, io_error, lock_directory};
@@ -95,6 +97,12 @@ pub trait Storage: Send + Sync {
     /// Returns the last record that was [saved](Self::save_acknowledged), an earlier one, or `None`.
     async fn acknowledged(&self) -> Option<Bytes> {
         None
+    }
+
+    /// Returns the transactions that an operator has [kept from the machines](skip_transaction). Called once after `recover`, and
+    /// only by a server with machines. By default there are none.
+    async fn skipped(&self) -> Result<Vec<Zxid>, StorageError> {
+        Ok(Vec::new())
     }
 
     /// Waits until all running operations have finished, including those whose futures were dropped. After that the

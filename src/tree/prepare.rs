@@ -428,7 +428,13 @@ impl Validator<'_> {
             Some(Condition::CreatedAt(czxid)) if czxid != node.czxid => Err(ErrorCode::NoNode),
             Some(Condition::ModifiedAt(mzxid)) if mzxid != node.mzxid => Err(ErrorCode::BadVersion),
             Some(Condition::Absent) => Err(ErrorCode::NodeExists),
-            Some(Condition::CreatedAt(_) | Condition::ModifiedAt(_) | Condition::OrReplace) | None => Ok(()),
+            Some(
+                Condition::CreatedAt(_)
+                | Condition::ModifiedAt(_)
+                | Condition::OrReplace
+                | Condition::Command,
+            )
+            | None => Ok(()),
         }
     }
 

@@ -33,6 +33,8 @@ pub enum Condition {
     /// Only for a create that is not sequential: if the node exists, its data is replaced instead. That needs WRITE
     /// permission, and keeps the node's ACL and lifetime.
     OrReplace,
+    /// Only for a set of a [machine](crate::machine)'s node, after nothing but checks: the data is a command for the machine.
+    Command,
 }
 
 impl Condition {
@@ -42,6 +44,7 @@ impl Condition {
             Self::CreatedAt(_) | Self::ModifiedAt(_) => !matches!(write, Write::Create { .. }),
             Self::Absent => matches!(write, Write::Check { .. }),
             Self::OrReplace => matches!(write, Write::Create { mode, .. } if !mode.sequential),
+            Self::Command => matches!(write, Write::SetData { .. }),
         }
     }
 }
@@ -90,6 +93,11 @@ impl Conditions {
     /// Returns whether a server without conditions may execute the write all the same. If not, the write is refused.
     pub(crate) fn are_optional(&self) -> bool {
         self.0.iter().all(|(_, condition)| matches!(condition, Condition::CreatedAt(_)))
+    }
+
+    /// Returns whether the write is a command for a machine.
+    pub(crate) fn has_command(&self) -> bool {
+        self.0.iter().any(|(_, condition)| *condition == Condition::Command)
     }
 
     /// Returns whether each condition belongs to its own operation of `write`. Decoded conditions may not.

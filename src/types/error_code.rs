@@ -3,7 +3,8 @@ use thiserror::Error;
 
 /// Why a request was refused. The codes are ZooKeeper's, with a few additions.
 ///
-/// A refused request changed nothing, except with [`AnswerForgotten`](Self::AnswerForgotten). If the tree refuses a
+/// A refused request changed nothing, except with [`AnswerForgotten`](Self::AnswerForgotten) and
+/// [`ReplyTooLarge`](Self::ReplyTooLarge). If the tree refuses a
 /// write, the refusal is part of the log. Other refusals, such as `NotReadOnly` or `TooManyWatches`, depend on the
 /// server and are not logged.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Error, Serialize, Deserialize)]
@@ -102,6 +103,27 @@ pub enum ErrorCode {
          (`Limits::identities_per_client`)"
     )]
     TooManyIdentities = -1_005,
+    /// The servers have no machine of this name.
+    #[error("the servers have no machine of this name; add it to their program, or correct the name")]
+    NoMachine = -1_006,
+    /// The machine is not in effect, because some member lacks it. A `Client` waits instead of reporting this.
+    #[error("the machine takes effect once all members run and have it")]
+    MachineNotReady = -1_007,
+    /// The version of the machine that is in effect cannot decode the command or query, or would ignore a part of it.
+    #[error("the machine cannot decode the request; use the types of the version that is in effect")]
+    OtherTypes = -1_008,
+    /// The command or query is too large.
+    #[error("the request is larger than `Limits::data_len`, or than the 1 MiB of a remote client; split it")]
+    CommandTooLarge = -1_009,
+    /// The command was executed, or the query answered, but the result cannot be sent.
+    #[error("the machine has handled the request, but its result has more than 4 MiB, or cannot be encoded")]
+    ReplyTooLarge = -1_010,
+    /// An operator has kept the command from the machine.
+    #[error("the command was skipped, because the machine panicked on it")]
+    CommandSkipped = -1_011,
+    /// The machine panicked while it answered the query. Its state is unchanged.
+    #[error("the machine panicked on this query")]
+    QueryPanicked = -1_012,
 }
 
 impl ErrorCode {

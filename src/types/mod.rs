@@ -50,12 +50,14 @@ pub use path::{PathError, RequestPath, ZnodePath};
 pub use permissions::Permissions;
 pub use query::{ChangePage, ChildEntry, EntryPage, NodeChange, Query};
 pub(crate) use queue::pop_front_if;
-pub use request::{Caller, ChildCursor, ExpectedVersion, Read, ReadResult, Refusal, Write, WriteResult};
+pub use request::{
+    Caller, ChildCursor, Encoded, ExpectedVersion, Read, ReadResult, Refusal, Write, WriteResult,
+};
 pub use rng::SeededRng;
 pub use server_line::{ClientAddress, HostPort, ServerLine};
 pub use stat::Stat;
 pub use time::{Now, Time, WallTime};
-pub use txn::{LoggedTransaction, NumberedRequest, Origin, Transaction, Txn};
+pub use txn::{EntryKind, LoggedTransaction, NumberedRequest, Origin, Transaction, Txn};
 pub use version::VersionRange;
 pub use watch::{WatchEvent, WatchEventKind, WatchMode, WatchTarget};
 pub use zxid::{Epoch, Zxid};

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{RequestPath, Stat, ZnodePath, Zxid};
 
-/// A read that is answered with a page. Nodes that the client may not read are left out.
+/// A read whose answer is a page, or comes from a machine. In a page, nodes that the client may not read are left out.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Query {
@@ -26,6 +26,13 @@ pub enum Query {
         /// The page has only changes after this zxid.
         since: Zxid,
     },
+    /// A query for a [machine](crate::machine).
+    Machine {
+        /// The machine's node.
+        path: RequestPath,
+        /// The query as MessagePack.
+        query: Bytes,
+    },
 }
 
 impl Query {
@@ -38,7 +45,7 @@ impl Query {
     /// Returns the node that the query is about.
     #[must_use]
     pub const fn path(&self) -> &RequestPath {
-        let (Self::Entries { path, .. } | Self::Changes { path, .. }) = self;
+        let (Self::Entries { path, .. } | Self::Changes { path, .. } | Self::Machine { path, .. }) = self;
         path
     }
 }

@@ -114,9 +114,21 @@ pub enum WriteResult {
     Checked,
     /// The results of a multi, in order.
     Multi(#[serde(deserialize_with = "super::flat::flat")] Vec<WriteResult>),
+    /// A machine has executed a command.
+    Replied(Encoded),
 }
 
-/// Why a request was refused. Nothing changed, unless the code is `AnswerForgotten`.
+/// The reply or the answer of a machine.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Encoded {
+    /// The value as MessagePack. The order of its maps and sets may differ between servers.
+    pub bytes: Bytes,
+    /// A hash of the value that is the same on all servers.
+    pub hash: u64,
+}
+
+/// Why a request was refused. Nothing changed, unless the code is `AnswerForgotten` or `ReplyTooLarge`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Error, Serialize, Deserialize)]
 #[error("{code}")]
 pub struct Refusal {

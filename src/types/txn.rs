@@ -22,11 +22,23 @@ pub struct Transaction {
 
 /// A transaction as the log stores it. Its first byte is the variant index, which serves as the schema version.
 ///
-/// A new schema is a new variant at the end. The leader uses a schema only once the feature level allows it.
+/// In an ensemble with machines, decode an entry as `(EntryKind, Transaction)` instead.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum LoggedTransaction<T = Transaction> {
     /// The first schema.
     V1(T),
+}
+
+/// What a transaction means for the host's machines. A log entry is this, followed by its [`Transaction`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum EntryKind {
+    /// The transaction means what it says. Such an entry is also a [`LoggedTransaction`].
+    Plain,
+    /// The transaction sets a command as the data of a machine's node. The machine gets the command, and the node no data.
+    Command,
+    /// The transaction also puts a machine into effect. Its last operation sets the machine's version as that of its node.
+    Install,
 }
 
 /// The connection that waits for the answer to a transaction. Only the server that the client is connected to sends the

@@ -131,6 +131,16 @@ impl fmt::Display for Zxid {
     }
 }
 
+/// Parses `EPOCH.COUNTER`, as a zxid is printed.
+impl std::str::FromStr for Zxid {
+    type Err = std::num::ParseIntError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (epoch, counter) = text.split_once('.').unwrap_or((text, ""));
+        Ok(Self::new(Epoch::new(epoch.parse()?), counter.parse()?))
+    }
+}
+
 impl fmt::Debug for Zxid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)

@@ -67,7 +67,8 @@ fn every_option_is_listed_with_its_default() {
 fn every_setting_of_the_builder_is_listed() {
     let (page, source) = (read(OPTIONS), read("src/server/builder.rs"));
     let listed = rows(section(&page, "ServerBuilder"), "method").into_iter().map(|row| row[0]);
-    let methods = source.lines().filter_map(|line| line.trim().strip_prefix("pub fn ")?.split_once('('));
+    let methods =
+        source.lines().filter_map(|line| line.trim().strip_prefix("pub fn ")?.split_once(['(', '<']));
     assert_lists(OPTIONS, listed, methods.map(|(name, _)| format!("`{name}`")));
 }
 

@@ -1,5 +1,6 @@
 //! Compares the commit rates of quorate and other libraries, each with three servers on one thread. README.md describes the method.
 
+mod key_value;
 mod omnipaxos_trio;
 mod openraft_trio;
 #[path = "../../trio/peer.rs"]
@@ -26,12 +27,13 @@ const COMMITS: u64 = 16_384;
 type Round = fn(u64) -> Result<f64>;
 
 /// The first library is the base of the ratios.
-const LIBRARIES: [(&str, Round); 5] = [
+const LIBRARIES: [(&str, Round); 6] = [
     ("omnipaxos 0.2.4", round::<omnipaxos_trio::OmniPaxosTrio>),
     ("raft 0.7.0", round::<raft_trio::RaftTrio>),
-    ("openraft 0.9.25", round::<openraft_trio::OpenRaftTrio>),
+    ("openraft 0.9.25, a key-value machine", round::<openraft_trio::OpenRaftTrio>),
     ("quorate, ZAB alone", round::<zab_trio::Trio>),
     ("quorate, whole `Peer`", round::<peer_trio::Trio>),
+    ("quorate, a key-value machine", round::<key_value::MachineTrio>),
 ];
 
 /// Three servers of one library.

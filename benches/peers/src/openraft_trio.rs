@@ -23,8 +23,9 @@ use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::Consensus;
+use crate::key_value::{KeyValue, Put};
 
-openraft::declare_raft_types!(Types: D = Bytes, R = ());
+openraft::declare_raft_types!(Types: D = Put, R = bool);
 
 type StorageResult<T> = Result<T, StorageError<u64>>;
 type RpcResult<T, E = Infallible> = Result<T, RPCError<u64, BasicNode, RaftError<u64, E>>>;
@@ -34,6 +35,7 @@ type SnapshotData = Box<Cursor<Vec<u8>>>;
 pub struct OpenRaftTrio {
     leader: Raft<Types>,
     runtime: Runtime,
+    sent: u64,
 }
 
 impl Consensus for OpenRaftTrio {
@@ -61,14 +63,15 @@ impl Consensus for OpenRaftTrio {
             leader.wait(Some(Duration::from_secs(10))).current_leader(1, "the first election").await?;
             anyhow::Ok(leader)
         })?;
-        Ok(Self { leader, runtime })
+        Ok(Self { leader, runtime, sent: 0 })
     }
 
     fn commit_batch(&mut self, batch: u64, payload: &Bytes) -> Result<()> {
         self.runtime.block_on(async {
             let mut replies = Vec::with_capacity(batch as usize);
             for _ in 0..batch {
-                replies.push(self.leader.client_write_ff(payload.clone()).await?);
+                self.sent += 1;
+                replies.push(self.leader.client_write_ff(Put::new(self.sent, payload)).await?);
             }
             for reply in replies {
                 reply.await??;
@@ -137,6 +140,7 @@ impl RaftLogStorage<Types> for MemoryLog {
 struct StateMachine {
     applied: Option<LogId<u64>>,
     members: Members,
+    map: KeyValue,
 }
 
 impl RaftSnapshotBuilder<Types> for StateMachine {
@@ -152,14 +156,18 @@ impl RaftStateMachine<Types> for StateMachine {
         Ok((self.applied, self.members.clone()))
     }
 
-    async fn apply<I: IntoIterator<Item = Entry<Types>>>(&mut self, entries: I) -> StorageResult<Vec<()>> {
+    async fn apply<I: IntoIterator<Item = Entry<Types>>>(&mut self, entries: I) -> StorageResult<Vec<bool>> {
         let mut replies = Vec::new();
         for entry in entries {
             self.applied = Some(entry.log_id);
-            if let EntryPayload::Membership(members) = entry.payload {
-                self.members = Members::new(self.applied, members);
-            }
-            replies.push(());
+            replies.push(match entry.payload {
+                EntryPayload::Normal(put) => self.map.put(put),
+                EntryPayload::Membership(members) => {
+                    self.members = Members::new(self.applied, members);
+                    false
+                }
+                EntryPayload::Blank => false,
+            });
         }
         Ok(replies)
     }

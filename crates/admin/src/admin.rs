@@ -103,12 +103,13 @@ impl AdminService {
         let (node, started) = self.server()?;
         let (status, inspection, problems) =
             (node.status().await?, node.inspect(detail).await?, node.problems().await?);
-        let now = node.clock().now();
+        let (machines, now) = (node.machines().await?, node.clock().now());
         Ok(Facts {
             now,
             up: now.time.since(started),
             status,
             problems,
+            machines,
             inspection,
             totals: self.0.counters.totals(),
         })

@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use quorate::Now;
+use quorate::machine::MachineStatus;
 use quorate::peer::{EnsembleProblem, Inspection, Role, Status};
 
 use crate::observe::Totals;
@@ -17,6 +18,8 @@ pub struct Facts {
     pub status: Status,
     /// The conditions that an operator has to end.
     pub problems: Vec<EnsembleProblem>,
+    /// The host's own state machines.
+    pub machines: Vec<MachineStatus>,
     /// Its contents.
     pub inspection: Inspection,
     /// Its counters.

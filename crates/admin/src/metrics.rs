@@ -1,5 +1,6 @@
 use std::fmt::Write as _;
 
+use quorate::machine::MachineStatus;
 use quorate::peer::EnsembleProblem;
 use serde_json::{Map, Value, json};
 
@@ -25,6 +26,7 @@ enum Measure {
 pub fn collect(facts: &Facts) -> Vec<Metric> {
     let mut metrics = gauges(facts);
     metrics.extend(leader_metrics(facts));
+    metrics.extend(machine_metrics(&facts.machines));
     metrics.extend(total_metrics(&facts.totals));
     metrics
 }
@@ -79,6 +81,33 @@ fn gauges(facts: &Facts) -> Vec<Metric> {
             "feature_level",
             "Version of messages and transactions that all servers support",
             f64::from(status.feature_level),
+        ),
+    ]
+}
+
+/// Returns the metrics of all machines together, or none if there are no machines.
+fn machine_metrics(machines: &[MachineStatus]) -> Vec<Metric> {
+    let sum = |count: fn(&MachineStatus) -> u64| machines.iter().map(count).sum::<u64>();
+    let longest =
+        machines.iter().flat_map(|one| [one.longest_apply, one.longest_query, one.longest_copy]).max();
+    let Some(longest) = longest else { return Vec::new() };
+    vec![
+        gauge(
+            "machines_waiting",
+            "Machines whose newest version is not in effect",
+            sum(|one| (one.version != Some(one.newest_version)).into()) as f64,
+        ),
+        gauge(
+            "machine_longest_call",
+            "Milliseconds of the longest call of a machine",
+            longest.as_secs_f64() * 1e3,
+        ),
+        counter("machine_command_count", "Commands that the machines have applied", sum(|one| one.commands)),
+        counter("machine_query_count", "Queries that the machines have answered", sum(|one| one.queries)),
+        counter(
+            "machine_slow_call_count",
+            "Calls of machines that took 20 ms or longer",
+            sum(|one| one.slow_calls),
         ),
     ]
 }

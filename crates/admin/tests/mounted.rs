@@ -6,9 +6,10 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use http::Request;
+use quorate::machine::{Context, Machine};
 use quorate::storage::MemoryStorage;
 use quorate::transport::Hub;
-use quorate::{Acl, ClusterId, Server, ServerId};
+use quorate::{Acl, ClusterId, Server, ServerBuilder, ServerId};
 use quorate_admin::AdminService;
 use tower_service::Service as _;
 
@@ -22,15 +23,13 @@ async fn ask(admin: &AdminService, method: &str, path: &str) -> (u16, String) {
 
 /// Starts server 1 of this many voters.
 async fn start(admin: &AdminService, voters: u64) -> Server {
+    builder(admin, voters).start().await.unwrap()
+}
+
+fn builder(admin: &AdminService, voters: u64) -> ServerBuilder {
     let transport = Arc::new(Hub::new(ClusterId::new(1)).join(ServerId::new(1)));
     let builder = Server::builder("unused").members(1, (1..=voters).map(|id| (id, "")));
-    builder
-        .transport(transport)
-        .storage(Arc::new(MemoryStorage::new()))
-        .monitor(admin.monitor())
-        .start()
-        .await
-        .unwrap()
+    builder.transport(transport).storage(Arc::new(MemoryStorage::new())).monitor(admin.monitor())
 }
 
 #[tokio::test]
@@ -77,4 +76,29 @@ async fn page_works_below_a_prefix_and_shows_only_public_nodes() {
     assert_eq!(ask(&admin, "GET", "/api/tree?path=/private").await.0, 403);
     assert!(ask(&admin, "GET", "/api/overview").await.1.contains(r#""mode":"leader""#));
     assert_eq!((ask(&admin, "POST", "/metrics").await.0, ask(&admin, "GET", "/other").await.0), (405, 404));
+}
+
+#[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+struct Idle;
+
+impl Machine for Idle {
+    type Command = ();
+    type Reply = ();
+    type Query = ();
+    type Answer = ();
+
+    fn apply(&mut self, (): (), _: &Context) {}
+
+    fn query(&self, (): ()) {}
+}
+
+#[tokio::test]
+async fn calls_of_machines_are_counted() {
+    let admin = AdminService::new();
+    let server = builder(&admin, 1).machine::<Idle>("idle").start().await.unwrap();
+    server.client().unwrap().machine::<Idle>("idle").send(()).await.unwrap();
+    let (_, metrics) = ask(&admin, "GET", "/metrics").await;
+    for line in ["machines_waiting 0", "machine_command_count 1", "machine_query_count 0"] {
+        assert!(metrics.lines().any(|shown| shown == line), "{line} is not in {metrics}");
+    }
 }

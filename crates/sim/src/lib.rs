@@ -55,7 +55,8 @@ pub use machine::{
 };
 pub use report::{Case, Failure, KeptEvents, Mode, Page, ParseCaseError, Trace, TraceEvent};
 pub use search::{
-    Shrink, Shrunk, Swarm, SwarmReport, Sweep, SweepPoint, SweepReport, learner_scenario, quorum_scenario,
+    Shrink, Shrunk, Swarm, SwarmReport, Sweep, SweepPoint, SweepReport, check_machine, learner_scenario,
+    quorum_scenario,
 };
 pub use stress::Stress;
 pub use world::{

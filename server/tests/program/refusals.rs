@@ -5,7 +5,7 @@ use std::path::Path;
 use tokio::process::Command;
 
 use super::client::Client;
-use super::harness::{PROGRAM, TempDir, TestServer, wait_until};
+use super::harness::{PROGRAM, TempDir, TestServer, run, wait_until};
 
 /// Runs a server that is expected to fail at start-up. Returns its exit code and its standard error.
 async fn run_refused_server(file: &Path) -> (Option<i32>, String) {
@@ -163,4 +163,21 @@ async fn server_stops_with_the_reason_if_its_disk_fails() {
     let mut client = Client::connect(server.client).await;
     let kept = client.get("/n").await.unwrap().unwrap();
     assert_eq!(kept.len(), LARGE.len(), "the acknowledged write must still be there");
+}
+
+#[tokio::test]
+async fn transactions_are_skipped_only_in_the_directory_of_a_stopped_server() {
+    let dir = TempDir::new();
+    let mut server = TestServer::standalone(&dir, "");
+    server.run();
+    server.mode().await;
+    let own = server.data.join("quorate");
+    let skip = async |dir: &Path, zxid: &str| run(&["skip".as_ref(), dir, zxid.as_ref()]).await;
+    assert_eq!(skip(&own, "1.5").await.0, Some(1));
+    server.kill().await;
+    assert_eq!(skip(&server.data, "1.5").await.0, Some(1));
+    assert_eq!(skip(&own, "15").await.0, Some(2));
+    assert_eq!(skip(&own, "1.5").await.0, Some(0));
+    let (_, text) = skip(&own, "2.7").await;
+    assert!(text.contains("will skip 1.5 and 2.7"), "{text}");
 }

@@ -3,10 +3,13 @@
 //! The recent changes do not have the data that they wrote. The log entries in memory do, so a query for changes takes the data
 //! from there. That costs nothing as long as nobody asks.
 
+use bytes::Bytes;
+
 use crate::codec;
+use crate::machine::name_in;
 use crate::types::{
-    Change, ChangeKind, ChangePage, ClientId, ErrorCode, LoggedTransaction, NodeChange, Query, Transaction,
-    Txn, WatchMode, ZnodePath, Zxid,
+    Change, ChangeKind, ChangePage, ClientId, EntryKind, ErrorCode, NodeChange, Query, Transaction, Txn,
+    WatchMode, ZnodePath, Zxid,
 };
 use crate::watch::Compacted;
 
@@ -22,7 +25,7 @@ impl Clients {
     /// Answers a query, and adds its cost in visited nodes to `work`.
     pub(super) fn query(
         &self,
-        core: &Core,
+        core: &mut Core,
         id: ClientId,
         query: &Query,
         work: &mut u64,
@@ -37,6 +40,24 @@ impl Clients {
                 *work += (self.recent.count_after(*since) + self.access.count_after(*since)) as u64;
                 let page = self.changes(core, id, &path, *since, work);
                 Ok(page.map_or_else(|Compacted { through }| Answer::Compacted { through }, Answer::Changes))
+            }
+            Query::Machine { path, query } => {
+                let (state, name) = (&mut core.state, name_in(path.as_str()).ok_or(ErrorCode::NoMachine)?);
+                let (_, acl) =
+                    state.tree.lookup(path.as_str()).ok_or_else(|| state.machines.absence(name))?;
+                if !may_read(&self.table, id, &acl) {
+                    return Err(ErrorCode::NoAuth);
+                }
+                if query.len() > core.config.limits.data_len {
+                    return Err(ErrorCode::CommandTooLarge);
+                }
+                let before = state.machines.work_done();
+                let outcome = state.machines.query(name, query, state.applied);
+                *work += state.machines.work_done() - before;
+                outcome
+                    .map_err(|error| core.failed_query = Some(Box::new(error)))
+                    .unwrap_or(Err(ErrorCode::QueryPanicked))
+                    .map(Answer::Machine)
             }
         }
     }
@@ -71,6 +92,12 @@ impl Clients {
                 };
                 let data = match kind {
                     ChangeKind::Deleted { .. } => None,
+                    // A machine's node has no data, whatever the transaction says.
+                    _ if name_in(path.as_str())
+                        .is_some_and(|name| core.state.machines.version(name).is_some()) =>
+                    {
+                        Some(Bytes::new())
+                    }
                     _ => Some(operations.find_map(written).ok_or(Compacted { through: zxid })?),
                 };
                 (len, count) = (len + path.as_str().len(), count + 1);
@@ -89,7 +116,7 @@ impl Clients {
 fn operations(core: &Core, zxid: Zxid) -> Option<(impl Iterator<Item = Txn>, usize)> {
     let payload = core.protocol.zab.payload(zxid)?;
     let size = payload.len();
-    let LoggedTransaction::<Transaction>::V1(transaction) = codec::decode_shared(payload).ok()?;
+    let (_, transaction): (EntryKind, Transaction) = codec::decode_shared(payload).ok()?;
     let operations = match transaction.txn {
         Txn::Multi(operations) => operations,
         operation => vec![operation],

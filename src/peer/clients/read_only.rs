@@ -66,6 +66,7 @@ impl Clients {
             | LeaderRequest::ConfiguredMembers(_)
             | LeaderRequest::Touch(_)
             | LeaderRequest::Digest { .. }
+            | LeaderRequest::Machines(_)
             | LeaderRequest::DiskFull(_) => {}
         }
     }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::CodecError;
+use crate::machine::Offer;
 use crate::types::{
     Caller, ClientId, Conditions, ErrorCode, NumberedRequest, Password, SessionId, Write, Zxid,
 };
@@ -17,6 +18,9 @@ use super::super::replica::Digest;
 /// The lowest feature level whose servers understand [`LeaderRequest::ConditionalWrite`] and [`LeaderReply::Supports`].
 /// Neither leaves anything new on a disk, so two servers use them as soon as both support the level.
 pub(in super::super) const CONDITIONS_LEVEL: u16 = 3;
+
+/// The lowest feature level with machines. They change the log and the snapshots, so the ensemble is raised to it first.
+pub(in super::super) const MACHINES_LEVEL: u16 = 4;
 
 /// A request from a server to its leader. Sent in the order of the clients' requests, except that `Touch` and
 /// `Heartbeats` can overtake others.
@@ -47,6 +51,8 @@ pub(in super::super) enum LeaderRequest {
     DiskFull(bool),
     /// Changes the tree, if the conditions hold.
     ConditionalWrite(ForwardedWrite, Conditions),
+    /// Reports the machines that the server's program has.
+    Machines(Vec<Offer>),
 }
 
 impl LeaderRequest {
@@ -65,6 +71,11 @@ impl LeaderRequest {
     /// Returns the client and the number of a write that has no such form.
     pub(in super::super) fn for_level(self, level: u16) -> Result<Self, (ClientId, u64)> {
         match self {
+            Self::ConditionalWrite(write, conditions)
+                if level < MACHINES_LEVEL && conditions.has_command() =>
+            {
+                Err((write.client, write.number))
+            }
             Self::ConditionalWrite(write, conditions) if level < CONDITIONS_LEVEL => {
                 if conditions.are_optional() {
                     Ok(Self::Write(write))
@@ -160,4 +171,6 @@ pub(in super::super) enum LeaderReply {
     QuorumDigest { zxid: Zxid, digest: Digest },
     /// The highest feature level that the leader supports. It arrives before the server has its first client.
     Supports { level: u16 },
+    /// Like `SendDigest`, for a digest that includes the whole state of each machine.
+    SendFullDigest { zxid: Zxid },
 }

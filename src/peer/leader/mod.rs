@@ -5,6 +5,7 @@ mod comparison;
 mod disk_space;
 mod expensive_queue;
 mod feature_level;
+mod machines;
 pub(super) mod messages;
 mod numbered_writes;
 mod proposals;
@@ -21,8 +22,8 @@ use crate::load::Load;
 use crate::load::limits::{SHARE, SHARE_WHILE_BEHIND};
 use crate::tree::OutstandingChanges;
 use crate::types::{
-    Conditions, ErrorCode, LoggedTransaction, NumberedRequest, Origin, ServerId, SessionId, Time,
-    Transaction, Txn, Write, Zxid, pop_front_if,
+    Conditions, EntryKind, ErrorCode, NumberedRequest, Origin, ServerId, SessionId, Time, Transaction, Txn,
+    Write, Zxid, pop_front_if,
 };
 use crate::zab::Confirmation;
 
@@ -32,6 +33,7 @@ use super::members::superuser;
 
 use comparison::Comparison;
 use expensive_queue::ExpensiveQueue;
+use machines::MachinePlan;
 use numbered_writes::NumberedWrites;
 use proposals::Proposals;
 use reaping::TrustedClock;
@@ -52,6 +54,7 @@ pub(super) struct Leader {
     /// be wrong if another leader has taken over.
     confirmations: VecDeque<(Confirmation, Vec<(ServerId, ConfirmedReply)>)>,
     comparison: Comparison,
+    machines: MachinePlan,
     /// The servers whose disks are full.
     full_disks: BTreeSet<ServerId>,
     clock: TrustedClock,
@@ -84,6 +87,7 @@ impl Leader {
             numbered: NumberedWrites::default(),
             confirmations: VecDeque::new(),
             comparison: Comparison::default(),
+            machines: MachinePlan::default(),
             full_disks: BTreeSet::new(),
             clock: TrustedClock::new(core.now),
             awaiting_epoch: Vec::new(),
@@ -141,6 +145,7 @@ impl Leader {
                     self.deny_request(core, origin, code);
                 }
             }
+            LeaderRequest::Machines(offers) => self.record_offers(core, from, offers),
             LeaderRequest::DiskFull(full) => self.record_disk_full(from, full),
             LeaderRequest::Touch(sessions) => self.touch_sessions(core.now.time, &sessions),
             LeaderRequest::Heartbeats { mut sessions, round } => {
@@ -176,7 +181,7 @@ impl Leader {
     }
 
     /// Removes and returns the transaction proposed at `zxid`, if this leader proposed it.
-    pub(super) fn take_proposed(&mut self, zxid: Zxid) -> Option<Transaction> {
+    pub(super) fn take_proposed(&mut self, zxid: Zxid) -> Option<(EntryKind, Transaction)> {
         self.proposed.take(zxid)
     }
 
@@ -264,13 +269,17 @@ impl Leader {
         txn: Txn,
     ) {
         let transaction = Transaction { session, time: core.now.wall, origin, request, txn };
+        self.propose_entry(core, zxid, EntryKind::Plain, transaction);
+    }
+
+    fn propose_entry(&mut self, core: &mut Core, zxid: Zxid, kind: EntryKind, transaction: Transaction) {
         // This cannot fail: the size of writes was checked, and all other transactions are small.
-        let Ok(payload) = self.entry_encoder.encode(&LoggedTransaction::V1(&transaction)) else { return };
+        let Ok(payload) = self.entry_encoder.encode(&(kind, &transaction)) else { return };
         let len = payload.len();
         let proposed = core.protocol.zab.propose(payload).ok();
         debug_assert_eq!(proposed, Some(zxid), "the caller must pass ZAB's next zxid");
         self.numbered.proposed(&transaction);
-        self.proposed.push(zxid, transaction, len);
+        self.proposed.push(zxid, kind, transaction, len);
     }
 
     /// Refuses a request without a transaction.

@@ -2,7 +2,7 @@
 
 use crate::load::limits::{MAX_COUNTED_OPERATIONS, MIN_OPEN_LIMIT, SHARE};
 use crate::load::{Load, Window};
-use crate::types::{ServerId, Transaction, Txn, Zxid};
+use crate::types::{EntryKind, ServerId, Transaction, Txn, Zxid};
 
 use super::super::Limits;
 
@@ -11,7 +11,7 @@ use super::super::Limits;
 pub(super) struct Proposals {
     leader: ServerId,
     /// The proposals in zxid order. Their load is in writes and encoded bytes.
-    queue: Window<(Zxid, Transaction)>,
+    queue: Window<(Zxid, EntryKind, Transaction)>,
     /// The load of the other servers.
     forwarded: Load,
     /// How many proposals open or close a session. They have a separate limit, so that session changes and writes
@@ -24,23 +24,23 @@ impl Proposals {
         Self { leader, queue: Window::default(), forwarded: Load::default(), session_changes: 0 }
     }
 
-    pub(super) fn push(&mut self, zxid: Zxid, transaction: Transaction, len: usize) {
+    pub(super) fn push(&mut self, zxid: Zxid, kind: EntryKind, transaction: Transaction, len: usize) {
         let load = Load::new(writes_in(&transaction), len);
         if self.is_forwarded(&transaction) {
             self.forwarded += load;
         }
         self.session_changes += usize::from(is_session_change(&transaction));
-        self.queue.push((zxid, transaction), load);
+        self.queue.push((zxid, kind, transaction), load);
     }
 
     /// Removes and returns the first proposal if it has this zxid.
-    pub(super) fn take(&mut self, zxid: Zxid) -> Option<Transaction> {
-        let ((_, transaction), load) = self.queue.pop_if(|(first, _)| *first == zxid)?;
+    pub(super) fn take(&mut self, zxid: Zxid) -> Option<(EntryKind, Transaction)> {
+        let ((_, kind, transaction), load) = self.queue.pop_if(|(first, ..)| *first == zxid)?;
         if self.is_forwarded(&transaction) {
             self.forwarded -= load;
         }
         self.session_changes -= usize::from(is_session_change(&transaction));
-        Some(transaction)
+        Some((kind, transaction))
     }
 
     /// Returns the load of all proposals.

@@ -1,5 +1,6 @@
 //! The nodes that clients cannot write like others.
 
+use crate::machine::{NODES, name_in};
 use crate::types::{Caller, Condition, Conditions, ErrorCode, Refusal, Write};
 
 use super::super::core::Core;
@@ -10,6 +11,9 @@ use super::super::members::{CONFIG, REPLICAS, may_change_members};
 /// refused, because an outstanding transaction may already have replaced the ACL.
 ///
 /// Only a client that may change the members may write `/zookeeper/replicas`, because that node decides who is a member.
+///
+/// Where there are machines, their nodes take only commands and ACLs. The leader does not foresee their versions, so it cannot
+/// check them either.
 pub(super) fn check_protected(
     core: &Core,
     caller: &Caller,
@@ -22,7 +26,18 @@ pub(super) fn check_protected(
         (std::slice::from_ref(write), false)
     };
     let is_below = |path: &str| path.strip_prefix(CONFIG).is_some_and(|rest| rest.starts_with('/'));
+    let is_of_machines =
+        |path: &str| !core.config.machines.is_empty() && (path == NODES || name_in(path).is_some());
     let is_protected = |(index, write): (usize, &Write)| match write {
+        Write::Create { path, .. }
+        | Write::Delete { path, .. }
+        | Write::DeleteTree { path, .. }
+        | Write::SetData { path, .. }
+        | Write::Check { path, .. }
+            if is_of_machines(path.as_str()) =>
+        {
+            conditions.of(index) != Some(Condition::Command)
+        }
         Write::Create { path, .. } if path.as_str() == CONFIG => {
             conditions.of(index) == Some(Condition::OrReplace)
         }

@@ -1,9 +1,10 @@
 //! Validates writes and proposes the resulting transactions.
 
-use crate::types::{Conditions, ErrorCode, Origin, ServerId, Txn};
+use crate::types::{Conditions, EntryKind, ErrorCode, Origin, Refusal, ServerId, Transaction, Txn};
 
 use super::super::core::Core;
 use super::Leader;
+use super::machines::command_entry;
 use super::messages::ForwardedWrite;
 use super::protected::check_protected;
 
@@ -57,24 +58,37 @@ impl Leader {
             self.available_zxid(core)
         };
         let zxid = zxid.ok_or(ErrorCode::Throttled)?;
-        let txn = if repeated {
-            Txn::Repeated
+        let (kind, txn) = if repeated {
+            (EntryKind::Plain, Txn::Repeated)
         } else {
+            let is_command = conditions.has_command();
+            let checked = match is_command.then(|| self.check_command(core, &write, conditions)) {
+                // Before a machine is in effect, the log must not have codes that an older release cannot read.
+                Some(Err(code @ (ErrorCode::NoMachine | ErrorCode::MachineNotReady))) => return Err(code),
+                checked => checked.unwrap_or(Ok(())).map_err(Refusal::from),
+            };
             let (tree, visits) = (&core.state.tree, core.state.tree.visits());
             let work = cost.work.min(core.config.limits.request_work);
             core.work_done += work;
-            let prepared =
-                cost.len.and_then(|_| check_protected(core, &caller, &write, conditions)).and_then(|()| {
+            let prepared = checked
+                .and(cost.len)
+                .and_then(|_| check_protected(core, &caller, &write, conditions))
+                .and_then(|()| {
                     tree.prepare_if(&mut self.outstanding, &caller, zxid, core.now.wall, &write, conditions)
                 });
+            let entry = match is_command {
+                true => command_entry(&write, prepared),
+                false => (EntryKind::Plain, prepared.unwrap_or_else(Txn::Refused)),
+            };
             // Count the cost only if the write was estimated as expensive. All other writes bypass the queue of expensive
             // writes. If their cost counted too, the queued writes could wait forever.
             if cost.if_expensive().is_some() {
                 self.expensive.proposed(core.now.time, zxid, &write, work.max(tree.visits() - visits));
             }
-            prepared.unwrap_or_else(Txn::Refused)
+            entry
         };
-        self.propose(core, zxid, session, Some(Origin { server: from, client, number }), request, txn);
+        let (time, origin) = (core.now.wall, Some(Origin { server: from, client, number }));
+        self.propose_entry(core, zxid, kind, Transaction { session, time, origin, request, txn });
         Ok(())
     }
 }

@@ -198,8 +198,9 @@ impl MemberChanges {
         if self.phase == Phase::Switching {
             return self.undo(leader, core);
         }
-        let joining = || voters.iter().map(|voter| voter.server).filter(|voter| !core.is_synced(*voter));
-        let has_quorum = Quorum::from(&voters).is_reached(|server| core.is_synced(server));
+        let is_ready = |server| core.is_synced(server) && leader.has_machines(core, server);
+        let joining = || voters.iter().map(|voter| voter.server).filter(|voter| !is_ready(*voter));
+        let has_quorum = Quorum::from(&voters).is_reached(is_ready);
         if has_quorum
             && (joining().all(|server| core.protocol.zab.quorum().is_voter(server))
                 || self.is_configured_by_quorums(core, &next))

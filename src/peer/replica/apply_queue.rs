@@ -1,6 +1,6 @@
 use crate::load::limits::{MAX_APPLY_WORK, PAUSE};
 use crate::load::{Budget, Load, Window};
-use crate::types::{Time, Transaction, Zxid};
+use crate::types::{EntryKind, Time, Transaction, Zxid};
 
 use super::super::Limits;
 use super::super::core::Core;
@@ -10,7 +10,7 @@ use super::super::core::Core;
 #[derive(Debug)]
 pub(in super::super) struct ApplyQueue {
     /// The first committed transaction that has to wait, and all later transactions.
-    held: Window<HeldTransaction>,
+    held: Window<Committed>,
     budget: Budget,
     /// The time at which the step reached its work limit, if it has.
     step_full_at: Option<Time>,
@@ -18,8 +18,9 @@ pub(in super::super) struct ApplyQueue {
 
 /// A committed transaction that is not applied yet.
 #[derive(Debug)]
-pub(in super::super) struct HeldTransaction {
+pub(in super::super) struct Committed {
     pub(in super::super) zxid: Zxid,
+    pub(in super::super) kind: EntryKind,
     pub(in super::super) transaction: Transaction,
     /// The encoded size of the transaction in bytes.
     pub(in super::super) len: usize,
@@ -32,7 +33,7 @@ impl Default for ApplyQueue {
 }
 
 impl ApplyQueue {
-    pub(in super::super) fn hold(&mut self, held: HeldTransaction) {
+    pub(in super::super) fn hold(&mut self, held: Committed) {
         let load = Load::one(held.len);
         self.held.push(held, load);
     }
@@ -46,15 +47,12 @@ impl ApplyQueue {
         self.held.load().exceeds(limits.outstanding_load())
     }
 
-    pub(in super::super) fn first_held(&self) -> Option<&HeldTransaction> {
+    pub(in super::super) fn first_held(&self) -> Option<&Committed> {
         self.held.first()
     }
 
     /// Removes and returns the first transaction if `may` allows it.
-    pub(in super::super) fn release_if(
-        &mut self,
-        may: impl FnOnce(&HeldTransaction) -> bool,
-    ) -> Option<HeldTransaction> {
+    pub(in super::super) fn release_if(&mut self, may: impl FnOnce(&Committed) -> bool) -> Option<Committed> {
         self.held.pop_if(may).map(|(held, _)| held)
     }
 

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use thiserror::Error;
 
 use crate::codec::MAX_BODY_LEN;
+use crate::machine::Installed;
 use crate::session::Sessions;
 use crate::tree::{Tree, TreeLimits};
 use crate::types::{
@@ -104,8 +105,14 @@ impl StateBuilder {
     pub fn new(seed: u64) -> Self {
         let tree = Tree::new(TreeLimits { lookup_seed: seed, ..TreeLimits::default() });
         let (sessions, lineage) = (Sessions::new(), Lineage::default());
-        let state =
-            ReplicatedState { tree, sessions, applied: Zxid::ZERO, feature_level: FIRST_LEVEL, lineage };
+        let state = ReplicatedState {
+            tree,
+            sessions,
+            machines: Installed::default(),
+            applied: Zxid::ZERO,
+            feature_level: FIRST_LEVEL,
+            lineage,
+        };
         Self { state, parents: Vec::new(), changes: Vec::new() }
     }
 
@@ -187,7 +194,7 @@ impl Iterator for SnapshotChunks {
     type Item = SnapshotChunk;
 
     fn next(&mut self) -> Option<SnapshotChunk> {
-        let chunk = self.writer.as_mut()?.next_chunk(&mut self.state, CHUNK_LEN);
+        let chunk = self.writer.as_mut()?.next_chunk(&mut self.state, CHUNK_LEN)?;
         if chunk.last {
             self.writer = None;
         }

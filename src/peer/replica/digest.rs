@@ -5,6 +5,9 @@ use super::ReplicatedState;
 /// The version of the digest algorithm. Increment it whenever the hashed data or the way of hashing changes.
 const VERSION: u16 = 1;
 
+/// This bit of the version marks a digest that includes the whole state of each machine, and not only its replies.
+const FULL: u16 = 1 << 15;
+
 /// The digest of a state, as servers exchange it and snapshots contain it.
 ///
 /// Digests of different versions cannot be compared. So during an upgrade to a new version, a server takes no snapshots
@@ -18,6 +21,15 @@ pub(in super::super) struct Digest {
 impl Digest {
     pub(in super::super) fn new(state: &ReplicatedState) -> Self {
         Self { version: VERSION, sum: state.digest() }
+    }
+
+    /// Returns the full digest, with this hash of the machines' states.
+    pub(super) fn with_machines(self, hash: u64) -> Self {
+        Self { version: self.version | FULL, sum: self.sum.wrapping_add(hash) }
+    }
+
+    pub(in super::super) fn is_full(self) -> bool {
+        self.version & FULL != 0
     }
 
     pub(in super::super) fn sum(self) -> u64 {

@@ -5,11 +5,13 @@ mod apply_queue;
 mod builder;
 mod digest;
 mod digests;
+mod machines;
 mod snapshot;
 mod snapshot_tasks;
 mod state;
 
-use crate::types::{Change, Transaction, Txn, Zxid};
+use crate::machine::MachineError;
+use crate::types::{Change, EntryKind, Txn, Zxid};
 
 use super::core::Core;
 use super::{PeerConfig, PeerEvent, UnsupportedLevel};
@@ -17,8 +19,9 @@ use super::{PeerConfig, PeerEvent, UnsupportedLevel};
 use digests::Checkpoints;
 use snapshot_tasks::SnapshotTasks;
 
-pub(super) use apply_queue::{ApplyQueue, HeldTransaction};
+pub(super) use apply_queue::{ApplyQueue, Committed};
 pub(super) use digest::Digest;
+pub(super) use machines::check_program;
 pub(super) use state::ApplyOutcome;
 
 pub use builder::{BuildError, NodeCopy, SnapshotChunks, StateBuilder};
@@ -56,20 +59,23 @@ impl Replica {
         self.replay_to.map(|_| core.state.applied)
     }
 
-    /// Applies a transaction of `len` bytes. Its changes are in `changes` afterwards.
+    /// Applies a transaction. Its changes are in `changes` afterwards.
     pub(super) fn apply(
         &mut self,
         core: &mut Core,
-        zxid: Zxid,
-        transaction: &Transaction,
-        len: usize,
-    ) -> ApplyOutcome {
-        let outcome = core.state.apply(zxid, transaction, &mut self.changes);
+        committed: &Committed,
+    ) -> Result<ApplyOutcome, MachineError> {
+        let Committed { zxid, kind, ref transaction, len } = *committed;
+        let outcome = core.state.apply_entry(zxid, kind, transaction, &mut self.changes)?;
+        if core.state.machines.skips(zxid) {
+            self.snapshots.count_skipped();
+        }
         if let Txn::FeatureLevel(level) = transaction.txn {
             core.event(PeerEvent::FeatureLevelRaised { level });
         }
         self.replay_to.take_if(|last| *last <= zxid);
-        let is_refused = matches!(transaction.txn, Txn::Refused(_) | Txn::Repeated);
+        let is_refused =
+            kind == EntryKind::Command || matches!(transaction.txn, Txn::Refused(_) | Txn::Repeated);
         if outcome.result.is_err() && !is_refused {
             // The leader validated this transaction, so either its state or this server's is wrong. It is safe to
             // continue: all servers with the correct state get the same result, and the next comparison finds the
@@ -77,7 +83,7 @@ impl Replica {
             core.event(PeerEvent::ApplyFailed { zxid });
         }
         self.snapshots.count_applied(len);
-        outcome
+        Ok(outcome)
     }
 
     /// Drops the open comparisons and any unverified snapshot, because the leader is lost.

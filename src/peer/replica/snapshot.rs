@@ -3,6 +3,7 @@
 //! | records | each contains |
 //! |---|---|
 //! | one | the `Header` |
+//! | from feature level 4: several | the host's machines: `machine/snapshot` |
 //! | as many as the header says | a node, and its ACL if no earlier node has the same one: `tree/record` |
 //! | all others | a session, or the answer to one of its writes: `SessionRecord` in `session/snapshot` |
 //!
@@ -13,15 +14,17 @@
 
 use std::mem;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::codec::{self, CodecError};
+use crate::machine::{MachineError, Machines, Restoring, Unrestorable, empty_section};
 use crate::session::Sessions;
 use crate::tree::TreeRestore;
 use crate::types::{Lineage, SnapshotChunk, VersionRange, Zxid};
 
+use super::super::leader::messages::MACHINES_LEVEL;
 use super::state::tree_limits;
 use super::{Digest, PeerConfig, ReplicatedState, UnsupportedLevel};
 
@@ -46,6 +49,9 @@ pub(super) struct SnapshotWriter {
     offset: u64,
     /// Encoded records for the next chunk. The buffer may start in the middle of a record.
     buffer: BytesMut,
+    has_machines: bool,
+    /// The rest of the machines' section, or `None` while a task encodes it.
+    machines: Option<Bytes>,
 }
 
 impl SnapshotWriter {
@@ -63,7 +69,24 @@ impl SnapshotWriter {
         };
         let mut buffer = BytesMut::new();
         codec::append_record(&mut buffer, |buffer| codec::encode_to(buffer, &header));
-        Self { zxid: header.zxid, offset: 0, buffer }
+        let has_machines = !state.machines.is_empty();
+        let section = if state.feature_level >= MACHINES_LEVEL { empty_section() } else { Bytes::new() };
+        Self {
+            zxid: header.zxid,
+            offset: 0,
+            buffer,
+            has_machines,
+            machines: (!has_machines).then_some(section),
+        }
+    }
+
+    pub(super) fn has_machines(&self) -> bool {
+        self.has_machines
+    }
+
+    /// Adds the section that a task has encoded at the zxid of the snapshot.
+    pub(super) fn add_machines(&mut self, section: &Bytes) {
+        self.machines.get_or_insert_with(|| section.clone());
     }
 
     /// Returns the zxid of the snapshot.
@@ -71,10 +94,14 @@ impl SnapshotWriter {
         self.zxid
     }
 
-    /// Returns the next chunk. Must not be called after the last one. A chunk has 1 to `max` bytes, and may be shorter
+    /// Returns the next chunk, or `None` while the machines are not encoded. Must not be called after the last one. A chunk has 1 to `max` bytes, and may be shorter
     /// than `max` so that this call does not take long.
-    pub(super) fn next_chunk(&mut self, state: &mut ReplicatedState, max: usize) -> SnapshotChunk {
-        let is_complete = state.tree.write_snapshot(&mut self.buffer, max)
+    pub(super) fn next_chunk(&mut self, state: &mut ReplicatedState, max: usize) -> Option<SnapshotChunk> {
+        let machines = self.machines.as_mut()?;
+        self.buffer
+            .extend_from_slice(&machines.split_to(max.saturating_sub(self.buffer.len()).min(machines.len())));
+        let is_complete = machines.is_empty()
+            && state.tree.write_snapshot(&mut self.buffer, max)
             && state.sessions.write_snapshot(&mut self.buffer, max);
         if self.buffer.is_empty() {
             codec::append_record(&mut self.buffer, |_| {});
@@ -83,7 +110,7 @@ impl SnapshotWriter {
         let last = is_complete && self.buffer.is_empty();
         let chunk = SnapshotChunk { zxid: self.zxid, offset: self.offset, bytes, last };
         self.offset += chunk.bytes.len() as u64;
-        chunk
+        Some(chunk)
     }
 
     /// Abandons the snapshot.
@@ -128,6 +155,9 @@ pub enum RestoreError {
         /// The digest of the restored state.
         found: u64,
     },
+    /// This server lacks a machine of the snapshot, or cannot decode it.
+    #[error(transparent)]
+    Machine(#[from] MachineError),
 }
 
 /// Restores a [`ReplicatedState`] from the chunks of a snapshot.
@@ -141,6 +171,9 @@ pub struct StateRestore {
     /// The beginning of a record that has not arrived completely.
     buffer: Vec<u8>,
     header: Option<Header>,
+    program: Machines,
+    /// `None` if the snapshot has no section for machines.
+    machines: Option<Restoring>,
     tree: TreeRestore,
     sessions: Sessions,
 }
@@ -154,6 +187,8 @@ impl StateRestore {
             offset: 0,
             buffer: Vec::new(),
             header: None,
+            program: config.machines.clone(),
+            machines: None,
             tree: TreeRestore::new(tree_limits(config)),
             sessions: Sessions::new(),
         }
@@ -194,7 +229,15 @@ impl StateRestore {
         let tree = self.tree.finish().map_err(RestoreError::Tree)?;
         let Header { feature_level, zxid, digest: expected, lineage, .. } = header;
         let feature_level = u16::from_be_bytes(feature_level);
-        let state = ReplicatedState { tree, sessions: self.sessions, applied: zxid, feature_level, lineage };
+        let machines = self.machines.unwrap_or_default().finish(&self.program, zxid)?;
+        let state = ReplicatedState {
+            tree,
+            sessions: self.sessions,
+            machines,
+            applied: zxid,
+            feature_level,
+            lineage,
+        };
         let found = Digest::new(&state);
         if found.differs_from(expected) {
             return Err(RestoreError::Digest { expected: expected.sum(), found: found.sum() });
@@ -203,12 +246,19 @@ impl StateRestore {
     }
 
     fn read(&mut self, record: &[u8]) -> Result<(), RestoreError> {
+        if let Some(machines) = self.machines.as_mut().filter(|machines| !machines.is_complete()) {
+            return machines.add(record, &self.program).map_err(|error| match error {
+                Unrestorable::Record(error) => error.into(),
+                Unrestorable::Machine(error) => error.into(),
+            });
+        }
         match &self.header {
             None => {
                 let level = record.strip_prefix(&MAGIC).and_then(|rest| rest.first_chunk());
                 let level = u16::from_be_bytes(*level.ok_or(RestoreError::Header)?);
                 UnsupportedLevel::check(level, self.levels)?;
                 self.header = Some(codec::decode(record)?);
+                self.machines = (level >= MACHINES_LEVEL).then(Restoring::default);
             }
             Some(_) if record.is_empty() => {}
             Some(header) if (self.tree.len() as u64) < header.nodes => {

@@ -4,6 +4,9 @@
 //! the snapshot once a quorum is known to have the same state at that zxid. Only a new leader that has not synchronised
 //! a quorum yet skips the comparison.
 
+use bytes::Bytes;
+
+use crate::machine::MachineTask;
 use crate::types::{SeededRng, SnapshotChunk, Zxid};
 
 use super::super::core::Core;
@@ -31,6 +34,12 @@ const OVERDUE: u64 = 4;
 /// that much of its log, and falls further behind while it reads.
 const OVERDUE_LEN: u64 = 2;
 
+/// The machines count as one node for this many bytes of their last snapshot.
+const MACHINE_LEN_PER_NODE: u64 = 256;
+
+/// How many tasks of the machines may run at once. Each holds a copy of them.
+const MAX_TASKS: usize = 2;
+
 /// Snapshots in progress. At most one chunk is in flight to the storage at a time.
 #[derive(Debug)]
 pub(super) struct SnapshotTasks {
@@ -42,6 +51,11 @@ pub(super) struct SnapshotTasks {
     rng: SeededRng,
     /// A learner needs a snapshot at or after this zxid.
     needed: Option<Zxid>,
+    /// How many snapshots are due whatever the limits. After a skipped transaction that is two, so that the log is purged past it.
+    forced: u8,
+    /// The copies of the machines that the host has not taken yet, and how many tasks have not ended.
+    tasks: Vec<MachineTask>,
+    running_tasks: usize,
     /// A snapshot that was started. It is written once a quorum is known to have the same state.
     unverified: Option<SnapshotWriter>,
     own: Option<SnapshotWriter>,
@@ -70,6 +84,9 @@ impl SnapshotTasks {
             share: FULL_SHARE,
             rng,
             needed: None,
+            forced: 0,
+            tasks: Vec::new(),
+            running_tasks: 0,
             unverified: None,
             own: None,
             received: None,
@@ -84,6 +101,30 @@ impl SnapshotTasks {
     pub(super) fn count_applied(&mut self, len: usize) {
         self.applied += 1;
         self.applied_len += len as u64;
+    }
+
+    /// Records that a transaction was kept from the machines.
+    pub(super) fn count_skipped(&mut self) {
+        self.forced = 2;
+    }
+
+    /// Gives the encoded machines to the snapshot that waits for them, if there still is one.
+    pub(super) fn end_task(&mut self, zxid: Zxid, section: &Bytes) {
+        self.running_tasks = self.running_tasks.saturating_sub(1);
+        let writers = self.unverified.iter_mut().chain(&mut self.own);
+        writers.filter(|writer| writer.zxid() == zxid).for_each(|writer| writer.add_machines(section));
+    }
+
+    /// Returns whether the server should take a snapshot now, and can.
+    fn is_wanted(&self, core: &Core) -> bool {
+        let (state, saved_len) = (&core.state, core.state.machines.saved_len());
+        let nodes = state.tree.len() + (saved_len / MACHINE_LEN_PER_NODE) as usize;
+        let state_len = state.tree.approximate_data_size() + saved_len;
+        let has_turn = || !state.machines.is_empty() || has_turn(core);
+        let is_due = self.is_due(&core.config.limits, nodes, state_len, has_turn)
+            || self.needed.is_some_and(|at_least| at_least <= state.applied)
+            || self.forced > 0 && self.applied > 0;
+        is_due && self.own.is_none() && self.restore.is_none()
     }
 
     /// Returns whether a snapshot is due. A large tree is written only after the log has grown by a similar amount, so
@@ -134,8 +175,8 @@ impl Replica {
         if let Some(chunk) = self.snapshots.received.take() {
             match self.snapshots.restore.as_mut().map(|restore| restore.feed(&chunk)) {
                 Some(Ok(())) => self.save_chunk(core, chunk, false),
-                Some(Err(error)) => self.refuse_snapshot(core, &error),
-                None => self.refuse_snapshot(core, &RestoreError::Truncated),
+                Some(Err(error)) => self.refuse_snapshot(core, error)?,
+                None => self.refuse_snapshot(core, RestoreError::Truncated)?,
             }
             return Ok(());
         }
@@ -144,13 +185,16 @@ impl Replica {
         }
         // A new leader may need a snapshot to synchronise its followers. It cannot compare states until a quorum is
         // synchronised, so it skips the verification.
-        if is_establishing || self.checkpoints.is_verified(core.state.applied) {
+        if is_establishing && self.wants_full_digests(core) {
+            self.begin_snapshot_with_machines(core)?;
+            self.confirm_snapshot(Some(core.state.applied));
+        } else if is_establishing || self.checkpoints.is_verified(core.state.applied) {
             self.begin_snapshot(core);
-            self.confirm_snapshot();
+            self.confirm_snapshot(None);
         }
         let max = core.config.limits.snapshot_chunk;
         let own = self.snapshots.own.as_mut();
-        let Some(chunk) = own.map(|own| own.next_chunk(&mut core.state, max)) else { return Ok(()) };
+        let Some(chunk) = own.and_then(|own| own.next_chunk(&mut core.state, max)) else { return Ok(()) };
         if !core.state.is_intact() {
             return Err(Halt::Damaged { zxid: chunk.zxid });
         }
@@ -158,26 +202,57 @@ impl Replica {
         Ok(())
     }
 
-    /// Starts the next snapshot if it is due. It is written once a quorum is known to have this state.
+    /// Starts the next snapshot of a state without machines, if it is due. It is written once a quorum is known to have this state.
     pub(super) fn begin_snapshot(&mut self, core: &mut Core) {
-        let (nodes, state_len) = (core.state.tree.len(), core.state.tree.approximate_data_size());
-        let snapshots = &mut self.snapshots;
-        let is_due = snapshots.is_due(&core.config.limits, nodes, state_len, || has_turn(core))
-            || snapshots.needed.is_some_and(|at_least| at_least <= core.state.applied);
-        if is_due && snapshots.own.is_none() && snapshots.restore.is_none() {
-            let lineage = core.protocol.zab.lineage(core.state.applied);
-            snapshots.unverified = Some(SnapshotWriter::begin(&mut core.state, lineage));
+        if core.state.machines.is_empty() && self.snapshots.is_wanted(core) {
+            self.begin_writer(core);
         }
     }
 
+    /// Returns whether a snapshot with machines is due, which needs full digests.
+    pub(in super::super) fn wants_full_digests(&self, core: &Core) -> bool {
+        !core.state.machines.is_empty() && self.snapshots.running_tasks == 0 && self.snapshots.is_wanted(core)
+    }
+
+    /// Copies the machines for a task, and starts a snapshot unless one is being saved or received.
+    pub(super) fn begin_snapshot_with_machines(&mut self, core: &mut Core) -> Result<(), Halt> {
+        let (snapshots, zxid) = (&mut self.snapshots, core.state.applied);
+        if snapshots.running_tasks < MAX_TASKS {
+            snapshots.tasks.push(core.state.machines.freeze(zxid)?);
+            snapshots.running_tasks += 1;
+            // A slow server would never save a snapshot if each one replaced the one before.
+            let is_nearly_verified =
+                |writer: &SnapshotWriter| self.checkpoints.has_quorum_digest(writer.zxid());
+            let is_busy =
+                snapshots.own.is_some() || snapshots.unverified.as_ref().is_some_and(is_nearly_verified);
+            if !is_busy && snapshots.restore.is_none() {
+                self.begin_writer(core);
+            }
+        }
+        Ok(())
+    }
+
+    fn begin_writer(&mut self, core: &mut Core) {
+        let lineage = core.protocol.zab.lineage(core.state.applied);
+        self.snapshots.unverified = Some(SnapshotWriter::begin(&mut core.state, lineage));
+    }
+
+    pub(in super::super) fn poll_machine_task(&mut self) -> Option<MachineTask> {
+        self.snapshots.tasks.pop()
+    }
+
     /// Starts to write the unverified snapshot, if there is one. Called when a quorum is known to have the same state as
-    /// the snapshot, or when the state cannot be compared.
-    pub(super) fn confirm_snapshot(&mut self) {
+    /// the snapshot, or when the state cannot be compared. For a snapshot with machines, that must be known of the whole state at
+    /// its zxid, `full_at`.
+    pub(super) fn confirm_snapshot(&mut self, full_at: Option<Zxid>) {
         let snapshots = &mut self.snapshots;
-        if let Some(writer) = snapshots.unverified.take() {
+        let is_covered =
+            |writer: &mut SnapshotWriter| !writer.has_machines() || Some(writer.zxid()) == full_at;
+        if let Some(writer) = snapshots.unverified.take_if(is_covered) {
+            snapshots.needed.take_if(|at_least| !writer.has_machines() || *at_least <= writer.zxid());
             snapshots.own = Some(writer);
             snapshots.restart_count();
-            snapshots.needed = None;
+            snapshots.forced = snapshots.forced.saturating_sub(1);
         }
     }
 
@@ -225,14 +300,14 @@ impl Replica {
         core: &mut Core,
         zxid: Zxid,
         offset: u64,
-    ) -> bool {
-        let Some(chunk) = self.snapshots.take_in_flight(zxid, offset) else { return false };
+    ) -> Result<bool, Halt> {
+        let Some(chunk) = self.snapshots.take_in_flight(zxid, offset) else { return Ok(false) };
         if chunk.own {
             if chunk.last && self.snapshots.own.take_if(|own| own.zxid() == zxid).is_some() {
                 core.protocol.zab.handle_own_snapshot(zxid);
                 core.event(PeerEvent::SnapshotSaved { zxid, bytes: chunk.end });
             }
-            return false;
+            return Ok(false);
         }
         // The role of the server may have changed meanwhile, but ZAB expects one answer to each chunk.
         if chunk.last {
@@ -240,18 +315,15 @@ impl Replica {
             match restore.map_or(Err(RestoreError::Truncated), StateRestore::finish) {
                 Ok(state) => {
                     if !core.protocol.zab.accept_snapshot(core.now.time, state.lineage.clone()) {
-                        return false;
+                        return Ok(false);
                     }
                     self.install(core, state);
                 }
-                Err(error) => {
-                    self.refuse_snapshot(core, &error);
-                    return false;
-                }
+                Err(error) => return self.refuse_snapshot(core, error).map(|()| false),
             }
         }
         core.protocol.zab.handle_chunk_saved(core.now.time, zxid, offset);
-        chunk.last
+        Ok(chunk.last)
     }
 
     pub(in super::super) fn handle_snapshot_not_saved(&mut self, core: &mut Core, zxid: Zxid, offset: u64) {
@@ -281,13 +353,18 @@ impl Replica {
         self.checkpoints.clear();
     }
 
-    fn refuse_snapshot(&mut self, core: &mut Core, error: &RestoreError) {
+    fn refuse_snapshot(&mut self, core: &mut Core, error: RestoreError) -> Result<(), Halt> {
         self.snapshots.restore = None;
+        // The next snapshot would be refused too.
+        if let RestoreError::Machine(error) = error {
+            return Err(error.into());
+        }
         if let Some(leader) = core.protocol.zab.leader() {
             let what = format!("an invalid snapshot: {error}");
             core.event(PeerEvent::PeerMisbehaved { peer: leader, what });
         }
         core.protocol.zab.handle_snapshot_refused(core.now.time);
+        Ok(())
     }
 }
 

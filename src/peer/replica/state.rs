@@ -1,7 +1,9 @@
+use crate::machine::{Context, Installed, MachineError};
 use crate::session::{Sessions, WriteStatus};
 use crate::tree::{Tree, TreeLimits};
 use crate::types::{
-    Change, ErrorCode, Lineage, Origin, Refusal, SeededRng, SessionId, Transaction, Txn, WriteResult, Zxid,
+    Change, EntryKind, ErrorCode, Lineage, Origin, Refusal, SeededRng, SessionId, Transaction, Txn,
+    WriteResult, Zxid,
 };
 
 use super::super::{Limits, PeerConfig};
@@ -15,6 +17,7 @@ pub(super) const FIRST_LEVEL: u16 = 1;
 pub struct ReplicatedState {
     pub(in super::super) tree: Tree,
     pub(in super::super) sessions: Sessions,
+    pub(in super::super) machines: Installed,
     pub(in super::super) applied: Zxid,
     /// The version of messages and transactions that all members support.
     pub(in super::super) feature_level: u16,
@@ -38,6 +41,7 @@ impl ReplicatedState {
         Self {
             tree: Tree::new(tree_limits(config)),
             sessions: Sessions::new(),
+            machines: Installed::new(&config.machines),
             applied: Zxid::ZERO,
             feature_level: FIRST_LEVEL,
             lineage: Lineage::default(),
@@ -55,7 +59,11 @@ impl ReplicatedState {
     #[must_use]
     pub fn digest(&self) -> u64 {
         let level = u64::from(self.feature_level - FIRST_LEVEL);
-        self.tree.digest().wrapping_add(self.sessions.digest()).wrapping_add(level)
+        self.tree
+            .digest()
+            .wrapping_add(self.sessions.digest())
+            .wrapping_add(self.machines.digest())
+            .wrapping_add(level)
     }
 
     /// Returns whether the nodes and sessions match the digest, as far as is known. The nodes and sessions are checked
@@ -65,6 +73,32 @@ impl ReplicatedState {
     }
 
     /// Applies the transaction at `zxid`, which must be the next one after `applied`.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if a machine is missing or fails. The state must not be used any more.
+    pub(in super::super) fn apply_entry(
+        &mut self,
+        zxid: Zxid,
+        kind: EntryKind,
+        transaction: &Transaction,
+        changes: &mut Vec<Change>,
+    ) -> Result<ApplyOutcome, MachineError> {
+        let at = Context { zxid, session: transaction.session, time: transaction.time };
+        match (kind, &transaction.txn) {
+            (EntryKind::Command, txn) => {
+                let result = self.execute(&at, txn, changes)?;
+                self.applied = zxid;
+                return Ok(self.record(zxid, transaction, result));
+            }
+            (EntryKind::Install, txn) => self.install(&at, txn)?,
+            (EntryKind::Plain, Txn::CloseSession { .. }) => self.end_session_in_machines(&at, changes)?,
+            (EntryKind::Plain, _) => {}
+        }
+        Ok(self.apply(zxid, transaction, changes))
+    }
+
+    /// Applies what a transaction means for the tree and the sessions.
     pub(in super::super) fn apply(
         &mut self,
         zxid: Zxid,
@@ -98,8 +132,18 @@ impl ReplicatedState {
         if transaction.origin == Some(Origin::CONVERTED) {
             self.tree.skip_grace(&transaction.txn);
         }
+        self.record(zxid, transaction, result)
+    }
+
+    /// Keeps the result of a numbered write, in case it is sent again.
+    fn record(
+        &mut self,
+        zxid: Zxid,
+        transaction: &Transaction,
+        result: Result<WriteResult, Refusal>,
+    ) -> ApplyOutcome {
         if let Some(request) = transaction.request {
-            self.sessions.record(session, request, zxid, result.clone());
+            self.sessions.record(transaction.session, request, zxid, result.clone());
         }
         ApplyOutcome { zxid, result }
     }

@@ -510,6 +510,13 @@ impl Cluster {
                 Output::Halt(why) => panic!("{server:?} halted: {why}"),
             }
         }
+        let now = self.clock();
+        if let Some(peer) = self.peers.get_mut(&server)
+            && let Some(task) = peer.poll_machine_task()
+        {
+            peer.handle_machine_task(now, task.run());
+            self.drain(server);
+        }
     }
 }
 

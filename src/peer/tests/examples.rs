@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::election::{Notification, ServerState, Vote};
+use crate::machine::Offer;
 use crate::peer::leader::messages::{ForwardedWrite, HeartbeatAck, LeaderReply, LeaderRequest, UrgentReply};
 use crate::peer::replica::Digest;
 use crate::peer::{Ensemble, MemberChange, Message};
@@ -152,6 +153,7 @@ pub(super) fn leader_requests() -> Vec<LeaderRequest> {
         LeaderRequest::Digest { zxid: ZXID, digest: Digest::example() },
         LeaderRequest::DiskFull(true),
         LeaderRequest::ConditionalWrite(write, Conditions::default().with(0, Condition::CreatedAt(ZXID))),
+        LeaderRequest::Machines(vec![Offer { name: "a".into(), version: 2, upgrades: Some(1) }]),
     ]
 }
 
@@ -180,6 +182,7 @@ pub(super) fn leader_replies() -> Vec<LeaderReply> {
         LeaderReply::SendDigest { zxid: ZXID },
         LeaderReply::QuorumDigest { zxid: ZXID, digest: Digest::example() },
         LeaderReply::Supports { level: 3 },
+        LeaderReply::SendFullDigest { zxid: ZXID },
     ]
 }
 

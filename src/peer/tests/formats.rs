@@ -11,8 +11,8 @@ use crate::codec::{self, format_list::FormatList};
 use crate::election::ServerState;
 use crate::peer::ReplicatedState;
 use crate::types::{
-    Acl, Epoch, ErrorCode, Lifetime, LoggedTransaction, NumberedRequest, Password, RequestId, SessionId,
-    Transaction, Ttl, Txn, WallTime, ZnodePath, Zxid,
+    Acl, EntryKind, Epoch, ErrorCode, Lifetime, LoggedTransaction, NumberedRequest, Password, RequestId,
+    SessionId, Transaction, Ttl, Txn, WallTime, ZnodePath, Zxid,
 };
 use crate::zab::Promise;
 
@@ -119,5 +119,6 @@ fn existing_formats_are_unchanged() {
     list.add_plain::<Promise>();
     list.add_plain::<ServerState>();
     list.add_plain::<ErrorCode>();
+    list.add_plain::<EntryKind>();
     list.compare("src/peer/tests/formats.txt");
 }

@@ -11,6 +11,7 @@ mod formats;
 mod founding;
 mod guests;
 mod inspect;
+mod machines;
 mod member_requests;
 mod members;
 mod observers;

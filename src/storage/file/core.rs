@@ -126,6 +126,10 @@ impl Core {
         acknowledged::load(&*self.fs)
     }
 
+    pub(super) fn fs(&self) -> &dyn FileSystem {
+        &*self.fs
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.reserve.is_used()
     }

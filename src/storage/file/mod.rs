@@ -9,7 +9,8 @@
 //! | `conflict` | explains why this history contradicts that of the quorum; the storage cannot be recovered until a person removes this file |
 //! | `removed-<zxid>-<zxid>` | entries that were removed from the log because a leader did not have them; the last eight files are kept |
 //! | `acknowledged` | how far each voter has acknowledged; a hint that may be missing |
-//! | `snapshot.new`, `control.new` | unfinished files |
+//! | `skipped` | the transactions that an operator has kept from the host's machines; usually missing |
+//! | `snapshot.new`, `control.new`, `skipped.new` | unfinished files |
 //! | `*.format-1` | the files of the release e7dac91, kept after their conversion and no longer read |
 //! | `*.converted`, `control.converting` | files of an unfinished conversion |
 //! | `reserve` | takes up space that the log can use when the disk is full |
@@ -35,6 +36,7 @@ mod removed;
 mod reserve;
 mod scan;
 mod segment;
+mod skipped;
 mod snapshot;
 mod survey;
 mod version;
@@ -54,12 +56,12 @@ use super::fs::{FileSystem, OsFileSystem};
 use super::{Storage, StorageError};
 use crate::types::{LogEntry, LogOp, Recovered, SnapshotChunk, WriteBatch, Zxid};
 
-#[cfg(feature = "tokio")]
 pub(crate) use self::core::lock_directory;
 pub(crate) use format_1::has_format_1;
 pub use options::{FileStorageOptions, IfEmpty, RecoveryPolicy};
 pub use removed::removed_entries_file_name;
 pub(crate) use scan::complete_records;
+pub use skipped::skip_transaction;
 
 /// A [`Storage`] in a directory of files.
 ///
@@ -239,6 +241,10 @@ impl Storage for FileStorage {
 
     async fn acknowledged(&self) -> Option<Bytes> {
         self.run(Worker::Reads, |core| Ok(core.acknowledged())).await.ok()?
+    }
+
+    async fn skipped(&self) -> Result<Vec<Zxid>, StorageError> {
+        self.run(Worker::Reads, |core| skipped::load(core.fs())).await
     }
 
     fn is_full(&self) -> bool {

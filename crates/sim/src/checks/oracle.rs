@@ -6,7 +6,8 @@ use parking_lot::Mutex;
 use quorate::client::WatchItem;
 use quorate::peer::{Answer, Input, Limits, Output, ReadLevel, Reply, Request, Status, WatchRequest};
 use quorate::types::{
-    Caller, ClientId, ErrorCode, ReadResult, ServerId, SessionId, Time, WatchEvent, Write, WriteResult, Zxid,
+    Caller, ClientId, Condition, Conditions, ErrorCode, ReadResult, ServerId, SessionId, Time, WatchEvent,
+    Write, WriteResult, Zxid,
 };
 
 use crate::Failure;
@@ -316,6 +317,19 @@ impl Replica {
         let caller = client.caller.clone();
         let (request, conditions) = request.split_conditions();
         match &request {
+            Request::Write { write, .. } if is_command(write, &conditions) => {
+                counters.writes += 1;
+                let is_executed = reference.at(reply.zxid).is_some_and(|entry| {
+                    entry.session == caller.session && entry.outcome.as_ref().is_none_or(Result::is_ok)
+                });
+                if reply.result.is_ok() && !is_executed {
+                    return Err((
+                        "AckedIsCommitted",
+                        format!("a command is answered at {}, but is not there", reply.zxid),
+                    ));
+                }
+                self.advance(server, reply.zxid, reference, cluster)?;
+            }
             Request::Write { write, .. } => {
                 counters.writes += 1;
                 let plain =
@@ -424,6 +438,11 @@ impl Replica {
             client.requests.iter().any(|(_, request)| restores(request))
         })
     }
+}
+
+fn is_command(write: &Write, conditions: &Conditions) -> bool {
+    let last = if let Write::Multi(writes) = write { writes.len().saturating_sub(1) } else { 0 };
+    conditions.of(last) == Some(Condition::Command)
 }
 
 /// Returns whether a request waits until its server has applied everything that was committed when the request arrived.

@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate::codec;
 use quorate::types::{
-    Acl, Caller, Change, ClientId, ErrorCode, Lifetime, LoggedTransaction, Origin, Read, ReadResult, Refusal,
-    RequestId, ServerId, SessionId, Stat, Transaction, Txn, WriteResult, Zxid,
+    Acl, Caller, Change, ClientId, EntryKind, ErrorCode, Lifetime, Origin, Read, ReadResult, Refusal,
+    RequestId, ServerId, SessionId, Stat, Transaction, Txn, WriteResult, ZnodePath, Zxid,
 };
 
 use crate::checks::Ghost;
@@ -27,6 +27,8 @@ pub(crate) struct ReferenceHistory {
     opened: BTreeSet<(ServerId, ClientId, u64)>,
     /// The number of sessions, excluding sessions that have ended or are being closed.
     live_sessions: u64,
+    /// The node of each machine, with its version and the open sessions that have sent it a command.
+    machines: BTreeMap<ZnodePath, (i32, BTreeSet<SessionId>)>,
     coverage: Coverage,
 }
 
@@ -71,6 +73,7 @@ impl ReferenceHistory {
             sessions: BTreeMap::new(),
             opened: BTreeSet::new(),
             live_sessions: 0,
+            machines: BTreeMap::new(),
             coverage,
         }
     }
@@ -82,10 +85,10 @@ impl ReferenceHistory {
     /// Returns the name of the rule that a transaction violates, and a description of the violation.
     pub(crate) fn replay(&mut self, ghost: &Ghost) -> Result<(), Violation> {
         for (zxid, payload) in ghost.after_first(self.entries.len()) {
-            let LoggedTransaction::V1(transaction) = codec::decode(payload).map_err(|error| {
+            let (kind, transaction) = codec::decode(payload).map_err(|error| {
                 ("Decodable", format!("the transaction at {zxid} cannot be decoded: {error}"))
             })?;
-            self.add(*zxid, &transaction)?;
+            self.add_entry(*zxid, kind, transaction)?;
         }
         Ok(())
     }
@@ -147,6 +150,31 @@ impl ReferenceHistory {
         self.tree.at(path, zxid).map(|node| node.created)
     }
 
+    /// Adds a transaction, with its effect on the node of a machine.
+    fn add_entry(
+        &mut self,
+        zxid: Zxid,
+        kind: EntryKind,
+        mut transaction: Transaction,
+    ) -> Result<(), Violation> {
+        match (kind, &mut transaction.txn) {
+            (EntryKind::Command, Txn::SetData { path, data, version }) => {
+                let unknown =
+                    || ("LeaderWrites", format!("{zxid} is a command for {path}, which is no machine"));
+                let (installed, sessions) = self.machines.get_mut(path).ok_or_else(unknown)?;
+                sessions.insert(transaction.session);
+                (*data, *version) = (None, *installed);
+            }
+            (EntryKind::Install, Txn::Multi(txns)) => {
+                if let Some(Txn::SetData { path, version, .. }) = txns.last() {
+                    self.machines.entry(path.clone()).or_default().0 = *version;
+                }
+            }
+            _ => {}
+        }
+        self.add(zxid, &transaction)
+    }
+
     fn add(&mut self, zxid: Zxid, transaction: &Transaction) -> Result<(), Violation> {
         let Transaction { session, time, origin, request, txn, .. } = transaction;
         self.check_session(zxid, transaction)?;
@@ -155,6 +183,15 @@ impl ReferenceHistory {
         }
         let header = TxnHeader { zxid, session: *session, time: *time };
         let mut changes = Vec::new();
+        for (path, (version, sessions)) in &mut self.machines {
+            if matches!(txn, Txn::CloseSession { .. }) && sessions.remove(session) {
+                self.tree.apply(
+                    &header,
+                    &Txn::SetData { path: path.clone(), data: None, version: *version },
+                    &mut changes,
+                )?;
+            }
+        }
         let outcome = match txn {
             Txn::Refused(refusal) => Some(Err(*refusal)),
             Txn::Repeated => {
@@ -255,10 +292,10 @@ impl ReferenceHistory {
         Ok(())
     }
 
-    /// Checks a transaction without a session. The leader creates such transactions only to change the membership,
+    /// Checks a transaction without a session. The leader creates such transactions only to change the membership, install a machine,
     /// raise the feature level, or delete emptied containers and expired TTL nodes. (ZooKeeper: `ContainerManager`.)
     fn check_cleanup(&self, zxid: Zxid, transaction: &Transaction) -> Result<(), Violation> {
-        if changes_members(&transaction.txn) {
+        if changes_members(&transaction.txn) || installs_machine(&transaction.txn) {
             return Ok(());
         }
         let path = match &transaction.txn {
@@ -285,6 +322,11 @@ impl ReferenceHistory {
             Err(("LeaderWrites", format!("{path} is deleted at {zxid} before it is due")))
         }
     }
+}
+
+fn installs_machine(txn: &Txn) -> bool {
+    let is_of_machines = |txn: &Txn| matches!(txn, Txn::Create { path, .. } | Txn::SetData { path, .. } if path.as_str().starts_with("/zookeeper/machines"));
+    matches!(txn, Txn::Multi(txns) if txns.iter().all(is_of_machines))
 }
 
 /// Returns whether a transaction changes only the znodes that list the members of the ensemble.

@@ -7,10 +7,11 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 
 use quorate::node::{Monitor, NodeConnector};
-use quorate::peer::{Input, Output, Status};
+use quorate::peer::{Halt, Input, Output, Status};
 use quorate::types::{ClusterId, Now, Zxid};
 
 use super::network::domain;
+use crate::report::advice_for_machines;
 use crate::world::WeakWorld;
 use crate::{Actor, Failure, World};
 
@@ -65,7 +66,11 @@ impl Watcher {
         if *digests.entry(status.applied).or_insert(status.digest) != status.digest {
             return Err((
                 "ReplicaEquality",
-                format!("at {}, {name} has another state than an earlier server", status.applied),
+                format!(
+                    "at {}, {name} has another state than an earlier server{}",
+                    status.applied,
+                    advice_for_machines(status)
+                ),
             ));
         }
         Ok(())
@@ -89,7 +94,12 @@ impl Monitor for ServerMonitor {
 
     fn input(&self, _: Now, _: &Input) {}
 
-    fn output(&self, _: Now, _: &Output) {}
+    fn output(&self, _: Now, output: &Output) {
+        if let (Output::Halt(Halt::Machine(error)), Some(world)) = (output, self.host.world.upgrade()) {
+            let what = format!("{} stopped by itself: {error}", self.host.name);
+            world.inner().checker().fail(Failure::Violated { at: world.now(), invariant: "NodeRuns", what });
+        }
+    }
 
     fn turn(&self, _: Now, status: &Status) {
         let numbers = [status.serving.into(), status.epoch.number().into(), status.applied.as_u64()];

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use quorate::machine::Machines;
 use quorate::node::Node;
 use quorate::peer::{Ensemble, Timing};
 use quorate::storage::{FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy, Storage, StorageError};
@@ -35,6 +36,8 @@ pub(crate) struct Machine {
     pub(crate) listing: Listing,
     /// The configured timing, if it differs from the world's.
     pub(crate) timing: Option<Timing>,
+    /// The state machines that the server's program has.
+    pub(crate) program: Machines,
     pub(crate) node: Option<Node>,
     /// Incremented by every start.
     pub(crate) incarnation: u64,
@@ -106,6 +109,7 @@ impl Machine {
             release: None,
             ensemble: None,
             timing: None,
+            program: Machines::new(),
             node: None,
             incarnation: 0,
             exit_reason: None,

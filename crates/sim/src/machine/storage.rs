@@ -176,6 +176,10 @@ impl Storage for SimStorage {
         self.inner.acknowledged().await
     }
 
+    async fn skipped(&self) -> Result<Vec<Zxid>, StorageError> {
+        self.inner.skipped().await
+    }
+
     fn is_full(&self) -> bool {
         self.inner.is_full()
     }

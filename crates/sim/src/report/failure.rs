@@ -2,11 +2,22 @@ use std::any::Any;
 
 use thiserror::Error;
 
+use quorate::peer::Status;
 use quorate::types::Time;
 
 /// What to do if a world with hosts does not replay.
 pub(crate) const REPLAY_ADVICE: &str = "In a host, `select!` without `biased` and `tokio::sync::watch` choose at random. To let the \
     seed decide, set RUSTFLAGS=\"--cfg tokio_unstable\"";
+
+/// Returns the end of the message about a server whose state differs. Each server has audited the calls of its machines, which
+/// leaves only causes that change slowly.
+pub(crate) fn advice_for_machines(status: &Status) -> &'static str {
+    const LEVEL_OF_MACHINES: u16 = 4;
+    if status.feature_level < LEVEL_OF_MACHINES {
+        return "";
+    }
+    ". Likely cause: at this zxid or just before, a machine reads a clock, or a global value. Take the time from the `Context`"
+}
 
 /// Why a simulated world failed. A failed world stops; the same seed reproduces the failure.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]

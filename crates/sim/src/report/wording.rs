@@ -4,7 +4,7 @@
 use quorate::codec;
 use quorate::election::Notification;
 use quorate::peer::{Message, PeerEvent, Status};
-use quorate::types::{LogEntry, LoggedTransaction, SessionId, Transaction, Zxid};
+use quorate::types::{EntryKind, LogEntry, SessionId, Transaction, Zxid};
 use quorate::zab::{AckEpoch, Body, Join, ZabMessage};
 
 /// The dump of a message is truncated after this many characters.
@@ -43,11 +43,11 @@ pub(crate) fn describe_message(message: &Message) -> String {
 /// Describes a log entry by its decoded transaction.
 fn entry(entry: &LogEntry) -> String {
     let zxid = entry.zxid;
-    match codec::decode(&entry.payload) {
-        Ok(LoggedTransaction::V1(Transaction { session: SessionId::NONE, txn, .. })) => {
+    match codec::decode::<(EntryKind, _)>(&entry.payload) {
+        Ok((_, Transaction { session: SessionId::NONE, txn, .. })) => {
             format!("{zxid} by the leader itself: {txn:?}")
         }
-        Ok(LoggedTransaction::V1(Transaction { session, txn, .. })) => {
+        Ok((_, Transaction { session, txn, .. })) => {
             format!("{zxid} of session {session}: {txn:?}")
         }
         Err(error) => format!("{zxid}, which cannot be decoded: {error}"),
@@ -235,7 +235,7 @@ mod tests {
             request: None,
             txn: Txn::Delete { path: "/a".parse().unwrap() },
         };
-        let text = describe_proposal(codec::encode(&LoggedTransaction::V1(transaction)).unwrap());
+        let text = describe_proposal(codec::encode(&(EntryKind::Plain, transaction)).unwrap());
         let (summary, all) = text.split_once(DETAILS_SEPARATOR).unwrap();
         assert_eq!(summary, "Propose 3.7, committed 0.0");
         assert!(all.starts_with("number 9 on link 1/2\n3.7 by the leader itself: Delete"), "{all}");

@@ -60,6 +60,8 @@ impl World {
         peer.standalone = machine.listing == Listing::Standalone;
         peer.timing = machine.timing.clone().unwrap_or_else(|| inner.config.timing.clone());
         peer.limits = inner.config.limits.clone();
+        peer.set_machines(machine.program.clone());
+        quorate::hooks::simulate_machines(&mut peer);
         if let Some((supported, introduced)) = machine.release {
             quorate::hooks::set_feature_levels(&mut peer, supported, introduced);
         }

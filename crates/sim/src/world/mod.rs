@@ -22,6 +22,7 @@ pub(crate) use contender::LONGEST_SESSION;
 pub use counters::WorldCounters;
 pub(crate) use lifecycle::STORAGE_TIMEOUT;
 pub use process::Process;
+pub(crate) use runner::chosen_seeds;
 pub use runner::{check, check_determinism, check_with};
 pub use server::SimServer;
 pub use workload::Workload;

@@ -62,15 +62,7 @@ pub fn check_with<F: Future<Output = ()>>(
     config: &WorldConfig,
     test: impl Fn(World) -> F,
 ) {
-    let number = |name| std::env::var_os(name).map(|text| parse_number(name, &text.to_string_lossy()));
-    let chosen = match (number(SEED), number(SEEDS)) {
-        (Some(only), _) => Some((only, 1)),
-        (None, count) => count.map(|count| (0, count)),
-    };
-    let seeds = seeds.into_iter().take_while(|_| chosen.is_none());
-    let chosen_seeds =
-        chosen.into_iter().flat_map(|(first, count)| (0..count).map(move |index| first + index));
-    for seed in chosen_seeds.chain(seeds) {
+    for seed in chosen_seeds(seeds) {
         let config = WorldConfig { keep: KeptEvents::Last(SHOWN), ..config.clone() };
         let world = World::with(seed, config.clone());
         let ran = catch_unwind(AssertUnwindSafe(|| world.run(test(world.clone()))));
@@ -94,6 +86,17 @@ pub fn check_with<F: Future<Output = ()>>(
         }
         world.end();
     }
+}
+
+/// Returns the seeds that the environment chooses, or else `seeds`.
+pub(crate) fn chosen_seeds(seeds: impl IntoIterator<Item = u64>) -> impl Iterator<Item = u64> {
+    let number = |name| std::env::var_os(name).map(|text| parse_number(name, &text.to_string_lossy()));
+    let chosen = match (number(SEED), number(SEEDS)) {
+        (Some(only), _) => Some((only, 1)),
+        (None, count) => count.map(|count| (0, count)),
+    };
+    let seeds = seeds.into_iter().take_while(move |_| chosen.is_none());
+    chosen.into_iter().flat_map(|(first, count)| (0..count).map(move |index| first + index)).chain(seeds)
 }
 
 /// Runs a test twice with the same seed and compares the traces. Returns their hash. Use it to find out whether a test is deterministic.

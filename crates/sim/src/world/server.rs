@@ -1,6 +1,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use quorate::machine::Machines;
 use quorate::node::Node;
 use quorate::peer::{Ensemble, Status};
 use quorate::types::{ServerId, VersionRange};
@@ -46,6 +47,17 @@ impl SimServer {
             format!("S{} is restarted, configured with the voters {}", self.id, ensemble.voters())
         });
         self.world.configure(self.id, ensemble);
+    }
+
+    /// Gives the server a program with these machines, and restarts it if it runs.
+    pub fn set_machines(&self, machines: &Machines) {
+        let is_running = self.world.with_machine(self.id, |machine| {
+            machine.program = machines.clone();
+            machine.node.is_some()
+        });
+        if is_running == Some(true) {
+            self.bounce();
+        }
     }
 
     /// Restarts the server with another release of quorate: one that supports these feature levels. As leader, the server

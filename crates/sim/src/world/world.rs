@@ -11,6 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use quorate::client::ClientOptions;
+use quorate::machine::Machines;
 use quorate::peer::{Ensemble, Limits, Role, Timing};
 use quorate::types::{Identity, SeededRng, ServerId, Time};
 
@@ -284,6 +285,11 @@ impl World {
         let server = ServerId::new(number);
         assert!(self.inner.ensemble.member(server).is_some(), "the world has no server {number}");
         SimServer::new(self.clone(), server)
+    }
+
+    /// Restarts all servers with these machines. From then on, the world also checks that they are deterministic.
+    pub fn set_machines(&self, machines: &Machines) {
+        self.servers().iter().for_each(|server| server.set_machines(machines));
     }
 
     /// Returns the network between the servers.

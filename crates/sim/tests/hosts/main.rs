@@ -1,7 +1,8 @@
-//! Hosts in the simulator, and the replicas that run on them.
+//! A service in the simulator: hosts, the replicas that run on them, and its own machines.
 #![cfg(feature = "tokio")]
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "a test fails by panicking")]
 
+mod machines;
 mod mistakes;
 mod replicas;
 mod support;

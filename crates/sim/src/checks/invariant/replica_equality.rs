@@ -2,6 +2,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate::types::{ServerId, Zxid};
 
+use crate::report::advice_for_machines;
+
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
 /// All servers have the same state at the same zxid. A server whose memory was corrupted is exempt until its next restart.
@@ -39,8 +41,10 @@ impl Invariant for ReplicaEquality {
             return Ok(());
         }
         Err(format!(
-            "at {} its state has the digest {:016x}, but that of S{first} had {digest:016x}",
-            status.applied, status.digest
+            "at {} its state has the digest {:016x}, but that of S{first} had {digest:016x}{}",
+            status.applied,
+            status.digest,
+            advice_for_machines(status)
         ))
     }
 }

@@ -186,7 +186,8 @@ impl ReferenceTree {
                 let mut node = self.existing(path)?;
                 // When the counter wraps, it skips -1, which means "any version".
                 let follows = node.stat.version.wrapping_add(1);
-                if *version != follows && !(follows == -1 && *version == 0) {
+                let is_of_machine = path.as_str().starts_with("/zookeeper/machines/");
+                if *version != follows && !(follows == -1 && *version == 0) && !is_of_machine {
                     let what = format!("{path} goes from version {} to {version}", node.stat.version);
                     return Err(("StatRules", what));
                 }

@@ -1,0 +1,268 @@
+//! A service's own state machine: planted bugs, versions, guards and watches.
+
+use std::collections::{HashMap, HashSet};
+use std::time::{Duration, SystemTime};
+
+use quorate::machine::{Context, Machine, Machines};
+use quorate::recipes::Lock;
+use quorate::{ErrorCode, SeededRng, SessionId};
+use quorate_sim::{Swarm, World, check_machine};
+use serde::{Deserialize, Serialize};
+
+use crate::support::{Replica, check, seconds};
+
+const CORRECT: u8 = 0;
+const CLOCK: u8 = 1;
+const ORDER: u8 = 2;
+const MISSING_FIELD: u8 = 3;
+
+/// Tickets with their holders. `BUG` selects a planted bug.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Tickets<const BUG: u8> {
+    holders: HashMap<u64, SessionId>,
+    returned: HashSet<u64>,
+    changed_millis: i128,
+    issued: u64,
+    #[serde(skip)]
+    issued_here: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Command {
+    Take,
+    ReturnAny,
+}
+
+impl<const BUG: u8> Machine for Tickets<BUG> {
+    type Command = Command;
+    /// The ticket, and all that were returned.
+    type Reply = (u64, HashSet<u64>);
+    type Query = ();
+    type Answer = usize;
+
+    fn apply(&mut self, command: Command, at: &Context) -> Self::Reply {
+        #[expect(clippy::disallowed_methods, reason = "the planted bug")]
+        let clock = || SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_millis() as i128;
+        self.changed_millis = if BUG == CLOCK { clock() } else { at.time.as_millis().into() };
+        let ticket = match command {
+            Command::Take => {
+                (self.issued, self.issued_here) = (self.issued + 1, self.issued_here + 1);
+                let ticket = if BUG == MISSING_FIELD { self.issued_here } else { self.issued };
+                self.holders.insert(ticket, at.session);
+                ticket
+            }
+            Command::ReturnAny => {
+                let mut tickets = self.holders.keys().copied();
+                let ticket = if BUG == ORDER { tickets.next() } else { tickets.min() }.unwrap_or(0);
+                self.holders.remove(&ticket);
+                self.returned.insert(ticket % 8);
+                ticket
+            }
+        };
+        (ticket, self.returned.clone())
+    }
+
+    fn query(&self, (): ()) -> usize {
+        self.holders.len()
+    }
+
+    fn session_ended(&mut self, at: &Context) {
+        self.holders.retain(|_, holder| *holder != at.session);
+    }
+}
+
+fn draw(rng: &mut SeededRng) -> Command {
+    if rng.chance(2, 3) { Command::Take } else { Command::ReturnAny }
+}
+
+/// Returns the first failure of a machine.
+fn failure<const BUG: u8>() -> String {
+    (0..30)
+        .find_map(|seed| Swarm::default().run_machine::<Tickets<BUG>>(seed, draw).failure)
+        .unwrap()
+        .to_string()
+}
+
+fn names_a_zxid(message: &str) -> bool {
+    message
+        .split(" at ")
+        .skip(1)
+        .any(|rest| rest.split([' ', ',']).next().unwrap().parse::<quorate::Zxid>().is_ok())
+}
+
+#[test]
+fn correct_machine_with_hash_maps_passes_under_all_faults() {
+    check_machine::<Tickets<CORRECT>>(0..10, draw);
+}
+
+#[test]
+fn planted_bugs_are_found_with_their_zxid_and_cause() {
+    for (message, cause) in [
+        (failure::<CLOCK>(), "reads a clock"),
+        (failure::<ORDER>(), "Likely cause: it depends on the order of a HashMap"),
+        (failure::<MISSING_FIELD>(), "Likely cause: a field is missing from its snapshot"),
+    ] {
+        assert!(message.contains(cause) && names_a_zxid(&message), "{message}");
+    }
+}
+
+#[test]
+fn bug_is_found_in_a_host_too() {
+    let world = World::with(1, quorate_sim::WorldConfig::without_servers());
+    let failure = world.run(async {
+        let replica = Replica::with(&world, "app-0.app", |builder| {
+            builder.voters(1).machine::<Tickets<MISSING_FIELD>>("t")
+        });
+        let tickets = replica.client().await.machine::<Tickets<MISSING_FIELD>>("t");
+        while tickets.send(Command::Take).await.is_ok() {}
+    });
+    world.end();
+    assert!(failure.unwrap_err().to_string().contains("a field is missing"));
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Count(u64);
+
+/// Version 2 can also double the count, and notes when it took over.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct CountTwo {
+    count: u64,
+    upgraded_at: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Add {
+    One,
+}
+
+#[derive(Serialize, Deserialize)]
+enum AddTwo {
+    One,
+    Double,
+}
+
+impl Machine for Count {
+    type Command = Add;
+    type Reply = u64;
+    type Query = ();
+    type Answer = u64;
+
+    fn apply(&mut self, Add::One: Add, _: &Context) -> u64 {
+        self.0 += 1;
+        self.0
+    }
+
+    fn query(&self, (): ()) -> u64 {
+        self.0
+    }
+}
+
+impl Machine for CountTwo {
+    type Command = AddTwo;
+    type Reply = u64;
+    type Query = ();
+    type Answer = u64;
+    const VERSION: u16 = 2;
+
+    fn apply(&mut self, command: AddTwo, _: &Context) -> u64 {
+        self.count += if matches!(command, AddTwo::One) { 1 } else { self.count };
+        self.count
+    }
+
+    fn query(&self, (): ()) -> u64 {
+        self.upgraded_at
+    }
+}
+
+impl From<Count> for CountTwo {
+    fn from(Count(count): Count) -> Self {
+        Self { count, upgraded_at: count }
+    }
+}
+
+#[test]
+fn rolling_upgrade_under_load_executes_each_command_once() {
+    let limits = quorate::peer::Limits { snapshot_every: 40, log_window: 8, ..Default::default() };
+    let config = quorate_sim::WorldConfig { observers: 1, limits, ..Default::default() };
+    quorate_sim::check_with(0..4, &config, async |world: World| {
+        let first = Machines::new().with::<Count>("count");
+        world.set_machines(&first);
+        let (client, own) = (world.client(), world.clone());
+        let (old, new) = (client.machine::<Count>("count"), client.machine::<CountTwo>("count"));
+        let node = old.node().to_owned();
+        let load = world.spawn(async move {
+            let mut sent = 0;
+            while own.now().as_micros() < 8_000_000 {
+                sent += 1;
+                assert_eq!(old.send(Add::One).await, Ok(sent));
+                own.sleep(Duration::from_millis(10)).await;
+            }
+            sent
+        });
+        for server in world.servers() {
+            world.sleep(seconds(1)).await;
+            assert!(new.send(AddTwo::Double).await.unwrap_err().is(ErrorCode::OtherTypes));
+            assert_eq!(client.exists(&*node).await.unwrap().unwrap().version, 1);
+            server.set_machines(&first.clone().with_upgrade::<Count, CountTwo>("count"));
+        }
+        let sent = load.await.unwrap();
+        assert_eq!(client.exists(&*node).await.unwrap().unwrap().version, 2);
+        assert!((1..sent).contains(&new.query(()).await.unwrap()), "the upgrade did not happen under load");
+        assert_eq!(new.send(AddTwo::Double).await, Ok(2 * sent));
+    });
+}
+
+#[test]
+fn server_that_goes_back_to_an_older_version_stops_and_names_the_machine() {
+    let (world, first) = (World::new(3), Machines::new().with::<Count>("count"));
+    world.set_machines(&first.clone().with_upgrade::<Count, CountTwo>("count"));
+    let failure = world.run(async {
+        world.client().machine::<CountTwo>("count").send(AddTwo::Double).await.unwrap();
+        world.sleep(seconds(1)).await;
+        world.server(1).set_machines(&first);
+        world.sleep(seconds(5)).await;
+    });
+    world.end();
+    assert!(failure.unwrap_err().to_string().contains("needs version 2 of the machine \"count\""));
+}
+
+#[test]
+fn guarded_command_is_refused_once_the_lock_is_lost() {
+    quorate_sim::check(0..2, async |world: World| {
+        world.set_machines(&Machines::new().with::<Count>("count"));
+        let client = world.client();
+        let (count, lock) =
+            (client.machine::<Count>("count"), Lock::new(&client, "/lock").unwrap().acquire().await.unwrap());
+        assert_eq!(count.send(Add::One).guarded_by(&lock).await, Ok(1));
+        world.client().delete(lock.path()).await.unwrap();
+        assert!(count.send(Add::One).guarded_by(&lock).await.unwrap_err().is(ErrorCode::NoNode));
+        assert_eq!(count.query(()).linearizable().await, Ok(1));
+    });
+}
+
+#[test]
+fn watch_fires_when_a_session_ends_in_the_machine() {
+    quorate_sim::check(0..2, async |world: World| {
+        world.set_machines(&Machines::new().with::<Tickets<CORRECT>>("tickets"));
+        let (holder, tickets) = (world.process(), world.client().machine::<Tickets<CORRECT>>("tickets"));
+        let held = holder.client().machine::<Tickets<CORRECT>>("tickets");
+        held.send(Command::Take).await.unwrap();
+        let before = tickets.query(()).linearizable().watch().await.unwrap();
+        assert_eq!(before.value, 1);
+        let ended = holder.expire_session().await;
+        assert!(ended.values().eq([&before.watch.await.unwrap().zxid]));
+        assert_eq!(tickets.query(()).await, Ok(0));
+    });
+}
+
+#[test]
+fn replica_that_joins_later_gets_the_machine() {
+    check(0..2, async |world: World| {
+        let start = |number| {
+            Replica::with(&world, &format!("app-{number}.app"), |builder| builder.machine::<Count>("count"))
+        };
+        let replicas = [0, 1, 2].map(start);
+        assert_eq!(replicas[0].client().await.machine::<Count>("count").send(Add::One).await, Ok(1));
+        assert_eq!(start(3).client().await.machine::<Count>("count").send(Add::One).await, Ok(2));
+    });
+}

@@ -1,0 +1,30 @@
+use std::time::Duration;
+
+/// What one server knows of a machine. The counts and times are those since it has loaded the machine's state.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct MachineStatus {
+    /// The name of the machine.
+    pub name: String,
+    /// The version in effect, or `None` while some member lacks the machine.
+    pub version: Option<u16>,
+    /// The highest version that this server's program has.
+    pub newest_version: u16,
+    /// How many commands were applied.
+    pub commands: u64,
+    /// How many queries were answered.
+    pub queries: u64,
+    /// The longest call of `apply` or `session_ended`.
+    pub longest_apply: Duration,
+    /// The longest call of `query`.
+    pub longest_query: Duration,
+    /// The longest call of `clone`, which begins a snapshot.
+    pub longest_copy: Duration,
+    /// How many of all these calls took [`SLOW`](Self::SLOW) or longer.
+    pub slow_calls: u64,
+}
+
+impl MachineStatus {
+    /// The time from which a call counts as slow.
+    pub const SLOW: Duration = Duration::from_millis(20);
+}

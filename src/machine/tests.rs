@@ -1,0 +1,124 @@
+use std::collections::{HashMap, HashSet};
+
+use serde::Deserialize;
+
+use super::encoding::{decode_untrusted, encode, encode_checked};
+use super::fingerprint::fingerprint;
+use super::*;
+
+/// Adds up its commands, and panics on 13. Its replies are off by `REPLY_OFFSET`, and its state has `STATE_OFFSET` in it.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Sum<const REPLY_OFFSET: u64 = 0, const STATE_OFFSET: u64 = 0> {
+    sum: u64,
+    unseen: u64,
+}
+
+impl<const REPLY_OFFSET: u64, const STATE_OFFSET: u64> Machine for Sum<REPLY_OFFSET, STATE_OFFSET> {
+    type Command = u64;
+    type Reply = u64;
+    type Query = u64;
+    type Answer = Vec<u64>;
+
+    fn apply(&mut self, more: u64, _: &Context) -> u64 {
+        assert_ne!(more, 13, "unlucky");
+        (self.sum, self.unseen) = (self.sum + more, STATE_OFFSET);
+        self.sum + REPLY_OFFSET
+    }
+
+    /// Returns the sum this many times.
+    fn query(&self, times: u64) -> Vec<u64> {
+        assert_ne!(times, 13, "unlucky");
+        vec![self.sum; times as usize]
+    }
+}
+
+#[test]
+fn fingerprint_ignores_the_order_of_maps_and_sets_but_nothing_else() {
+    type State = (HashMap<u32, HashSet<u32>>, Vec<u32>, Option<u8>);
+    let state = |list: &[u32]| -> State {
+        ((0..40).map(|key| (key, (0..key).collect())).collect(), list.to_vec(), None)
+    };
+    let expected = fingerprint(&state(&[1, 2])).unwrap();
+    assert_eq!(fingerprint(&state(&[1, 2])).unwrap(), expected);
+    let changes: [fn(&mut State); 5] = [
+        |state| state.1.reverse(),
+        |state| state.2 = Some(0),
+        |state| drop(state.0.remove(&0)),
+        |state| state.0.get_mut(&3).unwrap().extend([7]),
+        |state| state.0.extend([(1, (0..2).collect()), (2, (0..1).collect())]),
+    ];
+    for (index, change) in changes.into_iter().enumerate() {
+        let mut changed = state(&[1, 2]);
+        change(&mut changed);
+        assert_ne!(fingerprint(&changed).unwrap(), expected, "change {index}");
+    }
+}
+
+/// Snapshots contain fingerprints, and servers of different releases compare them.
+#[test]
+fn fingerprint_is_unchanged() {
+    let value =
+        (Sum::<0, 0> { sum: 1, unseen: 2 }, HashSet::from(["a"]), HashMap::from([(1_i8, Ok::<_, ()>(0.5))]));
+    assert_eq!(fingerprint(&value).unwrap(), 1_871_859_995_937_415_623);
+}
+
+#[test]
+fn value_of_a_client_is_refused_if_it_is_deep_cut_off_or_has_more_than_its_type() {
+    #[derive(Serialize, Deserialize, PartialEq, Debug)]
+    enum Tree {
+        Leaf { size: u8 },
+        Not(Box<Tree>),
+    }
+    let leaf = encode(&Tree::Leaf { size: 1 }).unwrap();
+    let nested = |depth| [b"\x81\xa3Not".repeat(depth), leaf.clone()].concat();
+    assert!(decode_untrusted::<Tree>(&nested(50)).is_some());
+    let more = encode(&serde_json::json!({ "Leaf": { "size": 1, "colour": 2 } })).unwrap();
+    let false_length = b"\xdd\xff\xff\xff\xff".to_vec();
+    for bytes in
+        [nested(200_000), leaf[..leaf.len() - 1].to_vec(), [&leaf[..], &[0]].concat(), more, false_length]
+    {
+        assert_eq!(decode_untrusted::<Tree>(&bytes), None);
+    }
+}
+
+#[test]
+fn value_that_would_be_decoded_as_another_is_not_encoded() {
+    assert!(encode_checked(&[Some(Some(1)), None]).is_ok() && encode_checked(&Some([()])).is_ok());
+    assert!(encode_checked(&[Some(Some(1)), Some(None)]).unwrap_err().contains("use a bool"));
+    assert!(encode_checked(&Some(())).is_err());
+}
+
+#[test]
+fn invalid_machine_is_named_with_its_problem() {
+    let one = |name: &str| Machines::new().with::<Sum>(name);
+    assert_eq!(one("a").with::<Sum>("b").find_invalid(), None);
+    for (machines, expected) in [
+        (one(""), "name"),
+        (one("a/b"), "name"),
+        (one(".."), "name"),
+        (one(&"a".repeat(256)), "name"),
+        (one("a").with::<Sum>("a"), "twice"),
+        (Machines::new().with_upgrade::<Sum, Sum>("a"), "higher"),
+    ] {
+        assert!(machines.find_invalid().unwrap().1.contains(expected), "{machines:?}");
+    }
+}
+
+#[test]
+fn slow_calls_are_counted_and_cost_their_time() {
+    let (mut program, micros) = (Machines::new().with::<Sum>("sum"), std::sync::atomic::AtomicU64::new(0));
+    program.set_stopwatch(move || {
+        crate::Time::from_micros(micros.fetch_add(30_000, std::sync::atomic::Ordering::Relaxed))
+    });
+    let (mut installed, at) =
+        (Installed::new(&program), Context::new(Zxid::ZERO, SessionId::NONE, WallTime::default()));
+    installed.install("sum", 1, at.zxid).unwrap();
+    installed.execute("sum", &encode(&1).unwrap(), &at).unwrap().unwrap();
+    installed.query("sum", &encode(&1).unwrap(), at.zxid).unwrap().unwrap();
+    let status = installed.statuses().remove(0);
+    assert_eq!(
+        (status.slow_calls, status.longest_apply.as_millis(), status.longest_query.as_millis()),
+        (2, 30, 30)
+    );
+    assert!(installed.work_done() > crate::load::limits::MAX_APPLY_WORK, "a slow call must end its step");
+}

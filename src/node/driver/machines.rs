@@ -1,0 +1,94 @@
+//! Runs the tasks of the host's machines, and reports their slow calls.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use futures::channel::oneshot;
+use parking_lot::Mutex;
+
+use super::{Completion, Driver};
+use crate::machine::{MachineStatus, MachineTask, MachineTaskDone};
+use crate::types::{Now, Time};
+
+/// How long a task takes in the simulator.
+const SIMULATED_TASK: Duration = Duration::from_millis(30);
+
+/// The shortest time between two checks of the machines.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The status of each machine at the last check.
+#[derive(Default)]
+pub(super) struct MachineLog {
+    last: BTreeMap<String, MachineStatus>,
+    next_check: Time,
+}
+
+impl Driver {
+    /// Starts the tasks that the peer has. Returns whether there were any.
+    pub(super) fn start_machine_tasks(&mut self, now: Now) -> bool {
+        let mut any = false;
+        while let Some(task) = self.peer.poll_machine_task().filter(|_| !self.stopping) {
+            any = true;
+            let is_simulated = self.shared.config.peer.machines.is_simulated;
+            let pause = is_simulated.then(|| self.clock.sleep_until(now.time + SIMULATED_TASK));
+            self.io.push(Box::pin(async move {
+                let done = match pause {
+                    Some(pause) => {
+                        pause.await;
+                        Some(task.run())
+                    }
+                    None => run_on_thread(task).await,
+                };
+                (0, Ok(done.map_or(Completion::Done, Completion::Machines)))
+            }));
+        }
+        any
+    }
+
+    /// Logs the versions that have taken effect, and the machines with new slow calls.
+    pub(super) fn log_machines(&mut self, now: Now) {
+        let (log, server) = (&mut self.machine_log, self.server);
+        if now.time < log.next_check {
+            return;
+        }
+        log.next_check = now.time + CHECK_INTERVAL;
+        for status in self.peer.machines() {
+            let MachineStatus {
+                ref name,
+                version,
+                newest_version,
+                longest_apply,
+                longest_query,
+                longest_copy,
+                ..
+            } = status;
+            let last = log.last.insert(name.clone(), status.clone());
+            if last.as_ref().is_none_or(|last| last.version != version) {
+                tracing::info!(%server, machine = ?name, ?version, newest_version, "a machine's newest version takes effect once all members have it");
+            }
+            let slow_calls = status.slow_calls.saturating_sub(last.map_or(0, |last| last.slow_calls));
+            if slow_calls > 0 {
+                tracing::warn!(
+                    %server, machine = ?name, slow_calls, ?longest_apply, ?longest_query, ?longest_copy,
+                    "a machine is slow, and the server does nothing else during its calls; one as long as the sync timeout causes an election"
+                );
+            }
+        }
+    }
+}
+
+/// Runs a task on a new thread, or on this one if there is none to be had.
+async fn run_on_thread(task: MachineTask) -> Option<MachineTaskDone> {
+    let (task, (sender, receiver)) = (Arc::new(Mutex::new(Some(task))), oneshot::channel());
+    let run = move || task.lock().take().map(MachineTask::run);
+    let elsewhere = run.clone();
+    match thread::Builder::new()
+        .name("quorate-machines".to_owned())
+        .spawn(move || drop(sender.send(elsewhere())))
+    {
+        Ok(_) => receiver.await.ok().flatten(),
+        Err(_) => run(),
+    }
+}

@@ -1,0 +1,208 @@
+//! The host's machines: bad requests, and servers whose machines differ.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::cluster::{Cluster, create, set, sid, write};
+use super::members::{change, start_new, voter};
+use crate::machine::tests::Sum;
+use crate::machine::{Machine, MachineError, Machines, encoding};
+use crate::peer::{Answer, EnsembleProblem, Halt, MemberChange, PeerConfig, PeerEvent, ReadLevel, Request};
+use crate::types::{
+    Acl, AclEntry, ClientId, Condition, Conditions, CreateMode, ErrorCode, ExpectedVersion, Identity,
+    Permissions, Query, Write, WriteResult,
+};
+
+const NODE: &str = "/zookeeper/machines/sum";
+
+fn with<M: Machine>(config: &mut PeerConfig) {
+    config.set_machines(Machines::new().with::<M>("sum"));
+    config.limits.snapshot_every = 10;
+}
+
+/// Starts a server for each program, and waits until their machine is in effect.
+fn running(programs: [fn(&mut PeerConfig); 3]) -> Cluster {
+    let mut cluster = Cluster::new(3);
+    cluster.releases.extend((1..).map(sid).zip(programs));
+    let mut cluster = cluster.run();
+    cluster.run_until("the machine is in effect", |c| {
+        (1..=3).all(|n| c.peer(sid(n)).machines()[0].version == Some(1))
+    });
+    cluster
+}
+
+fn command_to(path: &str, command: impl Into<Bytes>) -> Request {
+    let write =
+        Write::SetData { path: path.into(), data: Some(command.into()), expected: ExpectedVersion::Any };
+    Request::write_if(write, Conditions::default().with(0, Condition::Command), None)
+}
+
+fn command(more: u64) -> Request {
+    command_to(NODE, encoding::encode(&more).unwrap())
+}
+
+fn query_to(path: &str, query: impl Into<Bytes>) -> Request {
+    Request::Query(Query::Machine { path: path.into(), query: query.into() }, ReadLevel::Session)
+}
+
+fn query(times: u64) -> Request {
+    query_to(NODE, encoding::encode(&times).unwrap())
+}
+
+fn add(cluster: &mut Cluster, client: ClientId, more: u64) -> u64 {
+    let answer = cluster.ask(client, command(more));
+    let Ok(Answer::Written(WriteResult::Replied(reply))) = answer else { panic!("{answer:?}") };
+    encoding::decode(&reply.bytes).unwrap()
+}
+
+fn snapshots(cluster: &Cluster) -> usize {
+    cluster.events.iter().filter(|(_, event)| matches!(event, PeerEvent::SnapshotSaved { .. })).count()
+}
+
+#[test]
+fn bad_request_gets_its_error_and_changes_nothing() {
+    let mut cluster = running([with::<Sum>; 3]);
+    let (client, admin) = (cluster.connect(sid(1)), cluster.connect_admin(sid(1)));
+    assert_eq!(add(&mut cluster, client, 2), 2);
+    let Request::ConditionalWrite(valid) = command(1) else { unreachable!() };
+    let in_multi = |writes, at| {
+        Request::write_if(Write::Multi(writes), Conditions::default().with(at, Condition::Command), None)
+    };
+    let refuse_all = |cluster: &mut Cluster, requests: Vec<(Request, ErrorCode)>| {
+        for (index, (request, expected)) in requests.into_iter().enumerate() {
+            assert_eq!(
+                cluster.ask(client, request).map_err(|refusal| refusal.code),
+                Err(expected),
+                "request {index}"
+            );
+        }
+    };
+    refuse_all(
+        &mut cluster,
+        vec![
+            (command_to("/zookeeper/machines/other", "\x01"), ErrorCode::NoMachine),
+            (command_to("/zookeeper", "\x01"), ErrorCode::NoMachine),
+            (command_to(NODE, encoding::encode(&"text").unwrap()), ErrorCode::OtherTypes),
+            (command_to(NODE, vec![0x91; 100_000]), ErrorCode::OtherTypes),
+            (command_to(NODE, vec![0; 2 << 20]), ErrorCode::CommandTooLarge),
+            (in_multi(vec![set("/zookeeper", "x"), valid.write.clone()], 1), ErrorCode::BadArguments),
+            (in_multi(vec![valid.write.clone(), valid.write], 0), ErrorCode::BadArguments),
+            (query_to("/zookeeper/machines/other", "\x01"), ErrorCode::NoMachine),
+            (query_to(NODE, ""), ErrorCode::OtherTypes),
+            (query(13), ErrorCode::QueryPanicked),
+            (query(5 << 20), ErrorCode::ReplyTooLarge),
+        ],
+    );
+    let acl = Acl::new(vec![AclEntry {
+        permissions: Permissions::ALL,
+        identity: Identity::ip([10, 0, 0, 1].into()),
+    }]);
+    cluster
+        .ask(admin, write(Write::SetAcl { path: NODE.into(), acl, expected: ExpectedVersion::Any }))
+        .unwrap();
+    refuse_all(&mut cluster, vec![(command(1), ErrorCode::NoAuth), (query(1), ErrorCode::NoAuth)]);
+    assert_eq!(add(&mut cluster, admin, 1), 3);
+}
+
+#[test]
+fn node_of_a_machine_is_not_written_like_others() {
+    let mut cluster = running([with::<Sum>; 3]);
+    let admin = cluster.connect_admin(sid(1));
+    for request in [
+        set(NODE, "x"),
+        Write::Delete { path: NODE.into(), expected: ExpectedVersion::Any },
+        Write::DeleteTree { path: "/zookeeper/machines".into(), limit: 9 },
+        create("/zookeeper/machines/next", CreateMode::PERSISTENT),
+    ] {
+        assert_eq!(cluster.ask(admin, write(request)), Err(ErrorCode::BadArguments.into()));
+    }
+}
+
+#[test]
+fn machine_and_its_feature_level_wait_until_all_members_have_it() {
+    let mut cluster = Cluster::new(3);
+    cluster.releases.extend([2, 3].map(|number| (sid(number), with::<Sum> as fn(&mut PeerConfig))));
+    let mut cluster = cluster.run();
+    cluster.run_for(Duration::from_secs(2));
+    let client = cluster.connect(sid(2));
+    for request in [command(1), query(1)] {
+        assert_eq!(cluster.ask(client, request), Err(ErrorCode::MachineNotReady.into()));
+    }
+    assert_eq!(cluster.status(sid(3)).feature_level, 1, "the ensemble can still go back to the last release");
+    cluster.stop(sid(1));
+    cluster.releases.insert(sid(1), with::<Sum>);
+    cluster.start(sid(1));
+    cluster.run_until("the level is raised", |c| c.status(sid(1)).feature_level == 4);
+    assert_eq!(add(&mut cluster, client, 1), 1);
+}
+
+#[test]
+fn server_with_other_replies_or_another_state_halts_before_it_saves_a_snapshot() {
+    for (wrong, commands) in [(with::<Sum<1, 0>> as fn(&mut PeerConfig), 1), (with::<Sum<0, 1>>, 12)] {
+        let mut cluster = running([wrong, with::<Sum>, with::<Sum>]);
+        let client = cluster.connect(sid(2));
+        cluster.may_halt = Some(sid(1));
+        (0..commands).for_each(|_| _ = add(&mut cluster, client, 1));
+        cluster.run_until("a halt", |c| c.halted.is_some());
+        assert!(
+            matches!(&cluster.halted, Some(Halt::Machine(MachineError::Diverged { names, .. })) if names == &["sum"])
+        );
+        assert!(
+            !cluster
+                .events
+                .iter()
+                .any(|event| matches!(event, (server, PeerEvent::SnapshotSaved { .. }) if *server == sid(1)))
+        );
+        assert_eq!(add(&mut cluster, client, 1), commands + 1);
+    }
+}
+
+#[test]
+fn states_without_a_quorum_stay_a_problem_although_the_replies_agree() {
+    let mut cluster = running([with::<Sum<0, 1>>, with::<Sum<0, 2>>, with::<Sum>]);
+    let client = cluster.connect(sid(2));
+    for _ in 0..30 {
+        add(&mut cluster, client, 1);
+        cluster.run_for(Duration::from_millis(100));
+    }
+    let problems = cluster.peer(cluster.leader().unwrap()).problems(cluster.clock());
+    assert!(matches!(problems[..], [EnsembleProblem::StatesDiffer { .. }]), "{problems:?}");
+    assert_eq!(snapshots(&cluster), 0);
+}
+
+#[test]
+fn all_servers_save_snapshots_and_an_emptied_one_gets_the_machine() {
+    let mut cluster = running(
+        [|config| {
+            with::<Sum>(config);
+            config.limits.log_window = 1;
+            config.limits.snapshot_chunk = 7;
+        }; 3],
+    );
+    let client = cluster.connect(sid(2));
+    for _ in 0..60 {
+        add(&mut cluster, client, 1);
+        cluster.run_for(Duration::from_millis(100));
+    }
+    assert!(snapshots(&cluster) >= 6, "{}", snapshots(&cluster));
+    cluster.stop(sid(1));
+    cluster.replace_disk(sid(1));
+    cluster.start(sid(1));
+    cluster.await_serving();
+    assert!(cluster.peer(sid(1)).machines()[0].commands < 60, "the server has replayed the whole log");
+    let client = cluster.connect(sid(1));
+    assert_eq!(add(&mut cluster, client, 1), 61);
+}
+
+#[test]
+fn server_becomes_a_voter_only_if_it_has_the_machine() {
+    let mut cluster = running([with::<Sum>; 3]);
+    let admin = cluster.connect_admin(sid(1));
+    cluster.releases.insert(sid(5), with::<Sum>);
+    cluster.may_halt = Some(sid(4));
+    for (number, expected) in [(4, Err(ErrorCode::NewConfigNoQuorum)), (5, Ok(()))] {
+        start_new(&mut cluster, number, &[1, 2, 3]);
+        assert_eq!(change(&mut cluster, admin, MemberChange::add(voter(number))).map(drop), expected);
+    }
+}
