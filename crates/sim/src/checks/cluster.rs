@@ -8,6 +8,7 @@ use quorate::quorum::Quorum;
 use quorate::types::{
     DiskState, EnsembleId, Epoch, LogOp, Membership, Recovered, ServerId, Time, WriteBatch, Zxid,
 };
+use quorate::zab::{Body, ZabMessage};
 
 use super::history::History;
 
@@ -85,14 +86,33 @@ pub(crate) struct ServerView {
     pub(crate) compared: Zxid,
     /// Whether the server's disk may have lost durable data since the server was last synced.
     pub(crate) damaged: bool,
-    /// The values of `durable`, `pending` and `damaged` at the unmount. They are restored when the disk is mounted.
-    unmounted: Option<Box<(History, Option<WriteBatch>, bool)>>,
+    unmounted: Option<Box<Unmounted>>,
     /// The values of `durable` and `pending` when the last image was saved.
     image: Option<Box<(History, Option<WriteBatch>)>>,
     /// What has replaced the directory, until the server serves again.
     pub(crate) replacement: Option<Replacement>,
     /// Whether the directory has data that the server has neither written nor recovered.
     pub(crate) is_unknown: bool,
+}
+
+impl ServerView {
+    /// Records that a leader has restored whatever the server had lost.
+    fn synced(&mut self) {
+        self.damaged = false;
+        if let Some(unmounted) = &mut self.unmounted {
+            unmounted.is_outdated = true;
+        }
+    }
+}
+
+/// A disk that is not mounted, with the values that [`ServerView`] had at the unmount.
+#[derive(Clone, Debug)]
+struct Unmounted {
+    durable: History,
+    pending: Option<WriteBatch>,
+    damaged: bool,
+    /// Whether the server has been synced on another disk since.
+    is_outdated: bool,
 }
 
 /// The ensemble, as seen from outside: the state of every server, and all transactions that were ever committed.
@@ -102,6 +122,8 @@ pub(crate) struct Cluster {
     pub(crate) ghost: Ghost,
     /// The epochs in which a leader was established.
     pub(crate) established_epochs: BTreeSet<Epoch>,
+    /// The largest epoch in which a leader has begun to synchronise a learner.
+    pub(crate) largest_led_epoch: Epoch,
     /// The last leader that was established.
     leader: Option<(Epoch, ServerId)>,
     /// The quorums in force, according to the latest membership of `leader`.
@@ -127,8 +149,11 @@ impl Cluster {
                 let pending = view.pending.take();
                 // The write that completes a synchronisation with a leader can survive a crash without being confirmed.
                 // The server then votes with its replacement directory.
-                if view.unmounted.is_some() && recovered.disk_state == DiskState::Intact {
-                    view.damaged &= !pending.as_ref().is_some_and(completes_sync);
+                if view.unmounted.is_some()
+                    && recovered.disk_state == DiskState::Intact
+                    && pending.as_ref().is_some_and(completes_sync)
+                {
+                    view.synced();
                 }
                 if pending.is_none() && view.durable.matches(recovered) {
                     view.durable.update_snapshots(recovered);
@@ -158,7 +183,9 @@ impl Cluster {
             ServerEvent::Written => {
                 if let Some(batch) = view.pending.take() {
                     view.durable.apply(&batch);
-                    view.damaged &= !completes_sync(&batch);
+                    if completes_sync(&batch) {
+                        view.synced();
+                    }
                 }
             }
             ServerEvent::SnapshotSaved(zxid) => {
@@ -177,20 +204,25 @@ impl Cluster {
                 view.replacement.take_if(|_| status.serving);
                 view.status = Some((*status).clone());
             }
+            ServerEvent::Sends {
+                message: Message::Zab(ZabMessage { body: Body::NewLeader { epoch, .. }, .. }),
+                ..
+            } => self.largest_led_epoch = self.largest_led_epoch.max(*epoch),
             ServerEvent::Sends { .. } | ServerEvent::Shown(_) | ServerEvent::Flipped => {}
             ServerEvent::Down => view.status = None,
             ServerEvent::Damaged => view.damaged = true,
             ServerEvent::Unmounted => {
-                view.unmounted = Some(Box::new((view.durable.clone(), view.pending.take(), view.damaged)));
+                let (durable, pending) = (view.durable.clone(), view.pending.take());
+                view.unmounted =
+                    Some(Box::new(Unmounted { durable, pending, damaged: view.damaged, is_outdated: false }));
                 view.damaged = true;
             }
             ServerEvent::Mounted => {
                 if let Some(unmounted) = view.unmounted.take() {
-                    // If the server has been synced in the meantime, the directory is an older image.
-                    let is_older = !view.damaged || view.replacement.is_some();
-                    (view.durable, view.pending, view.damaged) = *unmounted;
+                    let Unmounted { durable, pending, damaged, is_outdated } = *unmounted;
+                    (view.durable, view.pending, view.damaged) = (durable, pending, damaged);
                     view.requested = view.durable.clone();
-                    if is_older {
+                    if is_outdated || view.replacement.is_some() {
                         (view.damaged, view.replacement) = (true, Some(Replacement::OlderImage));
                     }
                 }
@@ -390,6 +422,20 @@ mod tests {
             cluster.update(server, &ServerEvent::Down);
             cluster.update(server, &ServerEvent::Recovered(&Recovered { disk_state, ..empty }));
             assert_eq!(cluster.servers[&server].damaged, damaged);
+        }
+    }
+
+    #[test]
+    fn disk_that_is_mounted_after_a_sync_on_another_one_is_an_older_image() {
+        let sync = WriteBatch { ops: vec![LogOp::CurrentEpoch(Epoch::new(1))] };
+        let synced = [ServerEvent::Writing(&sync), ServerEvent::Written];
+        for (meanwhile, is_older) in [(&[][..], false), (&synced[..], true)] {
+            let (mut cluster, server) = (Cluster::default(), ServerId::new(1));
+            cluster.update(server, &ServerEvent::Unmounted);
+            for event in meanwhile.iter().chain(&[ServerEvent::Damaged, ServerEvent::Mounted]) {
+                cluster.update(server, event);
+            }
+            assert_eq!(cluster.servers[&server].damaged, is_older);
         }
     }
 }

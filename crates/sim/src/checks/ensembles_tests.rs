@@ -15,12 +15,15 @@ struct Script(Ensembles);
 
 impl Script {
     fn new() -> Self {
+        Self::with_holders_reporting_to(Checker::new([]))
+    }
+
+    fn with_holders_reporting_to(of_holders: Checker) -> Self {
         let rng = || SeededRng::seed_from_u64(0);
         let (executor, checker) = (Executor::new(rng(), false), Checker::new([]));
         checker.disable();
         let network = Network::new(executor.clone(), Trace::new(KeptEvents::Nothing), rng());
-        let (reach, holders) =
-            (Reach::new(executor.clone(), network), Holders::new(checker.clone(), executor));
+        let (reach, holders) = (Reach::new(executor.clone(), network), Holders::new(of_holders, executor));
         let script = Self(Ensembles::new(checker, reach, holders, Coverage::new()));
         script.founds(A, Reason::Unaware);
         assert_eq!(script.writes(A, 5, 1), None);
@@ -99,13 +102,14 @@ fn restore_that_repeats_an_epoch_is_found_unless_it_is_repeated_without_a_minimu
 #[test]
 fn restored_ensemble_may_revive_a_contender_before_its_first_write() {
     for (reason, is_exempt) in [(restore(0), true), (Reason::None, false)] {
-        let script = Script::new();
+        let checker = Checker::new([]);
+        let script = Script::with_holders_reporting_to(checker.clone());
         let (holders, token) = (&script.0.holders, |counter| Zxid::new(Epoch::new(5), counter));
         let revived = holders.ask();
         let _old = holders.enter(0, "lock", holders.ask(), token(2));
         script.founds(B, reason);
         script.0.output(Time::ZERO, B, &Output::Event(PeerEvent::Serving { epoch: Epoch::new(9) }));
         let _revived = holders.enter(1, "lock", revived, token(1));
-        assert_eq!(script.0.checker.failure().is_none(), is_exempt);
+        assert_eq!(checker.failure().is_none(), is_exempt);
     }
 }

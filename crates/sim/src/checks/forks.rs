@@ -30,11 +30,37 @@ pub(super) fn reaches_data(cluster: &Cluster, reach: &Reach, server: ServerId) -
         .any(|(other, view)| view.durable.tip() > Zxid::ZERO && reach.reaches(server, *other))
 }
 
-/// Returns whether `server` is or reaches a voter that has the most recent history, with everything that is committed.
+/// Returns whether `server` is or reaches a voter that has the most recent history, with everything that is committed, and
+/// a voter that knows every epoch that had a leader.
 fn reaches_newest_copy(cluster: &Cluster, reach: &Reach, server: ServerId) -> bool {
     let recency = |view: &ServerView| (view.durable.current, view.durable.tip());
     let intact = || cluster.servers.iter().filter(|(_, view)| view.voting && !view.damaged);
     let newest =
         intact().map(|(_, view)| recency(view)).max().filter(|(_, tip)| *tip >= cluster.ghost.last());
-    intact().any(|(other, view)| Some(recency(view)) == newest && reach.reaches(server, *other))
+    let reached = || intact().filter(|(other, _)| reach.reaches(server, **other)).map(|(_, view)| view);
+    reached().any(|view| Some(recency(view)) == newest)
+        && reached().any(|view| view.durable.accepted >= cluster.largest_led_epoch)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate::types::{Epoch, SeededRng};
+
+    use super::*;
+    use crate::{Executor, KeptEvents, Network, Trace};
+
+    #[test]
+    fn epoch_that_only_replaced_disks_knew_may_be_led_again() {
+        let (rng, leader) = (|| SeededRng::seed_from_u64(0), ServerId::new(1));
+        let executor = Executor::new(rng(), false);
+        let reach =
+            Reach::new(executor.clone(), Network::new(executor, Trace::new(KeptEvents::Nothing), rng()));
+        let mut cluster = Cluster::default();
+        let view = cluster.servers.entry(leader).or_default();
+        (view.voting, view.durable.accepted) = (true, Epoch::new(4));
+        for (led, is_known) in [(4, true), (5, false)] {
+            cluster.largest_led_epoch = Epoch::new(led);
+            assert_eq!(reaches_newest_copy(&cluster, &reach, leader), is_known);
+        }
+    }
 }
