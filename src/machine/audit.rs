@@ -56,12 +56,11 @@ pub(super) fn audit(
     Ok(Some(cause).filter(|cause| *cause == INCOMPLETE || !matches!(call, Call::Query(_))))
 }
 
-/// Returns the hashes of the reply and of the state after the call, or `None` if the call panics.
-fn run(
-    mut state: Box<dyn Instance>,
-    call: Call<'_>,
-    at: &Context,
-) -> Result<Option<(Result<u64, ErrorCode>, u64)>, Failure> {
+/// The hash of a reply, and that of the state after it.
+type Hashes = (Result<u64, ErrorCode>, u64);
+
+/// Returns `None` if the call panics.
+fn run(mut state: Box<dyn Instance>, call: Call<'_>, at: &Context) -> Result<Option<Hashes>, Failure> {
     let Ok(outcome) = state.call(call, at) else { return Ok(None) };
     Ok(Some((outcome.map(|reply| reply.hash), state.fingerprint()?)))
 }

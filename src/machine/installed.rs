@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::load::limits::{CALL_COST, REPLY_PER_UNIT, WORK_PER_MICROSECOND};
@@ -24,11 +25,14 @@ pub(crate) struct Installed {
     work_done: u64,
 }
 
+/// A state that a task may be cloning. A change at that time clones it too.
+pub(super) type SharedState = Arc<AssertUnwindSafe<Box<dyn Instance>>>;
+
 /// A machine in effect.
 pub(super) struct Slot {
     pub(super) version: u16,
     /// A server stops after a panic, so it never uses a state that the panic has left broken.
-    pub(super) state: AssertUnwindSafe<Box<dyn Instance>>,
+    pub(super) state: SharedState,
     /// A running hash of the versions and replies.
     pub(super) history: u64,
     /// The open sessions that have sent a command.
@@ -49,13 +53,18 @@ impl Installed {
         let definition =
             definition.ok_or_else(|| MachineError::Missing { name: name.to_owned(), version })?;
         let (state, history, sessions, status) = match self.slots.remove(name) {
-            Some(Slot { state, history, sessions, status, .. }) => (Some(state.0), history, sessions, status),
+            Some(Slot { state, history, sessions, status, .. }) => {
+                let state = Arc::try_unwrap(state).map_or_else(|shared| shared.copy(), |state| Ok(state.0));
+                (Some(state.map_err(failed(name, zxid, "cloned"))?), history, sessions, status)
+            }
             None => (None, fingerprint(name).unwrap_or_default(), BTreeSet::new(), MachineStatus::default()),
         };
         let state = (definition.begin)(state).map_err(failed(name, zxid, "created or upgraded"))?;
         let history = chain(history, version.into());
-        self.slots
-            .insert(name.into(), Slot { version, state: AssertUnwindSafe(state), history, sessions, status });
+        self.slots.insert(
+            name.into(),
+            Slot { version, state: Arc::new(AssertUnwindSafe(state)), history, sessions, status },
+        );
         Ok(())
     }
 
@@ -138,11 +147,11 @@ impl Installed {
             let version = newest.entry(&offer.name).or_insert(offer.version);
             *version = offer.version.max(*version);
         }
-        let status = |(name, newest_version): (&Box<str>, u16)| {
+        let status = |name: &str, newest_version| {
             let counts = self.slots.get(name).map(|slot| slot.status.clone()).unwrap_or_default();
             MachineStatus { name: name.to_string(), version: self.version(name), newest_version, ..counts }
         };
-        newest.into_iter().map(status).collect()
+        newest.into_iter().map(|(name, version)| status(name, version)).collect()
     }
 }
 
@@ -187,7 +196,7 @@ impl Slot {
     ) -> Result<(Result<Outcome, Failure>, Duration), MachineError> {
         if program.is_simulated
             && let Some(cause) =
-                audit(&**self.state, call, at).map_err(failed(name, at.zxid, "encoded and decoded"))?
+                audit(&***self.state, call, at).map_err(failed(name, at.zxid, "encoded and decoded"))?
         {
             let input = self.state.describe(call, at);
             return Err(MachineError::NotDeterministic {
@@ -197,17 +206,22 @@ impl Slot {
                 cause,
             });
         }
-        let (outcome, took) = program.timed(|| self.state.call(call, at));
-        self.count_time(took);
+        let (outcome, took) = program.timed(|| match (call, Arc::get_mut(&mut self.state)) {
+            (Call::Query(query), _) => self.state.answer(query),
+            (_, Some(state)) => state.call(call, at),
+            (_, None) => {
+                let mut copy = self.state.copy()?;
+                let outcome = copy.call(call, at);
+                self.state = Arc::new(AssertUnwindSafe(copy));
+                outcome
+            }
+        });
+        self.status.slow_calls += u64::from(took >= MachineStatus::SLOW);
         let len = if let Ok(Ok(reply)) = &outcome { reply.bytes.len() } else { 0 };
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         *work_done +=
             (CALL_COST + len as u64 / REPLY_PER_UNIT).max(micros.saturating_mul(WORK_PER_MICROSECOND));
         Ok((outcome, took))
-    }
-
-    pub(super) fn count_time(&mut self, took: Duration) {
-        self.status.slow_calls += u64::from(took >= MachineStatus::SLOW);
     }
 }
 

@@ -27,6 +27,8 @@ pub(super) type Failure = String;
 pub(super) trait Instance: Any + Send + Sync {
     fn call(&mut self, call: Call<'_>, at: &Context) -> Result<Outcome, Failure>;
 
+    fn answer(&self, query: &[u8]) -> Result<Outcome, Failure>;
+
     fn copy(&self) -> Result<Box<dyn Instance>, Failure>;
 
     fn encode(&self) -> Result<Vec<u8>, Failure>;
@@ -58,6 +60,10 @@ fn encode_reply(reply: &impl Serialize) -> Outcome {
     Ok(Encoded { bytes: bytes.into(), hash })
 }
 
+fn answer(machine: &impl Machine, query: &[u8]) -> Outcome {
+    encode_reply(&machine.query(encoding::decode_untrusted(query).ok_or(ErrorCode::OtherTypes)?))
+}
+
 impl<M: Machine> Instance for M {
     fn call(&mut self, call: Call<'_>, at: &Context) -> Result<Outcome, Failure> {
         guarded(|| match call {
@@ -69,10 +75,12 @@ impl<M: Machine> Instance for M {
                 self.session_ended(at);
                 Ok(Encoded::default())
             }
-            Call::Query(bytes) => {
-                encode_reply(&self.query(encoding::decode_untrusted(bytes).ok_or(ErrorCode::OtherTypes)?))
-            }
+            Call::Query(bytes) => answer(self, bytes),
         })
+    }
+
+    fn answer(&self, query: &[u8]) -> Result<Outcome, Failure> {
+        guarded(|| answer(self, query))
     }
 
     fn copy(&self) -> Result<Box<dyn Instance>, Failure> {

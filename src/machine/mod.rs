@@ -33,7 +33,7 @@ use crate::types::{SessionId, WallTime, Zxid};
 
 pub(crate) use installed::Installed;
 pub(crate) use registry::Offer;
-pub(crate) use snapshot::{Restoring, Unrestorable, empty_section};
+pub(crate) use snapshot::{Restoring, TaskResult, Unrestorable, empty_section};
 
 pub use error::MachineError;
 pub use registry::Machines;
@@ -80,8 +80,8 @@ pub const MAX_REPLY_LEN: usize = 4 << 20;
 /// 2. `Serialize` writes all of the state that has any effect, and `Deserialize` reads it back. No value of any of
 ///    the five types is or contains `Some(None)` or `Some(())`, which cannot be encoded.
 /// 3. `apply` does not panic, whatever the command. A panic stops every server.
-/// 4. `apply`, `query` and `clone` are quick, because the server does nothing else meanwhile. It clones the state for each
-///    snapshot, and encodes the clone on another thread.
+/// 4. `apply` and `query` are quick, because the server does nothing else meanwhile. For each snapshot, another thread clones the
+///    state and encodes the clone. All writes wait for `clone`.
 /// 5. A change of the state's fields, or of what a command does, is a new type with a higher [`VERSION`](Self::VERSION).
 pub trait Machine: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// A request to change the state.

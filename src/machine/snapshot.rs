@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -12,8 +14,7 @@ use crate::codec::{self, CodecError};
 use crate::types::{SessionId, Zxid};
 
 use super::fingerprint::chain;
-use super::installed::{Installed, Slot, failed};
-use super::instance::Instance;
+use super::installed::{Installed, SharedState, Slot, failed};
 use super::{MachineError, MachineStatus, Machines};
 
 /// The largest piece of a state in one record, in bytes.
@@ -29,33 +30,51 @@ struct Header {
     len: u64,
 }
 
-/// Copies of the machines at one zxid, which a snapshot waits for. Encoding them can take long, so the host runs this task on
-/// another thread, and passes its result to [`Peer::handle_machine_task`](crate::peer::Peer::handle_machine_task).
-#[must_use = "a snapshot waits for the task"]
+/// Work on the machines at one zxid, which a snapshot waits for: first a task clones them, and then another one encodes the clones.
+/// Both can take long, so the host runs them on another thread, and passes each result to
+/// [`Peer::handle_machine_task`](crate::peer::Peer::handle_machine_task). No transaction is applied until the first is done.
+#[must_use = "the server waits for the task"]
 pub struct MachineTask {
     zxid: Zxid,
-    copies: Vec<(Header, AssertUnwindSafe<Box<dyn Instance>>)>,
+    states: Vec<(Header, SharedState)>,
+    /// Times the cloning. `None` if the states are clones already.
+    program: Option<Machines>,
 }
 
 /// The result of a [`MachineTask`].
 pub struct MachineTaskDone {
     pub(crate) zxid: Zxid,
+    pub(crate) result: Result<TaskResult, MachineError>,
+}
+
+pub(crate) enum TaskResult {
+    /// The next task, and how long it took to clone each machine.
+    Cloned(MachineTask, Vec<(Box<str>, Duration)>),
     /// A hash of the whole states, and their section of the snapshot.
-    pub(crate) result: Result<(u64, Bytes), MachineError>,
+    Encoded(u64, Bytes),
 }
 
 impl Installed {
-    /// Copies the machines, which are at `zxid`.
-    pub(crate) fn freeze(&mut self, zxid: Zxid) -> Result<MachineTask, MachineError> {
-        let copy = |(name, slot): (&Box<str>, &mut Slot)| {
-            let (copy, took) = self.program.timed(|| slot.state.copy());
-            slot.count_time(took);
-            slot.status.longest_copy = slot.status.longest_copy.max(took);
+    /// Returns the task that clones the machines, which are at `zxid`.
+    pub(crate) fn freeze(&self, zxid: Zxid) -> MachineTask {
+        let share = |name: &str, slot: &Slot| {
             let (version, history, sessions) = (slot.version, slot.history, slot.sessions.clone());
-            let header = Header { name: name.clone(), version, history, sessions, len: 0 };
-            Ok((header, AssertUnwindSafe(copy.map_err(failed(name, zxid, "cloned"))?)))
+            (Header { name: name.into(), version, history, sessions, len: 0 }, Arc::clone(&slot.state))
         };
-        Ok(MachineTask { zxid, copies: self.slots.iter_mut().map(copy).collect::<Result<_, _>>()? })
+        MachineTask {
+            zxid,
+            states: self.slots.iter().map(|(name, slot)| share(name, slot)).collect(),
+            program: Some(self.program.clone()),
+        }
+    }
+
+    pub(crate) fn record_clones(&mut self, times: &[(Box<str>, Duration)]) {
+        for (name, took) in times {
+            if let Some(Slot { status, .. }) = self.slots.get_mut(name) {
+                status.longest_copy = status.longest_copy.max(*took);
+                status.slow_calls += u64::from(*took >= MachineStatus::SLOW);
+            }
+        }
     }
 
     pub(crate) fn set_saved_len(&mut self, len: usize) {
@@ -75,15 +94,30 @@ fn begin_section(machines: usize) -> BytesMut {
 }
 
 impl MachineTask {
-    /// Hashes and encodes the copies.
+    /// Does the work.
     #[must_use]
-    pub fn run(self) -> MachineTaskDone {
-        MachineTaskDone { zxid: self.zxid, result: self.encode() }
+    pub fn run(mut self) -> MachineTaskDone {
+        let zxid = self.zxid;
+        let result = match self.program.take() {
+            Some(program) => self.clone_states(&program),
+            None => self.encode(),
+        };
+        MachineTaskDone { zxid, result }
     }
 
-    fn encode(self) -> Result<(u64, Bytes), MachineError> {
-        let (mut hash, mut section) = (0, begin_section(self.copies.len()));
-        for (header, state) in self.copies {
+    fn clone_states(mut self, program: &Machines) -> Result<TaskResult, MachineError> {
+        let mut times = Vec::new();
+        for (header, state) in &mut self.states {
+            let (copy, took) = program.timed(|| state.copy());
+            *state = Arc::new(AssertUnwindSafe(copy.map_err(failed(&header.name, self.zxid, "cloned"))?));
+            times.push((header.name.clone(), took));
+        }
+        Ok(TaskResult::Cloned(self, times))
+    }
+
+    fn encode(self) -> Result<TaskResult, MachineError> {
+        let (mut hash, mut section) = (0, begin_section(self.states.len()));
+        for (header, state) in self.states {
             let error = |action| failed(&header.name, self.zxid, action);
             let (own, bytes) =
                 state.fingerprint().and_then(|own| Ok((own, state.encode()?))).map_err(error("encoded"))?;
@@ -102,7 +136,7 @@ impl MachineTask {
                 codec::append_record(&mut section, |record| record.extend_from_slice(piece));
             }
         }
-        Ok((hash, section.freeze()))
+        Ok(TaskResult::Encoded(hash, section.freeze()))
     }
 }
 
@@ -146,8 +180,9 @@ impl Restoring {
         for (header, bytes) in self.machines {
             let definition = program.find(&header.name, header.version).ok_or_else(|| missing(&header))?;
             let Header { name, version, history, sessions, .. } = header;
-            let state =
-                AssertUnwindSafe((definition.decode)(&bytes).map_err(failed(&name, zxid, "decoded"))?);
+            let state = Arc::new(AssertUnwindSafe(
+                (definition.decode)(&bytes).map_err(failed(&name, zxid, "decoded"))?,
+            ));
             installed.saved_len += bytes.len() as u64;
             installed
                 .slots

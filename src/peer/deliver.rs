@@ -44,10 +44,11 @@ impl Peer {
         while self.apply_first_held() {}
     }
 
-    /// Like `apply_held`, but stops when the step reaches its work limit. Returns whether it made progress.
+    /// Like `apply_held`, but stops when the step reaches its work limit, or while the machines are cloned. Returns whether it made progress.
     pub(super) fn apply_some_held(&mut self) -> bool {
         let mut any = false;
         while self.has_unfinished()
+            && !self.replica.is_cloning()
             && !self.replica.apply_queue.is_step_full(&self.core)
             && self.apply_first_held()
         {

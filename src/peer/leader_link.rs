@@ -155,8 +155,8 @@ impl Peer {
 
     /// Sends the digest of the current state if the leader asked for it.
     pub(super) fn reach_checkpoint(&mut self) {
-        while let Some(digest) = self.replica.reach_checkpoint(&mut self.core).transpose() {
-            self.send_digest(digest);
+        while let Some(digest) = self.replica.reach_checkpoint(&mut self.core) {
+            self.send_digest(Ok(digest));
         }
     }
 

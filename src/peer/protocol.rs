@@ -78,6 +78,7 @@ impl Peer {
         let is_full = self.leader.as_ref().is_some_and(|leader| !leader.has_capacity(&self.core, false));
         self.core.protocol.zab.hold_requests(is_full);
         // Entries that cannot be applied now stay in ZAB, where flow control limits their number.
+        self.core.protocol.zab.hold_deliveries(self.replica.is_cloning());
         self.core.protocol.zab.poll(!self.clients.has_pending_events())
     }
 

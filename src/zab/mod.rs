@@ -59,6 +59,8 @@ pub use crate::deprecated::zab::*;
 pub struct Zab {
     core: Core,
     role: RoleState,
+    /// Whether committed entries wait until the host resumes their delivery.
+    holds_deliveries: bool,
 }
 
 /// The role and its state.
@@ -75,7 +77,11 @@ impl Zab {
     /// `recovered.log`. `lineage` was stored with the newest snapshot; it is empty without a snapshot.
     #[must_use]
     pub fn new(config: ZabConfig, recovered: Recovered, lineage: Lineage, rng: SeededRng) -> Self {
-        Self { core: Core::new(config, recovered, lineage, rng), role: RoleState::Idle }
+        Self {
+            core: Core::new(config, recovered, lineage, rng),
+            role: RoleState::Idle,
+            holds_deliveries: false,
+        }
     }
 
     /// Ends the current role and bids for leadership: a bid is one attempt to establish a new epoch with a quorum.
@@ -355,7 +361,7 @@ impl Zab {
             RoleState::Learner(learner) => Some(learner.poll_timeout(&self.core)),
             RoleState::Idle => None,
         };
-        Time::earliest([of_role, self.core.delivery_due()])
+        Time::earliest([of_role, self.core.delivery_due().filter(|_| !self.holds_deliveries)])
     }
 
     /// Returns the next output, or `None` when all inputs are processed.
@@ -379,7 +385,10 @@ impl Zab {
                 }
                 // Deliveries come last and one by one, so that no other output waits for them. The caller may take
                 // seconds to apply them all, and heartbeats must be answered meanwhile.
-                if delivers && let Some(delivery) = self.core.next_delivery() {
+                if delivers
+                    && !self.holds_deliveries
+                    && let Some(delivery) = self.core.next_delivery()
+                {
                     self.core.dirty = match &self.role {
                         RoleState::Leader(leader) => leader.was_waiting_for_delivery(&self.core),
                         RoleState::Learner(learner) => learner.was_waiting_for_delivery(&self.core),
@@ -511,6 +520,11 @@ impl Zab {
         if let RoleState::Leader(leader) = &mut self.role {
             leader.hold_requests(hold);
         }
+    }
+
+    /// Pauses deliveries while `hold` is true. A role is not established before its history is delivered.
+    pub(crate) fn hold_deliveries(&mut self, hold: bool) {
+        self.holds_deliveries = hold;
     }
 
     /// Sends a request to the leader ahead of all others. It may be lost, duplicated, or overtake other requests.

@@ -72,7 +72,7 @@ impl Driver {
             if slow_calls > 0 {
                 tracing::warn!(
                     %server, machine = ?name, slow_calls, ?longest_apply, ?longest_query, ?longest_copy,
-                    "a machine is slow, and the server does nothing else during its calls; one as long as the sync timeout causes an election"
+                    "a machine is slow, and all writes wait for its calls; an apply or a query as long as the sync timeout causes an election"
                 );
             }
         }

@@ -11,12 +11,12 @@
 //! compare states, and writes its snapshot unverified.
 //!
 //! A digest includes only the replies of the host's machines, because hashing their states takes long. So when the leader's
-//! snapshot is due, it asks for *full* digests. Each server then copies its machines, and a task hashes and encodes the copies.
+//! snapshot is due, it asks for *full* digests. On each server, tasks then clone the machines, and hash and encode the clones.
 //! With machines, the servers take their snapshots only at these zxids.
 
 use std::collections::VecDeque;
 
-use crate::machine::{MachineError, MachineTaskDone};
+use crate::machine::{MachineError, MachineTaskDone, TaskResult};
 use crate::types::Zxid;
 
 use super::super::Halt;
@@ -84,41 +84,41 @@ impl Replica {
     }
 
     /// Returns the digest of the current state if the leader asked for it, or starts the task for a full one.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if a machine cannot be copied.
-    pub(in super::super) fn reach_checkpoint(
-        &mut self,
-        core: &mut Core,
-    ) -> Result<Option<LeaderRequest>, Halt> {
+    pub(in super::super) fn reach_checkpoint(&mut self, core: &mut Core) -> Option<LeaderRequest> {
         let zxid = core.state.applied;
         let is_due = |open: &&mut PendingComparison| open.zxid == zxid && open.own.or(open.partial).is_none();
         while let Some(checkpoint) = self.checkpoints.open.iter_mut().find(is_due) {
             let digest = Digest::new(&core.state);
             if checkpoint.is_full {
                 checkpoint.partial = Some(digest);
-                self.begin_snapshot_with_machines(core)?;
+                self.begin_snapshot_with_machines(core);
                 continue;
             }
             checkpoint.own = Some(digest);
             self.begin_snapshot(core);
-            return Ok(Some(LeaderRequest::Digest { zxid, digest }));
+            return Some(LeaderRequest::Digest { zxid, digest });
         }
-        Ok(None)
+        None
     }
 
     /// Handles the result of a task. Returns the full digest if the leader asked for it.
     ///
     /// # Errors
     ///
-    /// Returns an error if a machine cannot be encoded.
+    /// Returns an error if a machine cannot be cloned or encoded.
     pub(in super::super) fn handle_machine_task(
         &mut self,
         core: &mut Core,
         done: MachineTaskDone,
     ) -> Result<Option<LeaderRequest>, Halt> {
-        let (zxid, (hash, section)) = (done.zxid, done.result?);
+        let (zxid, hash, section) = match done.result? {
+            TaskResult::Cloned(next, times) => {
+                core.state.machines.record_clones(&times);
+                self.snapshots.end_cloning(next);
+                return Ok(None);
+            }
+            TaskResult::Encoded(hash, section) => (done.zxid, hash, section),
+        };
         core.state.machines.set_saved_len(section.len());
         self.snapshots.end_task(zxid, &section);
         let mut request = None;

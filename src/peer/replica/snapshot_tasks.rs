@@ -56,6 +56,8 @@ pub(super) struct SnapshotTasks {
     /// The copies of the machines that the host has not taken yet, and how many tasks have not ended.
     tasks: Vec<MachineTask>,
     running_tasks: usize,
+    /// How many of these are still cloning the machines.
+    cloning: usize,
     /// A snapshot that was started. It is written once a quorum is known to have the same state.
     unverified: Option<SnapshotWriter>,
     own: Option<SnapshotWriter>,
@@ -87,6 +89,7 @@ impl SnapshotTasks {
             forced: 0,
             tasks: Vec::new(),
             running_tasks: 0,
+            cloning: 0,
             unverified: None,
             own: None,
             received: None,
@@ -106,6 +109,12 @@ impl SnapshotTasks {
     /// Records that a transaction was kept from the machines.
     pub(super) fn count_skipped(&mut self) {
         self.forced = 2;
+    }
+
+    /// Continues with the task that encodes the clones.
+    pub(super) fn end_cloning(&mut self, next: MachineTask) {
+        self.cloning = self.cloning.saturating_sub(1);
+        self.tasks.push(next);
     }
 
     /// Gives the encoded machines to the snapshot that waits for them, if there still is one.
@@ -186,7 +195,7 @@ impl Replica {
         // A new leader may need a snapshot to synchronise its followers. It cannot compare states until a quorum is
         // synchronised, so it skips the verification.
         if is_establishing && self.wants_full_digests(core) {
-            self.begin_snapshot_with_machines(core)?;
+            self.begin_snapshot_with_machines(core);
             self.confirm_snapshot(Some(core.state.applied));
         } else if is_establishing || self.checkpoints.is_verified(core.state.applied) {
             self.begin_snapshot(core);
@@ -214,11 +223,12 @@ impl Replica {
         !core.state.machines.is_empty() && self.snapshots.running_tasks == 0 && self.snapshots.is_wanted(core)
     }
 
-    /// Copies the machines for a task, and starts a snapshot unless one is being saved or received.
-    pub(super) fn begin_snapshot_with_machines(&mut self, core: &mut Core) -> Result<(), Halt> {
+    /// Starts a task for the machines, and starts a snapshot unless one is being saved or received.
+    pub(super) fn begin_snapshot_with_machines(&mut self, core: &mut Core) {
         let (snapshots, zxid) = (&mut self.snapshots, core.state.applied);
         if snapshots.running_tasks < MAX_TASKS {
-            snapshots.tasks.push(core.state.machines.freeze(zxid)?);
+            snapshots.tasks.push(core.state.machines.freeze(zxid));
+            snapshots.cloning += 1;
             snapshots.running_tasks += 1;
             // A slow server would never save a snapshot if each one replaced the one before.
             let is_nearly_verified =
@@ -229,12 +239,16 @@ impl Replica {
                 self.begin_writer(core);
             }
         }
-        Ok(())
     }
 
     fn begin_writer(&mut self, core: &mut Core) {
         let lineage = core.protocol.zab.lineage(core.state.applied);
         self.snapshots.unverified = Some(SnapshotWriter::begin(&mut core.state, lineage));
+    }
+
+    /// Returns whether a task is cloning the machines. A command would have to clone its machine too, within the step.
+    pub(in super::super) fn is_cloning(&self) -> bool {
+        self.snapshots.cloning > 0
     }
 
     pub(in super::super) fn poll_machine_task(&mut self) -> Option<MachineTask> {

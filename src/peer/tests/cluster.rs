@@ -63,6 +63,8 @@ pub(super) struct Cluster {
     seed: u64,
     /// The server that is expected to halt.
     pub(super) may_halt: Option<ServerId>,
+    /// Servers that do not run the tasks of their machines for now.
+    pub(super) stalled_tasks: Vec<ServerId>,
     pub(super) halted: Option<Halt>,
 }
 
@@ -122,6 +124,7 @@ impl Cluster {
             hung_reader: None,
             seed: 1,
             may_halt: None,
+            stalled_tasks: Vec::new(),
             halted: None,
         }
     }
@@ -512,6 +515,7 @@ impl Cluster {
         }
         let now = self.clock();
         if let Some(peer) = self.peers.get_mut(&server)
+            && !self.stalled_tasks.contains(&server)
             && let Some(task) = peer.poll_machine_task()
         {
             peer.handle_machine_task(now, task.run());

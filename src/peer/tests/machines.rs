@@ -201,8 +201,32 @@ fn server_becomes_a_voter_only_if_it_has_the_machine() {
     let admin = cluster.connect_admin(sid(1));
     cluster.releases.insert(sid(5), with::<Sum>);
     cluster.may_halt = Some(sid(4));
-    for (number, expected) in [(4, Err(ErrorCode::NewConfigNoQuorum)), (5, Ok(()))] {
-        start_new(&mut cluster, number, &[1, 2, 3]);
-        assert_eq!(change(&mut cluster, admin, MemberChange::add(voter(number))).map(drop), expected);
+    start_new(&mut cluster, 5, &[1, 2, 3]);
+    change(&mut cluster, admin, MemberChange::add(voter(5))).unwrap();
+    cluster.send(admin, Request::ChangeMembers(MemberChange::add(voter(4))));
+    cluster.run_until("the change begins", |c| c.status(sid(1)).next_members.is_some());
+    start_new(&mut cluster, 4, &[1, 2, 3, 5]);
+    cluster.run_until("the change ends", |c| c.status(sid(1)).next_members.is_none());
+    assert_eq!(cluster.status(sid(1)).members.member(sid(4)), None);
+}
+
+#[test]
+fn new_leader_does_not_serve_while_a_clone_keeps_it_from_applying_its_log() {
+    let mut cluster = running([with::<Sum>; 3]);
+    let leader = cluster.leader().unwrap();
+    let (client, others) = (cluster.connect(leader), Vec::from_iter((1..=3).filter(|n| sid(*n) != leader)));
+    cluster.stalled_tasks = others.iter().copied().map(sid).collect();
+    for sum in 1..=30 {
+        assert_eq!(add(&mut cluster, client, 1), sum);
     }
+    cluster.create(client, "/taken", CreateMode::PERSISTENT);
+    cluster.stop(leader);
+    cluster.run_for(Duration::from_secs(1));
+    assert!(others.iter().all(|n| !cluster.status(sid(*n)).serving));
+
+    cluster.stalled_tasks.clear();
+    cluster.await_serving_of(&others);
+    let client = cluster.connect(sid(others[0]));
+    let again = cluster.ask(client, write(create("/taken", CreateMode::PERSISTENT)));
+    assert_eq!(again.unwrap_err().code, ErrorCode::NodeExists);
 }
