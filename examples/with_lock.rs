@@ -26,7 +26,9 @@ async fn main() -> Result<ExitCode, Box<dyn Error>> {
 
 async fn run(client: &Client, path: &str, command: &[String]) -> Result<ExitCode, Box<dyn Error>> {
     let [program, arguments @ ..] = command else { return Err("there is no command to run".into()) };
-    let guard = Lock::new(client, path)?.named(command.join(" ")).acquire().await?;
+    // kazoo can share the lock only if its node is never deleted.
+    let guard =
+        Lock::new(&client.with_persistent_parents(), path)?.named(command.join(" ")).acquire().await?;
     let token = guard.token().as_u64().to_string();
     let mut child = Command::new(program).args(arguments).env("LOCK_TOKEN", token).spawn()?;
     let status = tokio::select! {

@@ -22,6 +22,8 @@ pub use crate::platform::{Platform, substitute as substitute_platform};
 pub use crate::remote::connector::{Attempts, Dial, RemoteConnector};
 #[cfg(feature = "tokio")]
 pub use crate::transport::links::{Incoming, StreamNetwork, frames::Stream};
+#[cfg(feature = "tokio")]
+pub use crate::transport::links::{crypto::crypto_provider, trust::host_verifier, trust::own_certificate};
 pub use crate::tree::memory_faults::MemoryFault;
 
 /// Flips a bit in the server's memory, as a hardware fault could.

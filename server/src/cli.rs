@@ -14,7 +14,8 @@ use crate::process;
 use crate::run::{self, LogFormat, StartFlags};
 use crate::shell::{self, ShellArgs};
 use crate::skip::{self, SkipOptions};
-use crate::up;
+use crate::top::{self, TopOptions};
+use crate::{check, container, up};
 
 /// A coordination server: ZooKeeper's model and protocol, without a JVM
 #[derive(Parser, Debug)]
@@ -32,6 +33,7 @@ Examples:
   quorate shell ls /            List the children of the root on the server at localhost:2181
   quorate members zoo.cfg       List the servers of the ensemble; see also join, remove and replace
   quorate backup zoo.cfg FILE   Save a backup of the running ensemble
+  quorate check zoo.cfg         List what is in the way of a move from ZooKeeper
   quorate import zoo.cfg        Import the data of a stopped ZooKeeper server; see also mirror
   quorate lock /locks/build     Show who holds this lock, and who waits for it
   quorate up                    Run three servers on this machine, for development
@@ -63,6 +65,16 @@ enum Command {
     /// stderr; RUST_LOG sets its level (error, warn, info, debug, or module=level).
     #[command(visible_alias = "start-foreground")]
     Server(Server),
+    /// Run a server that is configured by the variables of ZooKeeper's official image
+    ///
+    /// Writes zoo.cfg to $ZOO_CONF_DIR, unless another one is mounted there, and writes myid. With ZOO_MY_ID=hostname, the id is
+    /// that of the line in ZOO_SERVERS that has this machine's name.
+    Container(Logging),
+    /// List everything that would keep a server from starting, or from importing ZooKeeper's data
+    ///
+    /// Reads the configuration, the Java properties, the certificates and ZooKeeper's data, and changes nothing. ZooKeeper may
+    /// still run.
+    Check(ConfigFile),
     /// Start a server in the background
     ///
     /// Writes its log to quorate.log in dataDir (or in $ZOO_LOG_DIR), and its process id to quorate.pid in dataDir.
@@ -73,13 +85,15 @@ enum Command {
     Restart(ConfigFile),
     /// Show the server's mode: leader, follower, observer or standalone
     ///
-    /// Sends `srvr` to the client port. 4lw.commands.whitelist must allow `srvr`, as it does by default.
+    /// Sends `srvr` to the client port.
     Status(ConfigFile),
+    /// Show the largest subtrees, and the server's busiest clients
+    Top(TopOptions),
     /// Run zkCli's commands on a server, interactively or one at a time
     ///
     /// Options come before the command and have one dash, as in zkCli: -server host:port (default localhost:2181;
     /// separate several servers with commas; a trailing path is the chroot), -timeout in milliseconds (default
-    /// 30000), and -r to accept a read-only server. Without a command, the shell reads commands from the terminal or
+    /// 30000), -r to accept a read-only server, and -client-configuration FILE for TLS and SASL. Without a command, the shell reads commands from the terminal or
     /// a pipe; `help` lists them.
     Shell(ShellArgs),
     /// Show the servers of the running ensemble
@@ -126,7 +140,7 @@ enum Command {
     Skip(SkipOptions),
     /// Export a tree as JSON Lines, for people and scripts
     ///
-    /// Prints one line for each node: path, data, ACL. Leaves out the ensemble's own /zookeeper, unless it is the given path.
+    /// Prints one line for each node: path, data, ACL. Of the ensemble's own /zookeeper, it has only the quotas.
     /// The nodes are read one after the other; use `backup` for a point-in-time copy.
     Dump(DumpOptions),
     /// Create nodes from JSON Lines
@@ -181,12 +195,18 @@ struct Start {
 }
 
 #[derive(clap::Args, Debug)]
-struct Server {
-    #[command(flatten)]
-    start: Start,
+struct Logging {
     /// Format of the log
     #[arg(long, value_enum, default_value_t = LogFormat::Human)]
     log_format: LogFormat,
+}
+
+#[derive(clap::Args, Debug)]
+struct Server {
+    #[command(flatten)]
+    start: Start,
+    #[command(flatten)]
+    logging: Logging,
     /// Detach from the terminal. `start` sets this.
     #[arg(long, hide = true)]
     detached: bool,
@@ -214,9 +234,12 @@ pub fn main() -> ExitCode {
 
 async fn dispatch(command: Command) -> ExitCode {
     match command {
-        Command::Server(Server { start, log_format, detached }) => {
-            run::main_with(&start.config_file.config, log_format, detached, start.flags).await
+        Command::Server(Server { start, logging, detached }) => {
+            run::main_with(&start.config_file.config, logging.log_format, detached, start.flags).await
         }
+        Command::Container(logging) => container::main(logging.log_format).await,
+        Command::Check(file) => check::main(&file.config),
+        Command::Top(options) => top::main(&options),
         Command::Start(start) => process::start_with(&start.config_file.config, start.flags).await,
         Command::Stop(file) => process::stop(&file.config).await,
         Command::Restart(file) => process::restart(&file.config).await,

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use quorate::recipes::{Contender, contenders};
-use quorate::{Client, ZnodePath};
-use tokio::time::timeout;
+use quorate::ZnodePath;
+use quorate::recipes::{Contender, Survey, survey};
 
 use crate::console::{self, errln};
+use crate::dump::AccessOptions;
 use crate::json;
 
 /// How long the command waits for the servers.
@@ -22,9 +22,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct HoldersOptions {
     /// The path of the lock or leader election
     path: String,
-    /// Servers to ask, separated by commas; a trailing path is the chroot
-    #[arg(long, value_name = "HOST:PORT", default_value = "localhost:2181")]
-    server: String,
+    #[command(flatten)]
+    server: AccessOptions,
     /// Print one JSON document
     #[arg(long)]
     json: bool,
@@ -58,20 +57,19 @@ pub async fn main(contested: Contested, options: HoldersOptions) -> ExitCode {
 
 async fn read(options: &HoldersOptions) -> Result<Vec<Contender>, Box<dyn Error>> {
     ZnodePath::parse(&options.path).map_err(|error| format!("{}: {error}", options.path))?;
-    let reading = async {
-        let client = Client::connect(&options.server).await?;
-        let found = contenders(&client, &options.path).await?;
-        // Ignore a failure to close: the result is already complete, and the session will expire.
-        drop(client.close().await);
-        Ok(found)
-    };
-    timeout(ANSWER_TIMEOUT, reading).await.unwrap_or_else(|_| {
-        let (server, seconds) = (&options.server, ANSWER_TIMEOUT.as_secs());
-        Err(format!(
-            "{server} has not answered within {seconds} s; is the address correct, and is there a quorum?"
-        )
-        .into())
-    })
+    let (client, path) = (options.server.connect().await?.with_timeout(ANSWER_TIMEOUT), &options.path);
+    let found = survey(&client, path).await?;
+    // Ignore a failure to close: the result is already complete, and the session will expire.
+    drop(client.close().await);
+    match found {
+        Survey { unreadable: count @ 1.., .. } => {
+            Err(format!("the holder of {path} is unknown, because ACLs hide {count} of its clients; use --auth").into())
+        }
+        Survey { contenders, other_children: count @ 1.., .. } if contenders.is_empty() => {
+            Err(format!("the holder of {path} is unknown, because its {count} children are not named like those of a known recipe").into())
+        }
+        Survey { contenders, .. } => Ok(contenders),
+    }
 }
 
 fn text(contested: Contested, path: &str, found: &[Contender], zone: &TimeZone) -> String {

@@ -14,24 +14,31 @@
 //! | [`holders`] | shows who holds a lock or leads, and who waits |
 //! | [`process`] | controls servers in the background: `start`, `stop`, `restart`, `status` |
 //! | [`shell`] | zkCli's commands, interactive or one at a time |
+//! | `check`, `container`, `skip`, `top` | one command each |
+//! | `security` | reads key stores and JAAS files |
 
 // These macros panic if the text cannot be written. `console` has replacements.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod admin;
 pub mod backup;
+mod check;
 pub mod cli;
 pub mod config;
 mod console;
+mod container;
 #[doc(hidden)]
 mod deprecated;
 pub mod dump;
 pub mod holders;
+mod input;
 pub mod members;
 pub mod process;
 pub mod run;
+mod security;
 pub mod shell;
 mod skip;
+mod top;
 pub mod up;
 
 pub use quorate_admin::observe;

@@ -2,7 +2,6 @@
 //!
 //! These commands send their requests to the admin server of a running member.
 
-use std::collections::BTreeMap;
 use std::error::Error;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -15,9 +14,9 @@ use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 
 use crate::admin::{PENDING, command};
-use crate::config::{ServerPlan, ZooCfg};
+use crate::config::ZooCfg;
 use crate::console::{self, errln, outln};
-use crate::run::{LoadedConfig, load};
+use crate::run::{Setup, peer_security};
 
 /// The options of `quorate join`.
 #[derive(clap::Args, Clone, Debug)]
@@ -57,7 +56,7 @@ pub struct ReplaceOptions {
 
 /// Prints the members.
 pub async fn show(config: PathBuf) -> ExitCode {
-    let members = run_blocking(move || ask_members(&load(&config)?.cfg));
+    let members = run_blocking(move || ask_members(&Setup::load(&config)?.cfg));
     members.await.map_or(ExitCode::FAILURE, |text| console::result(&format!("{text}\n")))
 }
 
@@ -110,10 +109,15 @@ fn ask_members(cfg: &ZooCfg) -> Result<String, Box<dyn Error>> {
 
 /// Refuses a new address at which another server answers. An address without an answer is allowed, because its server
 /// may start or move later.
-fn check_addresses(plan: &ServerPlan, current: &Ensemble, members: &Ensemble) -> Result<(), Box<dyn Error>> {
+fn check_addresses(
+    Setup { plan, additions, .. }: &Setup,
+    current: &Ensemble,
+    members: &Ensemble,
+) -> Result<(), Box<dyn Error>> {
     let Some(peers) = &plan.peers else { return Ok(()) };
     let (cluster, unused) = (plan.node.peer.cluster, (Ipv4Addr::LOCALHOST, 0).into());
-    let config = TcpConfig::new(cluster, plan.server(), unused, BTreeMap::new(), peers.security.read()?);
+    let security = peer_security(peers, additions.peer_stores.as_ref())?;
+    let config = TcpConfig::new(cluster, plan.server(), unused, peers.addresses.clone(), security);
     for (server, _) in members.members() {
         let old = current.address(server).map(|line| &line.quorum);
         let new = members.address(server).map(|line| &line.quorum);
@@ -137,16 +141,17 @@ fn check_addresses(plan: &ServerPlan, current: &Ensemble, members: &Ensemble) ->
 
 /// Changes the members, and waits until this is complete.
 fn change(config: &Path, change: &MemberChange) -> Result<String, Box<dyn Error>> {
-    let LoadedConfig { cfg, plan, .. } = load(config)?;
-    let text = ask_members(&cfg)?;
+    let setup = Setup::load(config)?;
+    let cfg = &setup.cfg;
+    let text = ask_members(cfg)?;
     let (current, next) =
         text.split_once(PENDING).map_or((&*text, None), |(current, next)| (current, Some(next)));
     let (current, next): (Ensemble, Option<Ensemble>) = (current.parse()?, next.map(str::parse).transpose()?);
     change.check_ids(&current, next.as_ref())?;
-    check_addresses(&plan, &current, &change.apply(&current)?)?;
+    check_addresses(&setup, &current, &change.apply(&current)?)?;
     let request = serde_json::to_vec(change)?;
     loop {
-        let (code, body) = command::ask(&cfg, "POST /members", &request)?;
+        let (code, body) = command::ask(cfg, "POST /members", &request)?;
         match (code, command::text(body)?) {
             (200, members) => return Ok(format!("The members are now:\n{members}")),
             (202, _) => {

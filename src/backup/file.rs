@@ -145,6 +145,15 @@ pub fn check(file: impl AsRef<Path>) -> Result<BackupFacts, BackupError> {
     read_to_end(open(file.as_ref())?)
 }
 
+/// Like [`check`], for a backup that is read from a stream.
+///
+/// # Errors
+///
+/// Returns the same errors as [`check`].
+pub fn check_stream(backup: impl Read) -> Result<BackupFacts, BackupError> {
+    read_to_end(RecordReader::new(BufReader::new(backup))?)
+}
+
 fn read_to_end(mut records: RecordReader<impl Read>) -> Result<BackupFacts, BackupError> {
     while records.next()?.is_some() {}
     Ok(records.facts().clone())

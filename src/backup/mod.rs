@@ -50,7 +50,7 @@ mod survivor;
 mod tests;
 
 pub use error::BackupError;
-pub use file::{BackupFile, check};
+pub use file::{BackupFile, check, check_stream};
 pub(crate) use new_ensemble::restore_from_bytes;
 pub use new_ensemble::{NewEnsemble, restore, restore_with};
 pub use options::FoundingOptions;

@@ -111,6 +111,7 @@ pub struct Client {
     timeout: Option<Duration>,
     /// The ACL of the nodes that it creates, if they are not open to everyone.
     default_acl: Option<Acl>,
+    keeps_parents: bool,
 }
 
 /// Shared by all clones of a client. Dropping it closes the session.
@@ -166,7 +167,7 @@ impl Client {
             tasks,
         );
         let handle = Arc::new(Handle { shared, options, clock, dropped, background });
-        Ok((Self { handle, timeout: None, default_acl: None }, driver))
+        Ok((Self { handle, timeout: None, default_acl: None, keeps_parents: false }, driver))
     }
 
     /// Returns a client that shares this session. Its calls fail with [`TimedOut`](ClientError::TimedOut) if there is no
@@ -211,6 +212,13 @@ impl Client {
     #[must_use]
     pub fn with_default_acl(&self, acl: Acl) -> Self {
         Self { default_acl: Some(acl), ..self.clone() }
+    }
+
+    /// Returns a client that shares this session. Its recipes create missing parents as persistent nodes, not as containers. Use
+    /// it for a path that kazoo shares: kazoo does not create a parent again after the servers have deleted it.
+    #[must_use]
+    pub fn with_persistent_parents(&self) -> Self {
+        Self { keeps_parents: true, ..self.clone() }
     }
 
     /// Waits until the client is connected to a server and has a session. Returns the session id.

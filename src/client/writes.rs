@@ -377,9 +377,10 @@ impl Client {
     }
 
     /// Creates the node at `path` and its ancestors as containers, if they are missing. The servers delete a container
-    /// after its last child was deleted.
+    /// after its last child was deleted. With [`with_persistent_parents`](Self::with_persistent_parents), they are persistent.
     pub(crate) async fn create_containers(&self, path: &ZnodePath) -> Result<(), ClientError> {
-        let mode = CreateMode { lifetime: Lifetime::Container, sequential: false };
+        let lifetime = if self.keeps_parents { Lifetime::Persistent } else { Lifetime::Container };
+        let mode = CreateMode { lifetime, sequential: false };
         create_path(self, path.clone(), &self.default_acl(), mode).await
     }
 

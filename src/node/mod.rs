@@ -336,6 +336,12 @@ impl Node {
         receiver.await.map_err(|_| NodeStopped)
     }
 
+    /// Returns whether the server was configured to run alone, so that no other can join it.
+    #[must_use]
+    pub fn is_standalone(&self) -> bool {
+        self.shared.config.peer.standalone
+    }
+
     /// Returns the limits that the server was configured with.
     #[must_use]
     pub fn limits(&self) -> &Limits {

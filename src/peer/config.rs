@@ -207,6 +207,7 @@ pub struct PeerConfig {
     /// The seed of all random numbers. Use fresh entropy at every start in production, and a fixed seed in tests.
     pub seed: [u8; 32],
     pub(crate) machines: Machines,
+    pub(crate) enforces_quotas: bool,
     waits_for_sync: bool,
     pub(crate) founds_when_all_are_new: bool,
     /// Whether `ensemble` counts only until the server has stored members. Then nobody edits it, and it is never adopted.
@@ -230,6 +231,7 @@ impl PeerConfig {
             limits: Limits::default(),
             seed,
             machines: Machines::new(),
+            enforces_quotas: true,
             waits_for_sync: false,
             founds_when_all_are_new: false,
             list_is_only_initial: false,
@@ -248,6 +250,11 @@ impl PeerConfig {
     /// other voters have reported that they have no data either. Then a host needs no special first start.
     pub fn set_founds_when_all_are_new(&mut self, founds: bool) {
         self.founds_when_all_are_new = founds;
+    }
+
+    /// Sets whether this server, while it leads, refuses writes that exceed a hard quota. By default it does.
+    pub fn set_enforces_quotas(&mut self, enforces: bool) {
+        self.enforces_quotas = enforces;
     }
 
     /// Sets the host's own state machines. The host of a [`Peer`](super::Peer) must then run its

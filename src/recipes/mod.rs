@@ -69,7 +69,7 @@ pub use leadership::{Leaders, Leadership, Term};
 pub use lock::Lock;
 pub use mirror::{Mirror, MirrorChanges};
 pub use mirror_copy::MirrorChange;
-pub use place::{Contender, contenders};
+pub use place::{Contender, Survey, contenders, survey};
 pub use queue::{Consumer, Item, Queue};
 pub use registration::{Registration, RegistrationDriver};
 pub use registry::{Instances, Registry, ServiceInstance};

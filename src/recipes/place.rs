@@ -69,15 +69,40 @@ impl Contender {
 ///
 /// Returns an error if a call fails. A missing node has no contenders.
 pub async fn contenders(client: &Client, path: &str) -> Result<Vec<Contender>, RecipeError> {
+    Ok(survey(client, path).await?.contenders)
+}
+
+/// What a client can find out about a lock or leadership.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Survey {
+    /// The result of [`contenders`]. The first is known to be the holder only if `unreadable` is 0.
+    pub contenders: Vec<Contender>,
+    /// How many contenders have nodes that this client may not read.
+    pub unreadable: usize,
+    /// How many children are not named like contenders. They may belong to a recipe that is not known here.
+    pub other_children: usize,
+}
+
+/// Like [`contenders`], but also counts what is left out.
+///
+/// # Errors
+///
+/// Returns an error if a call fails.
+pub async fn survey(client: &Client, path: &str) -> Result<Survey, RecipeError> {
     let path = ZnodePath::parse(path)?;
-    let mut found = Vec::new();
-    for (_, name) in sorted(&names(client, &path).await?, ALL) {
+    let names = names(client, &path).await?;
+    let line = sorted(&names, ALL);
+    let mut survey = Survey { other_children: names.len() - line.len(), ..Survey::default() };
+    for (_, name) in line {
         let path = path.join(name)?;
         // A contender may leave between the two reads.
-        let Some(node) = if_readable(client.get(&path).await)? else { continue };
-        found.push(Contender::new(path, &node));
+        match if_exists(client.get(&path).await) {
+            Err(error) if error.is(ErrorCode::NoAuth) => survey.unreadable += 1,
+            node => survey.contenders.extend(node?.map(|node| Contender::new(path, &node))),
+        }
     }
-    Ok(found)
+    Ok(survey)
 }
 
 /// A list of the node kinds that contend with each other. A kind is identified by the marker in a node's name just
@@ -88,7 +113,7 @@ pub(super) type NameMarkers = &'static [&'static str];
 pub(super) const LOCK: NameMarkers = &["-lock-", "__lock__"];
 
 /// All kinds that [`contenders`] finds.
-const ALL: NameMarkers = &["-lock-", "__lock__", "-__WRIT__", "-__READ__", "__rlock__", "-lease-"];
+const ALL: NameMarkers = &["-lock-", "__lock__", "-__WRIT__", "-__READ__", "__rlock__", "-lease-", "-latch-"];
 
 /// The marker in the node names of members of groups and barriers.
 pub(super) const MEMBER: NameMarkers = &["-member-"];

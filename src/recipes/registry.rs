@@ -118,7 +118,8 @@ pub struct ServiceInstance {
     pub name: String,
     /// The id of the instance, unique in its service.
     pub id: String,
-    /// The host name or address.
+    /// The host name or address. It is empty if Curator has registered the instance without one.
+    #[serde(default, deserialize_with = "empty_if_null")]
     pub address: String,
     /// The port for plain connections.
     pub port: Option<u16>,
@@ -138,6 +139,10 @@ pub struct ServiceInstance {
     /// Whether the instance may be chosen.
     #[serde(default = "yes")]
     pub enabled: bool,
+}
+
+fn empty_if_null<'de, D: serde::Deserializer<'de>>(input: D) -> Result<String, D::Error> {
+    Option::deserialize(input).map(Option::unwrap_or_default)
 }
 
 /// Curator's kinds of instances. This registry creates only dynamic instances, which exist as long as their session.

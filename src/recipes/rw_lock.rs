@@ -23,7 +23,8 @@ const ALL: NameMarkers = &["-__WRIT__", "__lock__", "-__READ__", "__rlock__"];
 /// [`downgrade`](WriteGuard::downgrade). A reader cannot become a writer, because two readers that both tried would
 /// wait for each other.
 ///
-/// Curator and kazoo clients can share the lock if they use the same path. With Curator, use
+/// Curator or kazoo clients can share the lock if they use the same path. Never use both: they do not exclude each other. For
+/// kazoo, the client needs [persistent parents](Client::with_persistent_parents). With Curator, use
 /// `InterProcessReadWriteLock`. With kazoo, set `extra_lock_patterns` to `["__WRIT__"]` for a `ReadLock`, and to
 /// `["__READ__", "__WRIT__"]` for a `WriteLock`.
 ///

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use rustls::{RootCertStore, ServerConfig};
+use rustls::server::NoServerSessionStorage;
+use rustls::{ServerConfig, SupportedCipherSuite};
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -15,6 +15,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::x509;
+use crate::transport::links::trust::{Trust, explain_io, own_certificate};
 use crate::transport::links::{HandshakeThreads, crypto_provider};
 use crate::types::Identity;
 
@@ -58,6 +59,8 @@ impl fmt::Debug for ClientTlsConfig {
 /// in ZooKeeper, the subject has the format of RFC 2253: `CN=ann,OU=dev,O=example`. A certificate without a subject
 /// gives no identity.
 ///
+/// A client may also present a certificate of version 1, or one that is itself among the authorities.
+///
 /// If clients may present certificates, TLS sessions are not resumed. So every connection needs a certificate that is
 /// valid when the connection is opened.
 ///
@@ -65,6 +68,7 @@ impl fmt::Debug for ClientTlsConfig {
 /// delay the node.
 pub struct ClientTls {
     current: RwLock<Arc<ServerConfig>>,
+    suites: Vec<SupportedCipherSuite>,
     threads: HandshakeThreads,
 }
 
@@ -75,8 +79,27 @@ impl ClientTls {
     ///
     /// Returns an error if a certificate or the key cannot be used, or the threads for the handshakes cannot be started.
     pub fn new(config: &ClientTlsConfig) -> Result<Self, TlsError> {
+        Self::with_cipher_suites(config, |_, _| true)
+    }
+
+    /// Like [`new`](Self::new), with only some cipher suites. `is_allowed` gets the version and the name of each, as Java writes
+    /// them: `TLSv1.3` and `TLS_AES_128_GCM_SHA256`.
+    ///
+    /// # Errors
+    ///
+    /// Also returns an error if no cipher suite is allowed.
+    pub fn with_cipher_suites(
+        config: &ClientTlsConfig,
+        is_allowed: impl Fn(&str, &str) -> bool,
+    ) -> Result<Self, TlsError> {
+        let mut suites = crypto_provider().cipher_suites.clone();
+        suites.retain(|suite| {
+            let name = suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_");
+            is_allowed(if suite.tls13().is_some() { "TLSv1.3" } else { "TLSv1.2" }, &name)
+        });
+        let current = RwLock::new(Arc::new(server_config(config, &suites)?));
         let threads = HandshakeThreads::start().map_err(unusable("the threads for handshakes"))?;
-        Ok(Self { current: RwLock::new(Arc::new(server_config(config)?)), threads })
+        Ok(Self { current, suites, threads })
     }
 
     /// Uses these certificates for new connections. Existing connections are not affected.
@@ -85,7 +108,7 @@ impl ClientTls {
     ///
     /// Returns an error if a certificate or the key cannot be used. Then nothing changes.
     pub fn replace(&self, config: &ClientTlsConfig) -> Result<(), TlsError> {
-        let config = Arc::new(server_config(config)?);
+        let config = Arc::new(server_config(config, &self.suites)?);
         *self.current.write() = config;
         Ok(())
     }
@@ -108,7 +131,8 @@ impl ClientTls {
         stream: S,
     ) -> io::Result<(Box<TlsStream<S>>, Option<Identity>)> {
         let config = Arc::clone(&self.current.read());
-        let stream = self.threads.run(TlsAcceptor::from(config).accept(stream)).await??;
+        let stream = self.threads.run(TlsAcceptor::from(config).accept(stream)).await?;
+        let stream = stream.map_err(|error| io::Error::new(error.kind(), explain_io(&error)))?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let identity = certificate
             .and_then(|certificate| x509::subject(certificate))
@@ -125,11 +149,16 @@ impl fmt::Debug for ClientTls {
     }
 }
 
-fn server_config(config: &ClientTlsConfig) -> Result<ServerConfig, TlsError> {
-    let provider = crypto_provider();
-    let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
-        .with_safe_default_protocol_versions()
-        .map_err(unusable("the protocol versions"))?;
+fn server_config(
+    config: &ClientTlsConfig,
+    suites: &[SupportedCipherSuite],
+) -> Result<ServerConfig, TlsError> {
+    let mut provider = Arc::unwrap_or_clone(crypto_provider());
+    provider.cipher_suites = suites.to_vec();
+    let versions: Vec<_> = suites.iter().map(SupportedCipherSuite::version).collect();
+    let builder = ServerConfig::builder_with_provider(Arc::new(provider)).with_protocol_versions(&versions);
+    let none = "only TLS 1.2 and 1.3 are supported, with ECDHE, and with AES-GCM or ChaCha20";
+    let builder = builder.map_err(|_| unusable("the allowed cipher suites")(none))?;
     let builder = match &config.client_authorities {
         None if config.require_client_certificate => {
             return Err(TlsError {
@@ -139,20 +168,15 @@ fn server_config(config: &ClientTlsConfig) -> Result<ServerConfig, TlsError> {
         }
         None => builder.with_no_client_auth(),
         Some(authorities) => {
-            let mut roots = RootCertStore::empty();
-            for certificate in certificates("the client authorities", authorities)? {
-                roots.add(certificate).map_err(unusable("the client authorities"))?;
-            }
-            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
-            let verifier =
-                if config.require_client_certificate { verifier } else { verifier.allow_unauthenticated() };
-            builder.with_client_cert_verifier(verifier.build().map_err(unusable("the client authorities"))?)
+            let what = "the client authorities";
+            let trust = Trust::new(certificates(what, authorities)?, config.require_client_certificate);
+            builder.with_client_cert_verifier(trust.map_err(unusable(what))?)
         }
     };
     let chain = certificates("the certificate chain", &config.chain)?;
     let key = PrivateKeyDer::from_pem_slice(&config.key).map_err(unusable("the private key"))?;
-    let mut server =
-        builder.with_single_cert(chain, key).map_err(unusable("the certificate with this private key"))?;
+    let own = own_certificate(chain, key).map_err(unusable("the certificate with this private key"))?;
+    let mut server = builder.with_cert_resolver(own);
     if config.client_authorities.is_some() {
         // A resumed session keeps the client certificate of its first handshake, which may have expired since then.
         server.session_storage = Arc::new(NoServerSessionStorage {});
@@ -179,9 +203,9 @@ mod tests {
     use std::thread;
 
     use parking_lot::Mutex;
-    use rustls::ClientConfig;
     use rustls::server::{ClientHello, ResolvesServerCert};
     use rustls::sign::CertifiedKey;
+    use rustls::{ClientConfig, RootCertStore};
     use tokio::net::TcpListener;
     use tokio_rustls::TlsConnector;
 
@@ -202,8 +226,11 @@ mod tests {
     async fn handshake_with_a_client_does_not_run_on_the_thread_of_its_caller() {
         let name = Arc::new(ThreadName::default());
         let server = ServerConfig::builder().with_no_client_auth().with_cert_resolver(name.clone());
-        let tls =
-            ClientTls { current: RwLock::new(Arc::new(server)), threads: HandshakeThreads::start().unwrap() };
+        let tls = ClientTls {
+            current: RwLock::new(Arc::new(server)),
+            suites: Vec::new(),
+            threads: HandshakeThreads::start().unwrap(),
+        };
         let client =
             ClientConfig::builder().with_root_certificates(RootCertStore::empty()).with_no_client_auth();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

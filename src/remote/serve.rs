@@ -192,9 +192,24 @@ impl RemoteClients {
     /// Returns an error if the connection did not end in an orderly way.
     pub async fn serve(
         &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin,
+        identities: Vec<Identity>,
+        opened: impl FnOnce(&Connected),
+    ) -> Result<(), ServeError> {
+        self.serve_counted(stream, identities, opened, |_, _| ()).await
+    }
+
+    /// Like [`serve`](Self::serve). Before it sends anything, it calls `count` with the numbers of further replies and events.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the connection did not end in an orderly way.
+    pub async fn serve_counted(
+        &self,
         mut stream: impl AsyncRead + AsyncWrite + Unpin,
         identities: Vec<Identity>,
         opened: impl FnOnce(&Connected),
+        count: impl FnMut(u64, u64),
     ) -> Result<(), ServeError> {
         let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
         let greeted = timeout_at(deadline, receive_greeting(&mut stream)).await;
@@ -217,7 +232,7 @@ impl RemoteClients {
         tokio::select! {
             biased;
             ended = self.receive(frames, requests, &unanswered) => ended,
-            ended = send(write, deliveries, &unanswered, opened) => ended,
+            ended = send(write, deliveries, &unanswered, opened, count) => ended,
         }
     }
 
@@ -362,12 +377,13 @@ async fn send(
     mut deliveries: Deliveries,
     unanswered: &Unanswered,
     opened: impl FnOnce(&Connected),
+    mut count: impl FnMut(u64, u64),
 ) -> Result<(), ServeError> {
     let (mut opened, mut write_timeout) = (Some(opened), HANDSHAKE_TIMEOUT);
     let mut batch = BytesMut::new();
     loop {
         let mut next = deliveries.next().await;
-        let mut is_closed = false;
+        let (mut is_closed, mut replies, mut events) = (false, 0, 0);
         while let Some(mut delivery) = next {
             refuse_if_too_long(&mut delivery);
             match &mut delivery {
@@ -382,13 +398,15 @@ async fn send(
                         reply.result = Err(ErrorCode::ReconfigDisabled.into());
                     }
                     unanswered.remove(reply.tag);
+                    replies += 1;
                 }
                 Delivery::Closed(_) => is_closed = true,
-                Delivery::Watch(_) => {}
+                Delivery::Watch(_) => events += 1,
             }
             batch.extend_from_slice(&encode(&delivery)?);
             next = if batch.len() < BATCH_LEN { deliveries.next().now_or_never().flatten() } else { None };
         }
+        count(replies, events);
         while !batch.is_empty() {
             deliveries.set_unsent_len(batch.len());
             if wait_for_client(write.write_buf(&mut batch), write_timeout, &deliveries).await? == 0 {

@@ -281,7 +281,9 @@ impl Start {
         let tls = match (&settings.secret, &settings.security) {
             (Some(secret), _) => Some(Tls::with_secret(secret)?),
             (None, Some(Security::MutualTls(certificates))) => {
-                Some(Tls::with_certificates(certificates, names)?)
+                let own =
+                    if let Names::PerServer(_, own) = names { Some((own, address.to_owned())) } else { None };
+                Some(Tls::with_certificates(certificates, names, own.into_iter().collect())?)
             }
             (None, _) => None,
         };

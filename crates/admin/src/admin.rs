@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate::node::{Monitor, Node, NodeConnector, NodeStopped};
-use quorate::peer::{Detail, Input, Output, Status};
+use quorate::peer::{Detail, EnsembleProblem, Input, Output, Status};
 use quorate::{Now, Time};
 use tokio::time::timeout;
 
@@ -36,11 +36,12 @@ pub(crate) struct Observed {
 }
 
 /// The result of a health check.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Health {
     Starting,
     Silent,
-    WithoutQuorum,
+    /// The server runs, but serves no clients for this reason.
+    NotServing(String),
     Ready,
 }
 
@@ -125,11 +126,16 @@ impl AdminService {
         if self.0.server.lock().is_none() {
             return Health::Starting;
         }
-        match timeout(STATUS_TIMEOUT, async { self.server()?.0.status().await }).await {
-            Ok(Ok(status)) if status.serving => Health::Ready,
-            Ok(Ok(_)) => Health::WithoutQuorum,
-            _ => Health::Silent,
-        }
+        let ask = async {
+            let (node, _) = self.server()?;
+            let status = node.status().await?;
+            Ok::<_, NodeStopped>(if status.serving {
+                Health::Ready
+            } else {
+                Health::NotServing(reason(&status, &node.problems().await?))
+            })
+        };
+        timeout(STATUS_TIMEOUT, ask).await.ok().and_then(Result::ok).unwrap_or(Health::Silent)
     }
 
     pub(crate) fn server(&self) -> Result<(Node, Time), NodeStopped> {
@@ -139,6 +145,19 @@ impl AdminService {
             .as_ref()
             .and_then(|(node, started)| Some((node.upgrade()?, *started)))
             .ok_or(NodeStopped)
+    }
+}
+
+/// Returns why a server serves no clients.
+fn reason(status: &Status, problems: &[EnsembleProblem]) -> String {
+    match (problems.first(), &status.missing, status.leader) {
+        (Some(problem), ..) => problem.to_string(),
+        (_, Some(missing), _) => missing.to_string(),
+        (.., Some(leader)) if leader == status.server => {
+            "this server was elected, and synchronises the others".to_owned()
+        }
+        (.., Some(leader)) => format!("this server gets the data of server {leader}"),
+        (.., None) => "the server loads its data, or its disk hangs".to_owned(),
     }
 }
 

@@ -1,10 +1,11 @@
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate::client::{Client, ClientError, ClientOptions};
 use quorate::node::{Node, NodeStopped};
-use quorate::recipes::{RecipeError, contenders};
-use quorate::types::{ErrorCode, RequestPath, Time};
+use quorate::recipes::{RecipeError, survey};
+use quorate::types::{ErrorCode, Read, ReadResult, RequestPath, Time};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -16,6 +17,9 @@ const READ_TIMEOUT: Duration = Duration::from_secs(3);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum number of children that are shown.
 const MAX_CHILDREN: usize = 500;
+/// How many children are compared by their sizes, and how many of the largest are shown.
+const MAX_COMPARED: usize = 2_000;
+const MAX_SUBTREES: usize = 10;
 /// How many bytes of a node's data are shown if it is UTF-8 text. Binary data is cut after 1,024 bytes.
 const MAX_DATA_LEN: usize = 16 << 10;
 
@@ -63,13 +67,19 @@ impl Browser {
     /// Returns as JSON the holder and the waiters of the lock or leader election at `path`.
     pub(crate) async fn contenders(&self, node: &Node, path: &str) -> Result<Value, BrowseError> {
         let read = |client| async move {
-            match contenders(&client, path).await {
-                Ok(found) => Ok(json::contenders(&found)),
+            match survey(&client, path).await {
+                Ok(found) if found.unreadable > 0 => Err(ErrorCode::NoAuth.into()),
+                Ok(found) => Ok(json::contenders(&found.contenders)),
                 Err(RecipeError::Client(error)) => Err(error),
                 Err(_) => Err(ErrorCode::BadArguments.into()),
             }
         };
         self.read(node, read).await
+    }
+
+    /// Returns as JSON the children of `path` that have the most descendants.
+    pub(crate) async fn largest(&self, node: &Node, path: &str) -> Result<Value, BrowseError> {
+        self.read(node, |client| async move { read_largest(&client, path).await }).await
     }
 
     /// Waits until the server has applied everything that was acknowledged before this call.
@@ -137,6 +147,28 @@ async fn read_node(client: &Client, path: &str) -> Result<Value, ClientError> {
         "data": found.data.as_deref().map(data),
         "children": names,
     }))
+}
+
+async fn read_largest(client: &Client, path: &str) -> Result<Value, ClientError> {
+    let (mut pages, mut sizes, mut hidden) = (client.child_pages(path, MAX_CHILDREN as u32), Vec::new(), 0);
+    while let Some(name) = pages.next().await.filter(|_| sizes.len() + hidden < MAX_COMPARED) {
+        let child = format!("{}/{}", path.trim_end_matches('/'), name?);
+        match client.read(Read::CountDescendants { path: child.as_str().into() }).await {
+            Ok(ReadResult::Count(count)) => sizes.push((Reverse(count + 1), child)),
+            Ok(_) => hidden += 1,
+            Err(error) if error.is(ErrorCode::NoAuth) || error.is(ErrorCode::NoNode) => hidden += 1,
+            Err(error) => return Err(error),
+        }
+    }
+    let note = match (sizes.len() + hidden, hidden) {
+        (MAX_COMPARED, _) => format!("Only {MAX_COMPARED} children were compared."),
+        (_, 0) => String::new(),
+        _ => format!("{hidden} children are not public."),
+    };
+    sizes.sort_unstable();
+    let rows =
+        sizes.iter().take(MAX_SUBTREES).map(|(Reverse(nodes), path)| json!({"path": path, "nodes": nodes}));
+    Ok(json!({"subtrees": rows.collect::<Vec<_>>(), "note": note}))
 }
 
 /// Returns data as text if it is UTF-8, and in hexadecimal otherwise. Long data is truncated.

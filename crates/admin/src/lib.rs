@@ -56,6 +56,6 @@ pub mod parts {
 
     /// The metrics, and their formats.
     pub mod metrics {
-        pub use crate::metrics::{Metric, collect, counter, gauge, json, text, total_metrics};
+        pub use crate::metrics::{Metric, collect, counter, gauge, json, lag, text, total_metrics};
     }
 }

@@ -1,7 +1,8 @@
 use std::fmt::Write as _;
 
+use quorate::ServerId;
 use quorate::machine::MachineStatus;
-use quorate::peer::EnsembleProblem;
+use quorate::peer::{EnsembleProblem, LearnerLag, Status};
 use serde_json::{Map, Value, json};
 
 use crate::facts::Facts;
@@ -20,6 +21,8 @@ enum Measure {
     Gauge(f64),
     Counter(u64),
     Summary(Summary),
+    /// A gauge for each of some servers.
+    ByServer(Vec<(ServerId, f64)>),
 }
 
 /// Returns all current metrics of a server.
@@ -118,6 +121,11 @@ fn leader_metrics(facts: &Facts) -> Vec<Metric> {
     let synced =
         |voting| learners.iter().filter(|learner| learner.synced && learner.voting == voting).count();
     let behind = learners.iter().filter(|learner| !learner.synced).count() as f64;
+    let by_server = |name, help, value: &dyn Fn(&LearnerLag) -> f64| Metric {
+        name,
+        help,
+        value: Measure::ByServer(learners.iter().map(|learner| (learner.server, value(learner))).collect()),
+    };
     vec![
         gauge(
             "leader_uptime",
@@ -129,7 +137,24 @@ fn leader_metrics(facts: &Facts) -> Vec<Metric> {
         gauge("synced_observers", "Synced observers", synced(false) as f64),
         gauge("synced_non_voting_followers", "Synced non-voting followers; always 0", 0.0),
         gauge("pending_syncs", "Learners that are being synchronised", behind),
+        by_server("learner_lag", "Committed transactions that a learner has not acknowledged", &|learner| {
+            lag(&facts.status, learner).into()
+        }),
+        by_server("learner_silence", "Milliseconds since the last message of a learner", &|learner| {
+            learner.silent_for.as_millis() as f64
+        }),
     ]
+}
+
+/// Returns how many committed transactions of the current epoch a learner has not acknowledged.
+#[must_use]
+pub fn lag(status: &Status, learner: &LearnerLag) -> u32 {
+    let (committed, acknowledged) = (status.committed, learner.acknowledged);
+    committed.counter().saturating_sub(if acknowledged.epoch() < committed.epoch() {
+        0
+    } else {
+        acknowledged.counter()
+    })
 }
 
 /// Returns the metrics of the counters.
@@ -172,7 +197,7 @@ pub fn text(metrics: &[Metric]) -> String {
     let mut text = String::new();
     for Metric { name, help, value } in metrics {
         let kind = match value {
-            Measure::Gauge(_) => "gauge",
+            Measure::Gauge(_) | Measure::ByServer(_) => "gauge",
             Measure::Counter(_) => "counter",
             Measure::Summary(_) => "summary",
         };
@@ -181,6 +206,9 @@ pub fn text(metrics: &[Metric]) -> String {
         let _ = match value {
             Measure::Gauge(value) => writeln!(text, "{name} {value}"),
             Measure::Counter(value) => writeln!(text, "{name} {value}"),
+            Measure::ByServer(values) => values
+                .iter()
+                .try_for_each(|(server, value)| writeln!(text, "{name}{{server=\"{server}\"}} {value}")),
             Measure::Summary(summary) => {
                 for (quantile, value) in quantiles(summary) {
                     let _ = writeln!(text, "{name}{{quantile=\"{quantile}\"}} {value}");
@@ -199,14 +227,18 @@ pub fn json(metrics: &[Metric]) -> Map<String, Value> {
         match value {
             Measure::Gauge(value) => drop(map.insert((*name).to_owned(), json_number(*value))),
             Measure::Counter(value) => drop(map.insert((*name).to_owned(), json!(value))),
+            Measure::ByServer(values) => {
+                map.extend(
+                    values.iter().map(|(server, value)| (format!("{server}_{name}"), json_number(*value))),
+                );
+            }
             Measure::Summary(summary) => {
                 map.insert(format!("avg_{name}"), json!(summary.mean()));
                 map.insert(format!("max_{name}"), json!(summary.max()));
                 map.insert(format!("cnt_{name}"), json!(summary.count()));
                 map.insert(format!("sum_{name}"), json!(summary.sum()));
                 for (quantile, value) in quantiles(summary) {
-                    let percent = quantile.trim_start_matches("0.");
-                    let percent = if percent == "5" { "50" } else { percent };
+                    let percent = format!("{:0<2}", quantile.trim_start_matches("0."));
                     map.insert(format!("p{percent}_{name}"), json!(value));
                 }
             }
@@ -221,8 +253,8 @@ fn json_number(value: f64) -> Value {
 }
 
 fn quantiles(summary: &Summary) -> Vec<(&'static str, f64)> {
-    let names = ["0.5", "0.95", "0.99", "0.999"];
-    let values = summary.quantiles([0.5, 0.95, 0.99, 0.999]);
+    let names = ["0.5", "0.9", "0.95", "0.99", "0.999"];
+    let values = summary.quantiles([0.5, 0.9, 0.95, 0.99, 0.999]);
     values.map_or_else(Vec::new, |values| names.into_iter().zip(values).collect())
 }
 
@@ -241,7 +273,7 @@ mod tests {
         assert_eq!(
             text(&metrics),
             "# HELP fsynctime How long\n# TYPE fsynctime summary\nfsynctime{quantile=\"0.5\"} 51\n\
-             fsynctime{quantile=\"0.95\"} 95\nfsynctime{quantile=\"0.99\"} 99\nfsynctime{quantile=\"0.999\"} 100\n\
+             fsynctime{quantile=\"0.9\"} 90\nfsynctime{quantile=\"0.95\"} 95\nfsynctime{quantile=\"0.99\"} 99\nfsynctime{quantile=\"0.999\"} 100\n\
              fsynctime_count 100\nfsynctime_sum 5050\n# HELP uptime Since\n# TYPE uptime gauge\nuptime 7\n"
         );
         let map = json(&metrics);

@@ -69,6 +69,7 @@ impl AdminService {
                 self.facts(Detail::PublicLists).await.map(|facts| api::lists(&facts.inspection)),
             ),
             "/api/tree" => browsed(async { browser.node(&self.server()?.0, &path).await }.await),
+            "/api/largest" => browsed(async { browser.largest(&self.server()?.0, &path).await }.await),
             "/api/contenders" => browsed(async { browser.contenders(&self.server()?.0, &path).await }.await),
             _ => respond(StatusCode::NOT_FOUND, TEXT, ""),
         }
@@ -76,10 +77,10 @@ impl AdminService {
 }
 
 fn health(health: Health) -> Response<String> {
-    let text = match health {
+    let text = match &health {
         Health::Ready => return respond(StatusCode::OK, TEXT, "ready\n"),
         Health::Starting => "the server waits for the other replicas\n",
-        Health::WithoutQuorum => "no quorum is reachable, or the disk hangs\n",
+        Health::NotServing(reason) => &format!("{reason}\n"),
         Health::Silent => "the server does not answer\n",
     };
     respond(StatusCode::SERVICE_UNAVAILABLE, TEXT, text)

@@ -31,8 +31,9 @@ async fn overview(State(admin): State<Arc<Admin>>) -> Response<String> {
 
 async fn lists(State(admin): State<Arc<Admin>>) -> Response<String> {
     json_response(Facts::collect_with_lists(&admin).await.map(|facts| {
-        let connections = &facts.report.connections;
-        let shown = connections.iter().take(MAX_ROWS).map(connection).collect();
+        let mut connections: Vec<_> = facts.report.connections.iter().collect();
+        connections.sort_by_key(|connection| std::cmp::Reverse(connection.activity.received));
+        let shown = connections.iter().copied().take(MAX_ROWS).map(connection).collect();
         with(
             parts::lists(&facts.inspection),
             [("connections", shown), ("connections_more", json!(connections.len() > MAX_ROWS))],

@@ -9,12 +9,11 @@ use axum::{Json, Router};
 use quorate::peer::{Ensemble, Role};
 use quorate::{SessionId, ZnodePath};
 use quorate_admin::parts::by_path;
-use quorate_zookeeper::words::{ConnectionReport, VERSION, peer_state};
+use quorate_zookeeper::words::{ConnectionReport, VERSION, peer_state, version_line};
 use serde_json::{Map, Value, json};
 
 use super::facts::Facts;
 use super::{Admin, disk, metrics, settings};
-use crate::json::hex;
 
 /// All commands: the name, the aliases and a description.
 const COMMANDS: &[(&str, &[&str], &str)] = &[
@@ -24,6 +23,11 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
     ("dump", &[], "the sessions and their ephemeral nodes"),
     ("environment", &["env", "envi"], "the program, the operating system and the machine"),
     ("hash", &[], "the digest of the state, which is the same on all servers at the same zxid"),
+    (
+        "initial_configuration",
+        &["icfg"],
+        "the settings that the server was started with, without their secrets",
+    ),
     ("is_read_only", &["isro"], "whether the server has no quorum and only serves reads"),
     ("last_snapshot", &["lsnp"], "the newest snapshot on the disk"),
     ("leader", &["lead"], "the leader"),
@@ -72,8 +76,16 @@ async fn run(State(admin): State<Arc<Admin>>, Path(requested): Path<String>) -> 
         Err(error) => return response(name, StatusCode::SERVICE_UNAVAILABLE, Err(error.to_string())),
     };
     // These commands also work on a server without a quorum.
-    let always_available =
-        ["configuration", "environment", "is_read_only", "last_snapshot", "ruok", "zabstate", "dirs"];
+    let always_available = [
+        "configuration",
+        "environment",
+        "initial_configuration",
+        "is_read_only",
+        "last_snapshot",
+        "ruok",
+        "zabstate",
+        "dirs",
+    ];
     if !facts.status.serving && !facts.status.read_only && !always_available.contains(name) {
         let error = "This ZooKeeper instance is not currently serving requests".to_owned();
         return response(name, StatusCode::SERVICE_UNAVAILABLE, Err(error));
@@ -107,15 +119,16 @@ fn fields(admin: &Admin, facts: &Facts, name: &str) -> Map<String, Value> {
         "hash" => json!({"digests": [{
             "zxid": status.applied.as_u64(), "digest": status.digest, "digestVersion": 1,
         }]}),
+        "initial_configuration" => json!({"initial_configuration": admin.additions.text}),
         "is_read_only" => json!({"read_only": status.read_only}),
         "last_snapshot" => match disk::last_snapshot(&admin.directories[0]) {
-            Some((zxid, at)) => json!({"zxid": hex(zxid), "timestamp": at}),
-            None => json!({"zxid": "0x0", "timestamp": 0}),
+            Some((zxid, at)) => json!({"zxid": format!("{zxid:x}"), "timestamp": at}),
+            None => json!({"zxid": "0", "timestamp": 0}),
         },
         "leader" => leader(facts),
         "monitor" => {
             let mut fields = quorate_admin::parts::metrics::json(&metrics::collect(facts));
-            fields.insert("version".to_owned(), json!(version()));
+            fields.insert("version".to_owned(), json!(version_line()));
             fields.insert("server_state".to_owned(), json!(facts.mode()));
             fields.insert("peer_state".to_owned(), json!(peer_state(status.role)));
             Value::Object(fields)
@@ -140,11 +153,21 @@ fn fields(admin: &Admin, facts: &Facts, name: &str) -> Map<String, Value> {
         "voting_view" => voting_view(&status.members),
         "watches" => {
             let watches = facts.inspection.watches.iter();
-            let by_session: Map<_, _> =
-                watches.map(|report| (session(report.session), json!(strings(&report.paths)))).collect();
+            let by_session: Map<_, _> = watches
+                .map(|report| (session(report.session).to_string(), json!(strings(&report.paths))))
+                .collect();
             json!({ "session_id_to_watched_paths": by_session })
         }
-        "watches_by_path" => json!({ "path_to_session_ids": by_path(&facts.inspection.watches) }),
+        "watches_by_path" => {
+            let mut by_path: BTreeMap<&str, Vec<i64>> = BTreeMap::new();
+            for report in &facts.inspection.watches {
+                report
+                    .paths
+                    .iter()
+                    .for_each(|path| by_path.entry(path.as_str()).or_default().push(session(report.session)));
+            }
+            json!({ "path_to_session_ids": by_path })
+        }
         "watch_summary" => {
             let watches = &facts.inspection.watches;
             json!({
@@ -162,7 +185,16 @@ fn fields(admin: &Admin, facts: &Facts, name: &str) -> Map<String, Value> {
             } else {
                 "synchronization"
             };
-            json!({"zabstate": phase, "voting": member.is_some_and(|member| member.voting)})
+            json!({
+                "zabstate": phase,
+                "voting": member.is_some_and(|member| member.voting),
+                "myid": status.server.number(),
+                "is_leader": status.role == Role::Leading,
+                "quorum_size": status.members.members().filter(|(_, member)| member.voting).count(),
+                "last_zxid": format!("{:#x}", status.logged.as_u64()),
+                "zab_epoch": status.logged.epoch().number(),
+                "zab_counter": status.logged.counter(),
+            })
         }
         _ => json!({}),
     };
@@ -172,20 +204,15 @@ fn fields(admin: &Admin, facts: &Facts, name: &str) -> Map<String, Value> {
     }
 }
 
-fn version() -> &'static str {
-    VERSION
-}
-
-/// Formats a session id as ZooKeeper does.
-fn session(id: SessionId) -> String {
-    hex(id.as_u64())
+/// Returns a session id as ZooKeeper's JSON has it.
+fn session(id: SessionId) -> i64 {
+    id.as_u64().cast_signed()
 }
 
 fn strings(paths: &[ZnodePath]) -> Vec<&str> {
     paths.iter().map(ZnodePath::as_str).collect()
 }
 
-/// Returns the sessions that watch each path.
 fn connections(connections: &[ConnectionReport]) -> Value {
     let list = |secure: bool| {
         let matching = connections.iter().filter(|connection| connection.is_secure == secure);
@@ -204,9 +231,9 @@ fn connection(connection: &ConnectionReport) -> Value {
         "packets_received": activity.received,
         "packets_sent": activity.sent,
         "established": connection.established_millis,
-        "last_operation": activity.last.and_then(|last| last.op.name()),
-        "last_cxid": activity.last.map(|last| format!("{:#x}", last.xid)),
-        "last_zxid": activity.last.map(|last| hex(last.zxid.as_u64())),
+        "last_operation": activity.last.and_then(|last| last.op.name()).unwrap_or("NA"),
+        "last_cxid": activity.last.map_or(-1, |last| last.xid),
+        "last_zxid": activity.last.map_or(-1, |last| last.zxid.as_u64().cast_signed()),
         "last_response_time": connection.answered_millis,
         "last_latency": activity.latency.last.as_millis() as u64,
         "min_latency": activity.latency.min.as_millis() as u64,
@@ -219,20 +246,22 @@ fn connection(connection: &ConnectionReport) -> Value {
 /// grouped by their timeout.
 fn dump(facts: &Facts) -> Value {
     let sessions = &facts.inspection.sessions;
-    let mut by_timeout: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    let mut by_timeout: BTreeMap<String, Vec<i64>> = BTreeMap::new();
     for report in sessions {
         by_timeout.entry(report.timeout_millis.to_string()).or_default().push(session(report.session));
     }
     let ephemerals = sessions.iter().filter(|report| !report.ephemerals.is_empty());
-    let ephemerals: Map<_, _> =
-        ephemerals.map(|report| (session(report.session), json!(strings(&report.ephemerals)))).collect();
+    let ephemerals: Map<_, _> = ephemerals
+        .map(|report| (session(report.session).to_string(), json!(strings(&report.ephemerals))))
+        .collect();
     json!({"timeout_to_session_ids": by_timeout, "session_id_to_ephemeral_paths": ephemerals})
 }
 
 fn environment() -> Value {
     let mut fields = Map::new();
     for (name, value) in [
-        ("quorate.version", version().to_owned()),
+        ("quorate.version", VERSION.to_owned()),
+        ("zookeeper.version", version_line()),
         ("os.name", std::env::consts::OS.to_owned()),
         ("os.arch", std::env::consts::ARCH.to_owned()),
     ] {
@@ -260,7 +289,7 @@ fn server_stats(admin: &Admin, facts: &Facts) -> Value {
     let [snapshots, log] = &admin.directories;
     let activity = &facts.report.activity;
     json!({
-        "version": version(),
+        "version": version_line(),
         "read_only": facts.status.read_only,
         "server_stats": {
             "server_state": facts.mode(),

@@ -9,6 +9,11 @@ pub(crate) fn size(dir: &Path) -> u64 {
     files.filter(fs::Metadata::is_file).map(|file| file.len()).sum()
 }
 
+/// Returns how many bytes the server may still write to the disk of a directory.
+pub(super) fn free(dir: &Path) -> Option<u64> {
+    rustix::fs::statvfs(dir).ok().map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+}
+
 /// Returns the newest snapshot in a directory: its zxid, and when it was written, in seconds since 1970.
 pub(super) fn last_snapshot(dir: &Path) -> Option<(u64, u64)> {
     let entries = fs::read_dir(dir).ok()?;

@@ -1,11 +1,12 @@
 use std::ops::Deref;
+use std::sync::atomic::Ordering;
 
 use quorate::node::NodeStopped;
 use quorate::peer::Detail;
 use quorate_admin::parts;
 use quorate_zookeeper::words::{ServerReport, Word};
 
-use super::Admin;
+use super::{Admin, disk};
 
 /// The current state of a server, with what only the program knows.
 #[derive(Clone, Debug)]
@@ -16,6 +17,11 @@ pub(super) struct Facts {
     pub(super) standalone: bool,
     /// Whether the list that the server was started with differs from the members.
     pub(super) members_differ: bool,
+    /// Two times in seconds since 1970, or 0.
+    pub(super) certificate_expiry: i64,
+    pub(super) last_backup: i64,
+    /// The free bytes on the fuller one of the two disks.
+    pub(super) free_disk: u64,
 }
 
 impl Deref for Facts {
@@ -47,7 +53,11 @@ impl Facts {
             None => ServerReport::stopped(),
         };
         let members_differ = common.status.members.differs_from(&admin.plan.node.peer.ensemble);
-        Ok(Self { common, report, standalone: admin.cfg.standalone, members_differ })
+        let [certificate_expiry, last_backup] =
+            [&admin.certificate_expiry, &admin.last_backup].map(|time| time.load(Ordering::Relaxed));
+        let free_disk = admin.directories.iter().filter_map(|dir| disk::free(dir)).min().unwrap_or(0);
+        let standalone = admin.cfg.standalone;
+        Ok(Self { common, report, standalone, members_differ, certificate_expiry, last_backup, free_disk })
     }
 
     /// Returns ZooKeeper's name for the server's current mode.

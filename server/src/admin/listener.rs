@@ -60,8 +60,8 @@ impl Listener for BoundedListener {
 }
 
 /// A connection that fails with a timeout when it is idle for too long.
-pub(super) struct BoundedStream {
-    stream: TcpStream,
+pub(super) struct BoundedStream<S = TcpStream> {
+    stream: S,
     idle_timeout: Duration,
     deadline: Pin<Box<Sleep>>,
     /// Whether the next byte begins a request. Only the first byte of a request extends the deadline. Otherwise a
@@ -71,8 +71,18 @@ pub(super) struct BoundedStream {
     _permit: OwnedSemaphorePermit,
 }
 
-impl BoundedStream {
-    fn new(stream: TcpStream, permit: OwnedSemaphorePermit, idle_timeout: Duration) -> Self {
+impl<S> BoundedStream<S> {
+    /// Returns the stream, and the same limits without it.
+    pub(super) fn split(self) -> (S, BoundedStream<()>) {
+        (self.stream, BoundedStream::new((), self._permit, self.idle_timeout))
+    }
+
+    /// Applies the limits to another stream.
+    pub(super) fn around<T>(self, stream: T) -> BoundedStream<T> {
+        BoundedStream::new(stream, self._permit, self.idle_timeout)
+    }
+
+    fn new(stream: S, permit: OwnedSemaphorePermit, idle_timeout: Duration) -> Self {
         let deadline = Box::pin(sleep(idle_timeout));
         Self { stream, idle_timeout, deadline, is_between_requests: true, _permit: permit }
     }
@@ -104,7 +114,7 @@ impl BoundedStream {
     }
 }
 
-impl AsyncRead for BoundedStream {
+impl<S: AsyncRead + Unpin> AsyncRead for BoundedStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -124,7 +134,7 @@ impl AsyncRead for BoundedStream {
     }
 }
 
-impl AsyncWrite for BoundedStream {
+impl<S: AsyncWrite + Unpin> AsyncWrite for BoundedStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

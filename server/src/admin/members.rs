@@ -11,6 +11,7 @@ use quorate::peer::{Ensemble, MemberChange};
 use quorate::types::{ErrorCode, Identity};
 
 use super::Admin;
+use quorate_admin::parts::metrics::lag;
 
 /// How long an HTTP request waits for a membership change to complete. After this timeout, the subcommand (such as `quorate
 /// join`) retries.
@@ -43,6 +44,25 @@ pub(super) async fn show(State(admin): State<Arc<Admin>>, headers: HeaderMap) ->
         (_, Some(leader)) => format!("# Server {leader} leads.\n"),
         (_, None) => "# This server has no leader, so the list may be outdated.\n".to_owned(),
     };
+    for learner in &status.learners {
+        let (server, silence) = (learner.server, learner.silent_for.as_millis());
+        let state = if learner.synced {
+            format!("{} transactions behind", lag(&status, learner))
+        } else {
+            "being synchronised".to_owned()
+        };
+        text += &format!("# Server {server} is {state}, and was heard {silence} ms ago.\n");
+    }
+    let is_absent = |server: &_| {
+        *server != status.server && status.learners.iter().all(|learner| learner.server != *server)
+    };
+    if status.leader == Some(status.server) {
+        for server in status.members.members().map(|(server, _)| server).filter(is_absent) {
+            text += &format!("# Server {server} is not connected.\n");
+        }
+    } else if let Some(leader) = status.leader {
+        text += &format!("# This command shows the lag of each server if it is run on server {leader}.\n");
+    }
     text.into_response()
 }
 

@@ -37,6 +37,21 @@ pub(super) fn collect(facts: &Facts) -> Vec<Metric> {
             "1 while the list that this server was started with differs from the members, otherwise 0",
             f64::from(u8::from(facts.members_differ)),
         ),
+        gauge(
+            "free_disk_bytes",
+            "Free bytes on the disk of the data or of the log, whichever has fewer",
+            facts.free_disk as f64,
+        ),
+        gauge(
+            "certificate_expiry",
+            "When the first certificate of this server expires, in seconds since 1970; 0 without any",
+            facts.certificate_expiry as f64,
+        ),
+        gauge(
+            "last_backup",
+            "When this server saved its last scheduled backup, in seconds since 1970; 0 without any",
+            facts.last_backup as f64,
+        ),
     ];
     all.extend(file_metrics());
     all.extend(metrics::collect(facts));

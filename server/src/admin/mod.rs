@@ -11,7 +11,8 @@
 //! | `/backup` | a backup of the ensemble, only for `quorate backup` |
 //!
 //! Subcommands such as `quorate backup` send the `Key`, which proves that they run as the server's own user. Requests without
-//! the key cannot change anything. The admin server has no other authentication, so:
+//! the key cannot change anything. Unless `admin.users` or a client certificate is required, there is no other
+//! authentication, so:
 //!
 //! * It listens on the loopback address unless another address is configured.
 //! * It shows only the data of nodes that everyone may read.
@@ -27,6 +28,7 @@ pub(crate) mod command;
 mod commands;
 pub(crate) mod disk;
 mod facts;
+mod guard;
 mod key;
 mod listener;
 mod members;
@@ -37,6 +39,7 @@ pub(crate) mod settings;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 use axum::Router;
@@ -46,15 +49,16 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use quorate::node::{Clock, Node};
-use quorate_zookeeper::Service;
+use quorate_zookeeper::{ClientTls, Service};
 use tokio::net::TcpListener;
 use tokio::time::sleep;
 
+use self::guard::{AdminListener, Caller};
 use self::key::Key;
-use self::listener::BoundedListener;
 use self::other_servers::OtherServers;
-use crate::config::{ServerPlan, ZooCfg};
+use crate::config::{Additions, ServerPlan, ZooCfg};
 use crate::observe::{Counters, History};
+use crate::run::Setup;
 
 /// The admin server of one server: its sources of data and its routes.
 pub struct Admin {
@@ -69,6 +73,11 @@ pub struct Admin {
     directories: [PathBuf; 2],
     /// `None` if the key file could not be written.
     key: Option<Key>,
+    additions: Additions,
+    tls: Option<Arc<ClientTls>>,
+    /// Two times in seconds since 1970, or 0.
+    pub(crate) certificate_expiry: Arc<AtomicI64>,
+    pub(crate) last_backup: Arc<AtomicI64>,
 }
 
 impl Admin {
@@ -81,6 +90,18 @@ impl Admin {
         counters: Arc<Counters>,
         cfg: ZooCfg,
         plan: ServerPlan,
+    ) -> Arc<Self> {
+        let setup = Setup { additions: Additions::of(&cfg), cfg, plan, warnings: Vec::new() };
+        Self::with_additions(node, service, clock, counters, setup, None)
+    }
+
+    pub(crate) fn with_additions(
+        node: Node,
+        service: Option<Service>,
+        clock: Arc<dyn Clock>,
+        counters: Arc<Counters>,
+        Setup { cfg, plan, additions, .. }: Setup,
+        tls: Option<Arc<ClientTls>>,
     ) -> Arc<Self> {
         Arc::new(Self {
             common: quorate_admin::AdminService::of(&node, counters),
@@ -95,7 +116,15 @@ impl Admin {
             clock,
             cfg,
             plan,
+            additions,
+            tls,
+            certificate_expiry: Arc::default(),
+            last_backup: Arc::default(),
         })
+    }
+
+    pub(crate) fn has_tls(&self) -> bool {
+        self.tls.is_some()
     }
 
     /// Returns the metric samples of the last ten minutes.
@@ -137,20 +166,26 @@ impl Admin {
     /// Returns an error if the listener fails permanently.
     pub async fn serve(self: Arc<Self>, listener: TcpListener) -> std::io::Result<()> {
         let is_loopback = listener.local_addr()?.ip().to_canonical().is_loopback();
-        let router = self.router();
+        let router = self.router().layer(from_fn_with_state(Arc::clone(&self), guard::check));
         let router =
             if is_loopback { router.layer(from_fn_with_state((), require_loopback_host)) } else { router };
-        axum::serve(BoundedListener::new(listener), router).await
+        axum::serve(
+            AdminListener::new(listener, self.tls.clone()),
+            router.into_make_service_with_connect_info::<Caller>(),
+        )
+        .await
     }
 
-    /// Serves only the metrics at this listener, as ZooKeeper's `PrometheusMetricsProvider` does.
+    /// Serves only the metrics and the health checks at this listener, without a log-in.
     ///
     /// # Errors
     ///
     /// Returns an error if the listener fails permanently.
     pub async fn serve_metrics(self: Arc<Self>, listener: TcpListener) -> std::io::Result<()> {
-        let router = Router::new().route("/metrics", get(metrics::show)).with_state(self);
-        axum::serve(BoundedListener::new(listener), router).await
+        let router = Router::new()
+            .route("/metrics", get(metrics::show))
+            .route_service("/health/{check}", self.common.clone());
+        axum::serve(AdminListener::new(listener, None), router.with_state(self)).await
     }
 }
 

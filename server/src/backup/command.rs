@@ -1,15 +1,18 @@
 use std::error::Error;
-use std::io::Read as _;
-use std::path::PathBuf;
+use std::io::{self, IsTerminal as _, Read, Write};
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use quorate::backup::{BackupFacts, BackupFile};
+use quorate::backup::{BackupFacts, BackupFile, check_stream};
 use tokio::task::spawn_blocking;
 
 use super::describe;
 use crate::admin::command;
-use crate::console::{errln, outln};
-use crate::run::load;
+use crate::console::{errln, megabytes, outln, progress};
+use crate::run::Setup;
+
+/// The name that stands for standard output.
+const STDOUT: &str = "-";
 
 /// How many bytes are copied at a time.
 const PIECE_LEN: usize = 256 << 10;
@@ -20,7 +23,7 @@ pub struct BackupOptions {
     /// The configuration file of the running server
     #[arg(value_name = "ZOO_CFG")]
     config: PathBuf,
-    /// The file to write. An existing file is replaced only when the new backup is complete
+    /// The file to write, or - for standard output. An existing file is replaced only when the new backup is complete
     file: PathBuf,
 }
 
@@ -29,6 +32,10 @@ pub async fn main(options: BackupOptions) -> ExitCode {
     let file = options.file.clone();
     let saved = spawn_blocking(move || save(&options).map_err(|error| error.to_string())).await;
     match saved.unwrap_or_else(|error| Err(error.to_string())) {
+        Ok(facts) if file == Path::new(STDOUT) => {
+            errln!("wrote {}", describe(&facts));
+            ExitCode::SUCCESS
+        }
         Ok(facts) => {
             outln!("{}: saved {}", file.display(), describe(&facts));
             ExitCode::SUCCESS
@@ -41,9 +48,19 @@ pub async fn main(options: BackupOptions) -> ExitCode {
 }
 
 fn save(options: &BackupOptions) -> Result<BackupFacts, Box<dyn Error>> {
-    let (code, mut response) = command::ask(&load(&options.config)?.cfg, "GET /backup", &[])?;
+    if options.file == Path::new(STDOUT) && io::stdout().is_terminal() {
+        return Err("standard output is a terminal; name a file, or a pipe".into());
+    }
+    let (code, response) = command::ask(&Setup::load(&options.config)?.cfg, "GET /backup", &[])?;
     if code != 200 {
         return Err(command::text(response)?.into());
+    }
+    let bar = progress("saving the backup", megabytes);
+    let mut response = bar.wrap_read(response);
+    if options.file == Path::new(STDOUT) {
+        let mut copied = Copied { from: response, to: io::stdout().lock() };
+        let facts = check_stream(&mut copied)?;
+        return Ok(copied.to.flush().map(|()| facts)?);
     }
     let mut file = BackupFile::create(&options.file)?;
     let mut piece = vec![0; PIECE_LEN];
@@ -52,5 +69,18 @@ fn save(options: &BackupOptions) -> Result<BackupFacts, Box<dyn Error>> {
             0 => return Ok(file.finish()?),
             len => file.write(piece.get(..len).unwrap_or_default())?,
         }
+    }
+}
+
+/// A reader that also writes what it reads.
+struct Copied<R, W> {
+    from: R,
+    to: W,
+}
+
+impl<R: Read, W: Write> Read for Copied<R, W> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let len = self.from.read(buffer)?;
+        self.to.write_all(buffer.get(..len).unwrap_or_default()).map(|()| len)
     }
 }

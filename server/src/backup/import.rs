@@ -4,13 +4,16 @@ use std::process::ExitCode;
 
 use quorate::backup::NewEnsemble;
 use quorate::node::{Clock as _, SystemClock};
-use quorate_zookeeper::files::{self, Imported};
+use quorate_zookeeper::files::{self, Findings, Imported};
 
 use super::new_data::{FoundingFlags, report};
-use super::replace::{ensure_no_data, replace_data};
-use crate::config::{Directories, ServerPlan};
+use super::replace::{ensure_no_data, replace_data, show_progress};
+use crate::config::{Additions, Directories, JAAS, ZooCfg};
 use crate::console::errln;
-use crate::run::{RunError, file_system, hold_client_ports};
+use crate::run::{RunError, Setup, file_system, hold_client_ports};
+
+/// How many quotas a message lists.
+const MAX_QUOTAS: usize = 100;
 
 /// The options of `quorate import`.
 #[derive(clap::Args, Clone, Debug)]
@@ -42,9 +45,10 @@ pub async fn import(options: &ImportOptions) -> ExitCode {
             return failure.exit_code();
         }
     };
-    let create = |plan: &ServerPlan, new: &Directories| {
-        ensure_no_data(plan)?;
-        write(read(options, &plan.directories)?, plan, new, &options.founding)
+    let create = |setup: &Setup, new: &Directories| {
+        ensure_no_data(&setup.plan)?;
+        let _progress = show_progress("importing", new);
+        write(read(options, &setup.plan.directories)?, setup, new, &options.founding)
     };
     report(replace_data(&options.config, create))
 }
@@ -58,8 +62,8 @@ fn has_log(dir: &Path) -> bool {
 
 /// Writes the imported data to the directories `new`, for the server that `plan` describes. Returns a message for the operator.
 pub(super) fn write(
-    imported: Imported,
-    plan: &ServerPlan,
+    (imported, findings): (Imported, Findings),
+    Setup { cfg, plan, additions, .. }: &Setup,
     new: &Directories,
     founding: &FoundingFlags,
 ) -> Result<String, RunError> {
@@ -74,6 +78,7 @@ pub(super) fn write(
             "A damaged snapshot was skipped. An older one and the log were used, so nothing is missing. The error was: {damaged}\n"
         );
     }
+    text.extend(advice(&findings, cfg, additions).iter().map(|advice| format!("{advice}.\n")));
     let mut ensemble = NewEnsemble::begin(file_system(new)?, &plan.storage)?;
     for chunk in imported.snapshot {
         ensemble.add_snapshot(chunk)?;
@@ -82,20 +87,54 @@ pub(super) fn write(
     Ok(text)
 }
 
-fn read(options: &ImportOptions, own: &Directories) -> Result<Imported, RunError> {
+fn read(options: &ImportOptions, own: &Directories) -> Result<(Imported, Findings), RunError> {
     let own_log = own.log.as_deref().and_then(Path::parent);
     let (data, log) = match &options.from {
         Some(from) => (&**from, options.log.as_deref()),
         None => (&*own.data, options.log.as_deref().or(own_log)),
     };
+    read_directory(data, log, options.log.is_some(), options.accept_difference)
+}
+
+/// Reads the directories of a ZooKeeper server. `is_named` is whether the operator has named `log` for this import.
+pub(crate) fn read_directory(
+    data: &Path,
+    log: Option<&Path>,
+    is_named: bool,
+    accepts_difference: bool,
+) -> Result<(Imported, Findings), RunError> {
     // If the log is missing, the newest snapshot would look complete, and later transactions would be lost unnoticed.
-    if options.log.is_none() && !has_log(log.unwrap_or(data)) {
+    if !is_named && !has_log(log.unwrap_or(data)) {
         return Err(RunError::ImportWithoutLog { dir: log.unwrap_or(data).to_owned() });
     }
     let clock = SystemClock::new().map_err(|source| RunError::System { what: "clock", source })?;
-    let imported = files::read(data, log, clock.now().wall)?;
-    if imported.digest_matches == Some(false) && !options.accept_difference {
+    let (imported, findings) = files::read_with_findings(data, log, clock.now().wall)?;
+    if imported.digest_matches == Some(false) && !accepts_difference {
         return Err(RunError::ImportDiffers { dir: data.to_owned() });
     }
-    Ok(imported)
+    Ok((imported, findings))
+}
+
+/// Returns what clients could do with ZooKeeper's data, but not with this configuration.
+pub(crate) fn advice(findings: &Findings, cfg: &ZooCfg, additions: &Additions) -> Vec<String> {
+    let (quotas, largest) = (&findings.hard_quotas, findings.largest_data);
+    let mut advice = Vec::new();
+    if !quotas.is_empty() && !additions.ignores_quotas {
+        let shown: Vec<_> = quotas.iter().take(MAX_QUOTAS).collect();
+        advice.push(format!(
+            "{} hard quotas will be enforced, which ZooKeeper does only with enforceQuota=true: {shown:?}. To keep them off, write enforceQuota=false",
+            quotas.len()
+        ));
+    }
+    if findings.acl_schemes.contains("sasl") && additions.login.jaas.is_none() {
+        advice.push(format!(
+            "Some ACLs have the scheme sasl, but nobody can log in by SASL. Write {JAAS}=/path/jaas.conf"
+        ));
+    }
+    if largest > cfg.clients.max_buffer as usize {
+        advice.push(format!(
+            "A node has {largest} bytes, which is more than clients may write. Raise jute.maxbuffer"
+        ));
+    }
+    advice
 }

@@ -1,9 +1,11 @@
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read};
 use std::net::{IpAddr, TcpStream, ToSocketAddrs as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, TryRecvError};
 use std::time::Duration;
@@ -11,17 +13,17 @@ use std::time::Duration;
 use quorate::node::{Clock as _, SystemClock};
 use quorate::peer::Ensemble;
 use quorate::quorum::Quorum;
-use quorate::types::{HostPort, ServerId, ServerLine, Time};
+use quorate::types::{ServerId, ServerLine, Time};
 use quorate_zookeeper::files::ZooKeeperMirror;
 
 use super::MirrorError;
 use super::import::write;
 use super::new_data::{FoundingFlags, report};
 use super::replace::{ensure_no_data, replace_data};
-use crate::config::{Directories, ServerPlan};
+use crate::config::Directories;
 use crate::console::errln;
-use crate::run::{RunError, signals};
-use crate::shell::client::{Client, ConnectString};
+use crate::run::{RunError, Setup, signals};
+use crate::shell::client::{Client, ClientSecurity, ConnectString};
 
 /// The timeout of the session that reads ZooKeeper's list of servers.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,6 +33,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait before the next search for a leader.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a leader may take to end, after it has closed the connection.
+const STOPPING_TIME: Duration = Duration::from_secs(3);
 /// A longer period without a packet or a search for a leader counts as a gap; see `Gaps`. With the usual settings, a
 /// leader sends a ping every second, and drops a silent observer after ten.
 const MAX_GAP: Duration = Duration::from_secs(5);
@@ -57,16 +61,16 @@ pub fn mirror(options: &MirrorOptions) -> ExitCode {
         stop.await;
         drop(open);
     });
-    let create = |plan: &ServerPlan, new: &Directories| {
-        ensure_no_data(plan)?;
+    let create = |setup: &Setup, new: &Directories| {
+        ensure_no_data(&setup.plan)?;
         let clock = SystemClock::new().map_err(|source| RunError::System { what: "clock", source })?;
         let ensemble = ZooKeeper::find(&options.servers)?;
         let copy = ensemble.follow(&clock, &signal)?;
-        let imported = copy.finish(clock.now().wall)?;
+        let (findings, imported) = (copy.findings(), copy.finish(clock.now().wall)?);
         if imported.digest_matches == Some(false) {
             return Err(MirrorError::Differs.into());
         }
-        let mut text = write(imported, plan, new, &options.founding)?;
+        let mut text = write((imported, findings), setup, new, &options.founding)?;
         if !ensemble.is_stopped() {
             text += "ZooKeeper still runs, or one of its servers cannot be reached. Any further writes to ZooKeeper will be missing from this \
                      data.\n";
@@ -88,10 +92,9 @@ impl ZooKeeper {
     /// Reads the ensemble's voters from the first of `servers` that answers.
     fn find(servers: &ConnectString) -> Result<Self, MirrorError> {
         for server in &servers.servers {
-            let client = server
-                .parse()
-                .ok()
-                .and_then(|one| Client::open(one, SESSION_TIMEOUT, false, Arc::new(|_| {})).ok());
+            let client = server.parse().ok().and_then(|one| {
+                Client::open(one, SESSION_TIMEOUT, false, ClientSecurity::default(), Arc::new(|_| {})).ok()
+            });
             let Some(config) = client.and_then(|client| client.configuration(false).ok()) else { continue };
             return Self::parse(server, &String::from_utf8_lossy(&config.data.unwrap_or_default()));
         }
@@ -130,11 +133,22 @@ impl ZooKeeper {
     ) -> Result<ZooKeeperMirror, MirrorError> {
         let mut copy = None;
         let mut gaps = Gaps::new(clock.now().time);
-        let mut last_error = String::new();
+        let (mut last_error, mut lost) = (String::new(), None);
         loop {
-            if let Some((leader, stream)) = self.connect_to_leader() {
+            for (id, leader, stream) in self
+                .voters
+                .iter()
+                .filter_map(|(id, voter)| Some((*id, &voter.quorum, connect_to_leader(voter)?)))
+            {
+                let has_answered = Rc::new(Cell::new(false));
+                let Ok(input) = stream.try_clone() else { continue };
+                let input = Answering { stream: input, has_answered: Rc::clone(&has_answered) };
+                let joined = ZooKeeperMirror::join(input, stream);
+                // A port forwarder accepts connections for a follower too.
+                if !has_answered.get() {
+                    continue;
+                }
                 copy = None;
-                let joined = stream.try_clone().and_then(|output| ZooKeeperMirror::join(stream, output));
                 let followed = joined.and_then(|joined| {
                     last_error.clear();
                     errln!(
@@ -147,8 +161,9 @@ impl ZooKeeper {
                         signal.try_recv() == Err(TryRecvError::Disconnected)
                     })
                 });
+                lost = Some((id, clock.now().time));
                 match followed {
-                    Ok(()) => break,
+                    Ok(()) => return copy.ok_or(MirrorError::Incomplete),
                     Err(source) if source.kind() == ErrorKind::InvalidData => {
                         return Err(MirrorError::Protocol { leader: leader.clone(), source });
                     }
@@ -161,7 +176,10 @@ impl ZooKeeper {
                     }
                 }
             }
-            if self.has_running_quorum() {
+            // A leader that stops closes its quorum port before its election port.
+            let stopping =
+                lost.filter(|(_, at)| clock.now().time.since(*at) < STOPPING_TIME).map(|(leader, _)| leader);
+            if self.has_running_quorum(stopping) {
                 copy = None;
             }
             let is_stopped = self.is_stopped();
@@ -176,18 +194,10 @@ impl ZooKeeper {
         copy.ok_or(MirrorError::Incomplete)
     }
 
-    /// Connects to the leader, if there is one. Only a leader listens at its quorum port.
-    fn connect_to_leader(&self) -> Option<(&HostPort, TcpStream)> {
-        self.voters.values().find_map(|voter| {
-            let stream = connect(&voter.quorum.host, voter.quorum.port).ok()?;
-            stream.set_read_timeout(Some(SILENCE_TIMEOUT)).ok()?;
-            stream.set_nodelay(true).ok()?;
-            Some((&voter.quorum, stream))
+    fn has_running_quorum(&self, without: Option<ServerId>) -> bool {
+        self.quorum.is_reached(|id| {
+            Some(id) != without && self.voters.get(&id).is_some_and(|voter| probe(voter).is_ok())
         })
-    }
-
-    fn has_running_quorum(&self) -> bool {
-        self.quorum.is_reached(|id| self.voters.get(&id).is_some_and(|voter| probe(voter).is_ok()))
     }
 
     /// Returns whether all voters refuse connections. Other errors, such as a timeout, do not count: the voter may be running
@@ -231,6 +241,26 @@ impl Gaps {
     }
 }
 
+/// Connects to the quorum port, at which only a leader listens.
+fn connect_to_leader(voter: &ServerLine) -> Option<TcpStream> {
+    let stream = connect(&voter.quorum.host, voter.quorum.port).ok()?;
+    stream.set_read_timeout(Some(SILENCE_TIMEOUT)).ok()?;
+    stream.set_nodelay(true).ok()?;
+    Some(stream)
+}
+
+/// A connection that records whether anything has arrived.
+struct Answering {
+    stream: TcpStream,
+    has_answered: Rc<Cell<bool>>,
+}
+
+impl Read for Answering {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.stream.read(buffer).inspect(|len| self.has_answered.set(self.has_answered.get() || *len > 0))
+    }
+}
+
 /// Connects to the election port, at which every running voter listens.
 fn probe(voter: &ServerLine) -> io::Result<TcpStream> {
     connect(&voter.quorum.host, voter.election_port)
@@ -259,8 +289,8 @@ mod tests {
         let port = running.local_addr().unwrap().port();
         let servers = format!("server.1=0.0.0.0:2:{port}\nserver.2=127.0.0.1:3:1\nserver.3=127.0.0.1:4:1\n");
         let parse = |rest| ZooKeeper::parse("127.0.0.1:2181", &format!("{servers}{rest}version=0")).unwrap();
-        assert!(!parse("").has_running_quorum());
-        assert!(parse("group.1=1:2:3\nweight.1=3\n").has_running_quorum());
+        assert!(!parse("").has_running_quorum(None));
+        assert!(parse("group.1=1:2:3\nweight.1=3\n").has_running_quorum(None));
     }
 
     #[test]

@@ -5,7 +5,7 @@
 //! that directory with ZooKeeper's data.
 
 mod command;
-mod import;
+pub(crate) mod import;
 mod mirror;
 mod mirror_error;
 mod new_data;

@@ -7,10 +7,10 @@ use quorate::backup::{self, FoundingOptions, Survivor};
 use quorate::{Epoch, ServerId};
 
 use super::describe;
-use super::replace::{ensure_no_data, ensure_not_interrupted, replace_data};
+use super::replace::{ensure_no_data, ensure_not_interrupted, replace_data, show_progress};
 use crate::config::{Directories, ServerPlan};
 use crate::console::{errln, out};
-use crate::run::{RunError, file_system, load};
+use crate::run::{RunError, Setup, file_system};
 
 /// The options of all commands that prepare a new ensemble.
 #[derive(clap::Args, Clone, Debug)]
@@ -61,9 +61,9 @@ pub struct RecoverOptions {
 
 /// Restores a backup into a server, which must be stopped and have no data.
 pub fn restore(options: &RestoreOptions) -> ExitCode {
-    let create = |plan: &ServerPlan, new: &Directories| {
+    let create = |Setup { plan, .. }: &Setup, new: &Directories| {
         ensure_no_data(plan)?;
-        let founding = options.founding.options(plan);
+        let (founding, _progress) = (options.founding.options(plan), show_progress("restoring", new));
         let facts = backup::restore_with(&options.file, file_system(new)?, &plan.storage, &founding)?;
         Ok(format!("Restored {}.\n", describe(&facts)))
     };
@@ -77,7 +77,7 @@ pub fn recover(options: &RecoverOptions) -> ExitCode {
         report(describe_survivor(&options.config));
         return ExitCode::FAILURE;
     }
-    let create = |plan: &ServerPlan, new: &Directories| {
+    let create = |Setup { plan, .. }: &Setup, new: &Directories| {
         let survivor = Survivor::open(file_system(&plan.directories)?, &plan.storage)?;
         let founding = options.founding.options(plan).lost(options.lost.iter().copied().map(ServerId::new));
         survivor.recover_with(file_system(new)?, &founding)?;
@@ -88,7 +88,7 @@ pub fn recover(options: &RecoverOptions) -> ExitCode {
 
 /// Returns a message for the operator: the server's last zxid and epoch, and the consequences of recovering from its data.
 fn describe_survivor(config: &Path) -> Result<String, RunError> {
-    let plan = load(config)?.plan;
+    let plan = Setup::load(config)?.plan;
     ensure_not_interrupted(&plan.directories)?;
     let survivor = Survivor::open(file_system(&plan.directories)?, &plan.storage)?;
     Ok(format!(

@@ -6,8 +6,10 @@ use std::{fs, io};
 use jiff::Timestamp;
 use quorate::storage::fs::{FileSystem as _, OsFileSystem};
 
+use crate::admin::disk;
 use crate::config::{Directories, ServerPlan};
-use crate::run::{PidFile, RunError, load};
+use crate::console::{megabytes, progress};
+use crate::run::{PidFile, RunError, Setup};
 
 /// The file in `dataDir` that exists while [`replace_data`] renames directories.
 const RENAMING: &str = "quorate.renaming";
@@ -22,9 +24,10 @@ const NEXT_STEPS: &str = "The new ensemble serves once a majority of its voters 
 /// operator.
 pub(super) fn replace_data(
     config: &Path,
-    create: impl FnOnce(&ServerPlan, &Directories) -> Result<String, RunError>,
+    create: impl FnOnce(&Setup, &Directories) -> Result<String, RunError>,
 ) -> Result<String, RunError> {
-    let plan = load(config)?.plan;
+    let setup = Setup::load(config)?;
+    let plan = &setup.plan;
     let current = &plan.directories;
     let _pid = PidFile::hold(&current.data)?;
     ensure_not_interrupted(current)?;
@@ -33,7 +36,7 @@ pub(super) fn replace_data(
     set_renaming(&current.data, false)?;
     remove(&new)?;
     // If the disk is full, the unfinished directories would keep it so. The first error is the one to report.
-    let mut text = create(&plan, &new).inspect_err(|_| drop(remove(&new)))?;
+    let mut text = create(&setup, &new).inspect_err(|_| drop(remove(&new)))?;
     let old = unused_name(current);
     set_renaming(&current.data, true)?;
     for ((current, old), new) in each(current).zip(each(&old)).zip(each(&new)) {
@@ -58,6 +61,12 @@ pub(super) fn replace_data(
         text += NEXT_STEPS;
     }
     Ok(text)
+}
+
+/// Shows on a terminal how much was written to `new`, until it is dropped.
+pub(super) fn show_progress(what: &'static str, new: &Directories) -> impl Sized + use<> {
+    let dirs: Vec<_> = each(new).collect();
+    progress(what, move |_| format!("{} written", megabytes(dirs.iter().map(|dir| disk::size(dir)).sum())))
 }
 
 /// Fails if the server has data.

@@ -1,5 +1,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -20,12 +22,14 @@ const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 
 /// Saves backups on a schedule, and removes old ones. Returns when the server has stopped.
 ///
-/// The age of the newest file decides when the next backup is due, so a restart does not shift the schedule.
-pub(crate) async fn run_schedule(node: Node, settings: BackupSettings) {
+/// The age of the newest file decides when the next backup is due, so a restart does not shift the schedule. Keeps its time in `last`.
+pub(crate) async fn run_schedule(node: Node, settings: BackupSettings, last: Arc<AtomicI64>) {
     let files = BackupFiles::new(&settings.dir, node.server().number());
     while node.until(|status| status.serving).await.is_ok() {
         let pause = match save_if_due(&node, &settings, &files).await {
             Ok(pause) => pause,
+            // A new leader may begin another epoch just after it has begun to serve.
+            Err(BackupError::NotServing) => Duration::from_secs(1),
             Err(error) => {
                 let minutes = RETRY_INTERVAL.as_secs() / 60;
                 tracing::error!(
@@ -34,6 +38,8 @@ pub(crate) async fn run_schedule(node: Node, settings: BackupSettings) {
                 RETRY_INTERVAL
             }
         };
+        let newest = files.list("backup", Timestamp::now()).pop();
+        last.store(newest.map_or(0, |(time, _)| time.as_second()), Ordering::Relaxed);
         sleep(pause).await;
     }
 }

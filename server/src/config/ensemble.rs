@@ -21,7 +21,7 @@ pub(super) fn parse_ensemble(
             let fix = "move it to the file that dynamicConfigFile names, or remove dynamicConfigFile";
             settings.problem(Problem::at(entry, "it must be in the dynamic configuration file", fix));
         }
-        let mut dynamic = Settings::new("", dynamic);
+        let mut dynamic = Settings::new(settings.file(), dynamic);
         families = ["server", "group", "weight"].map(|family| dynamic.family(family));
         // Accept and ignore the `version` line that ZooKeeper writes. In quorate, the version is in the replicated
         // state.
@@ -40,7 +40,18 @@ fn servers(settings: &mut Settings, lines: Vec<(String, Entry)>) -> BTreeMap<u64
     let mut servers: BTreeMap<u64, EnsembleServer> = BTreeMap::new();
     for (id, entry) in lines {
         let Some(id) = server_id(settings, &id, &entry) else { continue };
-        let line = match entry.value.parse::<ServerLine>() {
+        // ZooKeeper 3.10 allows a secure client port after a second semicolon.
+        let (line, secure) = entry
+            .value
+            .match_indices(';')
+            .nth(1)
+            .map_or((&*entry.value, ";"), |(at, _)| entry.value.split_at(at));
+        if secure != ";" && settings.entry("secureClientPort").is_none() {
+            let fix =
+                format!("write secureClientPort={}", secure.rsplit([';', ':']).next().unwrap_or_default());
+            settings.problem(Problem::at(&entry, "the secure client port is not taken from this line", fix));
+        }
+        let line = match line.trim_end_matches(';').parse::<ServerLine>() {
             Ok(line) => line,
             Err(error) => {
                 let fix = format!("write server.{id}=host:2888:3888, followed by :observer for an observer");

@@ -2,23 +2,29 @@
 
 use strsim::levenshtein;
 
-use super::properties::parse_flag;
+use super::properties::{parse_flag, printable};
 
 /// The keys that the parser reads, each with an example value. A name that ends with a dot is a prefix: `server.`
 /// covers `server.1`.
 const IMPLEMENTED: &[(&str, &str)] = &[
-    ("DigestAuthenticationProvider.superDigest", "super:xQJmxLMiHGwaqBvst5y6rkB6HQs="),
-    ("X509AuthenticationProvider.superUser", "CN=admin,O=example"),
     ("4lw.commands.whitelist", "srvr, ruok, mntr"),
     ("admin.commandURL", "/commands"),
     ("admin.enableServer", "true"),
+    ("admin.forceHttps", "true"),
+    ("admin.needClientAuth", "true"),
+    ("admin.portUnification", "true"),
     ("admin.serverAddress", "127.0.0.1"),
     ("admin.serverPort", "8080"),
+    ("admin.users", "ann:xQJmxLMiHGwaqBvst5y6rkB6HQs="),
+    ("allowSaslFailedClients", "true"),
+    ("audit.enable", "true"),
+    ("authProvider.", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"),
     ("autopurge.purgeInterval", "1"),
     ("autopurge.snapRetainCount", "3"),
     ("backup.dir", "/var/backups/quorate"),
     ("backup.interval", "24"),
     ("backup.retainCount", "7"),
+    ("client.portUnification", "true"),
     ("clientPort", "2181"),
     ("clientPortAddress", "127.0.0.1"),
     ("clientPortListenBacklog", "4096"),
@@ -27,20 +33,29 @@ const IMPLEMENTED: &[(&str, &str)] = &[
     ("dataDir", "/var/lib/quorate"),
     ("dataLogDir", "/var/lib/quorate-log"),
     ("db.autocreate", "true"),
+    ("DigestAuthenticationProvider.digestAlg", "SHA-256"),
+    ("DigestAuthenticationProvider.superDigest", "super:xQJmxLMiHGwaqBvst5y6rkB6HQs="),
     ("dynamicConfigFile", "/etc/quorate/zoo.cfg.dynamic"),
     ("electionAlg", "3"),
+    ("enforce.auth.enabled", "true"),
+    ("enforce.auth.schemes", "sasl"),
+    ("enforceQuota", "false"),
+    ("ensembleAuthName", "production"),
     ("extendedTypesEnabled", "true"),
     ("group.", "1:2:3"),
     ("initLimit", "10"),
+    ("java.security.auth.login.config", "/etc/quorate/jaas.conf"),
     ("jute.maxbuffer", "1048575"),
+    ("kerberos.removeHostFromPrincipal", "true"),
+    ("kerberos.removeRealmFromPrincipal", "true"),
     ("maxClientCnxns", "60"),
     ("maxClientIdentities", "64"),
     ("maxClientWatches", "1000000"),
     ("maxCnxns", "10000"),
     ("maxRequestWork", "1048576"),
     ("maxSessionTimeout", "40000"),
-    ("maxWatchEvents", "60000"),
     ("maxWatchedPathsInKb", "262144"),
+    ("maxWatchEvents", "60000"),
     ("metricsProvider.className", "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"),
     ("metricsProvider.exportJvmInfo", "false"),
     ("metricsProvider.httpHost", "127.0.0.1"),
@@ -52,107 +67,169 @@ const IMPLEMENTED: &[(&str, &str)] = &[
     ("quorumListenOnAllIPs", "false"),
     ("readonlymode.enabled", "false"),
     ("reconfigEnabled", "false"),
+    ("sasl.serverconfig", "Server"),
+    ("SASLAuthenticationProvider.superPassword", "secret"),
     ("secureClientPort", "2281"),
     ("secureClientPortAddress", "127.0.0.1"),
     ("server.", "host:2888:3888"),
+    ("sessionRequireClientSASLAuth", "true"),
+    ("skipACL", "yes"),
     ("snapCount", "100000"),
     ("snapSizeLimitInKb", "262144"),
+    ("ssl.ciphersuites", "TLS_AES_256_GCM_SHA384"),
     ("ssl.clientAuth", "need"),
+    ("ssl.enabledProtocols", "TLSv1.3"),
+    ("ssl.keyStore.keyLocation", "/etc/quorate/server.key"),
     ("ssl.keyStore.location", "/etc/quorate/server.pem"),
+    ("ssl.keyStore.password", "secret"),
+    ("ssl.keyStore.passwordPath", "/etc/quorate/password"),
     ("ssl.keyStore.type", "PEM"),
     ("ssl.quorum.clientAuth", "need"),
+    ("ssl.quorum.keyStore.keyLocation", "/etc/quorate/server.key"),
     ("ssl.quorum.keyStore.location", "/etc/quorate/peer.pem"),
+    ("ssl.quorum.keyStore.password", "secret"),
+    ("ssl.quorum.keyStore.passwordPath", "/etc/quorate/password"),
     ("ssl.quorum.keyStore.type", "PEM"),
     ("ssl.quorum.trustStore.location", "/etc/quorate/peers-ca.pem"),
+    ("ssl.quorum.trustStore.password", "secret"),
+    ("ssl.quorum.trustStore.passwordPath", "/etc/quorate/password"),
     ("ssl.quorum.trustStore.type", "PEM"),
     ("ssl.trustStore.location", "/etc/quorate/clients-ca.pem"),
+    ("ssl.trustStore.password", "secret"),
+    ("ssl.trustStore.passwordPath", "/etc/quorate/password"),
     ("ssl.trustStore.type", "PEM"),
     ("sslQuorum", "true"),
     ("standaloneEnabled", "true"),
+    ("superUser", "admin"),
+    ("superUser.", "admin"),
     ("syncLimit", "5"),
     ("tickTime", "2000"),
     ("weight.", "1"),
+    ("X509AuthenticationProvider.superUser", "CN=admin,O=example"),
     ("znode.container.checkIntervalMs", "60000"),
 ];
 
 /// Keys that enable a security feature which quorate does not have. Such a key is refused unless it is set to false: the
 /// operator must decide to run without the feature.
 const UNSUPPORTED_PROTECTION: &[&str] = &[
-    "audit.enable",
-    "enforce.auth.enabled",
     "fips-mode",
+    "metricsProvider.httpsPort",
     "quorum.auth.enableSasl",
     "quorum.auth.learnerRequireSasl",
     "quorum.auth.serverRequireSasl",
-    "sessionRequireClientSASLAuth",
+    "security.auth_to_local",
+    "ssl.clientHostnameVerification",
+    "ssl.context.supplier.class",
     "ssl.crl",
     "ssl.ocsp",
+    "ssl.quorum.context.supplier.class",
     "ssl.quorum.crl",
     "ssl.quorum.ocsp",
 ];
 
-/// Keys that are accepted but have no effect, each with the reason. A name that ends with `.` or `_` is matched as a prefix,
-/// and so is `largeRequest`.
+/// Keys whose other values would ask for a protection that quorate does not have.
+const FIXED: &[(&str, &str)] =
+    &[("DigestAuthenticationProvider.enabled", "true"), ("ssl.authProvider", "x509")];
+
+/// Keys that are accepted but have no effect, each with the reason. A name may end with `*`.
 const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("admin.idleTimeout", "the admin server has a fixed timeout for idle connections"),
-    ("authProvider.", "the schemes are world, auth, digest, ip and, over TLS, x509; others cannot be added"),
+    ("admin.rateLimiterIntervalInMS", "the admin server has no commands that change something"),
+    ("admin.restore.enabled", "only `quorate restore` restores data"),
+    ("admin.snapshot.enabled", "only `quorate backup` reads a backup"),
+    (
+        "advancedFlowControlEnabled",
+        "requests are limited for each connection, and at the leader by number and size",
+    ),
+    ("audit.impl.class", "the audit log is part of the server's log"),
+    ("bitHashCacheSize", "there is only one kind of watch manager"),
+    ("client.certReload", "changed certificates are always read again"),
     ("clientTcpKeepAlive", "the heartbeats of a session show whether its client is alive"),
     ("closeSessionTxn.enabled", "every server knows the ephemeral nodes of each session"),
     ("cnxTimeout", "a server keeps trying to connect until its peers answer"),
-    ("commitProcessor.", "quorate does not have these threads"),
+    ("commitProcessor.*", "quorate does not have these threads"),
+    ("connection*", "connections are limited by maxClientCnxns and maxCnxns"),
     ("connectToLearnerMasterLimit", "`initLimit` is used"),
-    ("connection_throttle_", "connections are limited by maxClientCnxns and maxCnxns"),
+    ("datadir.autocreate", "db.autocreate decides whether a server without data may vote"),
     ("digest.enabled", "the digest is always kept and compared"),
     ("electionPortBindRetry", "quorate opens no election port, because elections use the quorum port"),
+    ("emulate353TTLNodes", "an import recognises those nodes by itself"),
+    ("enableEagerACLCheck", "the leader checks every write before it is logged"),
+    ("fastleader.*", "the election has fixed intervals"),
     ("flushDelay", "writes are batched automatically while the disk is busy"),
+    ("follower.*", "quorate has no such settings for learners"),
     ("forceSync", "writes are always on the disk before they are acknowledged"),
-    ("enforceQuota", "hard quotas are always enforced"),
+    ("forward_learner_requests_to_commit_processor_disabled", "quorate does not have these threads"),
     ("fsync.warningthresholdms", "the metric `fsynctime` shows how long syncs take"),
     (
         "globalOutstandingLimit",
         "requests are limited for each connection, and at the leader by number and size",
     ),
-    ("jvm.", "quorate does not use a Java virtual machine"),
-    ("largeRequest", "requests are limited by jute.maxbuffer"),
+    ("IPAuthenticationProvider.usexforwardedfor", "only the address of a connection counts"),
+    ("jaasLoginRenew", "a server needs no ticket of its own"),
+    ("jute.maxbuffer.extrasize", "the log needs no extra room"),
+    ("jvm.*", "quorate does not use a Java virtual machine"),
+    ("kerberos.canonicalizeHostNames", "servers do not use Kerberos with each other"),
+    ("largeRequest*", "requests are limited by jute.maxbuffer"),
+    ("leader.*", "quorate has no such settings for the leader"),
     ("leaderServes", "a leader always serves clients"),
-    ("learner.", "quorate has no such settings for learners"),
+    ("learner.*", "quorate has no such settings for learners"),
     ("localSessionsEnabled", "all sessions are global"),
     ("localSessionsUpgradingEnabled", "all sessions are global"),
     ("maxBatchSize", "writes are batched automatically while the disk is busy"),
+    ("maxConcurrent*", "all learners are synchronised at once, in small steps"),
     ("maxGetChildrenResponseCacheSize", "there is no cache of responses"),
+    ("maxInProcessingDeadWatchers", "there is only one kind of watch manager"),
     ("maxResponseCacheSize", "there is no cache of responses"),
+    ("maxTimeToWaitForEpoch", "`initLimit` is used"),
     ("maxWriteQueuePollTime", "writes are batched automatically while the disk is busy"),
-    ("multiAddress.", "the first address of each server is used"),
-    ("netty.", "quorate does not use Netty"),
-    ("nio.", "quorate does not have these threads"),
-    ("observer.", "quorate has no such settings for observers"),
+    ("messageTracker.*", "RUST_LOG=debug logs the messages"),
+    ("metricsProvider.maxQueueSize", "quorate does not have these threads"),
+    ("metricsProvider.numWorkerThreads", "quorate does not have these threads"),
+    ("metricsProvider.workerShutdownTimeoutMs", "quorate does not have these threads"),
+    ("multiAddress.*", "the first address of each server is used"),
+    ("netty.*", "quorate does not use Netty"),
+    ("nio.*", "quorate does not have these threads"),
+    ("observer.*", "quorate has no such settings for observers"),
     ("observerMasterPort", "observers connect to the leader"),
-    ("portUnification", "TLS has its own port, secureClientPort"),
+    ("outstandingHandshake.limit", "TLS handshakes have threads of their own"),
+    ("portUnification", "the servers either all use TLS with each other, or none does"),
+    ("quorum.auth.*", "servers authenticate each other by TLS"),
+    ("quorum.cnxn.threads.size", "quorate does not have these threads"),
     ("quorumCnxnTimeoutMs", "the timeout for peers is syncLimit ticks"),
-    ("request_throttle_", "requests are limited for each connection, and at the leader by number and size"),
+    ("request*", "requests are limited for each connection, and at the leader by number and size"),
+    ("requireClientAuthScheme", "ZooKeeper ignores it too; write sessionRequireClientSASLAuth=true"),
+    ("serializeLastProcessedZxid.enabled", "every snapshot has its zxid"),
     ("serverCnxnFactory", "there is only one kind of listener"),
-    ("skipACL", "ACLs are always checked"),
-    ("snapshot.", "there is only one snapshot format"),
+    ("snapshot.*", "there is only one snapshot format"),
     ("snapshotSizeFactor", "a learner gets the missing part of the log as long as the leader still has it"),
-    ("ssl.ciphersuites", "the cipher suites of rustls are used"),
-    ("ssl.enabledProtocols", "TLS 1.2 and 1.3 are used"),
+    ("ssl.allowReverseDnsLookup", "addresses are never looked up"),
     ("ssl.handshakeDetectionTimeoutMillis", "the handshake has a fixed timeout"),
-    ("ssl.hostnameVerification", "host names in client certificates are never checked"),
-    ("ssl.protocol", "TLS 1.2 and 1.3 are used"),
-    ("ssl.quorum.ciphersuites", "the cipher suites of rustls are used"),
-    ("ssl.quorum.enabledProtocols", "TLS 1.3 is used"),
     (
-        "ssl.quorum.hostnameVerification",
-        "a peer's certificate is checked for server-<id>.<cluster>.quorate, not for its host name",
+        "ssl.hostnameVerification",
+        "as in ZooKeeper by default, host names in client certificates are not checked",
     ),
+    ("ssl.protocol", "ssl.enabledProtocols decides"),
+    ("ssl.quorum.allowReverseDnsLookup", "addresses are never looked up"),
+    ("ssl.quorum.ciphersuites", "TLS 1.3 is used, with all of its cipher suites"),
+    ("ssl.quorum.clientHostnameVerification", "a peer's certificate must always be for that server"),
+    ("ssl.quorum.enabledProtocols", "TLS 1.3 is used"),
+    ("ssl.quorum.handshakeDetectionTimeoutMillis", "the handshake has a fixed timeout"),
+    ("ssl.quorum.hostnameVerification", "a peer's certificate must always be for that server"),
     ("ssl.quorum.protocol", "TLS 1.3 is used"),
-    ("sslQuorumReloadCertFiles", "to reload the certificates, send SIGHUP to the server"),
+    ("ssl.sslProvider", "TLS is that of rustls"),
+    ("sslQuorumReloadCertFiles", "changed certificates are always read again"),
     ("syncEnabled", "observers keep a log like all servers"),
     ("tcpKeepAlive", "servers send each other heartbeats"),
+    (
+        "throttled_op_wait_time",
+        "requests are limited for each connection, and at the leader by number and size",
+    ),
     ("throttledOpWaitTime", "requests are limited for each connection, and at the leader by number and size"),
     ("txnLogSizeLimitInKb", "the size of a log segment is fixed at 64 MiB"),
+    ("watcherClean*", "there is only one kind of watch manager"),
     ("watchManagerName", "there is only one kind of watch manager"),
-    ("znode.container.", "an empty container is removed after znode.container.checkIntervalMs"),
+    ("znode.container.*", "an empty container is removed after znode.container.checkIntervalMs"),
 ];
 
 /// The result of [`check_unused`].
@@ -177,26 +254,27 @@ pub(super) fn example(key: &str) -> Option<&'static str> {
 /// Classifies a key that the parser did not read: it has no effect, is unknown, or enables a security feature which
 /// quorate does not have.
 pub(super) fn check_unused(key: &str, value: &str) -> KeyCheck {
+    let key = &*printable(key);
+    if let Some((_, default)) = FIXED.iter().find(|(name, _)| *name == key) {
+        return if value.is_empty() || value.eq_ignore_ascii_case(default) {
+            KeyCheck::Warn(format!("`{key}` has no effect: it is always {default}"))
+        } else {
+            KeyCheck::Refuse {
+                error: format!("quorate supports only {default}"),
+                fix: "remove the line".to_owned(),
+            }
+        };
+    }
     if UNSUPPORTED_PROTECTION.contains(&key) {
-        return match parse_flag(value) {
+        return match parse_flag(value).or(value.is_empty().then_some(false)) {
             Some(false) => KeyCheck::Warn(format!("`{key}` is off; quorate does not support it anyway")),
             _ => KeyCheck::Refuse {
                 error: "quorate does not support this, and ignoring it would weaken your security".to_owned(),
-                fix: format!("if you do not need it, remove the line or write {key}=false"),
+                fix: "if you do not need it, remove the line".to_owned(),
             },
         };
     }
-    if is_encrypted_key(key) {
-        return KeyCheck::Refuse {
-            error: "private keys with a password are not supported".to_owned(),
-            fix: "decrypt the PEM file (openssl pkey -in … -out …), protect it with file permissions, and remove the \
-                  line"
-                .to_owned(),
-        };
-    }
-    let matches = |name: &str| {
-        name == key || (name.ends_with(['.', '_']) || name == "largeRequest") && key.starts_with(name)
-    };
+    let matches = |name: &str| name.strip_suffix('*').map_or(name == key, |start| key.starts_with(start));
     if let Some((_, why)) = WITHOUT_EFFECT.iter().find(|(name, _)| matches(name)) {
         return KeyCheck::Warn(format!("`{key}` has no effect: {why}"));
     }
@@ -211,16 +289,14 @@ pub(super) fn check_unused(key: &str, value: &str) -> KeyCheck {
     })
 }
 
-fn is_encrypted_key(key: &str) -> bool {
-    key.starts_with("ssl.") && (key.ends_with("keyStore.password") || key.ends_with("keyStore.passwordPath"))
-}
-
 /// Returns the most similar known key, if the edit distance is at most a quarter of the known key's length.
 fn nearest(key: &str) -> Option<&'static str> {
     let known = IMPLEMENTED.iter().map(|(name, _)| *name).chain(WITHOUT_EFFECT.iter().map(|(name, _)| *name));
     known
         .chain(UNSUPPORTED_PROTECTION.iter().copied())
-        .filter(|name| !name.ends_with(['.', '_']))
+        .filter(|name| {
+            !name.ends_with(['.', '*']) && name.len().abs_diff(key.len()) <= (name.len() / 4).max(1)
+        })
         .map(|name| (levenshtein(&key.to_lowercase(), &name.to_lowercase()), name))
         .filter(|(distance, name)| *distance <= (name.len() / 4).max(1))
         .min()
@@ -253,8 +329,8 @@ mod tests {
             assert!(matches!(check_unused(key, "true"), KeyCheck::Refuse { .. }), "{key}");
             assert!(matches!(check_unused(key, "false"), KeyCheck::Warn(_)), "{key}");
         }
-        assert!(matches!(check_unused("ssl.keyStore.password", "x"), KeyCheck::Refuse { .. }));
-        assert!(matches!(check_unused("ssl.quorum.keyStore.passwordPath", "x"), KeyCheck::Refuse { .. }));
+        assert!(matches!(check_unused("ssl.authProvider", "mine"), KeyCheck::Refuse { .. }));
+        assert!(matches!(check_unused("ssl.authProvider", "x509"), KeyCheck::Warn(_)));
     }
 
     #[test]

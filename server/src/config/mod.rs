@@ -5,17 +5,29 @@
 //! write instead. A key that is unknown or has no effect in quorate is accepted with a [`Warning`]. A key that enables a security
 //! feature which quorate does not have is refused.
 
+mod additions;
+mod client;
 mod ensemble;
+pub(crate) mod jaas;
+pub(crate) mod java;
 mod keys;
 mod parse;
 mod plan;
 mod problem;
 mod properties;
 mod settings;
+mod stores;
 mod zoo_cfg;
 
 #[cfg(test)]
+mod guide_tests;
+#[cfg(test)]
 mod tests;
+
+pub(crate) use additions::{Additions, ClientTlsSettings, JAAS, LoginSettings};
+pub(crate) use client::ClientSettings;
+pub(crate) use parse::Parsed;
+pub(crate) use stores::{Secret, Store, Stores};
 
 pub use plan::{DataDirState, Directories, HAD_DATA, PeerPlan, PlannedSecurity, ServerPlan};
 pub use problem::{InvalidConfig, Problem, Warning};

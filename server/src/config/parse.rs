@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use quorate_zookeeper::words::{Word, WordSet};
 
+use super::properties::printable;
 use super::settings::Settings;
 use super::zoo_cfg::{
-    BackupSettings, ClientAuth, Clients, EnsembleServer, KeyFiles, Listen, PeerSecurity, SecureListen,
-    StorageSettings, ZooCfg,
+    BackupSettings, Clients, EnsembleServer, Listen, PeerSecurity, SecureListen, StorageSettings, ZooCfg,
 };
-use super::{HostPort, InvalidConfig, Problem, Properties, Warning, ensemble};
+use super::{
+    Additions, Entry, HostPort, InvalidConfig, Problem, Properties, Warning, additions, ensemble, stores,
+};
 
 /// The default listen backlog. It is large because all clients connect at once when a server restarts. A client that
 /// does not fit into the backlog waits a whole second before it tries again.
@@ -20,7 +22,7 @@ const DEFAULT_BACKLOG: u32 = 4_096;
 /// ZooKeeper's default for `jute.maxbuffer`.
 const DEFAULT_MAX_BUFFER: u32 = 0xf_ffff;
 /// The upper bound for `jute.maxbuffer`: servers cannot replicate larger node data.
-const LARGEST_MAX_BUFFER: i64 = 4 << 20;
+const LARGEST_MAX_BUFFER: u32 = 4 << 20;
 /// The upper bound for `tickTime`, in milliseconds: one hour. A longer tick is surely a mistake.
 const MAX_TICK: i64 = 3_600_000;
 
@@ -32,35 +34,63 @@ impl ZooCfg {
         (!last.value.is_empty()).then(|| PathBuf::from(&last.value))
     }
 
-    /// Returns whether `reconfigEnabled` is set to false, and not only false by default.
-    pub(crate) fn forbids_reconfig(properties: &Properties) -> bool {
-        Settings::new("", properties).flag("reconfigEnabled") == Some(false)
-    }
-
     /// Parses and validates the settings. `dynamic` are the settings of the [`dynamic_file`](Self::dynamic_file), if there is one.
     ///
     /// # Errors
     ///
-    /// Returns all problems that were found.
+    /// Returns all problems that were found. A `ZooCfg` cannot hold the settings for SASL, for the audit log and for a protected
+    /// admin server. So these are refused too; [`run::main`](crate::run::main) supports them.
     pub fn read(
         file: &str,
         properties: &Properties,
         dynamic: Option<&Properties>,
     ) -> Result<(Self, Vec<Warning>), InvalidConfig> {
-        let mut settings = Settings::new(file, properties);
-        settings.entry("dynamicConfigFile");
-        let cfg = parse_zoo_cfg(&mut settings, dynamic);
-        let (problems, warnings) = settings.finish();
-        match cfg {
-            Some(cfg) if problems.is_empty() => Ok((cfg, warnings)),
-            _ => Err(InvalidConfig(problems)),
+        let Parsed { cfg, additions, mut problems, mut warnings } =
+            Parsed::new(file, properties, dynamic, Vec::new());
+        let is_lost = |entry: &&Entry| Additions::is_only_here(&entry.key);
+        let lost = properties.entries().iter().filter(is_lost);
+        warnings.extend(lost.map(|Entry { key, place, .. }| Warning {
+            place: Some(place.clone()),
+            text: format!("`{}` has no effect: a `ZooCfg` cannot hold it", printable(key)),
+        }));
+        if additions.protect() {
+            let error = "it enables a protection that a `ZooCfg` cannot hold";
+            problems.push(Problem::missing(
+                &cfg.file,
+                error,
+                "run the server with `quorate server`, or with `run::main`",
+            ));
         }
+        if problems.is_empty() { Ok((cfg, warnings)) } else { Err(InvalidConfig(problems)) }
     }
 }
 
-/// Parses all settings and adds the problems to `settings`. Returns `None` if `dataDir` is missing. A returned configuration is valid
-/// only if there are no problems.
-fn parse_zoo_cfg(settings: &mut Settings, dynamic: Option<&Properties>) -> Option<ZooCfg> {
+/// All that a configuration says. Its settings are complete and valid only if there are no problems.
+pub(crate) struct Parsed {
+    pub(crate) cfg: ZooCfg,
+    pub(crate) additions: Additions,
+    pub(crate) problems: Vec<Problem>,
+    pub(crate) warnings: Vec<Warning>,
+}
+
+impl Parsed {
+    /// `flags` are Java properties. As in ZooKeeper, the file overrides them.
+    pub(crate) fn new(
+        file: &str,
+        properties: &Properties,
+        dynamic: Option<&Properties>,
+        flags: Vec<Entry>,
+    ) -> Self {
+        let mut settings = Settings::new(file, properties);
+        settings.add_flags(flags);
+        let cfg = parse_zoo_cfg(&mut settings, dynamic);
+        let additions = Additions::parse(&mut settings, &cfg);
+        let (problems, warnings) = settings.finish();
+        Self { cfg, additions, problems, warnings }
+    }
+}
+
+fn parse_zoo_cfg(settings: &mut Settings, dynamic: Option<&Properties>) -> ZooCfg {
     let (servers, standalone) = ensemble::parse_ensemble(settings, dynamic);
     let data_dir = data_dir(settings);
     let (tick, (session_min, session_max)) = times(settings);
@@ -69,7 +99,7 @@ fn parse_zoo_cfg(settings: &mut Settings, dynamic: Option<&Properties>) -> Optio
     let read_only_mode = settings.flag("readonlymode.enabled").unwrap_or(false);
     let cfg = ZooCfg {
         file: Arc::clone(settings.file()),
-        data_dir: data_dir.clone().unwrap_or_default(),
+        data_dir: data_dir.unwrap_or_default(),
         data_log_dir: settings.text("dataLogDir").map(PathBuf::from),
         tick,
         init_limit,
@@ -100,7 +130,7 @@ fn parse_zoo_cfg(settings: &mut Settings, dynamic: Option<&Properties>) -> Optio
         servers,
     };
     check_election_algorithm(settings);
-    data_dir.map(|_| cfg)
+    cfg
 }
 
 fn data_dir(settings: &mut Settings) -> Option<PathBuf> {
@@ -169,16 +199,13 @@ fn clients(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>) -> 
     Clients {
         plain,
         secure,
-        per_address: settings.count("maxClientCnxns", "a number of connections", 0..=1_000_000).unwrap_or(60),
-        total: settings.count("maxCnxns", "a number of connections", 0..=1_000_000).unwrap_or(0),
+        per_address: settings.count("maxClientCnxns", "a number of connections", 0..=u32::MAX).unwrap_or(60),
+        total: settings.count("maxCnxns", "a number of connections", 0..=u32::MAX).unwrap_or(0),
         backlog: settings
             .number("clientPortListenBacklog", "a number of connections", -1..=i64::from(i32::MAX))
             .and_then(|(backlog, _)| u32::try_from(backlog).ok())
             .unwrap_or(DEFAULT_BACKLOG),
-        max_buffer: settings
-            .number("jute.maxbuffer", "bytes", 1_024..=LARGEST_MAX_BUFFER)
-            .and_then(|(bytes, _)| u32::try_from(bytes).ok())
-            .unwrap_or(DEFAULT_MAX_BUFFER),
+        max_buffer: max_buffer(settings),
         request_work: settings.count("maxRequestWork", "units of work", 1_000..=u32::MAX),
         watch_events: settings.count("maxWatchEvents", "events", 1_000..=u32::MAX),
         watches: settings.count("maxClientWatches", "watches", 1..=u32::MAX),
@@ -187,65 +214,28 @@ fn clients(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>) -> 
     }
 }
 
+/// Parses `jute.maxbuffer`. Installations often raise it far for long lists of children, which it does not limit here.
+fn max_buffer(settings: &mut Settings) -> u32 {
+    let Some((bytes, entry)) = settings.number("jute.maxbuffer", "bytes", 1_024..=i64::from(i32::MAX)) else {
+        return DEFAULT_MAX_BUFFER;
+    };
+    if bytes > LARGEST_MAX_BUFFER.into() {
+        settings.warn(
+            &entry,
+            format!("the value is lowered to {LARGEST_MAX_BUFFER}; it limits only writes, not answers"),
+        );
+    }
+    u32::try_from(bytes).map_or(LARGEST_MAX_BUFFER, |bytes| bytes.min(LARGEST_MAX_BUFFER))
+}
+
 fn secure(settings: &mut Settings) -> Option<SecureListen> {
     let host = settings.text("secureClientPortAddress");
     let entry = settings.entry("secureClientPort");
     let port = settings.port("secureClientPort").filter(|port| *port != 0);
-    let client_auth = client_auth(settings);
-    let keys = pem(settings, "ssl.keyStore");
-    let authorities = pem(settings, "ssl.trustStore");
+    let (client_auth, stores) = (stores::client_auth(settings), stores::parse(settings, "ssl"));
     let (entry, port) = (entry?, port?);
-    let Some(keys) = keys else {
-        let fix =
-            "write ssl.keyStore.location=/path/server.pem, a file with the private key and the certificates";
-        settings.problem(Problem::at(&entry, "there is no certificate for this port", fix));
-        return None;
-    };
-    if authorities.is_none() && client_auth != ClientAuth::None {
-        let fix = "write ssl.trustStore.location=/path/ca.pem, or ssl.clientAuth=none if clients have no certificates";
-        settings.problem(Problem::at(
-            &entry,
-            "there are no CA certificates to verify client certificates",
-            fix,
-        ));
-    }
-    Some(SecureListen { listen: Listen { host, port }, keys: KeyFiles { keys, authorities }, client_auth })
-}
-
-fn client_auth(settings: &mut Settings) -> ClientAuth {
-    let Some(entry) = settings.entry("ssl.clientAuth") else { return ClientAuth::Need };
-    match entry.value.to_ascii_lowercase().as_str() {
-        "need" => ClientAuth::Need,
-        "want" => ClientAuth::Want,
-        "none" => ClientAuth::None,
-        _ => {
-            settings.problem(Problem::at(&entry, "unknown value", "write need, want or none"));
-            ClientAuth::Need
-        }
-    }
-}
-
-/// Returns the file of a key store or trust store. It must be a PEM file.
-fn pem(settings: &mut Settings, store: &str) -> Option<PathBuf> {
-    let store_type = settings.entry(&format!("{store}.type"));
-    let entry = settings.entry(&format!("{store}.location"))?;
-    let is_other_type =
-        |text: &str| ["jks", "p12", "pkcs12", "bcfks", "bcf"].contains(&text.to_ascii_lowercase().as_str());
-    let path = PathBuf::from(&entry.value);
-    let has_other_extension =
-        path.extension().is_some_and(|extension| is_other_type(&extension.to_string_lossy()));
-    let invalid = match store_type {
-        Some(store_type) => (!store_type.value.eq_ignore_ascii_case("PEM")).then_some(store_type),
-        None => has_other_extension.then(|| entry.clone()),
-    };
-    if let Some(invalid) = invalid {
-        let fix = format!(
-            "convert the store to PEM (keytool -importkeystore … -deststoretype PKCS12, then openssl pkcs12 -nodes) \
-             and write {store}.location=/path/file.pem"
-        );
-        settings.problem(Problem::at(&invalid, "only PEM files are supported", fix));
-    }
-    Some(path)
+    stores::check_port(settings, &entry, stores.as_ref());
+    Some(SecureListen { listen: Listen { host, port }, keys: stores?.files(), client_auth })
 }
 
 fn peers(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>, standalone: bool) -> PeerSecurity {
@@ -253,8 +243,7 @@ fn peers(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>, stand
     let tls = settings.entry("sslQuorum");
     let use_tls = settings.flag("sslQuorum").unwrap_or(false);
     let auth = settings.entry("ssl.quorum.clientAuth");
-    let keys = pem(settings, "ssl.quorum.keyStore");
-    let authorities = pem(settings, "ssl.quorum.trustStore");
+    let stores = stores::parse(settings, "ssl.quorum");
     if let (true, Some(tls)) = (use_tls, &tls) {
         if is_trusted {
             let fix = "remove one of the two lines";
@@ -263,13 +252,11 @@ fn peers(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>, stand
         if let Some(auth) = auth.filter(|auth| !auth.value.eq_ignore_ascii_case("need")) {
             settings.warn(&auth, "servers always require certificates from each other");
         }
-        return match (keys, authorities) {
-            (Some(keys), Some(authorities)) => {
-                PeerSecurity::Tls(KeyFiles { keys, authorities: Some(authorities) })
-            }
-            _ => {
+        return match stores.filter(|stores| stores.trusted.is_some()) {
+            Some(stores) => PeerSecurity::Tls(stores.files()),
+            None => {
                 let fix = "write ssl.quorum.keyStore.location=/path/peer.pem (private key and certificates) and \
-                           ssl.quorum.trustStore.location=/path/ca.pem (the ensemble's own CA certificate)";
+                           ssl.quorum.trustStore.location=/path/ca.pem (the authorities)";
                 settings.problem(Problem::at(tls, "the key store or the trust store is not set", fix));
                 PeerSecurity::Unspecified
             }
@@ -309,7 +296,9 @@ fn storage(settings: &mut Settings) -> StorageSettings {
     if let Some((0..3, entry)) = &kept {
         settings.warn(entry, "the value is raised to 3: at least 3 snapshots are kept, as in ZooKeeper");
     }
-    if let Some((0, entry)) = settings.number("autopurge.purgeInterval", "hours", 0..=i64::from(i32::MAX)) {
+    // The value has no effect. ZooKeeper 3.10 allows a unit, as in `30m`.
+    let is_off = |entry: &Entry| entry.value.starts_with(['0', '-']);
+    if let Some(entry) = settings.entry("autopurge.purgeInterval").filter(is_off) {
         settings.warn(
             &entry,
             "old snapshots are always purged after a new one is saved; 0 does not disable that",
@@ -319,8 +308,10 @@ fn storage(settings: &mut Settings) -> StorageSettings {
         snapshot_every: settings.count("snapCount", "transactions", 2..=u32::MAX).unwrap_or(100_000),
         snapshot_kib: snapshot_kib(settings),
         snapshots_kept: kept.and_then(|(kept, _)| u32::try_from(kept).ok()).unwrap_or(3).max(3),
-        preallocate_kib: settings.count("preAllocSize", "kibibytes", 1..=1 << 20),
-        log_window: settings.count("commitLogCount", "entries", 1..=10_000_000),
+        preallocate_kib: settings
+            .count("preAllocSize", "kibibytes", 1..=u32::MAX)
+            .map(|kib| kib.min(1 << 20)),
+        log_window: settings.count("commitLogCount", "entries", 0..=10_000_000).map(|entries| entries.max(1)),
         autocreate: settings.flag("db.autocreate"),
     }
 }
@@ -338,10 +329,10 @@ fn snapshot_kib(settings: &mut Settings) -> Option<u32> {
     u32::try_from(kib.max(0)).ok()
 }
 
-/// Returns the allowed four-letter words. With read-only mode, `isro` is always one of them: clients use it to find a server that
-/// has a quorum.
+/// Returns the allowed four-letter words. As in ZooKeeper, `srvr` is always one of them. With read-only mode, so is `isro`: clients
+/// use it to find a server that has a quorum.
 fn words(settings: &mut Settings, read_only_mode: bool) -> WordSet {
-    let words = listed_words(settings);
+    let words = listed_words(settings).with(Word::Srvr);
     if read_only_mode { words.with(Word::Isro) } else { words }
 }
 
@@ -355,20 +346,10 @@ fn listed_words(settings: &mut Settings) -> WordSet {
     words
 }
 
-/// Returns the superuser's digest, which must be `super:` followed by a SHA-1 hash in base64.
 fn super_digest(settings: &mut Settings) -> Option<String> {
     let entry = settings.entry("DigestAuthenticationProvider.superDigest")?;
-    let is_hash = |hash: &str| {
-        hash.len() == 28
-            && hash.ends_with('=')
-            && hash.chars().take(27).all(|c| c.is_ascii_alphanumeric() || "+/".contains(c))
-    };
-    if entry.value.split_once(':').is_some_and(|(user, hash)| user == "super" && is_hash(hash)) {
-        return Some(entry.value);
-    }
-    let fix = "write super:HASH, where HASH is the output of `echo -n super:PASSWORD | openssl dgst -binary -sha1 | openssl base64`";
-    settings.problem(Problem::at(&entry, "not the digest of a super user", fix));
-    None
+    let algorithm = additions::digest_algorithm(settings);
+    additions::check_digest(settings, &entry, &entry.value, algorithm).then_some(entry.value)
 }
 
 fn admin(settings: &mut Settings) -> Option<HostPort> {

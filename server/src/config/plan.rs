@@ -168,7 +168,10 @@ fn own_id(cfg: &ZooCfg, data_dir: &DataDirState) -> Result<ServerId, InvalidConf
     };
     let Ok(id) = text.trim().parse::<u64>() else {
         return refuse(
-            format!("`{}` is not a server id", text.trim().chars().take(40).collect::<String>()),
+            format!(
+                "`{}` is not a server id",
+                text.trim().chars().take(40).collect::<String>().escape_debug()
+            ),
             "write only this server's id, such as 1 for server.1".to_owned(),
         );
     };

@@ -23,13 +23,10 @@ pub struct Problem {
 impl Problem {
     /// Creates a problem about an existing setting.
     pub(super) fn at(entry: &Entry, error: impl Into<String>, fix: impl Into<String>) -> Self {
-        // Problems are printed and logged, so they must not contain secrets.
-        let is_secret = entry.key.ends_with(".password") || entry.key.ends_with(".superDigest");
-        let value = if is_secret { "…" } else { &entry.value };
         Self {
             file: Arc::clone(&entry.place.file),
             line: Some(entry.place.line),
-            setting: Some(format!("{}={value}", entry.key)),
+            setting: Some(entry.shown()),
             error: error.into(),
             fix: fix.into(),
         }

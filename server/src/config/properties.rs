@@ -27,6 +27,24 @@ pub struct Entry {
     pub place: Place,
 }
 
+impl Entry {
+    /// Returns `key=value` for a message: without a secret, and without characters that could control a terminal.
+    pub(super) fn shown(&self) -> String {
+        let key = self.key.to_ascii_lowercase();
+        let is_secret = ["password", "superdigest", "admin.users"].iter().any(|word| key.contains(word))
+            && !key.ends_with("path");
+        printable(&format!("{}={}", self.key, if is_secret { "…" } else { &self.value }))
+    }
+}
+
+/// Returns the start of a text from a file, with its control characters replaced.
+pub(super) fn printable(text: &str) -> String {
+    text.chars()
+        .take(1_000)
+        .map(|character| if character.is_control() { '\u{fffd}' } else { character })
+        .collect()
+}
+
 /// A file of Java properties, the format of a `zoo.cfg` (see `java.util.Properties.load`).
 ///
 /// Comments begin with `#` or `!`. Key and value are separated by `=`, `:` or white space. A line that ends with an odd
@@ -42,7 +60,7 @@ impl Properties {
     #[must_use]
     pub fn parse(file: &str, text: &str) -> Self {
         let file: Arc<str> = file.into();
-        let entries = logical_lines(text)
+        let entries = logical_lines(text.trim_start_matches('\u{feff}'))
             .filter_map(|(line, text)| {
                 let (key, value) = split(&text);
                 let (key, value) = (unescape(key), unescape(value));
@@ -54,11 +72,19 @@ impl Properties {
         Self { entries }
     }
 
-    /// Decodes a file as UTF-8, or as Latin-1 (as Java does) if it is not valid UTF-8.
+    /// Decodes a file as UTF-8, or as Latin-1 (as Java does) if it is not valid UTF-8. Removes a byte order mark, which may
+    /// also announce UTF-16.
     #[must_use]
     pub fn decode(bytes: Vec<u8>) -> String {
-        String::from_utf8(bytes)
-            .unwrap_or_else(|error| error.into_bytes().into_iter().map(char::from).collect())
+        let utf_16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
+            String::from_utf16_lossy(&rest.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
+        };
+        match &bytes[..] {
+            [0xff, 0xfe, rest @ ..] => utf_16(rest, u16::from_le_bytes),
+            [0xfe, 0xff, rest @ ..] => utf_16(rest, u16::from_be_bytes),
+            [0xef, 0xbb, 0xbf, rest @ ..] | rest => str::from_utf8(rest)
+                .map_or_else(|_| rest.iter().copied().map(char::from).collect(), str::to_owned),
+        }
     }
 
     /// Returns the settings in the order of the file. A key that is written twice appears twice.
@@ -212,7 +238,10 @@ mod tests {
     }
 
     #[test]
-    fn invalid_utf_8_is_decoded_as_latin_1() {
+    fn file_is_decoded_as_an_editor_has_saved_it() {
+        for marked in [&b"\xef\xbb\xbf1"[..], b"\xff\xfe1\0", b"\xfe\xff\x001"] {
+            assert_eq!(Properties::decode(marked.to_vec()), "1");
+        }
         assert_eq!(Properties::decode(b"dir=/\xe4".to_vec()), "dir=/ä");
         assert_eq!(Properties::decode("dir=/ä".as_bytes().to_vec()), "dir=/ä");
     }

@@ -3,7 +3,13 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::properties::parse_flag;
-use super::{Entry, Problem, Properties, Warning, keys};
+use super::{Entry, InvalidConfig, Problem, Properties, Warning, keys};
+
+/// How many settings a file may have.
+const MAX_SETTINGS: usize = 4_096;
+
+/// How many problems are listed, and how many warnings.
+const MAX_MESSAGES: usize = 100;
 
 /// The settings of a file while they are parsed. Reading a setting marks it as used; [`finish`](Self::finish) checks the unused ones.
 #[derive(Debug)]
@@ -21,14 +27,42 @@ impl Settings {
     pub(super) fn new(file: &str, properties: &Properties) -> Self {
         let mut warnings = Vec::new();
         let mut entries: BTreeMap<String, Entry> = BTreeMap::new();
-        for entry in properties.entries() {
+        for entry in properties.entries().iter().take(MAX_SETTINGS) {
             if let Some(earlier) = entries.insert(entry.key.clone(), entry.clone()) {
                 let text =
                     format!("`{}` is set twice; this line overrides line {}", entry.key, earlier.place.line);
                 warnings.push(Warning { place: Some(entry.place.clone()), text });
             }
         }
-        Self { file: file.into(), entries, used: BTreeSet::new(), problems: Vec::new(), warnings }
+        let excess = properties.entries().get(MAX_SETTINGS).map(|entry| {
+            Problem::at(
+                entry,
+                format!("the file has more than the limit of {MAX_SETTINGS} settings"),
+                "is it the right file?",
+            )
+        });
+        if excess.is_some() {
+            entries.clear();
+        }
+        Self { file: file.into(), entries, used: BTreeSet::new(), problems: Vec::from_iter(excess), warnings }
+    }
+
+    /// Adds Java properties, except those whose keys the file has. A later one overrides an earlier one.
+    pub(super) fn add_flags(&mut self, flags: Vec<Entry>) {
+        for flag in flags.into_iter().rev().take(MAX_SETTINGS) {
+            if !self.entries.contains_key(&flag.key) {
+                if flag.value.contains(['$', '`']) {
+                    let fix = format!("write {}=VALUE into {}", flag.key, self.file);
+                    self.problem(Problem::at(&flag, "only a shell could compute this value", fix));
+                }
+                self.entries.insert(flag.key.clone(), flag);
+            }
+        }
+    }
+
+    /// Returns all settings as lines, without their secrets.
+    pub(super) fn lines(&self) -> String {
+        self.entries.values().map(|entry| format!("{}\n", entry.shown())).collect()
     }
 
     pub(super) fn file(&self) -> &Arc<str> {
@@ -36,7 +70,14 @@ impl Settings {
     }
 
     pub(super) fn problem(&mut self, problem: Problem) {
-        self.problems.push(problem);
+        if !self.problems.contains(&problem) && self.problems.len() < MAX_MESSAGES {
+            self.problems.push(problem);
+        }
+    }
+
+    /// Returns the problems so far, without checking the unused settings.
+    pub(super) fn problems(&self) -> Result<(), InvalidConfig> {
+        if self.problems.is_empty() { Ok(()) } else { Err(InvalidConfig(self.problems.clone())) }
     }
 
     pub(super) fn warn(&mut self, entry: &Entry, text: impl Into<String>) {
@@ -59,6 +100,17 @@ impl Settings {
         self.entry(key).map(|entry| entry.value)
     }
 
+    /// Returns the items of a list with commas.
+    pub(super) fn list(&mut self, key: &str) -> Vec<String> {
+        let text = self.text(key).unwrap_or_default();
+        text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
+    }
+
+    /// Returns the setting if it is a flag, and true.
+    pub(super) fn enabled(&mut self, key: &str) -> Option<Entry> {
+        self.flag(key).filter(|is_on| *is_on).and_then(|_| self.entry(key))
+    }
+
     /// Returns all settings whose keys have the form `<prefix>.<suffix>`, each paired with its suffix.
     pub(super) fn family(&mut self, prefix: &str) -> Vec<(String, Entry)> {
         let rest = |key: &String| key.strip_prefix(prefix)?.strip_prefix('.').map(str::to_owned);
@@ -78,7 +130,9 @@ impl Settings {
     ) -> Option<(i64, Entry)> {
         let entry = self.entry(key)?;
         let (min, max) = (*range.start(), *range.end());
-        match entry.value.parse::<i64>() {
+        // Java reads its properties in hexadecimal too.
+        let hex = entry.value.strip_prefix("0x").filter(|_| key == "jute.maxbuffer");
+        match hex.map_or_else(|| entry.value.parse(), |digits| i64::from_str_radix(digits, 16)) {
             Ok(number) if range.contains(&number) => Some((number, entry)),
             Ok(_) => {
                 let fix = format!("write {unit} from {min} to {max}");
@@ -129,7 +183,7 @@ impl Settings {
     /// Checks the unused settings. Returns all problems and warnings in the order of the lines.
     pub(super) fn finish(mut self) -> (Vec<Problem>, Vec<Warning>) {
         for (key, entry) in &self.entries {
-            if self.used.contains(key) {
+            if self.used.contains(key) || self.problems.len() >= MAX_MESSAGES {
                 continue;
             }
             match keys::check_unused(key, &entry.value) {
@@ -144,6 +198,7 @@ impl Settings {
         // Missing settings come last.
         self.problems.sort_by_key(|problem| (problem.line.is_none(), problem.line));
         self.warnings.sort_by_key(|warning| warning.place.as_ref().map(|place| place.line));
+        self.warnings.truncate(MAX_MESSAGES);
         (self.problems, self.warnings)
     }
 }

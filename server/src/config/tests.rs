@@ -85,18 +85,15 @@ fn invalid_value_is_refused_with_its_line_and_a_fix() {
         ("group.1=1:2:3:3", "server 3 is in two groups"),
         ("electionAlg=0", "there is only one election algorithm"),
         ("peerType=boss", "write observer or participant"),
-        ("jute.maxbuffer=10", "out of range; write bytes from 1024 to 4194304"),
-        (
-            "DigestAuthenticationProvider.superDigest=super:secret",
-            "superDigest=…: not the digest of a super user",
-        ),
+        ("jute.maxbuffer=10", "out of range; write bytes from 1024 to 2147483647"),
+        ("DigestAuthenticationProvider.superDigest=super:secret", "superDigest=…: not the digest of a user"),
         ("secureClientPort=2281", "there is no certificate for this port"),
         ("sslQuorum=true", "the key store or the trust store is not set"),
-        ("ssl.quorum.keyStore.location=/k.jks", "only PEM files are supported"),
-        ("ssl.keyStore.password=x", "private keys with a password are not supported"),
+        ("ssl.keyStore.type=BCFKS", "PKCS12"),
         ("metricsProvider.className=org.example.Mine", "unknown metrics provider"),
-        ("sessionRequireClientSASLAuth=true", "ignoring it would weaken your security"),
-        ("audit.enable=true", "quorate does not support this"),
+        ("sessionRequireClientSASLAuth=true", "there is no JAAS file"),
+        ("ssl.crl=true", "ignoring it would weaken your security"),
+        ("audit.enable=true", "a protection that a `ZooCfg` cannot hold"),
         ("ssl.clientAuth=perhaps", "write need, want or none"),
     ] {
         let problems = read(&format!("{THREE}{line}\n")).expect_err(line);
@@ -139,7 +136,9 @@ fn setting_without_effect_is_accepted_with_a_warning() {
             "forceSync=no",
             "`forceSync` has no effect: writes are always on the disk before they are acknowledged",
         ),
-        ("skipACL=yes", "`skipACL` has no effect: ACLs are always checked"),
+        ("skipACL=yes", "`skipACL` has no effect: a `ZooCfg` cannot hold it"),
+        ("ssl.enabledProtocols=TLSv1.3", "a `ZooCfg` cannot hold it"),
+        ("jute.maxbuffer=50000000", "lowered to 4194304"),
         ("zookeeper.skipACL=yes", "no `zookeeper.` prefix; write `skipACL`"),
         (
             "znode.container.maxPerMinute=9",
@@ -149,7 +148,7 @@ fn setting_without_effect_is_accepted_with_a_warning() {
         ("nio.numWorkerThreads=4", "quorate does not have these threads"),
         ("autopurge.snapRetainCount=1", "at least 3 snapshots are kept"),
         ("autopurge.purgeInterval=0", "old snapshots are always purged"),
-        ("audit.enable=false", "`audit.enable` is off"),
+        ("ssl.crl=false", "`ssl.crl` is off"),
         ("clientPort=2182", "`clientPort` is set twice; this line overrides line 5"),
         ("server.4=127.0.0.1:2884:3884", "4 voting servers tolerate the same number of failures as 3"),
         ("server.4=127.0.0.1:2884:3884|127.0.0.2:2884:3884:observer", "only the first address is used"),
@@ -324,10 +323,10 @@ fn server_lines_may_be_in_a_dynamic_configuration_file() {
 
 #[test]
 fn refused_secrets_are_not_printed() {
-    for key in
-        ["ssl.keyStore.password", "ssl.quorum.keyStore.password", "DigestAuthenticationProvider.superDigest"]
-    {
-        let problems = read(&format!("{THREE}{key}=swordfish\n")).expect_err(key).concat();
-        assert!(problems.contains(key) && !problems.contains("swordfish"), "{problems}");
+    for key in ["ssl.keyStore.password", "admin.users", "DigestAuthenticationProvider.superDigest"] {
+        let messages =
+            read(&format!("{THREE}{key}=swordfish\n")).map_or_else(|problems| problems, |read| read.1);
+        let text = messages.concat();
+        assert!(text.contains(key) && !text.contains("swordfish"), "{text}");
     }
 }

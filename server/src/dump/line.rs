@@ -21,6 +21,14 @@ pub(super) struct Line {
     /// The session that owns the node, if it is ephemeral.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) ephemeral: Option<String>,
+    /// The number of the next sequential child, if the children that exist do not lead to it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) sequence: Option<u64>,
+    /// Marks the first and the last line of a dump, so that a cut one is noticed. Every line stays a node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) first: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) last: bool,
 }
 
 impl Line {
@@ -33,6 +41,7 @@ impl Line {
             hex: text.and_then(Result::err).and(data).map(to_hex),
             acl: (*acl != Acl::open()).then(|| acl.entries().iter().map(acl_text::format_entry).collect()),
             ephemeral: owner.map(|owner| hex(owner.as_u64())),
+            ..Self::default()
         }
     }
 

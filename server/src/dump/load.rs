@@ -10,7 +10,10 @@ use quorate::{Client, CreateMode, ErrorCode};
 use thiserror::Error;
 
 use super::line::Line;
-use super::{AccessOptions, PARALLEL, report};
+use super::sequence::Counters;
+use super::{AccessOptions, PARALLEL, QUOTAS, report};
+use crate::console::{megabytes, progress};
+use crate::input;
 
 /// The options of `quorate load`.
 #[derive(clap::Args, Clone, Debug)]
@@ -55,6 +58,16 @@ enum Stored {
     Ignored,
 }
 
+impl Loaded {
+    fn count(&mut self, stored: Stored) {
+        match stored {
+            Stored::Created => self.created += 1,
+            Stored::Replaced => self.replaced += 1,
+            Stored::Ignored => self.ignored += 1,
+        }
+    }
+}
+
 async fn store_all(options: &LoadOptions) -> Result<String, Box<dyn Error>> {
     let input: Box<dyn BufRead> = match &options.file {
         Some(file) => Box::new(BufReader::new(
@@ -63,7 +76,8 @@ async fn store_all(options: &LoadOptions) -> Result<String, Box<dyn Error>> {
         None => Box::new(io::stdin().lock()),
     };
     let client = options.server.connect().await?;
-    let Loaded { created, replaced, ignored } = load_from(&client, input).await?;
+    let Loaded { created, replaced, ignored } =
+        load_from(&client, progress("loading", megabytes).wrap_read(input)).await?;
     drop(client.close().await);
     Ok(format!("{created} nodes were created, {replaced} replaced, and {ignored} ephemeral ones ignored"))
 }
@@ -72,28 +86,48 @@ async fn store_all(options: &LoadOptions) -> Result<String, Box<dyn Error>> {
 ///
 /// # Errors
 ///
-/// Returns an error for the first line that cannot be read or stored.
+/// Returns an error for the first line that cannot be read or stored, or if the dump was cut off.
 pub async fn load_from(client: &Client, input: impl BufRead) -> Result<Loaded, LoadError> {
-    let stores = stream::iter(input.lines().zip(1..)).map(|(text, line)| async move {
-        let stored = match text {
-            Ok(text) => store(client, &text).await,
-            Err(error) => Err(error.to_string()),
+    let lines = input::lines(input)
+        .zip(1..)
+        .filter(|(text, _)| !text.as_ref().is_ok_and(|text| text.trim().is_empty()));
+    let stores = stream::iter(lines).map(|(text, number)| async move {
+        let stored = async {
+            let line: Line = serde_json::from_str(&text.map_err(|error| error.to_string())?)
+                .map_err(|error| error.to_string())?;
+            let is_quota = line.path.strip_prefix(QUOTAS).is_some_and(|rest| rest.starts_with('/'));
+            Ok((if is_quota { None } else { Some(store(client, &line).await?) }, line, number))
         };
-        stored.map_err(|reason| LoadError { line, reason })
+        stored.await.map_err(|reason| LoadError { line: number, reason })
     });
-    let count = |mut loaded: Loaded, stored| async move {
+    let (mut stores, mut loaded) = (std::pin::pin!(stores.buffered(PARALLEL)), Loaded::default());
+    let (mut counters, mut quotas, mut is_open, mut end) = (Counters::default(), Vec::new(), false, 1);
+    while let Some((stored, line, number)) = stores.try_next().await? {
+        (is_open, end) = ((is_open || line.first) && !line.last, number + 1);
+        counters.note(&line).map_err(|reason| LoadError { line: number, reason })?;
         match stored {
-            Stored::Created => loaded.created += 1,
-            Stored::Replaced => loaded.replaced += 1,
-            Stored::Ignored => loaded.ignored += 1,
+            Some(stored) => loaded.count(stored),
+            None => quotas.push((line, number)),
         }
-        Ok(loaded)
-    };
-    stores.buffered(PARALLEL).try_fold(Loaded::default(), count).await
+    }
+    let at_end = |reason| LoadError { line: end, reason };
+    // A quota could forbid the nodes that advance a counter.
+    counters.advance(client).await.map_err(at_end)?;
+    // There are no quotas below a chroot.
+    if !quotas.is_empty() && client.exists(QUOTAS).await.map_err(|error| at_end(error.to_string()))?.is_some()
+    {
+        for (line, number) in quotas {
+            loaded.count(store(client, &line).await.map_err(|reason| LoadError { line: number, reason })?);
+        }
+    }
+    if is_open {
+        let reason = "the dump is cut off, because no line is marked as the last; if you have deleted that line, delete the mark \"first\" too";
+        return Err(at_end(reason.to_owned()));
+    }
+    Ok(loaded)
 }
 
-async fn store(client: &Client, line: &str) -> Result<Stored, String> {
-    let line: Line = serde_json::from_str(line).map_err(|error| error.to_string())?;
+async fn store(client: &Client, line: &Line) -> Result<Stored, String> {
     if line.ephemeral.is_some() {
         return Ok(Stored::Ignored);
     }

@@ -7,6 +7,7 @@
 
 mod line;
 mod load;
+mod sequence;
 mod write;
 
 use std::error::Error;
@@ -26,8 +27,9 @@ pub use write::{DumpError, DumpOptions, Dumped, dump, dump_to};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many nodes are read or created at a time.
 const PARALLEL: usize = 64;
+const QUOTAS: &str = "/zookeeper/quota";
 
-/// How both commands reach the servers.
+/// How a command reaches the servers.
 #[derive(clap::Args, Clone, Debug)]
 pub struct AccessOptions {
     /// Servers to use, separated by commas; a trailing path is the chroot
@@ -44,16 +46,14 @@ impl AccessOptions {
         self.server.split_once('/').is_some_and(|(_, path)| !path.is_empty())
     }
 
-    async fn connect(&self) -> Result<Client, Box<dyn Error>> {
-        let credentials = self.auth.as_ref().map(|file| {
-            std::fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))
-        });
-        let credentials = credentials.transpose()?;
+    pub(crate) async fn connect(&self) -> Result<Client, Box<dyn Error>> {
+        let credentials = self.auth.as_deref().map(crate::input::read_secret).transpose()?;
         let connecting = timeout(CONNECT_TIMEOUT, Client::connect(&self.server)).await;
         let client = connecting.map_err(|_| {
             let seconds = CONNECT_TIMEOUT.as_secs();
             format!(
-                "{} has not answered within {seconds} s; is the address correct, and is there a quorum?",
+                "{} has not answered within {seconds} s; is the address correct, and is there a quorum? \
+                 A server that requires SASL or a digest of all clients does not answer this command",
                 self.server
             )
         })??;

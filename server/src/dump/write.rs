@@ -5,11 +5,11 @@ use std::process::ExitCode;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use quorate::client::ClientError;
-use quorate::{Client, ErrorCode, ZnodePath};
+use quorate::{Client, ErrorCode, Stat, ZnodePath};
 use thiserror::Error;
 
 use super::line::Line;
-use super::{AccessOptions, PARALLEL, report};
+use super::{AccessOptions, PARALLEL, QUOTAS, report, sequence};
 
 /// The options of `quorate dump`.
 #[derive(clap::Args, Clone, Debug)]
@@ -53,8 +53,15 @@ async fn write(options: &DumpOptions) -> Result<String, Box<dyn Error>> {
     let top = ZnodePath::parse(&options.path).map_err(|error| format!("{}: {error}", options.path))?;
     let client = options.server.connect().await?;
     let out = BufWriter::new(io::stdout());
-    let Dumped { written, hidden, redacted } =
-        dump_to(&client, &top, options.server.has_chroot(), out).await?;
+    let dump = Dump {
+        client: &client,
+        has_chroot: options.server.has_chroot(),
+        out,
+        has_marks: true,
+        held: None,
+        dumped: Dumped::default(),
+    };
+    let Dumped { written, hidden, redacted } = dump.run(&top).await?;
     drop(client.close().await);
     if hidden > 0 {
         return Err(format!(
@@ -74,8 +81,8 @@ async fn write(options: &DumpOptions) -> Result<String, Box<dyn Error>> {
     Ok(format!("{written} nodes were written"))
 }
 
-/// Writes the node `top` and everything below it to `out`, parents first. A dump of `/` leaves out `/zookeeper`, unless
-/// `has_chroot` is set: below a chroot, `/zookeeper` is an ordinary node.
+/// Writes the node `top` and everything below it to `out`, parents first, and then their quotas. It leaves out the rest of
+/// `/zookeeper`, unless `has_chroot` is set: below a chroot, `/zookeeper` is an ordinary node.
 ///
 /// # Errors
 ///
@@ -84,46 +91,110 @@ pub async fn dump_to(
     client: &Client,
     top: &ZnodePath,
     has_chroot: bool,
-    mut out: impl Write,
+    out: impl Write,
 ) -> Result<Dumped, DumpError> {
-    let mut dumped = Dumped::default();
-    // The stack of a depth-first traversal: one stream of remaining siblings per level.
-    let mut levels = vec![stream::once(read(client.clone(), top.to_string())).boxed()];
-    while let Some(level) = levels.last_mut() {
-        match level.next().await {
-            None => drop(levels.pop()),
-            Some(Ok(Some((line, has_children)))) => {
-                serde_json::to_writer(&mut out, &line).map_err(io::Error::from)?;
-                out.write_all(b"\n")?;
-                dumped.written += 1;
-                dumped.redacted += u64::from(line.is_redacted());
-                if has_children {
-                    levels.push(children(client, &line.path, has_chroot).await?);
-                }
-            }
-            // The node does not exist, for example because it was deleted after its parent was listed.
-            Some(Ok(None)) => {}
-            Some(Err(error)) if error.is(ErrorCode::NoAuth) => dumped.hidden += 1,
-            Some(Err(error)) => return Err(error.into()),
-        }
-    }
-    out.flush()?;
-    Ok(dumped)
+    Dump { client, has_chroot, out, has_marks: false, held: None, dumped: Dumped::default() }.run(top).await
 }
 
-type NodeRead = Result<Option<(Line, bool)>, ClientError>;
+struct Dump<'a, W> {
+    client: &'a Client,
+    has_chroot: bool,
+    out: W,
+    /// Whether the first and the last line are marked.
+    has_marks: bool,
+    /// The latest line. It is written once it is known whether it is the last.
+    held: Option<Line>,
+    dumped: Dumped,
+}
+
+impl<W: Write> Dump<'_, W> {
+    async fn run(mut self, top: &ZnodePath) -> Result<Dumped, DumpError> {
+        self.add_subtree(top.as_str()).await?;
+        if !self.has_chroot && self.dumped.written > 0 && !top.as_str().starts_with("/zookeeper") {
+            self.add_quotas(top).await?;
+        }
+        self.release(true)?;
+        self.out.flush()?;
+        Ok(self.dumped)
+    }
+
+    /// Adds the quotas of `top` and of the nodes below it, with the parents that they need.
+    async fn add_quotas(&mut self, top: &ZnodePath) -> Result<(), DumpError> {
+        let own = format!("{QUOTAS}{}", top.as_str().trim_end_matches('/'));
+        let names = names(self.client, &own).await?;
+        let ends =
+            own.match_indices('/').map(|(at, _)| at).chain([own.len()]).filter(|end| *end > QUOTAS.len());
+        for parent in ends.filter_map(|end| own.get(..end)).filter(|_| !names.is_empty()) {
+            if let Some((line, _)) = read(self.client.clone(), parent.to_owned()).await? {
+                self.add(line)?;
+            }
+        }
+        for name in names {
+            self.add_subtree(&format!("{own}/{name}")).await?;
+        }
+        Ok(())
+    }
+
+    async fn add_subtree(&mut self, top: &str) -> Result<(), DumpError> {
+        // The stack of a depth-first traversal: one stream of remaining siblings per level.
+        let mut levels = vec![stream::once(read(self.client.clone(), top.to_owned())).boxed()];
+        while let Some(level) = levels.last_mut() {
+            match level.next().await {
+                None => drop(levels.pop()),
+                Some(Ok(Some((mut line, stat)))) => {
+                    if stat.num_children > 0 {
+                        let (names, counter) =
+                            (names(self.client, &line.path).await?, sequence::counter(&stat));
+                        let is_numbered = names.iter().any(|name| sequence::is_numbered(name, counter));
+                        line.sequence =
+                            Some(counter).filter(|counter| is_numbered && *counter > names.len() as u64);
+                        levels.push(children(self.client, &line.path, names, self.has_chroot));
+                    }
+                    self.add(line)?;
+                }
+                // The node does not exist, for example because it was deleted after its parent was listed.
+                Some(Ok(None)) => {}
+                Some(Err(error)) if error.is(ErrorCode::NoAuth) => self.dumped.hidden += 1,
+                Some(Err(error)) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, mut line: Line) -> io::Result<()> {
+        self.release(false)?;
+        line.first = self.has_marks && self.dumped.written == 0;
+        self.dumped.written += 1;
+        self.dumped.redacted += u64::from(line.is_redacted());
+        self.held = Some(line);
+        Ok(())
+    }
+
+    fn release(&mut self, is_last: bool) -> io::Result<()> {
+        let Some(mut line) = self.held.take() else { return Ok(()) };
+        line.last = self.has_marks && is_last;
+        serde_json::to_writer(&mut self.out, &line)?;
+        self.out.write_all(b"\n")
+    }
+}
+
+type NodeRead = Result<Option<(Line, Stat)>, ClientError>;
+
+async fn names(client: &Client, parent: &str) -> Result<Vec<Box<str>>, ClientError> {
+    match client.children(parent).await {
+        Ok(children) => Ok(children.names),
+        Err(error) if error.is(ErrorCode::NoNode) || error.is(ErrorCode::NoAuth) => Ok(Vec::new()),
+        Err(error) => Err(error),
+    }
+}
 
 /// Returns the children of a node, in the order of their names.
-async fn children(
+fn children(
     client: &Client,
     parent: &str,
+    mut names: Vec<Box<str>>,
     has_chroot: bool,
-) -> Result<BoxStream<'static, NodeRead>, ClientError> {
-    let mut names = match client.children(parent).await {
-        Ok(children) => children.names,
-        Err(error) if error.is(ErrorCode::NoNode) => Vec::new(),
-        Err(error) => return Err(error),
-    };
+) -> BoxStream<'static, NodeRead> {
     names.sort_unstable();
     let parent = if parent == "/" { String::new() } else { parent.to_owned() };
     if parent.is_empty() && !has_chroot {
@@ -132,17 +203,16 @@ async fn children(
     }
     let client = client.clone();
     let nodes = stream::iter(names).map(move |name| read(client.clone(), format!("{parent}/{name}")));
-    Ok(nodes.buffered(PARALLEL).boxed())
+    nodes.buffered(PARALLEL).boxed()
 }
 
-/// Reads a node. Returns its line and whether it has children, or `None` if it does not exist.
+/// Reads a node. Returns its line and its Stat, or `None` if it does not exist.
 async fn read(client: Client, path: String) -> NodeRead {
     let reads =
         futures::try_join!(client.get(path.as_str()).into_future(), client.acl(path.as_str()).into_future());
     match reads {
         Ok((node, (acl, _))) => {
-            let has_children = node.stat.num_children > 0;
-            Ok(Some((Line::new(path, node.data.as_deref(), &acl, &node.stat), has_children)))
+            Ok(Some((Line::new(path, node.data.as_deref(), &acl, &node.stat), node.stat)))
         }
         Err(error) if error.is(ErrorCode::NoNode) => Ok(None),
         Err(error) => Err(error),

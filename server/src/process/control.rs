@@ -1,5 +1,4 @@
-use std::fs::OpenOptions;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
@@ -10,9 +9,8 @@ use tokio::time::{sleep, timeout};
 use super::words::send_four_letter_word;
 use crate::config::{Clients, ZooCfg};
 use crate::console::{errln, out, outln};
-use crate::run::{Holder, LoadedConfig, RunError, StartFlags, find_holder, load, pid_file_contains};
+use crate::run::{Holder, RunError, Setup, StartFlags, find_holder, log_file, pid_file_contains};
 
-const LOG_FILE: &str = "quorate.log";
 /// How often `start` and `stop` check the state of the server.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long `start` waits until the server has opened its data and its ports.
@@ -45,7 +43,7 @@ pub(crate) async fn start_with(file: &Path, flags: StartFlags) -> ExitCode {
         }
         Holder::None => {}
     }
-    let log = log_file(&loaded.cfg.data_dir);
+    let log = log_file::path(&loaded.cfg.data_dir);
     let mut child = match spawn(file, &log, flags) {
         Ok(child) => child,
         Err(error) => {
@@ -109,7 +107,7 @@ pub async fn status(file: &Path) -> ExitCode {
             ExitCode::SUCCESS
         }
         None => {
-            // The answer gives the reason: the server is not serving clients, or does not allow `srvr`.
+            // The answer gives the reason: the server is not serving clients.
             outln!("The server is running, but reported no mode. See also its log.");
             errln!("{}", answer.trim_end());
             ExitCode::FAILURE
@@ -122,9 +120,9 @@ fn is_wildcard(host: &str) -> bool {
     host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }
 
-fn load_config(file: &Path) -> Option<LoadedConfig> {
+fn load_config(file: &Path) -> Option<Setup> {
     outln!("Using config: {}", file.display());
-    match load(file) {
+    match Setup::load(file) {
         Ok(loaded) => Some(loaded),
         Err(failure) => {
             report(&failure);
@@ -190,15 +188,11 @@ fn holder(data_dir: &Path) -> Option<Holder> {
     }
 }
 
-fn log_file(data_dir: &Path) -> PathBuf {
-    std::env::var_os("ZOO_LOG_DIR").map_or_else(|| data_dir.to_owned(), PathBuf::from).join(LOG_FILE)
-}
-
 fn spawn(file: &Path, log: &Path, flags: StartFlags) -> std::io::Result<Child> {
     if let Some(dir) = log.parent() {
         std::fs::create_dir_all(dir)?;
     }
-    let out = OpenOptions::new().create(true).append(true).open(log)?;
+    let out = log_file::open(log)?;
     Command::new(std::env::current_exe()?)
         .args(["server", "--detached"])
         .args(flags.no_vote.then_some("--no-vote"))
@@ -211,14 +205,14 @@ fn spawn(file: &Path, log: &Path, flags: StartFlags) -> std::io::Result<Child> {
 
 /// Waits until the process has locked its data directory and accepts connections at its client port. Returns `false` if the process ends
 /// before that.
-async fn wait_until_listening(child: &mut Child, loaded: &LoadedConfig) -> bool {
-    let LoadedConfig { cfg, plan, .. } = loaded;
+async fn wait_until_listening(child: &mut Child, loaded: &Setup) -> bool {
+    let Setup { cfg, plan, .. } = loaded;
     loop {
         if let Ok(Some(_)) | Err(_) = child.try_wait() {
             return false;
         }
         if child.id().is_some_and(|pid| pid_file_contains(&cfg.data_dir, pid))
-            && accepts_clients(&plan.clients).await
+            && accepts_clients(&plan.clients, cfg.standalone).await
         {
             return true;
         }
@@ -226,10 +220,12 @@ async fn wait_until_listening(child: &mut Child, loaded: &LoadedConfig) -> bool 
     }
 }
 
-async fn accepts_clients(clients: &Clients) -> bool {
+/// A standalone server needs no other, so it must serve too.
+async fn accepts_clients(clients: &Clients, is_standalone: bool) -> bool {
     let Some(listen) = &clients.plain else { return true };
     let host = listen.host.as_deref().filter(|host| !is_wildcard(host)).unwrap_or("localhost");
-    tokio::net::TcpStream::connect((host, listen.port)).await.is_ok()
+    let answer = send_four_letter_word(host, listen.port, "srvr", STATUS_TIMEOUT).await;
+    answer.is_ok_and(|answer| !is_standalone || answer.contains("Mode: "))
 }
 
 /// Prints the last lines of the log, which show why the server did not start.

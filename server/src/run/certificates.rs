@@ -1,38 +1,154 @@
-use tokio::signal::unix::{SignalKind, signal};
+//! Keeps the certificates of the ports current.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use jiff::Timestamp;
+use quorate_zookeeper::ClientTls;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
 use super::RunError;
+use crate::config::{ClientTlsSettings, Stores};
+use crate::input::{self, MAX_STORE_LEN};
+use crate::security::stores::Pem;
 
-/// The certificates of one port. They can be reloaded while the server runs.
-pub(super) struct Certificates {
-    /// The name that log messages use for the port's peers: "clients" or "the other servers".
-    pub(super) peers: &'static str,
-    /// Reads the certificate files again and uses them for new connections. On error, the old certificates stay in use.
-    pub(super) reload: Box<dyn Fn() -> Result<(), RunError> + Send>,
+/// How often the files are compared with what was read. Their times would miss a swapped link, as Kubernetes makes one.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+const DAY: i64 = 24 * 60 * 60;
+
+/// The certificates of all ports.
+#[derive(Default)]
+pub(super) struct Certificates(Vec<Port>);
+
+struct Port {
+    /// The name that log messages use for the other side, such as "clients".
+    peers: &'static str,
+    stores: Stores,
+    /// Uses certificates for new connections. On error, the old ones stay in use.
+    replace: Box<dyn Fn(Pem) -> Result<(), RunError> + Send>,
+    /// A hash of the files when they were last read.
+    hash: u64,
+    validity: (i64, i64),
+    last_warning: i64,
 }
 
-/// Reads the certificates of all ports again at each SIGHUP. The signal is handled even if there are no certificates,
-/// because an unhandled SIGHUP would end the process.
-pub(super) fn reload_at_sighup(ports: Vec<Certificates>) {
-    let mut hangup = match signal(SignalKind::hangup()) {
-        Ok(hangup) => hangup,
-        Err(error) => {
-            return tracing::error!("cannot handle SIGHUP, so changed certificates need a restart: {error}");
-        }
-    };
-    // The task runs until the process ends.
-    tokio::spawn(async move {
-        while hangup.recv().await.is_some() {
-            if ports.is_empty() {
-                tracing::info!("SIGHUP has no effect: there are no certificates");
-            }
-            for Certificates { peers, reload } in &ports {
-                match reload() {
-                    Ok(()) => tracing::info!("the certificates for {peers} were read again"),
-                    Err(failure) => tracing::error!(
-                        "cannot reload the certificates for {peers}, keeping the old ones: {failure}"
-                    ),
+impl Certificates {
+    /// Reads the files, and passes them to `open`. That returns its result, and the function that replaces the certificates.
+    pub(super) fn add<T, Replace: Fn(Pem) -> Result<(), RunError> + Send + 'static>(
+        &mut self,
+        peers: &'static str,
+        stores: &Stores,
+        open: impl FnOnce(Pem) -> Result<(T, Replace), RunError>,
+    ) -> Result<T, RunError> {
+        let (hash, pem) = (hash(stores), Pem::read(stores)?);
+        let validity = pem.validity;
+        let (opened, replace) = open(pem)?;
+        self.0.push(Port {
+            peers,
+            stores: stores.clone(),
+            replace: Box::new(replace),
+            hash,
+            validity,
+            last_warning: 0,
+        });
+        Ok(opened)
+    }
+
+    pub(super) fn acceptor(
+        &mut self,
+        peers: &'static str,
+        settings: &ClientTlsSettings,
+    ) -> Result<Arc<ClientTls>, RunError> {
+        self.add(peers, &settings.stores, |pem| {
+            let (tls, auth) = (Arc::new(pem.acceptor(settings)?), settings.client_auth);
+            Ok((Arc::clone(&tls), move |pem: Pem| Ok(tls.replace(&pem.for_clients(auth))?)))
+        })
+    }
+
+    /// Reads the files again when they change, and at each SIGHUP. Keeps the first time at which a certificate expires in
+    /// `expiry`. The signal is handled from this call on, even without certificates, because it would end the process.
+    pub(super) fn keep_current(mut self, expiry: Arc<AtomicI64>) -> impl Future<Output = ()> {
+        let mut hangup = signal(SignalKind::hangup())
+            .inspect_err(|error| tracing::error!("cannot handle SIGHUP: {error}"))
+            .ok();
+        async move {
+            let mut is_forced = false;
+            loop {
+                let check = move || {
+                    self.0.iter_mut().for_each(|port| port.check(is_forced));
+                    self
+                };
+                let Ok(checked) = spawn_blocking(check).await else { return };
+                self = checked;
+                expiry.store(self.0.iter().map(|port| port.validity.1).min().unwrap_or(0), Ordering::Relaxed);
+                is_forced = timeout(CHECK_INTERVAL, next(hangup.as_mut())).await.is_ok();
+                if is_forced && self.0.is_empty() {
+                    tracing::info!("SIGHUP has no effect: there are no certificates");
                 }
             }
         }
-    });
+    }
+}
+
+async fn next(signal: Option<&mut Signal>) {
+    match signal {
+        Some(signal) => drop(signal.recv().await),
+        None => std::future::pending().await,
+    }
+}
+
+impl Port {
+    fn check(&mut self, is_forced: bool) {
+        let (peers, hash) = (self.peers, hash(&self.stores));
+        if std::mem::replace(&mut self.hash, hash) != hash || is_forced {
+            match Pem::read(&self.stores).and_then(|pem| (self.replace)(pem.clone()).map(|()| pem.validity)) {
+                Ok(validity) => {
+                    (self.validity, self.last_warning) = (validity, 0);
+                    tracing::info!("the certificates for {peers} were read again");
+                }
+                Err(failure) => tracing::error!(
+                    "cannot reload the certificates for {peers}, keeping the old ones: {failure}"
+                ),
+            }
+        }
+        let now = Timestamp::now().as_second();
+        if let Some(warning) = expiry_warning(self.validity, now).filter(|_| self.last_warning + DAY <= now) {
+            self.last_warning = now;
+            tracing::warn!("the certificate for {peers} {warning}; renew {}", self.stores.own.file.display());
+        }
+    }
+}
+
+/// Returns a warning if a certificate is in the last fifth of its life, and has less than 30 days left.
+pub(crate) fn expiry_warning((from, until): (i64, i64), now: i64) -> Option<String> {
+    let verb = if until < now { "has expired" } else { "expires" };
+    (until - now < (30 * DAY).min((until - from) / 5))
+        .then(|| format!("{verb} at {}", Timestamp::from_second(until).unwrap_or_default()))
+}
+
+fn hash(Stores { own, key, trusted }: &Stores) -> u64 {
+    let stores = trusted.iter().chain([own]);
+    let files = stores.flat_map(|store| store.password_file.iter().chain([&store.file])).chain(key);
+    let mut hasher = DefaultHasher::new();
+    files.for_each(|file| input::read(file, MAX_STORE_LEN).ok().hash(&mut hasher));
+    hasher.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warning_begins_late_enough_for_short_certificates_and_early_enough_for_long_ones() {
+        for (days, age, warns) in
+            [(365, 334, false), (365, 336, true), (10, 7, false), (10, 9, true), (10, 11, true)]
+        {
+            assert_eq!(expiry_warning((0, days * DAY), age * DAY).is_some(), warns, "{age} of {days} days");
+        }
+    }
 }

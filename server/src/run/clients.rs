@@ -3,10 +3,11 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use quorate::node::Node;
+use quorate::peer::Status;
 use quorate_zookeeper::{
-    ClientTls, ClientTlsConfig, ConnectionOptions, ConnectionRegistry, ServeOptions, Service, serve,
+    Access, ClientTls, ConnectionOptions, ConnectionRegistry, ServeOptions, Service, ServiceDriver,
+    serve_with,
 };
 use tokio::net::TcpSocket;
 use tokio::task::JoinSet;
@@ -15,8 +16,9 @@ use super::RunError;
 use super::certificates::Certificates;
 use super::host::Host;
 use super::limits;
-use super::load::{load, read};
-use crate::config::{ClientAuth, Clients, Listen, SecureListen, ZooCfg};
+use super::load::Setup;
+use crate::config::{ClientAddress, Clients, Listen};
+use crate::security::login;
 
 /// The ports for clients: bound, but not listening yet.
 pub(crate) struct Ports {
@@ -36,7 +38,7 @@ pub(super) async fn bind_ports(clients: &Clients) -> Result<Ports, RunError> {
 
 /// Binds the client ports that `file` configures, so that no other server can use them.
 pub(crate) async fn hold_client_ports(file: &Path) -> Result<Ports, RunError> {
-    let ports = bind_ports(&load(file)?.plan.clients).await?;
+    let ports = bind_ports(&Setup::load(file)?.plan.clients).await?;
     for port in ports.plain.iter().chain(&ports.secure) {
         reserve(port).map_err(|source| RunError::System { what: "listener", source })?;
     }
@@ -49,17 +51,23 @@ fn reserve(port: &TcpSocket) -> io::Result<()> {
     port.set_reuseaddr(false)
 }
 
-/// Opens the ports for clients, and adds their certificates to `certificates`. A port is open until its [`Service`] is
-/// dropped. The connection limits apply to both ports together.
-pub(super) fn open(
-    node: &Node,
-    cfg: &ZooCfg,
-    clients: &Clients,
-    ports: Ports,
+/// What all client ports of a server have in common. The connection limits apply to the ports together.
+#[derive(Clone)]
+pub(super) struct PortRules {
+    options: ServeOptions,
+    access: Arc<Access>,
+    tls: Option<Arc<ClientTls>>,
+    has_unified_port: bool,
+    backlog: u32,
+}
+
+/// Reads the files for the client ports, and adds their certificates to `certificates`.
+pub(super) fn rules(
+    setup: &Setup,
     host: Host,
-    tasks: &mut JoinSet<()>,
-    certificates: &mut Vec<Certificates>,
-) -> Result<Vec<Service>, RunError> {
+    certificates: &mut Certificates,
+) -> Result<PortRules, RunError> {
+    let (Setup { cfg, additions, .. }, clients) = (setup, &setup.plan.clients);
     let connection = ConnectionOptions {
         max_frame: usize::try_from(clients.max_buffer).unwrap_or(usize::MAX),
         extended_types: cfg.extended_types,
@@ -77,19 +85,76 @@ pub(super) fn open(
         host: Arc::new(host),
         ..ServeOptions::default()
     };
-    let mut services = Vec::new();
-    if let Some(port) = ports.plain {
-        services.push(start(node, "the client port", (port, clients.backlog), options.clone(), tasks)?);
+    let (access, has_unified_port) = (login::access(&additions.login)?, additions.has_unified_port);
+    let tls = additions.client_tls.as_ref().map(|tls| certificates.acceptor("clients", tls)).transpose()?;
+    Ok(PortRules { options, access: Arc::new(access), tls, has_unified_port, backlog: clients.backlog })
+}
+
+impl PortRules {
+    /// Opens the ports. Each is open until its [`Service`] is dropped.
+    pub(super) fn open(
+        &self,
+        node: &Node,
+        ports: Ports,
+        tasks: &mut JoinSet<()>,
+    ) -> Result<Vec<Service>, RunError> {
+        let mut services = Vec::new();
+        for (port, is_secure) in [(ports.plain, false), (ports.secure, true)] {
+            if let Some((service, driver)) = port.map(|port| self.start(node, port, is_secure)).transpose()? {
+                tasks.spawn(driver);
+                services.push(service);
+            }
+        }
+        Ok(services)
     }
-    if let (Some(port), Some(secure)) = (ports.secure, &clients.secure) {
-        let tls = Arc::new(ClientTls::new(&read_tls_config(secure)?)?);
-        let options = ServeOptions { tls: Some(Arc::clone(&tls)), ..options };
-        services.push(start(node, "the secure client port", (port, clients.backlog), options, tasks)?);
-        let secure = secure.clone();
-        let reload = Box::new(move || Ok(tls.replace(&read_tls_config(&secure)?)?));
-        certificates.push(Certificates { peers: "clients", reload });
+
+    /// Also listens at the client port in this server's line, whenever a command has changed that to another than in `listed`.
+    /// Clients take their addresses from these lines.
+    pub(super) async fn follow_members(self, node: Node, listed: Option<ClientAddress>, configured: u16) {
+        let own =
+            |status: &Status| status.members.address(status.server).and_then(|line| line.client.clone());
+        let (mut last, mut _open) = (listed.clone(), None);
+        while let Ok(status) = node.until(|status| status.serving && own(status) != last).await {
+            (last, _open) = (own(&status), None);
+            let is_other = |new: &ClientAddress| {
+                new.port != configured && listed.as_ref().is_none_or(|old| old.port != new.port)
+            };
+            let Some(ClientAddress { host, port }) = last.clone().filter(is_other) else { continue };
+            let bound = bind_port("the client port in the members", Some(&Listen { host, port })).await;
+            match bound.and_then(|port| port.map(|port| self.start(&node, port, false)).transpose()) {
+                Ok(started) => _open = started.map(|(service, driver)| (service, tokio::spawn(driver))),
+                Err(failure) => tracing::error!("{failure}"),
+            }
+        }
     }
-    Ok(services)
+
+    fn start(
+        &self,
+        node: &Node,
+        port: TcpSocket,
+        is_secure: bool,
+    ) -> Result<(Service, ServiceDriver), RunError> {
+        let what = if is_secure { "the secure client port" } else { "the client port" };
+        let os_error = |source| RunError::System { what: "listener", source };
+        let address = port.local_addr().map_err(os_error)?;
+        let listener = port.listen(self.backlog).map_err(|source| RunError::Listen {
+            what,
+            address: address.to_string(),
+            source,
+        })?;
+        let options = ServeOptions {
+            tls: self.tls.clone().filter(|_| is_secure || self.has_unified_port),
+            ..self.options.clone()
+        };
+        let access = if is_secure {
+            Arc::clone(&self.access)
+        } else {
+            Arc::new(Access::clone(&self.access).allowing_plain())
+        };
+        let started = serve_with(node, listener, options, access).map_err(os_error)?;
+        tracing::info!("{what} is open at {address}");
+        Ok(started)
+    }
 }
 
 async fn bind_port(what: &'static str, listen: Option<&Listen>) -> Result<Option<TcpSocket>, RunError> {
@@ -101,29 +166,9 @@ async fn bind_port(what: &'static str, listen: Option<&Listen>) -> Result<Option
     Ok(Some(port))
 }
 
-fn start(
-    node: &Node,
-    what: &'static str,
-    (port, backlog): (TcpSocket, u32),
-    options: ServeOptions,
-    tasks: &mut JoinSet<()>,
-) -> Result<Service, RunError> {
-    let os_error = |source| RunError::System { what: "listener", source };
-    let address = port.local_addr().map_err(os_error)?;
-    let listener = port.listen(backlog).map_err(|source| RunError::Listen {
-        what,
-        address: address.to_string(),
-        source,
-    })?;
-    let (service, driver) = serve(node, listener, options).map_err(os_error)?;
-    tracing::info!("{what} is open at {}", service.local_addr());
-    tasks.spawn(driver);
-    Ok(service)
-}
-
-/// Binds the port at the configured host. Without a host, binds the wildcard address, for both IPv4 and IPv6 if the machine has both.
+/// Binds the port at the configured host. Without a host, or with a wildcard, binds all addresses, for both IPv4 and IPv6 if the machine has both.
 async fn bind(listen: &Listen) -> io::Result<TcpSocket> {
-    let Some(host) = &listen.host else {
+    let Some(host) = listen.host.as_ref().filter(|host| *host != "0.0.0.0") else {
         return match bind_at((Ipv6Addr::UNSPECIFIED, listen.port).into()) {
             Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
                 bind_at((Ipv4Addr::UNSPECIFIED, listen.port).into())
@@ -147,14 +192,6 @@ fn bind_at(address: SocketAddr) -> io::Result<TcpSocket> {
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     Ok(socket)
-}
-
-fn read_tls_config(secure: &SecureListen) -> Result<ClientTlsConfig, RunError> {
-    let keys = Bytes::from(read(&secure.keys.keys)?);
-    let client_ca = secure.keys.authorities.as_ref().filter(|_| secure.client_auth != ClientAuth::None);
-    let client_authorities = client_ca.map(|file| read(file)).transpose()?.map(Bytes::from);
-    let require_client_certificate = secure.client_auth == ClientAuth::Need;
-    Ok(ClientTlsConfig { chain: keys.clone(), key: keys, client_authorities, require_client_certificate })
 }
 
 #[cfg(test)]

@@ -28,6 +28,15 @@ pub enum RunError {
         /// The cause.
         source: io::Error,
     },
+    /// A file has the wrong content. The server did not start.
+    #[error("{file} cannot be used: {cause}")]
+    #[non_exhaustive]
+    Unusable {
+        /// The file.
+        file: PathBuf,
+        /// What is wrong, and what to do.
+        cause: String,
+    },
     /// The configuration is invalid. The server did not start.
     #[error("the configuration is invalid:\n{0}")]
     InvalidConfig(#[from] InvalidConfig),
@@ -107,7 +116,7 @@ pub enum RunError {
     /// There is no complete copy of a running ZooKeeper ensemble. Nothing was changed.
     #[error("{0}. Nothing was changed")]
     Mirror(#[from] MirrorError),
-    /// A host name cannot be resolved. The server did not start.
+    /// A host name cannot be resolved. A server waits for its own name instead of reporting this.
     #[error("`{host}` cannot be resolved to an address: {reason}; correct the name")]
     Unresolved {
         /// The name.
@@ -130,7 +139,7 @@ pub enum RunError {
     Transport(#[from] TransportError),
     /// The TLS client port cannot be opened. The server did not start.
     #[error(
-        "the secure client port: {0}; correct the files named by ssl.keyStore.location and ssl.trustStore.location"
+        "a port with TLS: {0}; correct the files named by ssl.keyStore.location and ssl.trustStore.location"
     )]
     ClientTls(#[from] TlsError),
     /// The operating system did not provide something that every server needs: entropy, a clock, a thread or a socket.
@@ -232,6 +241,7 @@ impl RunError {
     pub fn exit_code(&self) -> ExitCode {
         match self {
             Self::Unreadable { .. }
+            | Self::Unusable { .. }
             | Self::InvalidConfig(_)
             | Self::Config(_)
             | Self::Node(NodeError::Peer(PeerError::NotAlone(_))) => ExitCode::from(2),

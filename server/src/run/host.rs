@@ -1,6 +1,7 @@
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use quorate::node::Clock;
 use quorate_zookeeper::words::HostFacts;
 
 use super::environment::environment;
@@ -13,11 +14,14 @@ pub(super) struct Host {
     settings: Vec<(String, String)>,
     directories: [PathBuf; 2],
     counters: Arc<Counters>,
+    /// The clock of the node, which starts after the ports are set up.
+    pub(super) clock: Arc<OnceLock<Arc<dyn Clock>>>,
 }
 
 impl Host {
     pub(super) fn new(cfg: &ZooCfg, plan: &ServerPlan, counters: Arc<Counters>) -> Self {
-        Self { settings: settings::lines(cfg, plan), directories: plan.directories.both(), counters }
+        let (settings, directories) = (settings::lines(cfg, plan), plan.directories.both());
+        Self { settings, directories, counters, clock: Arc::default() }
     }
 }
 
@@ -45,7 +49,11 @@ impl HostFacts for Host {
     }
 
     fn metrics(&self) -> Vec<(String, String)> {
-        let metrics = crate::admin::own_metrics(&self.counters.totals());
-        metrics.into_iter().map(|(name, value)| (name, value.to_string())).collect()
+        let totals = self.counters.totals();
+        let led =
+            totals.leading_since.zip(self.clock.get()).map(|(since, clock)| clock.now().time.since(since));
+        let led = led.map(|led| ("leader_uptime".to_owned(), led.as_millis().to_string()));
+        let metrics = crate::admin::own_metrics(&totals).into_iter();
+        metrics.map(|(name, value)| (name, value.to_string())).chain(led).collect()
     }
 }

@@ -12,7 +12,9 @@ pub(super) fn raise() {
     if current == maximum {
         return;
     }
-    match setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
+    let raise_to = |current| setrlimit(Resource::Nofile, Rlimit { current, maximum });
+    // macOS reports no maximum, but refuses more than its `OPEN_MAX`.
+    match raise_to(maximum).or_else(|_| raise_to(current.map(|current| current.max(10_240)))) {
         Ok(()) => tracing::debug!(?current, ?maximum, "raised the limit of open files"),
         Err(error) => {
             tracing::warn!("cannot raise the limit of open files and sockets above {current:?}: {error}")

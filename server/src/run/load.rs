@@ -5,10 +5,18 @@ use std::path::Path;
 use quorate::node::entropy;
 
 use super::RunError;
-use crate::config::{DataDirState, HAD_DATA, Properties, ServerPlan, Warning, ZooCfg};
+use crate::config::{
+    Additions, DataDirState, Entry, HAD_DATA, InvalidConfig, Parsed, Properties, ServerPlan, Warning, ZooCfg,
+    java,
+};
+use crate::input::{self, MAX_CONFIG_LEN, MAX_VALUE_LEN};
 
 /// ZooKeeper's own directory in `dataDir`.
 const ZOOKEEPER_DATA: &str = "version-2";
+
+/// Where ZooKeeper's scripts take the flags of the JVM from. A later setting overrides an earlier one.
+const JAVA_VARIABLES: [&str; 2] = ["SERVER_JVMFLAGS", "JVMFLAGS"];
+const JAVA_SCRIPTS: [&str; 2] = ["zookeeper-env.sh", "java.env"];
 
 /// A configuration, combined with the files in the data directory that affect it.
 #[derive(Clone, Debug)]
@@ -21,54 +29,104 @@ pub struct LoadedConfig {
     pub warnings: Vec<Warning>,
 }
 
-/// Reads a configuration file, its dynamic configuration file if it names one, and `myid`.
+/// Everything that configures a server.
+#[derive(Clone, Debug)]
+pub(crate) struct Setup {
+    pub(crate) cfg: ZooCfg,
+    pub(crate) plan: ServerPlan,
+    pub(crate) additions: Additions,
+    pub(crate) warnings: Vec<Warning>,
+}
+
+/// Reads a configuration file, its dynamic configuration file if it names one, and `myid`. Unlike [`main`](super::main), it
+/// reads no Java properties.
 ///
 /// # Errors
 ///
-/// Returns an error if a file cannot be read, or if the configuration is invalid.
+/// Returns an error if a file cannot be read, or if [`ZooCfg::read`] refuses the configuration.
 pub fn load(file: &Path) -> Result<LoadedConfig, RunError> {
-    load_from(file, &read_properties(file)?)
-}
-
-/// Like [`load`], with the `properties` that were read from `file`.
-pub(super) fn load_from(file: &Path, properties: &Properties) -> Result<LoadedConfig, RunError> {
-    let dynamic = ZooCfg::dynamic_file(properties).map(|file| read_properties(&file)).transpose()?;
-    let (cfg, mut warnings) = ZooCfg::read(&file.display().to_string(), properties, dynamic.as_ref())?;
-    let my_id = cfg.data_dir.join("myid");
-    let zookeeper_data = cfg.data_dir.join(ZOOKEEPER_DATA);
-    let data_dir = DataDirState {
-        my_id: read_if_exists(&my_id)?.map(Properties::decode),
-        initialize: cfg.data_dir.join("initialize").exists(),
-        had_data: cfg.data_dir.join(HAD_DATA).exists() || zookeeper_data.exists(),
-    };
-    let seed = entropy().map_err(|source| RunError::System { what: "entropy", source })?;
-    let plan = ServerPlan::new(&cfg, &data_dir, seed)?;
-    warnings.extend(plan.warnings.iter().cloned());
-    if zookeeper_data.exists() && !plan.directories.snapshots.exists() {
-        let text = format!(
-            "{} has the data of a ZooKeeper server, but it has not been imported: run `quorate import` on one of the servers; the others \
-             then get the data from that server",
-            zookeeper_data.display()
-        );
-        warnings.push(Warning { place: None, text });
-    }
+    let (properties, dynamic) = read_files(file)?;
+    let (cfg, warnings) = ZooCfg::read(&file.display().to_string(), &properties, dynamic.as_ref())?;
+    let Setup { cfg, plan, warnings, .. } = Setup::new(cfg, Additions::default(), warnings)?;
     Ok(LoadedConfig { cfg, plan, warnings })
 }
 
-pub(super) fn read_properties(file: &Path) -> Result<Properties, RunError> {
-    let bytes = read(file)?;
+impl Setup {
+    /// Like [`load`], with all settings.
+    pub(crate) fn load(file: &Path) -> Result<Self, RunError> {
+        let Parsed { cfg, additions, problems, warnings } = parse(file)?;
+        if problems.is_empty() {
+            Self::new(cfg, additions, warnings)
+        } else {
+            Err(InvalidConfig(problems).into())
+        }
+    }
+
+    pub(crate) fn new(
+        mut cfg: ZooCfg,
+        additions: Additions,
+        mut warnings: Vec<Warning>,
+    ) -> Result<Self, RunError> {
+        let real = |dir: &Path| fs::canonicalize(dir).ok();
+        cfg.data_log_dir.take_if(|log| real(log).is_some_and(|log| Some(log) == real(&cfg.data_dir)));
+        let has_zookeeper_data = has_zookeeper_data(&cfg);
+        let data_dir = DataDirState {
+            my_id: read_if_exists(&cfg.data_dir.join("myid"), MAX_VALUE_LEN)?,
+            initialize: cfg.data_dir.join("initialize").exists(),
+            had_data: cfg.data_dir.join(HAD_DATA).exists() || has_zookeeper_data,
+        };
+        let seed = entropy().map_err(|source| RunError::System { what: "entropy", source })?;
+        let mut plan = ServerPlan::new(&cfg, &data_dir, seed)?;
+        plan.node.peer.set_enforces_quotas(!additions.ignores_quotas);
+        warnings.extend(plan.warnings.iter().cloned());
+        if has_zookeeper_data && !plan.directories.snapshots.exists() {
+            let text = format!(
+                "{} has the data of a ZooKeeper server, but it has not been imported: run `quorate import` on one of the servers; the others \
+                 then get the data from that server",
+                cfg.data_dir.join(ZOOKEEPER_DATA).display()
+            );
+            warnings.push(Warning { place: None, text });
+        }
+        Ok(Self { cfg, plan, additions, warnings })
+    }
+}
+
+/// Reads a configuration and its Java properties, and continues after problems.
+pub(crate) fn parse(file: &Path) -> Result<Parsed, RunError> {
+    let (properties, dynamic) = read_files(file)?;
+    let mut flags: Vec<Entry> = Vec::new();
+    for name in JAVA_VARIABLES {
+        flags.extend(java::settings(name, &std::env::var(name).unwrap_or_default()));
+    }
+    for script in JAVA_SCRIPTS.map(|name| file.with_file_name(name)) {
+        let text = read_if_exists(&script, MAX_CONFIG_LEN)?.unwrap_or_default();
+        flags.extend(java::settings(&script.display().to_string(), &text));
+    }
+    Ok(Parsed::new(&file.display().to_string(), &properties, dynamic.as_ref(), flags))
+}
+
+/// Returns whether ZooKeeper has written anything. A directory that cannot be read may have data.
+pub(crate) fn has_zookeeper_data(cfg: &ZooCfg) -> bool {
+    cfg.data_log_dir.iter().chain([&cfg.data_dir]).any(|dir| match fs::read_dir(dir.join(ZOOKEEPER_DATA)) {
+        Ok(mut entries) => entries.next().is_some(),
+        Err(error) => error.kind() == io::ErrorKind::PermissionDenied,
+    })
+}
+
+fn read_files(file: &Path) -> Result<(Properties, Option<Properties>), RunError> {
+    let properties = read_properties(file)?;
+    let dynamic = ZooCfg::dynamic_file(&properties).map(|file| read_properties(&file)).transpose()?;
+    Ok((properties, dynamic))
+}
+
+pub(crate) fn read_properties(file: &Path) -> Result<Properties, RunError> {
+    let bytes = input::read(file, MAX_CONFIG_LEN)?;
     Ok(Properties::parse(&file.display().to_string(), &Properties::decode(bytes)))
 }
 
-/// Reads a whole file.
-pub(super) fn read(file: &Path) -> Result<Vec<u8>, RunError> {
-    fs::read(file).map_err(|source| RunError::Unreadable { file: file.to_owned(), source })
-}
-
-fn read_if_exists(file: &Path) -> Result<Option<Vec<u8>>, RunError> {
-    match fs::read(file) {
-        Ok(bytes) => Ok(Some(bytes)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(source) => Err(RunError::Unreadable { file: file.to_owned(), source }),
+fn read_if_exists(file: &Path, limit: u64) -> Result<Option<String>, RunError> {
+    match input::read(file, limit) {
+        Err(RunError::Unreadable { source, .. }) if source.kind() == io::ErrorKind::NotFound => Ok(None),
+        read => read.map(|bytes| Some(Properties::decode(bytes))),
     }
 }

@@ -14,7 +14,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// Rate-limits log lines per call site. Clients and other machines can trigger some log statements thousands of times a second.
 /// Without a limit, the log could fill the disk and stop the server.
 ///
-/// Lines of the levels DEBUG and TRACE are not limited. They are off by default.
+/// Lines of the levels DEBUG and TRACE are not limited. They are off by default. Nor is the audit log.
 pub(super) struct LogLimit {
     /// Returns the time since a fixed instant.
     now: Box<dyn Fn() -> Duration + Send + Sync>,
@@ -48,7 +48,7 @@ impl LogLimit {
 impl<S: Subscriber> Layer<S> for LogLimit {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
         let metadata = event.metadata();
-        if *metadata.level() > Level::INFO {
+        if *metadata.level() > Level::INFO || metadata.target() == super::audit::TARGET {
             return true;
         }
         let lines = self.count(metadata.callsite());

@@ -24,6 +24,9 @@ pub(super) fn start(format: LogFormat) {
 /// Like `start`, with `level` as the default log level. `RUST_LOG` overrides the default.
 pub(crate) fn start_at(format: LogFormat, level: &str) {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(level));
+    // A quieter log must not turn the audit log off.
+    let filter =
+        format!("{}=info", super::audit::TARGET).parse().into_iter().fold(filter, EnvFilter::add_directive);
     // The subscriber would report a failed write with `eprintln!`, which fails too, and panics.
     let log =
         tracing_subscriber::fmt().log_internal_errors(false).with_env_filter(filter).with_writer(io::stderr);

@@ -1,13 +1,16 @@
 //! Runs one server in the foreground, from the configuration file to the exit code.
 
+mod audit;
 mod certificates;
 mod clients;
+mod dynamic_file;
 pub(crate) mod environment;
 mod error;
 mod files;
 mod host;
 mod limits;
 mod load;
+pub(crate) mod log_file;
 mod log_limit;
 pub(crate) mod logging;
 mod peers;
@@ -16,18 +19,22 @@ mod quorum_thread;
 mod server;
 pub(crate) mod signals;
 mod split;
+mod supervisor;
 
 use std::path::Path;
+use std::pin::pin;
 use std::process::ExitCode;
 
-use crate::config::ZooCfg;
 use crate::console::errln;
 
+pub(crate) use certificates::expiry_warning;
 pub(crate) use clients::hold_client_ports;
 pub use error::RunError;
 pub(crate) use files::file_system;
 pub use load::{LoadedConfig, load};
+pub(crate) use load::{Setup, has_zookeeper_data, parse, read_properties};
 pub use logging::LogFormat;
+pub(crate) use peers::security as peer_security;
 pub(crate) use pid_file::pid_file_contains;
 pub use pid_file::{Holder, PidFile, find_holder};
 pub(crate) use quorum_thread::EVENT_INTERVAL;
@@ -55,7 +62,7 @@ pub(crate) async fn main_with(file: &Path, format: LogFormat, detached: bool, fl
         signals::leave_terminal();
     }
     limits::raise();
-    match serve(file, flags).await {
+    match serve(file, flags, detached).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             // The log may be JSON, or go elsewhere, so print the reason as plain text too.
@@ -66,13 +73,22 @@ pub(crate) async fn main_with(file: &Path, format: LogFormat, detached: bool, fl
     }
 }
 
-async fn serve(file: &Path, flags: StartFlags) -> Result<(), RunError> {
-    let properties = load::read_properties(file)?;
-    let mut loaded = load::load_from(file, &properties)?;
-    loaded.plan.node.peer.set_waits_for_sync(flags.no_vote);
-    for warning in &loaded.warnings {
+async fn serve(file: &Path, flags: StartFlags, detached: bool) -> Result<(), RunError> {
+    // Process 1 of a container ignores a signal that it does not handle.
+    let mut stop = pin!(signals::stop());
+    let mut setup = Setup::load(file)?;
+    setup.plan.node.peer.set_waits_for_sync(flags.no_vote);
+    for warning in &setup.warnings {
         tracing::warn!("{warning}");
     }
-    let server = RunningServer::start_with(loaded, ZooCfg::forbids_reconfig(&properties)).await?;
-    server.run(signals::stop()).await
+    if detached {
+        tokio::spawn(log_file::keep_short(log_file::path(&setup.cfg.data_dir)));
+    }
+    let patience = setup.cfg.tick * setup.cfg.init_limit;
+    let server = tokio::select! {
+        server = RunningServer::start_with(setup) => server?,
+        _ = &mut stop => return Ok(()),
+    };
+    tokio::spawn(supervisor::report(server.node().clone(), patience));
+    server.run(stop).await
 }

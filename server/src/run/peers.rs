@@ -1,69 +1,86 @@
-use std::net::SocketAddr;
+use std::io;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
+use std::time::Duration;
 
-use bytes::Bytes;
 use quorate::node::NodeConfig;
-use quorate::transport::tcp::{Security, TcpConfig, TcpTransport, TlsConfig};
+use quorate::transport::tcp::{Security, TcpConfig, TcpTransport};
 use quorate::transport::{Hub, Transport};
 use tokio::runtime::Handle;
+use tokio::time::sleep;
 
 use super::RunError;
 use super::certificates::Certificates;
-use super::load::read;
-use crate::config::{KeyFiles, PeerPlan, PlannedSecurity};
+use crate::config::{HostPort, PeerPlan, PlannedSecurity, Stores};
+use crate::security::stores::Pem;
+
+/// The pause between two lookups of the server's own name, and how many of them pass between two warnings.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
+const LOOKUPS_PER_WARNING: u64 = 30;
 
 /// Opens the transport to the other servers, and adds its certificates to `certificates`. A standalone server gets an in-memory transport
 /// without peers.
 pub(super) async fn open(
     node: &NodeConfig,
-    plan: Option<&PeerPlan>,
+    (plan, stores): (Option<&PeerPlan>, Option<&Stores>),
     thread: &Handle,
-    certificates: &mut Vec<Certificates>,
+    certificates: &mut Certificates,
 ) -> Result<Arc<dyn Transport>, RunError> {
     let (cluster, server) = (node.peer.cluster, node.peer.server);
     let Some(plan) = plan else { return Ok(Arc::new(Hub::new(cluster).join(server))) };
-    let listen = resolve(&plan.listen.host, plan.listen.port).await?;
-    let config = TcpConfig::new(cluster, server, listen, plan.addresses.clone(), plan.security.read()?);
-    config.validate()?;
+    let listen = own_address(&plan.listen).await;
     let _guard = thread.enter();
-    let transport = Arc::new(TcpTransport::bind(config)?);
-    if let PlannedSecurity::Tls(files) = &plan.security {
-        // A weak reference, so that `reload` does not keep the port open after the node drops the transport.
-        let (files, transport) = (files.clone(), Arc::downgrade(&transport));
-        let reload = move || match transport.upgrade() {
-            Some(transport) => Ok(transport.replace_certificates(&tls(&files)?)?),
-            None => Ok(()),
-        };
-        certificates.push(Certificates { peers: "the other servers", reload: Box::new(reload) });
-    }
-    Ok(transport)
-}
-
-impl PlannedSecurity {
-    /// Reads the TLS files, if there are any.
-    pub(crate) fn read(&self) -> Result<Security, RunError> {
-        Ok(match self {
-            Self::Loopback => Security::LoopbackOnly,
-            Self::TrustedNetwork => Security::InsecureTrustedNetwork,
-            Self::Tls(files) => Security::MutualTls(tls(files)?),
-        })
-    }
-}
-
-/// Returns the first address that the host name resolves to.
-pub(super) async fn resolve(host: &str, port: u16) -> Result<SocketAddr, RunError> {
-    let unresolved = |reason: String| RunError::Unresolved { host: host.to_owned(), reason };
-    let mut addresses =
-        tokio::net::lookup_host((host, port)).await.map_err(|error| unresolved(error.to_string()))?;
-    addresses.next().ok_or_else(|| unresolved("the name exists, but has no address".to_owned()))
-}
-
-/// Reads the TLS files. The key file also contains the certificate chain, as in ZooKeeper's PEM stores.
-fn tls(files: &KeyFiles) -> Result<TlsConfig, RunError> {
-    let keys = Bytes::from(read(&files.keys)?);
-    let authorities = match &files.authorities {
-        Some(authorities) => Bytes::from(read(authorities)?),
-        None => Bytes::new(),
+    let bind = |security| {
+        let config = TcpConfig::new(cluster, server, listen, plan.addresses.clone(), security);
+        Ok::<_, RunError>(Arc::new(TcpTransport::bind(config)?))
     };
-    Ok(TlsConfig { authorities, chain: keys.clone(), key: keys })
+    let Some(stores) = stores else { return Ok(bind(security(plan, None)?)?) };
+    let transport = certificates.add("the other servers", stores, |pem| {
+        let transport = bind(Security::MutualTls(pem.for_peers()))?;
+        // A weak reference, so that the port does not stay open after the node drops the transport.
+        let weak = Arc::downgrade(&transport);
+        let replace = move |pem: Pem| {
+            weak.upgrade().map_or(Ok(()), |open| Ok(open.replace_certificates(&pem.for_peers())?))
+        };
+        Ok((transport, replace))
+    });
+    Ok(transport?)
+}
+
+/// Reads the TLS files, if there are any.
+pub(crate) fn security(plan: &PeerPlan, stores: Option<&Stores>) -> Result<Security, RunError> {
+    Ok(match &plan.security {
+        PlannedSecurity::Loopback => Security::LoopbackOnly,
+        PlannedSecurity::TrustedNetwork => Security::InsecureTrustedNetwork,
+        PlannedSecurity::Tls(files) => {
+            Security::MutualTls(Pem::read(stores.unwrap_or(&Stores::of(files)))?.for_peers())
+        }
+    })
+}
+
+/// Returns the address to listen at. Waits until a name resolves to this machine: a new pod's name does that only after a while.
+async fn own_address(HostPort { host, port }: &HostPort) -> SocketAddr {
+    let is_own = |ip| TcpListener::bind((ip, 0)).is_ok();
+    match host.parse::<IpAddr>() {
+        // As in Java, the wildcard of IPv4 includes IPv6.
+        Ok(ip) if ip.is_unspecified() && is_own(Ipv6Addr::UNSPECIFIED.into()) => {
+            return (Ipv6Addr::UNSPECIFIED, *port).into();
+        }
+        Ok(ip) => return (ip, *port).into(),
+        Err(_) => {}
+    }
+    let mut attempts = 0;
+    loop {
+        let found = tokio::net::lookup_host((host.as_str(), *port)).await;
+        let elsewhere = || io::Error::other("its addresses are not those of this machine");
+        match found.and_then(|mut found| found.find(|address| is_own(address.ip())).ok_or_else(elsewhere)) {
+            Ok(address) => return address,
+            Err(error) if attempts % LOOKUPS_PER_WARNING == 0 => tracing::warn!(
+                "waiting until this server's name {host:?} resolves: {error}; check its `server.` line, or write quorumListenOnAllIPs=true"
+            ),
+            Err(_) => {}
+        }
+        attempts += 1;
+        sleep(LOOKUP_INTERVAL).await;
+    }
 }

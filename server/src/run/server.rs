@@ -2,19 +2,21 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::node::Node;
+use quorate::node::{Monitor, Node};
 use quorate::{Server, StopReason};
 use quorate_zookeeper::Service;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use super::audit::{self, Audit};
+use super::certificates::Certificates;
 use super::host::Host;
 use super::quorum_thread::QuorumThread;
-use super::{LoadedConfig, PidFile, RunError, certificates, clients, files, peers};
+use super::{LoadedConfig, PidFile, RunError, Setup, clients, dynamic_file, files, peers};
 use crate::admin::Admin;
 use crate::backup::run_schedule;
-use crate::config::HostPort;
+use crate::config::{Additions, HostPort};
 use crate::observe::Counters;
 
 /// How long a stopping server waits until the clients have received their pending replies and events.
@@ -32,6 +34,7 @@ pub struct RunningServer {
     admin: Arc<Admin>,
     /// Background tasks, such as the admin server, the metrics and the scheduled backups. They end with the server.
     tasks: JoinSet<()>,
+    audits: bool,
     _quorum: QuorumThread,
     _pid: PidFile,
 }
@@ -44,58 +47,86 @@ impl RunningServer {
     ///
     /// Returns the error of the first step that failed. After an error, nothing is left running.
     pub async fn start(loaded: LoadedConfig) -> Result<Self, RunError> {
-        Self::start_with(loaded, false).await
+        let LoadedConfig { cfg, plan, warnings } = loaded;
+        Self::start_with(Setup { additions: Additions::of(&cfg), cfg, plan, warnings }).await
     }
 
-    /// Like [`start`](Self::start). With `forbids_reconfig`, quorate's remote clients cannot change the members.
-    pub(super) async fn start_with(loaded: LoadedConfig, forbids_reconfig: bool) -> Result<Self, RunError> {
-        let LoadedConfig { cfg, plan, .. } = loaded;
+    pub(super) async fn start_with(setup: Setup) -> Result<Self, RunError> {
+        let Setup { cfg, plan, additions, .. } = &setup;
         let mut pid = PidFile::hold(&plan.directories.data)?;
         let ports = clients::bind_ports(&plan.clients).await?;
         pid.write()
             .map_err(|source| RunError::DataDirectory { dir: plan.directories.data.clone(), source })?;
-        let storage = Arc::new(files::open(&plan)?);
+        let (counters, mut certificates) = (Arc::new(Counters::default()), Certificates::default());
+        let host = Host::new(cfg, plan, Arc::clone(&counters));
+        let clock = Arc::clone(&host.clock);
+        let rules = clients::rules(&setup, host, &mut certificates)?;
+        let admin_tls = additions
+            .admin
+            .tls
+            .as_ref()
+            .map(|tls| certificates.acceptor("the admin server", tls))
+            .transpose()?;
+        let storage = Arc::new(files::open(plan)?);
         let quorum = QuorumThread::start()?;
-        let mut reloaded = Vec::new();
-        let transport = peers::open(&plan.node, plan.peers.as_ref(), &quorum.handle, &mut reloaded).await?;
-        let counters = Arc::new(Counters::default());
+        let links = (plan.peers.as_ref(), additions.peer_stores.as_ref());
+        let transport = peers::open(&plan.node, links, &quorum.handle, &mut certificates).await?;
+        let monitor: Arc<dyn Monitor> =
+            if additions.audits { Arc::new(Audit::new(counters.clone())) } else { counters.clone() };
         let builder = Server::builder(&plan.directories.snapshots).config(plan.node.clone());
         // The ports answer while a large tree is loaded.
         let builder =
-            builder.transport(transport).storage(storage).monitor(counters.clone()).waits_for_recovery(false);
+            builder.transport(transport).storage(storage).monitor(monitor).waits_for_recovery(false);
         let server =
             quorum.handle.spawn(builder.start()).await.map_err(|_| RunError::EndedUnexpectedly)??;
         let node = server.node().clone();
-        if forbids_reconfig {
+        clock.get_or_init(|| node.clock());
+        if additions.forbids_reconfig {
             node.forbid_remote_member_changes();
         }
         let (mut service_tasks, mut tasks) = (JoinSet::new(), JoinSet::new());
-        let host = Host::new(&cfg, &plan, Arc::clone(&counters));
-        let services =
-            clients::open(&node, &cfg, &plan.clients, ports, host, &mut service_tasks, &mut reloaded)?;
+        let services = rules.open(&node, ports, &mut service_tasks)?;
         // From here on nothing can fail.
-        certificates::reload_at_sighup(reloaded);
-        let admin = Admin::new(
+        let admin = Admin::with_additions(
             node.clone(),
             services.first().cloned(),
             node.clock(),
             counters,
-            cfg.clone(),
-            plan.clone(),
+            setup.clone(),
+            admin_tls,
         );
+        tasks.spawn(certificates.keep_current(Arc::clone(&admin.certificate_expiry)));
         tasks.spawn(Arc::clone(&admin).record_history());
         tasks.spawn(files::record_first_data(node.clone(), plan.directories.data.clone()));
         if let Some(settings) = cfg.backups.clone() {
-            tasks.spawn(run_schedule(node.clone(), settings));
+            tasks.spawn(run_schedule(node.clone(), settings, Arc::clone(&admin.last_backup)));
+        }
+        if let Some(file) = additions.dynamic_file.clone().filter(|_| !cfg.standalone) {
+            tasks.spawn(dynamic_file::keep(node.clone(), file));
+        }
+        if let (Some(own), Some(plain)) = (cfg.servers.get(&plan.server().number()), &plan.clients.plain) {
+            tasks.spawn(rules.follow_members(node.clone(), own.line.client.clone(), plain.port));
         }
         open_admin(&mut tasks, &admin, cfg.admin.as_ref(), cfg.metrics.as_ref()).await;
+        if additions.audits {
+            audit::log_server("serverStart");
+        }
         tracing::info!(
             server = %plan.server(),
             data = %plan.directories.data.display(),
             standalone = cfg.standalone,
             "the server is running"
         );
-        Ok(Self { server, services, service_tasks, admin, tasks, _quorum: quorum, _pid: pid })
+        Ok(Self {
+            server,
+            services,
+            service_tasks,
+            admin,
+            tasks,
+            audits: additions.audits,
+            _quorum: quorum,
+            _pid: pid,
+        })
     }
 
     /// Returns the node.
@@ -153,6 +184,9 @@ impl RunningServer {
                 "the disk is too slow: stopping without waiting for it; no acknowledged write is lost"
             ),
         }
+        if self.audits {
+            audit::log_server("serverStop");
+        }
         tracing::info!("the server has stopped");
         Ok(())
     }
@@ -166,7 +200,7 @@ async fn open_admin(
     metrics: Option<&HostPort>,
 ) {
     if let Some((listener, at)) = listen(at, "the admin server", "admin.serverPort").await {
-        tracing::info!("the admin page is at http://{at}/");
+        tracing::info!("the admin page is at {}://{at}/", if admin.has_tls() { "https" } else { "http" });
         let admin = Arc::clone(admin);
         tasks.spawn(async move { log_failure("the admin server", admin.serve(listener).await) });
     }

@@ -240,13 +240,20 @@ impl Shell {
 }
 
 fn connect(options: &ShellOptions, to: ConnectString, listener: &Listener) -> io::Result<Rc<Client>> {
-    Client::open(to, options.session_timeout, options.read_only, Arc::clone(listener)).map(Rc::new)
+    Client::open(
+        to,
+        options.session_timeout,
+        options.read_only,
+        options.security.clone(),
+        Arc::clone(listener),
+    )
+    .map(Rc::new)
 }
 
 fn print_usage(out: &mut dyn Write) -> io::Result<()> {
     writeln!(
         out,
-        "quorate shell [-server host:port[,host:port...][/path]] [-timeout ms] [-r] [--quiet] [--json] [cmd args]"
+        "quorate shell [-server host:port[,host:port...][/path]] [-timeout ms] [-r] [-client-configuration file] [--quiet] [--json] [cmd args]"
     )?;
     for command in COMMANDS.iter().filter(|command| command.is_listed()) {
         writeln!(out, "\t{}", command.usage())?;

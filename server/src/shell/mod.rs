@@ -16,10 +16,11 @@ mod output;
 mod terminal;
 mod words;
 
-use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
 use std::process::ExitCode;
 
-use crate::console::{errln, out};
+use crate::console::{errln, out, printable_stdout};
+use crate::input;
 use answer::Style;
 use interpreter::{Next, Shell};
 use options::ShellOptions;
@@ -31,7 +32,7 @@ pub struct ShellArgs {
         value_name = "OPTIONS AND COMMAND",
         trailing_var_arg = true,
         allow_hyphen_values = true,
-        help = "[-server host:port[,host:port…][/path]] [-timeout ms] [-r] [--quiet] [--json] [command …]"
+        help = "[-server host:port[,host:port…][/path]] [-timeout ms] [-r] [-client-configuration file] [--quiet] [--json] [command …]"
     )]
     words: Vec<String>,
 }
@@ -79,28 +80,29 @@ fn run(options: ShellOptions) -> io::Result<bool> {
 
 fn run_one(options: ShellOptions, command: &[String]) -> io::Result<bool> {
     let mut shell = Shell::open(options, print_event)?;
-    let result = shell.run(command, &mut io::stdout(), &mut io::stderr());
+    let result = shell.run(command, &mut printable_stdout(), &mut io::stderr());
     shell.finish();
     result.map(|_| shell.succeeded())
 }
 
 fn run_piped(options: ShellOptions) -> io::Result<bool> {
-    let mut shell = Shell::open(options, print_event)?;
-    for line in io::stdin().lock().split(b'\n') {
-        let line = match String::from_utf8(line?) {
-            Ok(line) => line,
-            // Skip the line: a lossy conversion to UTF-8 could write wrong data to a node.
-            Err(error) => {
-                errln!("skipped a line that is not valid UTF-8: {error}");
+    let (mut shell, mut has_skipped) = (Shell::open(options, print_event)?, false);
+    for line in input::lines(io::stdin().lock()) {
+        let line = match line {
+            // A lossy conversion could write wrong data to a node.
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                errln!("skipped a line, because {error}");
+                has_skipped = true;
                 continue;
             }
+            line => line?,
         };
-        if shell.run_line(&line, &mut io::stdout(), &mut io::stderr())? == Next::Quit {
+        if shell.run_line(&line, &mut printable_stdout(), &mut io::stderr())? == Next::Quit {
             break;
         }
     }
     shell.finish();
-    Ok(shell.succeeded())
+    Ok(shell.succeeded() && !has_skipped)
 }
 
 fn print_event(text: String) {

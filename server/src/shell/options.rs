@@ -3,14 +3,15 @@ use std::time::Duration;
 use thiserror::Error;
 
 use super::answer::Style;
-use super::client::{BadConnectString, ConnectString};
+use super::client::{BadConnectString, ClientSecurity, ConnectString};
 
 /// The parsed command line of the shell: zkCli's options, and optionally one command.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct ShellOptions {
     pub(super) connect: ConnectString,
     pub(super) session_timeout: Duration,
     pub(super) read_only: bool,
+    pub(super) security: ClientSecurity,
     pub(super) style: Style,
     /// A command with its arguments. The shell runs it and exits.
     pub(super) command: Option<Vec<String>>,
@@ -24,9 +25,11 @@ pub(super) enum BadOption {
     #[error("{0:?} is not a valid timeout; write a number of milliseconds after -timeout")]
     Timeout(String),
     #[error(
-        "unknown option {0}; the options are -server host:port[,host:port...][/path], -timeout ms, -r, --quiet and --json"
+        "unknown option {0}; the options are -server host:port[,host:port...][/path], -timeout ms, -r, -client-configuration file, --quiet and --json"
     )]
     Unknown(String),
+    #[error("{0}")]
+    Configuration(String),
     #[error(transparent)]
     Connect(#[from] BadConnectString),
 }
@@ -37,6 +40,7 @@ impl ShellOptions {
         let mut server = "localhost:2181";
         let mut timeout = "30000";
         let mut read_only = false;
+        let mut security = ClientSecurity::default();
         let mut style = Style::ZkCli;
         let mut command = None;
         let mut remaining = words.iter();
@@ -46,6 +50,10 @@ impl ShellOptions {
             match &**word {
                 "-server" | "--server" => server = value()?,
                 "-timeout" | "--timeout" => timeout = value()?,
+                "-client-configuration" | "--client-configuration" => {
+                    security = ClientSecurity::read(value()?.as_ref())
+                        .map_err(|error| BadOption::Configuration(error.to_string()))?;
+                }
                 "-r" => read_only = true,
                 "-quiet" | "--quiet" if style == Style::ZkCli => style = Style::Quiet,
                 "-quiet" | "--quiet" => {}
@@ -68,6 +76,7 @@ impl ShellOptions {
                 millis.ok_or_else(|| BadOption::Timeout(timeout.to_owned()))?,
             ),
             read_only,
+            security,
             style,
             command,
         })

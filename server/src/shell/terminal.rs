@@ -18,7 +18,7 @@ use super::client::{Client, ClientState};
 use super::completion::{Completion, complete, paths};
 use super::interpreter::{Next, Shell};
 use super::options::ShellOptions;
-use crate::console::errln;
+use crate::console::{errln, printable_stdout};
 
 /// How many lines the history file contains at most.
 const MAX_HISTORY_LINES: usize = 1000;
@@ -70,12 +70,12 @@ pub(super) fn run(options: ShellOptions) -> io::Result<bool> {
             Err(error) => return Err(into_io_error(error)),
         };
         // Credentials must not be written to the history file.
-        if !line.trim_start().starts_with("addauth") {
+        if super::words::split(&line).first().is_none_or(|command| command != "addauth") {
             editor.add_history_entry(line.trim()).map_err(into_io_error)?;
         }
         // Do not lock the output: another thread prints the events, and a command gets its answer only after all
         // earlier events have been printed. Holding the lock could deadlock.
-        let next = shell.run_line(&line, &mut io::stdout(), &mut io::stderr())?;
+        let next = shell.run_line(&line, &mut printable_stdout(), &mut io::stderr())?;
         client.replace(shell.client());
         if next == Next::Quit {
             break;

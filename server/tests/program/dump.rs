@@ -1,7 +1,7 @@
 use std::fs;
 use std::process::Output;
 
-use quorate::{LocalEnsemble, ZnodePath};
+use quorate::{ErrorCode, LocalEnsemble, ZnodePath};
 use quorate_server::dump::{Dumped, Loaded, dump_to, load_from};
 use tokio::process::Command;
 
@@ -84,8 +84,8 @@ async fn dumped_tree_is_loaded_into_another_server() {
     let text = String::from_utf8(tree.stdout.clone()).unwrap();
     assert_eq!(
         text,
-        "{\"path\":\"/\",\"data\":\"\"}\n{\"path\":\"/a\",\"data\":\"\"}\n{\"path\":\"/a/x\",\"hex\":\"ff\"}\n{\"path\":\"/a/y\",\"data\":\"1\"}\n\
-         {\"path\":\"/b\",\"data\":\"two\\nlines\"}\n{\"path\":\"/c\",\"data\":\"\"}\n"
+        "{\"path\":\"/\",\"data\":\"\",\"first\":true}\n{\"path\":\"/a\",\"data\":\"\"}\n{\"path\":\"/a/x\",\"hex\":\"ff\"}\n{\"path\":\"/a/y\",\"data\":\"1\"}\n\
+         {\"path\":\"/b\",\"data\":\"two\\nlines\"}\n{\"path\":\"/c\",\"data\":\"\",\"last\":true}\n"
     );
 
     let mut other = TestServer::standalone(&other_dir, "");
@@ -115,4 +115,29 @@ async fn dumped_tree_is_loaded_into_another_server() {
         all.status.success()
             && all.stdout.starts_with(b"{\"path\":\"/a\",\"data\":\"\",\"acl\":[\"digest:ann:")
     );
+}
+
+#[tokio::test]
+async fn counters_are_set_where_a_loaded_child_needs_them_and_before_the_quotas() {
+    let ensemble = LocalEnsemble::start(1).unwrap();
+    let client = ensemble.client().unwrap();
+    let tree = r#"{"path":"/lock","sequence":2000000000}
+        {"path":"/lock/n0000000005","ephemeral":"0x1"}
+
+        {"path":"/queue","sequence":9}
+        {"path":"/queue/n0000000005"}
+        {"path":"/zookeeper/quota/queue"}
+        {"path":"/zookeeper/quota/queue/zookeeper_limits","data":"count=-1,bytes=-1=;countHardLimit=2"}
+        {"path":"/zookeeper/quota/queue/zookeeper_stats","data":"count=2,bytes=0"}"#;
+    assert_eq!(load_from(&client, tree.as_bytes()).await, Ok(Loaded { created: 6, replaced: 0, ignored: 1 }));
+    assert!(client.create("/queue/n", "").sequential().await.unwrap_err().is(ErrorCode::QuotaExceeded));
+    client.delete("/queue/n0000000005").await.unwrap();
+    assert_eq!(client.create("/queue/n", "").sequential().await.unwrap().path.as_str(), "/queue/n0000000009");
+
+    for (tree, cause) in
+        [(r#"{"path":"/a","sequence":3000000000}"#, "limit"), (r#"{"path":"/a","first":true}"#, "cut off")]
+    {
+        let error = load_from(&client, tree.as_bytes()).await.unwrap_err();
+        assert!(error.reason.contains(cause), "{error}");
+    }
 }

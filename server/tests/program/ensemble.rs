@@ -87,7 +87,7 @@ async fn server_without_its_data_does_not_vote_until_it_has_recovered() {
     // The empty server and one server with data do not form a quorum, because the empty server does not vote.
     servers[0].run();
     servers[0].until_get("/health/live", 200, "live\n").await;
-    servers[0].until_get("/health/ready", 503, "no quorum is reachable, or the disk hangs\n").await;
+    servers[0].until_get("/health/ready", 503, "no answer from: server").await;
     servers[1].run();
     assert_eq!(servers[2].mode().await, "follower");
     let mut client = Client::connect(servers[2].client).await;
@@ -179,7 +179,7 @@ async fn observer_serves_reads_and_forwards_writes_but_does_not_vote() {
     })
     .await;
     servers[1].kill().await;
-    servers[3].until_get("/health/ready", 503, "no quorum is reachable, or the disk hangs\n").await;
+    servers[3].until_get("/health/ready", 503, "no answer from: server").await;
 }
 
 #[tokio::test]
@@ -187,7 +187,7 @@ async fn server_without_a_quorum_is_live_but_not_ready() {
     let dir = TempDir::new();
     let mut servers = TestServer::three(&dir, "");
     servers[0].run();
-    servers[0].until_get("/health/ready", 503, "no quorum is reachable, or the disk hangs\n").await;
+    servers[0].until_get("/health/ready", 503, "no answer from: server").await;
     servers[0].until_get("/health/live", 200, "live\n").await;
     let (code, body) = servers[0].get("/commands/monitor").await;
     assert_eq!(code, 503);

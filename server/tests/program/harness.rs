@@ -215,10 +215,10 @@ impl TestServer {
         wait_until("the admin server answers", || get(self.admin, path, "localhost")).await
     }
 
-    /// Waits until the admin server answers with this status code and body. A busy server can briefly report that it is not live.
+    /// Waits until the admin server answers with this status code, and a body that contains `body`. A busy server can briefly report that it is not live.
     pub(crate) async fn until_get(&self, path: &str, code: u16, body: &str) {
         wait_until(&format!("{path} answers {code}, {body}"), || async {
-            (self.get(path).await == (code, body.to_owned())).then_some(())
+            Some(self.get(path).await).filter(|answer| answer.0 == code && answer.1.contains(body)).map(drop)
         })
         .await;
     }

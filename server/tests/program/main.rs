@@ -10,7 +10,9 @@
 
 mod admin;
 mod backup;
+mod check;
 mod client;
+mod container;
 mod dump;
 mod ensemble;
 mod harness;
@@ -23,6 +25,7 @@ mod process;
 mod reference;
 mod refusals;
 mod releases;
+mod security;
 mod shell;
 mod tls;
 mod transcript;

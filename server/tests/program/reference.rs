@@ -38,7 +38,7 @@ fn every_key_is_listed() {
     let refused = code(section(&page, "Refused keys")).filter(|word| *word != "false");
     assert_lists(KEYS, refused, keys_in("UNSUPPORTED_PROTECTION", 1));
 
-    let ignored = code(section(&page, "Keys without effect")).map(|key| key.trim_end_matches('*'));
+    let ignored = code(section(&page, "Keys without effect"));
     assert_lists(KEYS, ignored, keys_in("WITHOUT_EFFECT", 2));
 }
 

@@ -13,7 +13,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName}
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use super::client::Client;
-use super::harness::{TempDir, TestServer, free_ports, wait_until};
+use super::harness::{TempDir, TestServer, free_ports, run, wait_until};
 
 struct Authority(CertifiedIssuer<'static, KeyPair>);
 
@@ -86,15 +86,41 @@ async fn servers_authenticate_each_other_by_certificates() {
     authority.issue(&other, &servers[2].data.join("peer.pem"));
     servers[2].run();
     assert_eq!(servers[2].exit().await, Some(1));
-    assert!(
-        servers[2].log().contains("must be for `server-3.0000000000000007.quorate`"),
-        "{}",
-        servers[2].log()
-    );
+    assert!(servers[2].log().contains("or for `server-3.0000000000000007.quorate`"), "{}", servers[2].log());
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn server_with_a_certificate_for_its_own_host_is_admitted_by_join() {
+    let (dir, authority) = (TempDir::new(), Authority::new());
+    let ca = authority.write(&dir.0);
+    let mut servers = TestServer::ensemble(&dir, &["", ""], "sslQuorum=true\nstandaloneEnabled=false\n");
+    let text = fs::read_to_string(&servers[0].file).unwrap();
+    let old = text.lines().find(|line| line.starts_with("server.2=")).unwrap();
+    let line = old.replace("127.0.0.1", "127.0.0.2");
+    for (server, host, line) in [(&servers[0], "127.0.0.1", ""), (&servers[1], "127.0.0.2", &*line)] {
+        fs::write(&server.file, fs::read_to_string(&server.file).unwrap().replace(old, line)).unwrap();
+        let file = server.data.join("peer.pem");
+        authority.issue(host, &file);
+        server.add(&format!(
+            "ssl.quorum.keyStore.location={}\nssl.quorum.trustStore.location={}\n",
+            file.display(),
+            ca.display()
+        ));
+    }
+    servers[1].add("db.autocreate=false\n");
+    servers.iter_mut().for_each(TestServer::run);
+    servers[0].mode().await;
+    wait_until("the guest is refused", || async {
+        servers[0].log().contains("only after `join`").then_some(())
+    })
+    .await;
+    let (code, text) = run(&["join".as_ref(), &servers[0].file, line.as_ref()]).await;
+    assert_eq!((code, &*servers[1].mode().await), (Some(0), "follower"), "{text}");
 }
 
 #[tokio::test]
-async fn clients_use_tls_and_sighup_reloads_the_certificates() {
+async fn clients_use_tls_and_renewed_certificates_are_read_again() {
     let dir = TempDir::new();
     let [secure_port] = free_ports();
     let authority = Authority::new();
@@ -123,7 +149,6 @@ async fn clients_use_tls_and_sighup_reloads_the_certificates() {
 
     let second_certificate = authority.issue("localhost", &server_pem);
     assert_ne!(first_certificate, second_certificate);
-    server.signal(rustix::process::Signal::HUP);
     wait_until("the server uses the new certificate", || async {
         let (certificate, _) = request_srvr(secure_port, &ca, Some(&client_pem)).await?;
         (certificate == second_certificate).then_some(())

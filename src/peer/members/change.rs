@@ -156,7 +156,10 @@ impl MemberChanges {
             }
             None => {}
         }
-        if members == current {
+        // As in ZooKeeper, a request that names no server makes a new version, which fires the watches.
+        if members == current
+            && *change != (MemberChange { expected: change.expected, ..MemberChange::default() })
+        {
             self.requesters.push(origin);
             self.answer_requesters(leader, core.protocol.zab.tip(), None);
             return Ok(());

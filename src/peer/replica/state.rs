@@ -165,5 +165,13 @@ pub(super) fn tree_limits(config: &PeerConfig) -> TreeLimits {
     let lookup_seed = SeededRng::new(config.seed).next_u64();
     let Limits { data_len, request_work, .. } = config.limits;
     let container_grace = config.timing.container_grace;
-    TreeLimits { data_len, request_work, lookup_seed, container_grace, ..TreeLimits::default() }
+    let enforce_quota = config.enforces_quotas;
+    TreeLimits {
+        data_len,
+        request_work,
+        lookup_seed,
+        container_grace,
+        enforce_quota,
+        ..TreeLimits::default()
+    }
 }

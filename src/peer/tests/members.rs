@@ -415,3 +415,15 @@ fn successor_that_fails_is_replaced_by_an_election() {
     cluster.stop(sid(4));
     cluster.await_serving_of(&[1, 2, 3]);
 }
+
+#[test]
+fn change_that_names_no_server_makes_a_new_version_but_a_repeated_one_does_not() {
+    let mut cluster = Cluster::running(3);
+    let admin = cluster.connect_admin(sid(1));
+    cluster.run_for(Duration::from_secs(2));
+    for (request, is_new) in [(MemberChange::default(), true), (MemberChange::add(voter(2)), false)] {
+        let before = cluster.status(sid(1)).applied;
+        change(&mut cluster, admin, request).unwrap();
+        assert_eq!(cluster.status(sid(1)).applied > before, is_new);
+    }
+}

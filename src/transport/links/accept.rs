@@ -190,7 +190,7 @@ impl Listener {
         let mut greeting = [0; GREETING_LEN];
         stream.read_exact(&mut greeting).await.map_err(closed)?;
         if let (Some(versions), Some(answerer)) = (calls::PROTOCOL.decode(&greeting), self.answerer.get()) {
-            if identity.is_some_and(|identity| !identity.is(ServerId::new(0))) {
+            if !is_proven(&self.endpoint, identity.as_ref(), ServerId::new(0)) {
                 return Err(LinkError::Refused(ConnectionRefusal::WrongCertificate));
             }
             return self.endpoint.answer(stream, versions, answerer).await.map(|()| None);
@@ -202,6 +202,10 @@ impl Listener {
         let Some(shared) = self.links() else { return Ok(None) };
         answer_hello(&shared, stream, identity, versions, problem).await.map(Some)
     }
+}
+
+fn is_proven(endpoint: &Endpoint, identity: Option<&Identity>, server: ServerId) -> bool {
+    endpoint.tls.as_ref().zip(identity).is_none_or(|(tls, identity)| tls.proves(identity, server))
 }
 
 fn closed(error: std::io::Error) -> LinkError {
@@ -224,7 +228,7 @@ async fn answer_hello(
             stream.read_exact(&mut rest).await.map_err(closed)?;
             Hello::decode(&rest).and_then(|hello| {
                 // The certificate must be valid for the server that the hello names.
-                let is_proven = || identity.as_ref().is_none_or(|identity| identity.is(hello.from));
+                let is_proven = || is_proven(&shared.endpoint, identity.as_ref(), hello.from);
                 let answer = check_hello(shared, &hello, may_be_guest).and_then(|()| {
                     if is_proven() { Ok(hello) } else { Err(ConnectionRefusal::WrongCertificate) }
                 });

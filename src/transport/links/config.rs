@@ -53,8 +53,12 @@ impl Security {
 ///
 /// A certificate is valid for a server if one of the authorities issued it and it has the subject alternative name
 /// `server-<id>.<cluster>.quorate`. The server's id is in decimal, the cluster id in 16 hexadecimal digits;
-/// [`TlsConfig::server_name`] returns this name. A wildcard in place of the first label is refused. If a certificate lists extended
-/// key usages, it must list both server and client authentication.
+/// [`TlsConfig::server_name`] returns this name. A wildcard in place of its first label is refused.
+///
+/// A certificate without any name below `.quorate` is valid for the servers whose listed host it covers, as in ZooKeeper. It is
+/// also valid for guests, if it covers the host of a listed server.
+///
+/// If a certificate lists extended key usages, it must list both server and client authentication.
 #[derive(Clone, PartialEq, Eq)]
 pub struct TlsConfig {
     /// The certificates of the authorities that may issue certificates for peers. Use a separate authority for each ensemble.

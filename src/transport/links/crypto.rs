@@ -3,7 +3,8 @@ use std::sync::Arc;
 use rustls::crypto::CryptoProvider;
 
 /// Returns the cryptography of all TLS in this crate.
+#[must_use]
 #[allow(deprecated, reason = "ring has no post-quantum key exchange; rustls warns of that from 0.23.48 on")]
-pub(crate) fn crypto_provider() -> Arc<CryptoProvider> {
+pub fn crypto_provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

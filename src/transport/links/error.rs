@@ -40,7 +40,7 @@ pub enum TransportError {
         reason: String,
     },
     /// The peers would not accept the certificate of this server.
-    #[error("the certificate of this server must be for `{expected}`, without a wildcard: {reason}")]
+    #[error("the certificate of this server must be for its host, or for `{expected}`: {reason}")]
     OwnCertificate {
         /// The name that the certificate must have.
         expected: String,
@@ -131,7 +131,9 @@ pub enum ConnectionRefusal {
     #[error("it does not know this server; add this server to its list of peers")]
     Unknown,
     /// The certificate belongs to another server.
-    #[error("the certificate belongs to another server; give each server the certificate issued for its id")]
+    #[error(
+        "the certificate belongs to another server; give each server the certificate for its id or its host; a new host is known only after `join`"
+    )]
     WrongCertificate,
     /// The handshake could not be decoded.
     #[error("the handshake could not be decoded")]

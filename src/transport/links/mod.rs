@@ -4,8 +4,9 @@
 
 pub(super) mod accept;
 mod calls;
+mod certificate;
 mod config;
-mod crypto;
+pub(crate) mod crypto;
 pub(super) mod dial;
 mod endpoint;
 mod error;
@@ -15,6 +16,7 @@ pub(crate) mod greeting;
 mod guests;
 mod handshakes;
 pub(super) mod hello;
+mod names;
 mod network;
 mod outbox;
 mod peers;
@@ -22,6 +24,7 @@ mod port;
 mod secret;
 pub(super) mod tls;
 mod traffic;
+pub(crate) mod trust;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -43,10 +46,11 @@ pub(crate) use self::crypto::crypto_provider;
 pub(crate) use self::endpoint::Endpoint;
 pub use self::error::{ConnectionRefusal, LinkError, TransportError};
 pub(crate) use self::handshakes::HandshakeThreads;
+pub(crate) use self::names::Names;
 pub use self::network::{Incoming, StreamNetwork};
 pub(crate) use self::network::{TcpNetwork, check_runtime, incoming, listen, listen_address, with_runtime};
 pub(crate) use self::port::Port;
-pub(crate) use self::tls::{Names, Tls};
+pub(crate) use self::tls::Tls;
 
 /// The connections of one server to its peers. [`TcpTransport`](super::tcp::TcpTransport) describes their behaviour.
 pub(crate) struct Links {

@@ -60,6 +60,9 @@ impl Peers {
         if shared.inbox.is_closed() {
             return;
         }
+        if let Some(tls) = &shared.endpoint.tls {
+            tls.set_addresses(list);
+        }
         let PeersState { links, leaving, guests } = &mut *state;
         leaving.retain(|dialler| !dialler.0.is_finished());
         let (kept, removed): (BTreeMap<_, _>, BTreeMap<_, _>) =

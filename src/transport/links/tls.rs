@@ -1,18 +1,22 @@
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
-use rustls::client::{Resumption, WebPkiServerVerifier, verify_server_name};
+use rustls::client::Resumption;
+use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::pem::{self, PemObject as _};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier as _;
 use rustls::version::TLS13;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::frames::Stream;
+use super::names::{Addresses, Names};
+use super::trust::{Trust, explain_io, is_wrong_purpose, own_certificate};
 use super::{HandshakeThreads, LinkError, TlsConfig, TransportError, crypto_provider, secret};
-use crate::types::{ClusterId, ServerId};
+use crate::types::ServerId;
 
 /// TLS for all connections of a server. Certificates can be replaced while it is in use.
 ///
@@ -20,18 +24,10 @@ use crate::types::{ClusterId, ServerId};
 pub(crate) struct Tls {
     /// `None` with a shared secret.
     names: Option<Names>,
+    addresses: RwLock<Addresses>,
     current: RwLock<Credentials>,
     /// Dedicated threads for incoming handshakes, so that a flood of handshakes cannot block the runtime.
     threads: Option<HandshakeThreads>,
-}
-
-/// The names that the certificates must have.
-#[derive(Clone, Copy)]
-pub(crate) enum Names {
-    /// Each server of this cluster has its own name. The id is that of this server.
-    PerServer(ClusterId, ServerId),
-    /// All have [`TlsConfig::REPLICA_NAME`].
-    Replicas,
 }
 
 /// A connector and an acceptor.
@@ -43,17 +39,37 @@ struct Credentials {
 }
 
 impl Tls {
-    pub(crate) fn with_certificates(config: &TlsConfig, names: Names) -> Result<Self, TransportError> {
-        Ok(Self {
-            names: Some(names),
-            current: RwLock::new(Credentials::checked(config, names)?),
-            threads: None,
-        })
+    pub(crate) fn with_certificates(
+        config: &TlsConfig,
+        names: Names,
+        addresses: Addresses,
+    ) -> Result<Self, TransportError> {
+        let credentials = Credentials::checked(config, names, &addresses)?;
+        Ok(Self { addresses: RwLock::new(addresses), ..Self::new(Some(names), credentials) })
+    }
+
+    fn new(names: Option<Names>, credentials: Credentials) -> Self {
+        Self { names, addresses: RwLock::default(), current: RwLock::new(credentials), threads: None }
+    }
+
+    /// Replaces the addresses of the other servers, whose hosts their certificates may name.
+    pub(crate) fn set_addresses(&self, others: &Addresses) {
+        let mut addresses = self.addresses.write();
+        addresses.retain(|server, _| matches!(self.names, Some(Names::PerServer(_, own)) if own == *server));
+        for (server, address) in others {
+            addresses.entry(*server).or_insert_with(|| address.clone());
+        }
+    }
+
+    /// Returns whether the other side of an incoming connection may be `server`.
+    pub(super) fn proves(&self, identity: &Identity, server: ServerId) -> bool {
+        self.names
+            .is_none_or(|names| names.check(identity.0.as_ref(), server, &self.addresses.read()).is_ok())
     }
 
     pub(crate) fn with_secret(secret: &[u8]) -> Result<Self, TransportError> {
         let (client, server) = secret::configs(secret)?;
-        Ok(Self { names: None, current: RwLock::new(Credentials::new(None, client, server)), threads: None })
+        Ok(Self::new(None, Credentials::new(None, client, server)))
     }
 
     /// Moves incoming handshakes to threads of their own.
@@ -65,17 +81,20 @@ impl Tls {
     /// Uses these certificates from now on. Returns whether they differ from the previous certificates. After an error
     /// nothing has changed.
     pub(super) fn replace(&self, config: &TlsConfig) -> Result<bool, TransportError> {
-        let new = Credentials::checked(config, self.names.ok_or(TransportError::NoTls)?)?;
+        let new =
+            Credentials::checked(config, self.names.ok_or(TransportError::NoTls)?, &self.addresses.read())?;
         let old = std::mem::replace(&mut *self.current.write(), new);
         Ok(old.config.as_ref() != Some(config))
     }
 
     /// Like `with_certificates`, but does not check that the certificate is valid for this server.
     #[cfg(test)]
-    pub(crate) fn unchecked(config: &TlsConfig, cluster: ClusterId) -> Self {
+    pub(crate) fn unchecked(config: &TlsConfig, cluster: crate::types::ClusterId) -> Self {
         let chain = certificates("", &config.chain).unwrap();
-        let current = RwLock::new(Credentials::with_chain(config, chain).unwrap());
-        Self { names: Some(Names::PerServer(cluster, ServerId::new(0))), current, threads: None }
+        Self::new(
+            Some(Names::PerServer(cluster, ServerId::new(0))),
+            Credentials::with_chain(config, chain).unwrap(),
+        )
     }
 
     /// Encrypts an outgoing connection, and verifies that the other side is `peer`.
@@ -87,15 +106,19 @@ impl Tls {
         let name = server_name(self.names.unwrap_or(Names::Replicas).of(peer)).map_err(LinkError::Tls)?;
         let connector = self.current.read().connector.clone();
         let stream =
-            connector.connect(name, stream).await.map_err(|error| LinkError::Tls(error.to_string()))?;
+            connector.connect(name, stream).await.map_err(|error| LinkError::Tls(explain_io(&error)))?;
         if let Some(names) = self.names {
-            names.check(end_entity(stream.get_ref().1.peer_certificates()), peer).map_err(LinkError::Tls)?;
+            let checked =
+                names.check(end_entity(stream.get_ref().1.peer_certificates()), peer, &self.addresses.read());
+            checked.map_err(|reason| {
+                LinkError::Tls(format!("its certificate is not that of server {peer}: {reason}"))
+            })?;
         }
         Ok(Box::new(stream))
     }
 
     /// Encrypts an incoming connection. Verifies only that the other side has the secret, or a certificate of a trusted
-    /// authority. Use the returned [`Identity`] to check which server the certificate belongs to.
+    /// authority. Use [`proves`](Self::proves) to check which server the certificate belongs to.
     pub(crate) async fn accept(
         &self,
         stream: Box<dyn Stream>,
@@ -105,10 +128,10 @@ impl Tls {
             Some(threads) => threads.run(handshake).await.flatten(),
             None => handshake.await,
         };
-        let stream = stream.map_err(|error| LinkError::Tls(error.to_string()))?;
+        let stream = stream.map_err(|error| LinkError::Tls(explain_io(&error)))?;
         let certificate =
             end_entity(stream.get_ref().1.peer_certificates()).map(|der| der.clone().into_owned());
-        Ok((Box::new(stream), Identity { names: self.names, certificate }))
+        Ok((Box::new(stream), Identity(certificate)))
     }
 }
 
@@ -121,78 +144,60 @@ impl Credentials {
     }
 
     /// Parses `config`, and checks that its certificate is valid for this server.
-    fn checked(config: &TlsConfig, names: Names) -> Result<Self, TransportError> {
+    fn checked(config: &TlsConfig, names: Names, addresses: &Addresses) -> Result<Self, TransportError> {
         let chain = certificates("the chain of certificates", &config.chain)?;
         let own = if let Names::PerServer(_, own) = names { own } else { ServerId::new(0) };
-        names
-            .check(chain.first(), own)
-            .map_err(|reason| TransportError::OwnCertificate { expected: names.of(own), reason })?;
+        // A server that lists itself with a wildcard address does not know under which host the others list it.
+        let is_anywhere = |at: &String| at.parse::<SocketAddr>().is_ok_and(|at| at.ip().is_unspecified());
+        if !addresses.get(&own).is_some_and(is_anywhere) {
+            let wrong = |reason| TransportError::OwnCertificate { expected: names.of(own), reason };
+            names.check(chain.first(), own, addresses).map_err(wrong)?;
+        }
         Self::with_chain(config, chain)
     }
 
     fn with_chain(config: &TlsConfig, chain: Vec<CertificateDer<'static>>) -> Result<Self, TransportError> {
-        let provider = crypto_provider();
-        let roots = Arc::new(authorities(&config.authorities)?);
+        let what = "the certificates of the authorities";
+        let trust = Trust::new(certificates(what, &config.authorities)?, true).map_err(unusable(what))?;
+        check_purposes(&trust, &chain)?;
         let key = PrivateKeyDer::from_pem_slice(&config.key).map_err(unusable("the private key"))?;
-
-        let verifier = WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
-            .build()
-            .map_err(unusable("the authorities"))?;
-        let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
+        let own = own_certificate(chain, key).map_err(unusable("the certificate with its key"))?;
+        let client = ClientConfig::builder_with_provider(crypto_provider())
             .with_protocol_versions(&[&TLS13])
             .map_err(unusable("TLS 1.3"))?
-            .with_webpki_verifier(verifier)
-            .with_client_auth_cert(chain.clone(), key.clone_key())
-            .map_err(unusable("the certificate with its key"))?;
-
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider))
-            .build()
-            .map_err(unusable("the authorities"))?;
-        let server = ServerConfig::builder_with_provider(provider)
+            .dangerous()
+            .with_custom_certificate_verifier(trust.clone())
+            .with_client_cert_resolver(own.clone());
+        let server = ServerConfig::builder_with_provider(crypto_provider())
             .with_protocol_versions(&[&TLS13])
             .map_err(unusable("TLS 1.3"))?
-            .with_client_cert_verifier(verifier)
-            .with_single_cert(chain, key)
-            .map_err(unusable("the certificate with its key"))?;
+            .with_client_cert_verifier(trust)
+            .with_cert_resolver(own);
         Ok(Self::new(Some(config.clone()), client, server))
     }
 }
 
-impl Names {
-    fn of(self, server: ServerId) -> String {
-        match self {
-            Self::PerServer(cluster, _) => TlsConfig::server_name(cluster, server),
-            Self::Replicas => TlsConfig::REPLICA_NAME.to_owned(),
-        }
+/// Checks that this server's certificate may be used for both sides of a connection.
+fn check_purposes(trust: &Trust, chain: &[CertificateDer<'_>]) -> Result<(), TransportError> {
+    let (Some((own, rest)), Ok(name)) =
+        (chain.split_first(), server_name(TlsConfig::REPLICA_NAME.to_owned()))
+    else {
+        return Ok(());
+    };
+    let now = UnixTime::now();
+    let errors = [
+        trust.verify_client_cert(own, rest, now).err(),
+        trust.verify_server_cert(own, rest, &name, &[], now).err(),
+    ];
+    if errors.iter().flatten().any(is_wrong_purpose) {
+        let reason = "its extended key usage must allow both serverAuth and clientAuth, because servers connect to each other";
+        return Err(unusable("the certificate of this server")(reason));
     }
-
-    /// Checks that a certificate is valid for `server`, and has no wildcard that matches every server.
-    fn check(self, certificate: Option<&CertificateDer<'_>>, server: ServerId) -> Result<(), String> {
-        let certificate = certificate.ok_or("there is no certificate")?;
-        let parsed = ParsedCertificate::try_from(certificate).map_err(|error| error.to_string())?;
-        verify_server_name(&parsed, &server_name(self.of(server))?).map_err(|error| error.to_string())?;
-        let Self::PerServer(cluster, _) = self else { return Ok(()) };
-        // No server has this name, so only a wildcard matches it.
-        let unused = server_name(format!("server-any.{:016x}.quorate", cluster.number()))?;
-        if verify_server_name(&parsed, &unused).is_ok() {
-            return Err("it has a wildcard".to_owned());
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 /// The identity that the other side of an incoming connection has proven.
-pub(crate) struct Identity {
-    names: Option<Names>,
-    certificate: Option<CertificateDer<'static>>,
-}
-
-impl Identity {
-    /// Returns whether the other side may be `server`.
-    pub(super) fn is(&self, server: ServerId) -> bool {
-        self.names.is_none_or(|names| names.check(self.certificate.as_ref(), server).is_ok())
-    }
-}
+pub(crate) struct Identity(Option<CertificateDer<'static>>);
 
 fn end_entity<'a>(chain: Option<&'a [CertificateDer<'static>]>) -> Option<&'a CertificateDer<'static>> {
     chain.and_then(<[_]>::first)
@@ -200,15 +205,6 @@ fn end_entity<'a>(chain: Option<&'a [CertificateDer<'static>]>) -> Option<&'a Ce
 
 fn server_name(name: String) -> Result<ServerName<'static>, String> {
     ServerName::try_from(name).map_err(|error| error.to_string())
-}
-
-fn authorities(pem: &Bytes) -> Result<RootCertStore, TransportError> {
-    let what = "the certificates of the authorities";
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates(what, pem)? {
-        roots.add(certificate).map_err(unusable(what))?;
-    }
-    Ok(roots)
 }
 
 fn certificates(what: &'static str, pem: &Bytes) -> Result<Vec<CertificateDer<'static>>, TransportError> {
@@ -229,6 +225,7 @@ mod tests {
     use std::thread;
 
     use parking_lot::Mutex;
+    use rustls::RootCertStore;
     use rustls::server::{ClientHello, ResolvesServerCert};
     use rustls::sign::CertifiedKey;
 
@@ -251,8 +248,7 @@ mod tests {
         let server = ServerConfig::builder().with_no_client_auth().with_cert_resolver(name.clone());
         let client =
             ClientConfig::builder().with_root_certificates(RootCertStore::empty()).with_no_client_auth();
-        let current = RwLock::new(Credentials::new(None, client, server));
-        let tls = Tls { names: None, current, threads: None }.on_threads().unwrap();
+        let tls = Tls::new(None, Credentials::new(None, client, server)).on_threads().unwrap();
         let (near, far) = tokio::io::duplex(1 << 16);
         let (_, accepted) =
             tokio::join!(tls.connect(Box::new(near), ServerId::new(1)), tls.accept(Box::new(far)));

@@ -163,7 +163,8 @@ fn prepare(config: &TcpConfig) -> Result<Endpoint, TransportError> {
     check_runtime()?;
     let tls = match &config.security {
         Security::MutualTls(tls) => {
-            Some(Tls::with_certificates(tls, Names::PerServer(config.cluster, config.server))?.on_threads()?)
+            let names = Names::PerServer(config.cluster, config.server);
+            Some(Tls::with_certificates(tls, names, config.peers.clone())?.on_threads()?)
         }
         Security::InsecureTrustedNetwork | Security::LoopbackOnly => None,
     };

@@ -9,6 +9,16 @@ use crate::transport::links::hello::Hello;
 use crate::types::{Lane, ServerId};
 
 impl TcpConfig {
+    /// Checks this server's certificate and key as [`bind`](super::TcpTransport::bind) would, but opens no port. Call it within a tokio
+    /// runtime.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the configuration is invalid, or the other servers would not accept the names in the certificate.
+    pub fn check_certificates(&self) -> Result<(), super::TransportError> {
+        prepare(self).map(drop)
+    }
+
     /// Checks that `server` of this cluster listens at `address`, which has the form `host:port`. Does not affect that
     /// server's connections. Call it within a tokio runtime that has I/O and time enabled.
     ///
@@ -18,6 +28,9 @@ impl TcpConfig {
     /// server could be asked.
     pub async fn probe(&self, server: ServerId, address: &str) -> Result<(), LinkError> {
         let tls = prepare(self).map_err(|error| LinkError::Connect(error.to_string()))?.tls;
+        if let Some(tls) = &tls {
+            tls.set_addresses(&[(server, address.to_owned())].into());
+        }
         let connect = async {
             let allowed = |found: &_| self.security.check_address(*found).is_ok();
             let found: Vec<_> = lookup_host(address).await?.filter(allowed).collect();

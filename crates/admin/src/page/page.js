@@ -132,7 +132,7 @@ const stat = (node) => {
 };
 
 // Matches the names of the lock and leader election nodes that quorate, Curator and kazoo create.
-const CONTENDER = /(-lock-|__lock__)\d{10,}$/;
+const CONTENDER = /(-lock-|__lock__|-latch-)\d{10,}$/;
 
 const contenders = async (path, names) => {
   if (!names.some((name) => CONTENDER.test(name))) return null;
@@ -146,6 +146,14 @@ const contenders = async (path, names) => {
     el("td", {}, state), el("td", {}, client.name || "–"), el("td", {}, `joined ${formatTime(client.joined)}`),
     el("td", { class: "mono" }, `token ${epochAndCounter(client.token)}`), el("td", { class: "mono" }, `session ${client.session}`));
   return el("table", { id: "contenders" }, ...(found.holder ? [row("holds", found.holder)] : []), ...found.waiting.map((client) => row("waits", client)));
+};
+
+const largest = async (path) => {
+  const found = await fetchJson(`api/largest?path=${encodeURIComponent(path)}`).catch((error) => ({ subtrees: [], note: error.message }));
+  $("largest-hint").textContent = `The children of ${path} with the most nodes. ${found.note}`;
+  table("largest", found.subtrees.length ? [["subtree"], ["nodes", "num"]] : [], found.subtrees.map((subtree) => el("tr", {},
+    el("td", { class: "mono wrap" }, subtree.path),
+    el("td", { class: "num" }, formatNumber(subtree.nodes)))));
 };
 
 const showNode = async (path) => {
@@ -166,6 +174,7 @@ const showNode = async (path) => {
     history.replaceState(null, "", currentPath === "/" ? location.pathname : "#" + currentPath.split("/").map(encodeURIComponent).join("/"));
     crumbs();
     children();
+    await largest(node.path);
   } catch (error) {
     show("node", el("strong", { class: "mono" }, path), el("p", { class: "note" }, error.message));
   }

@@ -1,6 +1,7 @@
 //! The server's side of one client connection, as a pure state machine. In this module, "the node" means the running server, and
 //! "the host" means the code that owns the socket.
 
+mod auth;
 mod node_request;
 mod options;
 mod output;
@@ -16,8 +17,9 @@ use bytes::{Bytes, BytesMut};
 
 use quorate::node::Delivery;
 use quorate::peer::{CloseReason, Connected, Reply, Request, SessionRequest};
-use quorate::types::{ErrorCode, Identity, Password, SessionId, Time, WatchEvent, WatchEventKind, Zxid};
+use quorate::types::{ErrorCode, Identity, Now, Password, SessionId, Time, WatchEvent, WatchEventKind, Zxid};
 
+use super::access::{Access, Login};
 use super::activity::{Activity, LastRequest};
 use super::record::{
     ConnectRequest, ConnectResponse, Decoder, Frames, OpCode, Record, ReplyHeader, RequestBody,
@@ -25,6 +27,7 @@ use super::record::{
 };
 use super::words::Word;
 
+use auth::Auth;
 use node_request::{NodeRequest, node_requests};
 use output::Output;
 use reply::{ReplyKind, encode_reply};
@@ -80,7 +83,7 @@ pub enum ConnectionEvent {
 /// `connection/tests/bad_input.rs` lists each kind of bad input with its answer.
 pub struct ClientConnection {
     options: Arc<ConnectionOptions>,
-    identities: Vec<Identity>,
+    auth: Auth,
     frames: Frames,
     phase: ConnectionPhase,
     /// The unanswered requests, in the order of their arrival. Replies are sent in the same order, except for replies to pings.
@@ -131,7 +134,7 @@ impl ClientConnection {
         Self {
             frames: Frames::new(options.max_frame.min(MAX_CONNECT_FRAME)),
             options,
-            identities,
+            auth: Auth::new(identities),
             phase: ConnectionPhase::New,
             outstanding: VecDeque::new(),
             outstanding_len: 0,
@@ -143,6 +146,11 @@ impl ClientConnection {
             session: SessionId::NONE,
             timeout_millis: 0,
         }
+    }
+
+    /// Sets the rules for the client, before its first bytes. `seed` must be fresh entropy.
+    pub fn set_access(&mut self, access: Arc<Access>, seed: [u8; 32], now: Now) {
+        self.auth.set_access(access, Login::new(seed, now));
     }
 
     /// Processes received bytes. Ignores them once the connection accepts no more requests.
@@ -343,7 +351,7 @@ impl ClientConnection {
         self.decoded_strings += input.strings();
         let len = frame_len + input.strings() * STRING_OVERHEAD;
         let (node_requests, is_last) = match body {
-            Ok(body) => node_requests(body, &self.identities, &self.options),
+            Ok(body) => node_requests(now, body, &mut self.auth, &self.options),
             Err(RequestBodyError::Unknown(_)) => (vec![NodeRequest::refuse(ErrorCode::Unimplemented)], true),
             // A client that fails to authenticate is disconnected.
             Err(RequestBodyError::Malformed { op: OpCode::AUTH, .. }) => {
@@ -399,7 +407,7 @@ impl ClientConnection {
             resume,
             timeout_millis: u32::try_from(request.timeout).unwrap_or(0),
             last_seen: u64::try_from(request.last_zxid_seen).map_or(Zxid::ZERO, Zxid::from_u64),
-            identities: self.identities.clone(),
+            identities: self.auth.identities.clone(),
             accepts_read_only: request.read_only == Some(true),
         }));
     }

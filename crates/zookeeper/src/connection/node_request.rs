@@ -3,20 +3,18 @@
 
 use std::time::Duration;
 
-use subtle::ConstantTimeEq as _;
-
 use crate::record::{
-    AuthPacket, CreateRequest, CreateTtlRequest, MultiOp, OpCode, ReadRequest, ReconfigRequest, RequestBody,
+    CreateRequest, CreateTtlRequest, MultiOp, OpCode, ReadRequest, ReconfigRequest, RequestBody,
     SetDataRequest, SetWatches2, VersionedRequest, WatchesRequest,
 };
-use quorate::client::digest_identity;
 use quorate::peer::{MemberChange, ReadLevel, Request, WatchRequest};
 use quorate::types::{
-    CreateMode, Credentials, ErrorCode, ExpectedVersion, Identity, Lifetime, Read, RequestPath, ServerId,
-    Ttl, WatchMode, WatchTarget, Write, Zxid,
+    CreateMode, ErrorCode, ExpectedVersion, Lifetime, Read, RequestPath, ServerId, Time, Ttl, WatchMode,
+    WatchTarget, Write, Zxid,
 };
 
 use super::ConnectionOptions;
+use super::auth::{Auth, Translation};
 use super::reply::ReplyKind;
 
 /// A request to the node, and the kind of reply that the client gets for it.
@@ -48,13 +46,20 @@ impl NodeRequest {
 }
 
 /// Returns the requests to the node for `body`, and whether `body` is the last request that the connection accepts.
-/// `identities` are the client's identities from its IP address and its certificate.
 pub(super) fn node_requests(
+    now: Time,
     body: RequestBody,
-    identities: &[Identity],
+    auth: &mut Auth,
     options: &ConnectionOptions,
-) -> (Vec<NodeRequest>, bool) {
+) -> Translation {
     let node_request = match body {
+        RequestBody::Auth(packet) => return auth.handle_packet(&packet, options.super_digest.as_deref()),
+        RequestBody::Sasl(request) => return auth.handle_token(now, &request.token.unwrap_or_default()),
+        RequestBody::CloseSession => {
+            let close = NodeRequest { request: Request::CloseSession, reply_kind: ReplyKind::HeaderOnly };
+            return (vec![close], true);
+        }
+        _ if !auth.is_admitted => return auth.keep_out(),
         RequestBody::Create(request) => create(request, OpCode::CREATE, ReplyKind::Path, options),
         RequestBody::Create2(request) => create(request, OpCode::CREATE2, ReplyKind::PathAndStat, options),
         RequestBody::CreateContainer(request) => {
@@ -137,13 +142,6 @@ pub(super) fn node_requests(
             }
             None => NodeRequest::refuse(ErrorCode::BadArguments),
         },
-        RequestBody::Auth(packet) => return authenticate(&packet, identities, options),
-        // The server offers no SASL mechanism.
-        RequestBody::Sasl(_) => return (vec![NodeRequest::refuse(ErrorCode::AuthFailed)], true),
-        RequestBody::CloseSession => {
-            let close = NodeRequest { request: Request::CloseSession, reply_kind: ReplyKind::HeaderOnly };
-            return (vec![close], true);
-        }
     };
     (vec![node_request], false)
 }
@@ -284,32 +282,6 @@ fn set_watches(request: SetWatches2) -> NodeRequest {
     let SetWatches2 { since, data, exist, child, persistent, recursive } = request;
     let restore = WatchRequest::Restore { since, data, exist, child, persistent, recursive };
     NodeRequest::watch(restore, ReplyKind::HeaderOnly)
-}
-
-fn authenticate(
-    packet: &AuthPacket,
-    identities: &[Identity],
-    options: &ConnectionOptions,
-) -> (Vec<NodeRequest>, bool) {
-    let add = |identity, reply_kind| NodeRequest { request: Request::AddIdentity(identity), reply_kind };
-    let accept = || NodeRequest { request: Request::Ping, reply_kind: ReplyKind::Auth };
-    let credentials = packet.auth.as_deref().unwrap_or_default();
-    let node_requests = match &*packet.scheme {
-        "digest" if credentials.len() <= Credentials::MAX_LEN => {
-            let digest = digest_identity(&String::from_utf8_lossy(credentials));
-            let is_super = options
-                .super_digest
-                .as_ref()
-                .is_some_and(|expected| bool::from(expected.as_bytes().ct_eq(digest.id.as_bytes())));
-            let superuser = is_super.then(|| add(Identity::new("super", ""), ReplyKind::SilentAuth));
-            superuser.into_iter().chain([add(digest, ReplyKind::Auth)]).collect()
-        }
-        // There is nothing to add for these schemes: the client got these identities when it connected.
-        "ip" => vec![accept()],
-        "x509" if identities.iter().any(|identity| &*identity.scheme == "x509") => vec![accept()],
-        _ => return (vec![NodeRequest::refuse(ErrorCode::AuthFailed)], true),
-    };
-    (node_requests, false)
 }
 
 #[cfg(test)]

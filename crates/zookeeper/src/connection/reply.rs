@@ -1,13 +1,13 @@
 //! Encodes the node's answers as replies to a client. In this module, "the node" means the running server; an entry of the tree
 //! is called a znode.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 
 use super::output::{LongBody, Output};
 use crate::record::{
     AclResponse, Children2Response, ChildrenResponse, CountResponse, Create2Response, DataResponse,
     EphemeralsResponse, ErrorResponse, MultiResponse, MultiResult, OpCode, PathResponse, Record, ReplyHeader,
-    WhoAmIResponse, encode_frame, xid,
+    SaslResponse, WhoAmIResponse, encode_frame, xid,
 };
 use quorate::peer::{Answer, Reply};
 use quorate::types::{ErrorCode, Identity, ReadResult, Refusal, RequestPath, WriteResult, Zxid};
@@ -52,6 +52,10 @@ pub(super) enum ReplyKind {
     /// `digest`), but the client expects one reply. So the first request uses `SilentAuth`, and the second uses `Auth`. If the
     /// node refuses, the connection closes.
     SilentAuth,
+    /// The next token of a SASL exchange. If the node refuses, the connection closes.
+    Token(Option<Bytes>),
+    /// The refusal of a client that has failed to log in. Java's client reads a token from every answer to `sasl`.
+    AuthRefusal { err: i32, has_token: bool },
     /// The results of a multi with these opcodes.
     Multi(Box<[OpCode]>),
     /// The results of a multiRead.
@@ -71,12 +75,12 @@ impl ReplyKind {
     }
 
     pub(super) fn is_auth(&self) -> bool {
-        matches!(self, Self::Auth | Self::SilentAuth)
+        matches!(self, Self::Auth | Self::SilentAuth | Self::Token(_))
     }
 
     /// Returns whether the reply refuses an attempt to authenticate.
     pub(super) fn is_auth_refusal(&self) -> bool {
-        matches!(self, Self::Refusal(ErrorCode::AuthFailed))
+        matches!(self, Self::Refusal(ErrorCode::AuthFailed) | Self::AuthRefusal { .. })
     }
 }
 
@@ -85,7 +89,9 @@ pub(super) fn encode_reply(output: &mut Output, xid: i32, reply: Reply, reply_ki
     let Reply { zxid, result, .. } = reply;
     let (xid, zxid) = match &reply_kind {
         ReplyKind::Ping => (xid::PING, zxid),
-        ReplyKind::Auth | ReplyKind::SilentAuth => (xid, Zxid::ZERO),
+        ReplyKind::Auth | ReplyKind::SilentAuth | ReplyKind::Token(_) | ReplyKind::AuthRefusal { .. } => {
+            (xid, Zxid::ZERO)
+        }
         ReplyKind::Refusal(ErrorCode::AuthFailed) => (xid, Zxid::ZERO),
         _ => (xid, zxid),
     };
@@ -95,6 +101,8 @@ pub(super) fn encode_reply(output: &mut Output, xid: i32, reply: Reply, reply_ki
     {
         return output.push_frame(content);
     }
+    let has_token =
+        matches!(reply_kind, ReplyKind::Token(_) | ReplyKind::AuthRefusal { has_token: true, .. });
     output.push(|output| {
         encode_frame(output, |output| {
             let start = output.len();
@@ -102,6 +110,9 @@ pub(super) fn encode_reply(output: &mut Output, xid: i32, reply: Reply, reply_ki
             if let Err(err) = encode_body(output, result, reply_kind) {
                 output.truncate(start);
                 ReplyHeader { err, ..header }.encode(output);
+                if has_token {
+                    SaslResponse { token: None }.encode(output);
+                }
             }
         });
     });
@@ -169,6 +180,7 @@ fn encode_body(
 ) -> Result<(), i32> {
     let answer = match (result, &reply_kind) {
         (_, ReplyKind::Refusal(code)) => return Err(code.number()),
+        (_, ReplyKind::AuthRefusal { err, .. }) => return Err(*err),
         (Ok(_), ReplyKind::FailedMulti { failed, code, count }) => {
             failed_multi(*failed, code.number(), *count).encode(output);
             return Ok(());
@@ -178,7 +190,7 @@ fn encode_body(
             failed_multi(failed, code.number(), ops.len()).encode(output);
             return Ok(());
         }
-        (Err(_), ReplyKind::Auth | ReplyKind::SilentAuth) => {
+        (Err(_), ReplyKind::Auth | ReplyKind::SilentAuth | ReplyKind::Token(_)) => {
             return Err(ErrorCode::AuthFailed.number());
         }
         (Err(refusal), _) => return Err(refusal.code.number()),
@@ -219,6 +231,7 @@ fn encode_body(
             let identities = identities.into_iter().map(user_of).collect();
             WhoAmIResponse { identities }.encode(output);
         }
+        (ReplyKind::Token(token), Answer::Done) => SaslResponse { token }.encode(output),
         (ReplyKind::NoError, Answer::Done) => ErrorResponse { err: 0 }.encode(output),
         (ReplyKind::Multi(ops), Answer::Written(WriteResult::Multi(results)))
             if ops.len() == results.len() =>

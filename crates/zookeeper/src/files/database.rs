@@ -230,13 +230,34 @@ impl Database {
         acl
     }
 
+    /// Returns whether ZooKeeper may have computed this digest. Up to Java 17, it hashes paths in the machine's charset, which has
+    /// `?` for each character that it lacks. So this also tries ASCII and Latin-1.
+    pub(super) fn has_digest(&self, digest: TreeDigest) -> bool {
+        let has_other_bytes = || self.nodes.keys().any(|path| !path.is_ascii());
+        digest == self.digest(digest.zxid)
+            || has_other_bytes()
+                && [0x7f, 0xff].into_iter().any(|last| digest == self.digest_in(digest.zxid, Some(last)))
+    }
+
     /// Computes the digest: the sum of one checksum for each node. Nodes below `/zookeeper` are excluded.
     pub(super) fn digest(&self, zxid: Zxid) -> TreeDigest {
+        self.digest_in(zxid, None)
+    }
+
+    /// Computes the digest with paths in UTF-8, or in a charset of one byte that ends with `last`.
+    fn digest_in(&self, zxid: Zxid, last: Option<u8>) -> TreeDigest {
         let mut stat = BytesMut::new();
         let mut value = 0_i64;
         for (path, node) in self.nodes().iter().filter(|(path, _)| !path.starts_with("/zookeeper/")) {
             let mut checksum = crc32fast::Hasher::new();
-            checksum.update(path.as_bytes());
+            match last {
+                None => checksum.update(path.as_bytes()),
+                Some(last) => {
+                    let byte =
+                        |character| u8::try_from(character).ok().filter(|byte| *byte <= last).unwrap_or(b'?');
+                    checksum.update(&path.chars().map(byte).collect::<Vec<_>>());
+                }
+            }
             checksum.update(node.data.as_deref().unwrap_or_default());
             stat.clear();
             for zxid in [node.stat.czxid, node.stat.mzxid, node.stat.pzxid] {

@@ -11,6 +11,7 @@ use super::error::ReadError;
 use super::log::LogReader;
 use super::snapshot;
 use super::source::Source;
+use super::transaction::Change;
 
 /// The state that was loaded from the files of a ZooKeeper server.
 pub(super) struct Loaded {
@@ -44,7 +45,7 @@ pub(super) fn load(data_dir: &Path, log_dir: &Path) -> Result<Loaded, ReadError>
         {
             return Err(ReadError::missing(&logs, last_zxid, end.zxid));
         }
-        let digest_matches = digest.map(|digest| digest == database.digest(last_zxid));
+        let digest_matches = digest.map(|digest| database.has_digest(digest));
         // A server that is far behind receives a snapshot instead of transactions. Its log then has a gap before that snapshot,
         // and the gap can span whole epochs. Only the digest reveals such a gap. So if a newer snapshot was unreadable, accept
         // this older one only if the digest matches, and the log reaches the newest snapshot.
@@ -113,7 +114,10 @@ fn replay(
             if !zxid.follows(previous) {
                 return Err(ReadError::missing(dir, previous, zxid));
             }
-            last = Some((zxid, transaction.digest));
+            // A refused write has no digest, and changes nothing.
+            let unchanged =
+                last.and_then(|(_, digest)| digest).filter(|_| matches!(transaction.change, Change::None));
+            last = Some((zxid, transaction.digest.or(unchanged.map(|digest| TreeDigest { zxid, ..digest }))));
             previous = zxid;
             database.apply(transaction);
         }

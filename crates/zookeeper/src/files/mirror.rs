@@ -110,6 +110,12 @@ impl ZooKeeperMirror {
         Ok(())
     }
 
+    /// Returns what the copy needs from its new servers.
+    #[must_use]
+    pub fn findings(&self) -> super::Findings {
+        super::Findings::of(&self.database)
+    }
+
     /// Converts the copy to quorate's snapshot format. `now` is the current time: it starts the grace period after which empty
     /// containers are deleted.
     ///
@@ -117,7 +123,7 @@ impl ZooKeeperMirror {
     ///
     /// Returns an error if a node cannot be represented in quorate, for example because its path is invalid.
     pub fn finish(self, now: WallTime) -> Result<Imported, ReadError> {
-        let digest_matches = self.digest.map(|digest| digest == self.database.digest(self.last_zxid));
+        let digest_matches = self.digest.map(|digest| self.database.has_digest(digest));
         Imported::new(self.database, self.last_zxid, digest_matches, now)
     }
 

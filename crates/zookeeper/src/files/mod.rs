@@ -32,6 +32,7 @@ mod database;
 mod digest;
 mod directory;
 mod error;
+mod findings;
 mod log;
 mod mirror;
 mod packet;
@@ -52,6 +53,7 @@ use self::database::Database;
 use self::password::password_of;
 
 pub use self::error::ReadError;
+pub use self::findings::Findings;
 pub use self::mirror::ZooKeeperMirror;
 
 /// The node with the configuration of the old ensemble.
@@ -89,9 +91,23 @@ pub struct Imported {
 /// an older one and the log can replace it. The loss of the newest log files may go unnoticed. An incomplete last
 /// transaction is not an error: its client never received an answer.
 pub fn read(data_dir: &Path, log_dir: Option<&Path>, now: WallTime) -> Result<Imported, ReadError> {
+    Ok(read_with_findings(data_dir, log_dir, now)?.0)
+}
+
+/// Like [`read`], but also returns what the data needs from its new servers.
+///
+/// # Errors
+///
+/// Returns the same errors as [`read`].
+pub fn read_with_findings(
+    data_dir: &Path,
+    log_dir: Option<&Path>,
+    now: WallTime,
+) -> Result<(Imported, Findings), ReadError> {
     let directory::Loaded { database, last_zxid, digest_matches, damaged_snapshots } =
         directory::load(data_dir, log_dir.unwrap_or(data_dir))?;
-    Ok(Imported { damaged_snapshots, ..Imported::new(database, last_zxid, digest_matches, now)? })
+    let findings = Findings::of(&database);
+    Ok((Imported { damaged_snapshots, ..Imported::new(database, last_zxid, digest_matches, now)? }, findings))
 }
 
 impl Imported {

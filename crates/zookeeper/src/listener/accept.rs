@@ -20,6 +20,9 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// How many sessionless connections to close when `accept` fails, in order to free file descriptors.
 const CLOSED_AT_ONCE: usize = 64;
 
+/// The first byte of a TLS connection. No request for a session is long enough to begin with it, and no word does.
+const TLS_HANDSHAKE: u8 = 0x16;
+
 /// Accepts connections, and runs each in a task of its own.
 pub(super) struct Acceptor {
     server: Arc<Server>,
@@ -116,6 +119,16 @@ async fn run_with_tls(
     mut identities: Vec<Identity>,
 ) {
     let Some(tls) = &server.options.tls else { return };
+    if server.access.allows_plain {
+        let mut first = [0];
+        if timeout(server.options.handshake, stream.peek(&mut first)).await.is_err() {
+            return;
+        }
+        if first != [TLS_HANDSHAKE] {
+            registration.set_plain();
+            return serve_client(server, stopping, registration, stream, identities).await;
+        }
+    }
     match timeout(server.options.handshake, tls.accept(stream)).await {
         Ok(Ok((stream, identity))) => {
             let superuser = server.options.super_subject.as_deref();
@@ -124,7 +137,7 @@ async fn run_with_tls(
             identities.extend(identity);
             serve_client(server, stopping, registration, stream, identities).await;
         }
-        Ok(Err(error)) => tracing::info!(%address, %error, "a client's TLS handshake failed"),
+        Ok(Err(error)) => tracing::info!(%address, "a client's TLS handshake failed: {error}"),
         Err(_) => tracing::info!(%address, "a client did not finish its TLS handshake in time"),
     }
 }

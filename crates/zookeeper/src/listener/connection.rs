@@ -14,9 +14,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep};
 
 use crate::{ClientConnection, ConnectionEvent};
-use quorate::node::{Deliveries, Requests};
+use quorate::node::{Deliveries, Requests, entropy};
 use quorate::peer::{Request, SessionRequest};
-use quorate::types::Identity;
+use quorate::types::{Identity, Now};
 
 use super::Server;
 use super::long_requests::MANY_STRINGS;
@@ -75,6 +75,9 @@ pub(super) struct ConnectionTask<S> {
     pause: Option<Pin<Box<Sleep>>>,
     /// How many bytes the current poll has read, encoded and written.
     transferred: usize,
+    /// With TLS, the unsent rest of the current frame, in bytes. Each frame is written by itself, so that it ends a TLS record.
+    /// kazoo reads one frame, and then waits for the socket, even if it has already decrypted the next.
+    frame_left: Option<usize>,
     needs_flush: bool,
     has_begun_closing: bool,
     is_shut_down: bool,
@@ -90,10 +93,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<S> {
         stream: S,
         identities: Vec<Identity>,
         session_deadline: Instant,
-    ) -> Self {
-        let connection = ClientConnection::new(Arc::clone(&server.options.connection), identities);
+    ) -> io::Result<Self> {
+        let mut connection = ClientConnection::new(Arc::clone(&server.options.connection), identities);
+        let now = Now { time: server.options.registry.now(), ..server.node.clock().now() };
+        connection.set_access(Arc::clone(&server.access), entropy()?, now);
         let deadline = Some(Box::pin(tokio::time::sleep_until(session_deadline)));
-        Self {
+        Ok(Self {
+            frame_left: registration.is_secure().then_some(0),
             server,
             stopping,
             registration,
@@ -111,7 +117,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<S> {
             has_begun_closing: false,
             is_shut_down: false,
             discarded: 0,
-        }
+        })
     }
 
     /// Makes one pass over the socket, the deliveries and the events. Returns whether anything was ready. An error ends the
@@ -258,8 +264,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<S> {
     fn write_output(&mut self, context: &mut Context<'_>) -> io::Result<bool> {
         let mut any = false;
         while !self.connection.output().is_empty() {
-            let budget = BYTES_PER_POLL.saturating_sub(self.transferred);
+            let mut budget = BYTES_PER_POLL.saturating_sub(self.transferred);
+            // Without a session, the output is one frame, or the text for a four-letter word.
+            let has_frames = self.connection.timeout_millis() > 0;
             let output = self.connection.output();
+            if let Some(left) = self.frame_left.as_mut().filter(|_| has_frames) {
+                if *left == 0 {
+                    *left = output
+                        .first_chunk()
+                        .map_or(output.len(), |len| len.len() + u32::from_be_bytes(*len) as usize);
+                }
+                budget = budget.min(*left);
+            }
             let piece = output.get(..budget).unwrap_or(output);
             if piece.is_empty() {
                 return Ok(true);
@@ -269,6 +285,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<S> {
                 Poll::Ready(Ok(0)) => return Err(io::ErrorKind::WriteZero.into()),
                 Poll::Ready(Ok(written)) => {
                     output.advance(written);
+                    self.frame_left = self.frame_left.map(|left| left.saturating_sub(written));
                     self.transferred += written;
                     any = true;
                     self.needs_flush = true;

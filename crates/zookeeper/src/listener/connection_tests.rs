@@ -37,11 +37,12 @@ impl TestConnection {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
         let registration = registry.register(address, false, 0, 0).unwrap();
         let node = idle_node();
-        let server = Arc::new(Server { remote: RemoteClients::new(&node), node, options });
+        let server =
+            Arc::new(Server { remote: RemoteClients::new(&node), node, options, access: Arc::default() });
         let (stream, socket) = tokio::io::duplex(64);
         let deadline = Instant::now() + server.options.handshake;
         let mut task =
-            ConnectionTask::new(server, Arc::default(), registration, stream, Vec::new(), deadline);
+            ConnectionTask::new(server, Arc::default(), registration, stream, Vec::new(), deadline).unwrap();
         task.connection.handle_bytes(Time::ZERO, &frame_of(&connect_request()));
         assert!(matches!(task.connection.poll_event(), Some(ConnectionEvent::SessionRequest(_))));
         let (connection, node) = Connection::pair(ClientId::new(1), 1, 100);
@@ -210,7 +211,8 @@ async fn first_bytes_do_not_extend_the_time_for_getting_a_session() {
     let (options, node) = (ServeOptions::default(), idle_node());
     let (limit, address) = (options.handshake, SocketAddr::from((Ipv4Addr::LOCALHOST, 1)));
     let registration = options.registry.register(address, false, 0, 0).unwrap();
-    let server = Arc::new(Server { remote: RemoteClients::new(&node), node, options });
+    let server =
+        Arc::new(Server { remote: RemoteClients::new(&node), node, options, access: Arc::default() });
     let (stream, mut socket) = tokio::io::duplex(64);
     let began = Instant::now();
     let client = async {

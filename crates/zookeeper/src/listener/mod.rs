@@ -22,8 +22,8 @@ use tokio::net::TcpListener;
 use quorate::node::Node;
 use quorate::remote::RemoteClients;
 
-use super::ConnectionOptions;
 use super::words::{self, Needs, ServerReport, Word};
+use super::{Access, ConnectionOptions};
 
 pub use options::ServeOptions;
 pub use registry::ConnectionRegistry;
@@ -50,6 +50,20 @@ pub fn serve(
     listener: TcpListener,
     options: ServeOptions,
 ) -> io::Result<(Service, ServiceDriver)> {
+    serve_with(node, listener, options, Arc::default())
+}
+
+/// Like [`serve`], with SASL or other rules for the clients.
+///
+/// # Errors
+///
+/// Returns an error if the listener has no local address.
+pub fn serve_with(
+    node: &Node,
+    listener: TcpListener,
+    options: ServeOptions,
+    access: Arc<Access>,
+) -> io::Result<(Service, ServiceDriver)> {
     let address = listener.local_addr()?;
     let mut options = options;
     // The node disconnects a client that exceeds `requests_per_client`, so throttle each client just below that limit.
@@ -58,7 +72,7 @@ pub fn serve(
         let connection = ConnectionOptions { outstanding: max_outstanding, ..(*options.connection).clone() };
         options.connection = Arc::new(connection);
     }
-    let server = Arc::new(Server { node: node.clone(), remote: RemoteClients::new(node), options });
+    let server = Arc::new(Server { node: node.clone(), remote: RemoteClients::new(node), options, access });
     let (stop, stopped) = tokio::sync::watch::channel(false);
     let acceptor = Acceptor::new(Arc::clone(&server), listener, stopped);
     let service = Service { address, server, stop: Arc::new(stop) };
@@ -133,6 +147,7 @@ struct Server {
     node: Node,
     remote: RemoteClients,
     options: ServeOptions,
+    access: Arc<Access>,
 }
 
 impl Server {
@@ -161,6 +176,7 @@ impl Server {
         }
         report.servers = status.members.members().count();
         report.voters = status.members.members().filter(|(_, member)| member.voting).count();
+        report.is_standalone = self.node.is_standalone();
         report.status = Some(status);
         self.options.registry.fill(&mut report, word.lists_connections());
         report

@@ -36,11 +36,23 @@ pub(super) async fn serve_client<S: AsyncRead + AsyncWrite + Unpin + Send>(
     };
     let stream = Replayed { first, replayed: 0, stream };
     if first != GREETING_START {
-        return ConnectionTask::new(server, stopping, registration, stream, identities, deadline).await;
+        return match ConnectionTask::new(server, stopping, registration, stream, identities, deadline) {
+            Ok(task) => task.await,
+            Err(error) => tracing::warn!(%error, "cannot serve a client: there is no entropy"),
+        };
     }
+    if !server.access.admits(&identities) {
+        let client = identities.first().map(|address| &*address.id);
+        return tracing::warn!(
+            client,
+            "a client of quorate's own protocol was refused: it cannot log in by a required scheme"
+        );
+    }
+    let identities = identities.into_iter().chain(server.access.common_identity()).collect();
     let opened = |connected: &_| registration.set_session(connected);
     // Boxed, so that this future does not enlarge the tasks that serve ZooKeeper's clients.
-    let served = server.remote.serve(stream, identities, opened).boxed();
+    let count = |replies, events| registration.count(replies, events);
+    let served = server.remote.serve_counted(stream, identities, opened, count).boxed();
     match select(served, pin!(stopped(&stopping, &registration))).await {
         Either::Left((Err(error), _)) => tracing::debug!(%error, "the connection of a client ended"),
         Either::Left((Ok(()), _)) | Either::Right(_) => {}

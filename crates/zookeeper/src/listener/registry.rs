@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::SystemTime;
 
 use futures::task::AtomicWaker;
@@ -17,7 +17,7 @@ use quorate::types::{SessionId, Time};
 use super::long_requests::LongRequests;
 
 /// The connections of one or several listeners, with their counters. The connections of quorate's own clients are
-/// included, but their requests are not counted.
+/// included. Their requests are counted when they are answered, and have no latency.
 #[derive(Debug)]
 pub struct ConnectionRegistry {
     started: Instant,
@@ -46,7 +46,7 @@ struct RegistryState {
 #[derive(Debug)]
 pub(super) struct ConnectionEntry {
     address: SocketAddr,
-    is_secure: bool,
+    is_secure: AtomicBool,
     established_millis: i64,
     /// Wakes the connection's task when the listener stops.
     pub(super) waker: AtomicWaker,
@@ -179,7 +179,7 @@ impl ConnectionRegistry {
         *state.by_address.entry(address.ip()).or_default() += 1;
         let entry = Arc::new(ConnectionEntry {
             address,
-            is_secure,
+            is_secure: is_secure.into(),
             established_millis,
             waker: AtomicWaker::new(),
             counters: Mutex::new(ConnectionCounters {
@@ -266,6 +266,22 @@ impl Registration {
         self.registry.state.lock().sessionless.remove(&self.number);
     }
 
+    /// Counts the traffic of a client that uses quorate's own protocol.
+    pub(super) fn count(&self, replies: u64, events: u64) {
+        let activity = Activity { received: replies, sent: replies + events, ..Activity::default() };
+        self.entry.counters.lock().activity.add(&activity);
+        self.registry.state.lock().activity.add(&activity);
+    }
+
+    pub(super) fn is_secure(&self) -> bool {
+        self.entry.is_secure.load(Ordering::Relaxed)
+    }
+
+    /// Records that the client of a port with TLS does not use it.
+    pub(super) fn set_plain(&self) {
+        self.entry.is_secure.store(false, Ordering::Relaxed);
+    }
+
     /// Updates the registry with the connection's current state, and its activity since the last call.
     pub(super) fn update(&self, connection: &mut ClientConnection) {
         let activity = connection.take_activity();
@@ -318,7 +334,7 @@ impl ConnectionEntry {
             established_millis: self.established_millis,
             answered_millis: answered
                 .map_or(0, |millis| started_millis.saturating_add(i64::try_from(millis).unwrap_or(0))),
-            is_secure: self.is_secure,
+            is_secure: self.is_secure.load(Ordering::Relaxed),
         }
     }
 }

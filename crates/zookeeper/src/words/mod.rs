@@ -11,7 +11,7 @@ use std::fmt;
 use quorate::peer::Detail;
 
 pub use report::{ConnectionReport, HostFacts, NoHostFacts, ServerReport, VERSION};
-pub use text::{peer_state, response};
+pub use text::{peer_state, response, version_line};
 
 macro_rules! words {
     ($($(#[$doc:meta])* $word:ident = $text:literal,)*) => {
@@ -124,8 +124,8 @@ impl Word {
     pub(crate) const fn needs(self) -> Needs {
         match self {
             Self::Ruok | Self::Envi | Self::Gtmk | Self::Stmk => Needs::Nothing,
-            Self::Isro | Self::Crst | Self::Srst | Self::Conf | Self::Dirs | Self::Hash => Needs::Status,
-            Self::Srvr | Self::Stat | Self::Cons => Needs::Connections,
+            Self::Isro | Self::Crst | Self::Srst | Self::Dirs | Self::Hash => Needs::Status,
+            Self::Srvr | Self::Stat | Self::Cons | Self::Conf => Needs::Connections,
             Self::Mntr | Self::Dump | Self::Wchc | Self::Wchp | Self::Wchs => Needs::Inspection,
         }
     }

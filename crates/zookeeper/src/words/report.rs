@@ -21,6 +21,8 @@ pub struct ServerReport {
     pub voters: usize,
     /// Number of servers in the ensemble.
     pub servers: usize,
+    /// Whether the server was configured to run alone.
+    pub is_standalone: bool,
     /// Total counters of all connections.
     pub activity: Activity,
     /// Number of connections.
@@ -44,6 +46,7 @@ impl ServerReport {
             inspection: Inspection::default(),
             voters: 0,
             servers: 0,
+            is_standalone: false,
             activity: Activity::default(),
             connection_count: 0,
             outstanding: 0,

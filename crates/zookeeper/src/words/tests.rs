@@ -63,6 +63,7 @@ fn report(role: Role) -> ServerReport {
         inspection,
         voters: 3,
         servers: 3,
+        is_standalone: false,
         activity,
         connection_count: 2,
         outstanding: 2,
@@ -91,7 +92,7 @@ impl HostFacts for Host {
 #[test]
 fn srvr_has_the_format_of_zookeeper() {
     let golden = format!(
-        "Zookeeper version: {VERSION}, built on unknown\nLatency min/avg/max: 1/2.3333/4\nReceived: 12\nSent: 11\n\
+        "Zookeeper version: {VERSION}, built on 1970-01-01 00:00 UTC\nLatency min/avg/max: 1/2.3333/4\nReceived: 12\nSent: 11\n\
          Connections: 2\nOutstanding: 2\nZxid: 0x100000009\nMode: leader\nNode count: 6\n"
     );
     assert_eq!(text(Word::Srvr), golden);
@@ -105,7 +106,7 @@ fn mode_is_the_role_of_the_server_or_standalone() {
         let text = response(Word::Srvr, &report(role), &NoHostFacts);
         assert!(text.contains(&format!("\nMode: {mode}\n")), "{text}");
     }
-    let alone = ServerReport { servers: 1, voters: 1, ..report(Role::Leading) };
+    let alone = ServerReport { is_standalone: true, ..report(Role::Leading) };
     assert!(response(Word::Srvr, &alone, &NoHostFacts).contains("\nMode: standalone\n"));
     assert!(response(Word::Mntr, &alone, &NoHostFacts).contains("\nzk_server_state\tstandalone\n"));
     let guest = ServerReport { servers: 1, voters: 1, ..report(Role::Observing) };
@@ -174,7 +175,7 @@ fn short_responses_have_the_format_of_zookeeper() {
     assert_eq!(text(Word::Srst), "Server stats reset.\n");
     assert_eq!(text(Word::Gtmk), "0");
     assert_eq!(text(Word::Hash), "0x100000009\t0000000000000abc\n");
-    assert_eq!(response(Word::Conf, &report(Role::Leading), &Host), "clientPort=2181\n");
+    assert_eq!(response(Word::Conf, &report(Role::Leading), &Host), "clientPort=2181\nmembership: \n\n");
     assert!(text(Word::Envi).starts_with("Environment:\nzookeeper.version="));
 }
 

@@ -28,7 +28,8 @@ pub fn response(word: Word, report: &ServerReport, host: &dyn HostFacts) -> Stri
         Word::Srvr => server_summary(report, status, None),
         Word::Stat => server_summary(report, status, Some(&report.connections)),
         Word::Mntr => metrics(report, status, host),
-        Word::Conf => lines(host.configuration(), "="),
+        Word::Conf if report.is_standalone => lines(host.configuration(), "="),
+        Word::Conf => format!("{}membership: \n{}\n", lines(host.configuration(), "="), status.members),
         Word::Cons => {
             let mut text = String::new();
             for connection in &report.connections {
@@ -54,15 +55,17 @@ pub fn response(word: Word, report: &ServerReport, host: &dyn HostFacts) -> Stri
 fn mode(report: &ServerReport, status: &Status) -> String {
     if status.read_only {
         "read-only".to_owned()
-    } else if report.servers <= 1 && status.role == Role::Leading {
+    } else if report.is_standalone && status.role == Role::Leading {
         "standalone".to_owned()
     } else {
         status.role.to_string()
     }
 }
 
-fn version_line() -> String {
-    format!("{VERSION}, built on unknown")
+/// Returns the version as ZooKeeper reports it. Monitors parse its date, but builds record none, so that they can be reproduced.
+#[must_use]
+pub fn version_line() -> String {
+    format!("{VERSION}, built on 1970-01-01 00:00 UTC")
 }
 
 fn server_summary(
@@ -154,16 +157,17 @@ fn metrics(report: &ServerReport, status: &Status, host: &dyn HostFacts) -> Stri
     put("connection_rejected", report.rejected.to_string());
     put("auth_failed_count", report.activity.auth_failed.to_string());
     put("uptime", report.uptime.as_millis().to_string());
-    if report.servers > 1 {
+    if !report.is_standalone {
         put("quorum_size", report.voters.to_string());
         put("peer_state", peer_state(status.role).to_owned());
     }
-    if status.role == Role::Leading && report.servers > 1 {
+    if status.role == Role::Leading && !report.is_standalone {
         let synced = |voting| status.learners.iter().filter(|l| l.synced && l.voting == voting).count();
         put("learners", status.learners.len().to_string());
         put("synced_followers", synced(true).to_string());
         put("synced_observers", synced(false).to_string());
         put("synced_non_voting_followers", "0".to_owned());
+        put("pending_syncs", status.learners.iter().filter(|learner| !learner.synced).count().to_string());
     }
     for (key, value) in host.metrics() {
         put(&key, value);

@@ -1,20 +1,25 @@
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::io;
 use std::ops::ControlFlow;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::Buf as _;
-use quorate_zookeeper::record::{Frames, RequestBody};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, Interest};
-use tokio::net::TcpStream;
+use bytes::{Buf as _, Bytes, BytesMut};
+use quorate::hooks::Stream;
+use quorate_zookeeper::record::{ConnectResponse, Decoder, Frames, Record as _, RequestBody};
+use tokio::io::{AsyncRead as _, AsyncReadExt as _, AsyncWrite as _, AsyncWriteExt as _, ReadBuf};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::code::KeeperCode;
 use super::event::{ConnectionState, Event};
+use super::security::{ClientSecurity, send_and_receive};
 use super::status::{ClientState, Status};
 use super::watches::WatchTarget;
 use super::wire::{AnswerSender, ConnectOutcome, ProtocolError, Wire};
+use crate::console::errln;
 
 /// The largest answer that the client accepts, in bytes. An answer that lists many children can exceed the size limit for
 /// requests.
@@ -53,6 +58,7 @@ pub(super) struct Settings {
     pub(super) servers: Vec<String>,
     pub(super) session_timeout: Duration,
     pub(super) read_only: bool,
+    pub(super) security: ClientSecurity,
 }
 
 /// Keeps one session alive. Connects to any server that can be reached.
@@ -75,7 +81,7 @@ enum ConnectionEnd {
 }
 
 struct Connection {
-    stream: TcpStream,
+    stream: Box<dyn Stream>,
     frames: Frames,
     /// The negotiated session timeout.
     timeout: Duration,
@@ -143,12 +149,20 @@ impl Driver {
                 let Some(server) = self.settings.servers.get(index).cloned() else { continue };
                 self.wire.start_connection(millis(self.settings.session_timeout), self.settings.read_only);
                 let connect_request = self.wire.output().split();
-                let connect_timeout = self.connect_timeout();
+                let (connect_timeout, security) = (self.connect_timeout(), self.settings.security.clone());
                 let connected = match self
-                    .queue_requests_during(timeout(connect_timeout, handshake(&server, &connect_request)))
+                    .queue_requests_during(timeout(
+                        connect_timeout,
+                        handshake(&security, &server, &connect_request),
+                    ))
                     .await?
                 {
                     Ok(Ok(connected)) => connected,
+                    // The error of rustls. Trying again would not help.
+                    Ok(Err(error)) if error.get_ref().is_some_and(|inner| inner.is::<rustls::Error>()) => {
+                        errln!("TLS with {server} has failed: {error}");
+                        return ControlFlow::Break(ConnectionState::AuthFailed);
+                    }
                     Ok(Err(error)) => {
                         tracing::debug!(%server, %error, "cannot connect to the server");
                         continue;
@@ -158,7 +172,9 @@ impl Driver {
                         continue;
                     }
                 };
-                let (stream, frames, response) = connected;
+                let (stream, frames, Some(response)) = connected else {
+                    return ControlFlow::Break(ConnectionState::AuthFailed);
+                };
                 match self.wire.handle_connect_response(response) {
                     Ok(ConnectOutcome::Connected { timeout, read_only }) => {
                         let (connection_state, state) = if read_only {
@@ -223,27 +239,12 @@ impl Driver {
                 Ok(Some(end)) => return end,
                 Err(ProtocolError) => return ConnectionEnd::Lost,
             }
-            let interest = if self.wire.output().is_empty() {
-                Interest::READABLE
-            } else {
-                Interest::READABLE | Interest::WRITABLE
-            };
             let ping_at = connection.last_sent + ping_after;
             let timeout_at = connection.last_received + read_timeout;
             tokio::select! {
-                ready = connection.stream.ready(interest) => {
-                    let Ok(ready) = ready else { return ConnectionEnd::Lost };
-                    if (ready.is_readable() && !connection.read().is_ok_and(|open| open))
-                        || (ready.is_writable() && connection.write(&mut self.wire).is_err())
-                    {
-                        // Handle the frames that have already arrived: a server that refuses credentials sends the
-                        // refusal just before it closes the connection.
-                        return match self.handle_frames(&mut connection) {
-                            Ok(Some(end)) => end,
-                            _ => ConnectionEnd::Lost,
-                        };
-                    }
-                }
+                done = poll_fn(|context| connection.poll_transfer(context, self.wire.output())) => if done.is_err() {
+                    return ConnectionEnd::Lost;
+                },
                 request = self.requests.recv() => {
                     if let Some(end) = self.handle_request(request.unwrap_or(DriverRequest::Abandon), &mut connection).await {
                         return end;
@@ -286,6 +287,7 @@ impl Driver {
 
     async fn await_close(&mut self, connection: &mut Connection) -> io::Result<()> {
         connection.stream.write_all_buf(self.wire.output()).await?;
+        connection.stream.flush().await?;
         let mut chunk = [0; 4096];
         loop {
             match connection.stream.read(&mut chunk).await? {
@@ -320,59 +322,42 @@ impl Driver {
 }
 
 impl Connection {
-    /// Reads the available bytes. Returns `false` at the end of the stream.
-    fn read(&mut self) -> io::Result<bool> {
+    /// Completes when something was read or written. Fails at the end of the stream.
+    fn poll_transfer(&mut self, context: &mut Context<'_>, output: &mut BytesMut) -> Poll<io::Result<()>> {
         let mut chunk = [0; 16 << 10];
-        loop {
-            match self.stream.try_read(&mut chunk) {
-                Ok(0) => return Ok(false),
-                Ok(len) => {
-                    self.last_received = Instant::now();
-                    self.frames.push(chunk.get(..len).unwrap_or_default());
-                    return Ok(true);
-                }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(true),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
-            }
-        }
-    }
-
-    /// Writes as much of the output as possible without waiting.
-    fn write(&mut self, wire: &mut Wire) -> io::Result<()> {
-        match self.stream.try_write(wire.output()) {
-            Ok(len) => {
-                self.last_sent = Instant::now();
-                wire.output().advance(len);
+        let mut chunk = ReadBuf::new(&mut chunk);
+        if Pin::new(&mut self.stream).poll_read(context, &mut chunk)?.is_ready() {
+            self.last_received = Instant::now();
+            self.frames.push(chunk.filled());
+            return Poll::Ready(if chunk.filled().is_empty() {
+                Err(io::ErrorKind::UnexpectedEof.into())
+            } else {
                 Ok(())
-            }
-            Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {
-                Ok(())
-            }
-            Err(error) => Err(error),
+            });
         }
+        if output.is_empty() {
+            ready!(Pin::new(&mut self.stream).poll_flush(context))?;
+            return Poll::Pending;
+        }
+        let len = ready!(Pin::new(&mut self.stream).poll_write(context, output))?;
+        self.last_sent = Instant::now();
+        output.advance(len);
+        Poll::Ready(Ok(()))
     }
 }
 
-/// Connects, sends the connect request and waits for the first frame, which is the response.
-async fn handshake(server: &str, connect_request: &[u8]) -> io::Result<(TcpStream, Frames, bytes::Bytes)> {
-    let mut stream = TcpStream::connect(server).await?;
-    stream.set_nodelay(true)?;
-    stream.write_all(connect_request).await?;
-    let mut frames = Frames::new(MAX_FRAME_LEN);
-    let mut chunk = [0; 4096];
-    loop {
-        let len = stream.read(&mut chunk).await?;
-        if len == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        frames.push(chunk.get(..len).unwrap_or_default());
-        match frames.next_frame() {
-            Ok(Some(response)) => return Ok((stream, frames, response)),
-            Ok(None) => {}
-            Err(error) => return Err(io::Error::new(io::ErrorKind::InvalidData, error)),
-        }
-    }
+/// Connects, sends the connect request, and logs in. Returns the response, or `None` in its place if the log-in has failed.
+async fn handshake(
+    security: &ClientSecurity,
+    server: &str,
+    connect_request: &[u8],
+) -> io::Result<(Box<dyn Stream>, Frames, Option<Bytes>)> {
+    let (mut stream, mut frames) = (security.connect(server).await?, Frames::new(MAX_FRAME_LEN));
+    let response = send_and_receive(&mut *stream, &mut frames, connect_request).await?;
+    let has_session = ConnectResponse::decode(&mut Decoder::new(response.clone()))
+        .is_ok_and(|response| response.timeout > 0);
+    let is_accepted = !has_session || security.log_in(&mut *stream, &mut frames).await?;
+    Ok((stream, frames, is_accepted.then_some(response)))
 }
 
 fn millis(duration: Duration) -> i32 {

@@ -34,7 +34,9 @@ impl Fixture {
             servers.iter().map(|server| server.local_addr().unwrap().to_string()).collect();
         let (sender, events) = mpsc::channel();
         let listener = Arc::new(move |event: &Event| sender.send(event.clone()).unwrap_or_default());
-        let client = Client::open(addresses.join(",").parse().unwrap(), DEADLINE, false, listener).unwrap();
+        let client =
+            Client::open(addresses.join(",").parse().unwrap(), DEADLINE, false, Default::default(), listener)
+                .unwrap();
         Self { servers, client, events }
     }
 

@@ -8,6 +8,7 @@ mod driver;
 mod driver_tests;
 mod event;
 mod path;
+mod security;
 mod servers;
 mod status;
 mod watches;
@@ -29,6 +30,7 @@ pub(crate) use calls::{CallError, CreateKind};
 pub(crate) use code::KeeperCode;
 pub(crate) use event::Event;
 pub(crate) use path::BadPath;
+pub(crate) use security::ClientSecurity;
 pub(crate) use servers::{BadConnectString, ConnectString};
 pub(crate) use status::{ClientState, Listener};
 pub(crate) use watches::WatchTarget;
@@ -59,11 +61,13 @@ impl Client {
         connect: ConnectString,
         timeout: Duration,
         read_only: bool,
+        security: ClientSecurity,
         listener: Listener,
     ) -> io::Result<Self> {
         let (requests, receiver) = tokio::sync::mpsc::unbounded_channel();
         let status = Status::new(listener, connect.chroot.clone());
-        let settings = Settings { servers: connect.servers.clone(), session_timeout: timeout, read_only };
+        let settings =
+            Settings { servers: connect.servers.clone(), session_timeout: timeout, read_only, security };
         let driver = Driver::new(settings, receiver, status.clone());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let driver = std::thread::Builder::new()

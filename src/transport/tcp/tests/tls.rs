@@ -111,7 +111,8 @@ async fn server_with_a_wildcard_certificate_is_refused() {
     let authority = Authority::new();
     let wildcard = authority.config(&["*.00000000000000ab.quorate".to_owned()]);
     let impostor = Tls::unchecked(&wildcard, CLUSTER);
-    let honest = Tls::with_certificates(&authority.server(ONE), Names::PerServer(CLUSTER, ONE)).unwrap();
+    let honest =
+        Tls::with_certificates(&authority.server(ONE), Names::PerServer(CLUSTER, ONE), [].into()).unwrap();
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     let (accepted, _) = listener.accept().await.unwrap();

@@ -90,7 +90,7 @@ fn bad_input_within_a_session_has_an_exact_answer() {
         ),
         ("an auth packet without its record", raw_frame(-4, 100, &[]).to_vec(), vec![AUTH_FAILED], closes),
         (
-            "sasl, which is not supported",
+            "sasl, which is not configured",
             raw_frame(7, 102, &text("token")).to_vec(),
             vec![AUTH_FAILED],
             closes,

@@ -1,3 +1,4 @@
+mod access;
 mod bad_input;
 mod conversations;
 mod host;

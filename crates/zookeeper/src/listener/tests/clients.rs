@@ -212,7 +212,7 @@ async fn four_letter_words_are_answered_for_clients_and_for_the_program() {
     let mut text = String::new();
     socket.read_to_string(&mut text).await.unwrap();
     assert!(text.starts_with("Zookeeper version: 3.9."), "{text}");
-    assert!(text.contains("\nMode: standalone\nNode count: 4\n"), "{text}");
+    assert!(text.contains("\nMode: leader\nNode count: 4\n"), "{text}");
     let metrics = servers.services[0].word(Word::Mntr).await;
     assert!(metrics.contains("zk_global_sessions\t1\n"), "{metrics}");
     servers.nodes[0].shutdown();

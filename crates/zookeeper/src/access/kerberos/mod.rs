@@ -1,0 +1,227 @@
+//! The server's side of the SASL mechanism GSSAPI (RFC 4752), on Kerberos 5 (RFC 4120 and 4121).
+//!
+//! A server needs only its keytab, and never calls the KDC. `picky-krb` has the ciphers. The system's GSSAPI library would keep the
+//! program from being static.
+
+mod keytab;
+mod message;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use parking_lot::Mutex;
+use picky_krb::crypto::CipherSuite;
+use quorate::types::WallTime;
+use sha2::{Digest as _, Sha256};
+use subtle::ConstantTimeEq as _;
+
+use self::message::{Authenticator, Encrypted, Principal, Request, Ticket};
+
+pub use self::keytab::KeytabError;
+
+/// How far the clocks of a client, the KDC and this server may differ, in seconds. This is the default of all implementations.
+const SKEW: u64 = 300;
+
+/// How many log-ins are remembered, to recognise their replays. Further ones are refused until the oldest are too old anyway.
+const MAX_REMEMBERED: usize = 1 << 20;
+
+// The numbers from which the key for each message is derived.
+const TICKET: i32 = 2;
+const AUTHENTICATOR: i32 = 11;
+const REPLY: i32 = 12;
+const SERVER_WRAP: i32 = 22;
+const CLIENT_WRAP: i32 = 24;
+
+/// The bit for "no security layer", in the last two tokens.
+const NO_LAYER: u8 = 1;
+
+/// The keys of a service, for the log-ins of its clients.
+///
+/// A client's identity is `sasl:name/host@REALM`. Tickets must use AES with SHA-1, the default of MIT Kerberos and of Active
+/// Directory. A replayed log-in is recognised only by this value. So give each server its own principal.
+pub struct Kerberos {
+    keys: Vec<(Principal, Key)>,
+    keeps_host: bool,
+    keeps_realm: bool,
+    /// The time and the hash of each recent authenticator.
+    seen: Mutex<BTreeSet<(u64, [u8; 32])>>,
+}
+
+#[derive(Clone)]
+struct Key {
+    suite: CipherSuite,
+    bytes: Vec<u8>,
+}
+
+/// A log-in whose ticket was accepted.
+pub(super) struct Exchange {
+    user: String,
+    key: Key,
+    sequence: u32,
+    has_offered: bool,
+}
+
+impl Kerberos {
+    /// Reads a keytab, and uses the keys of `principal`, or all keys if that is `*`. The realm may be left out.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the keytab is damaged, or has no such key.
+    pub fn new(keytab: &[u8], principal: &str) -> Result<Self, KeytabError> {
+        let keys = keytab::read(keytab, principal)?;
+        Ok(Self { keys, keeps_host: true, keeps_realm: true, seen: Mutex::default() })
+    }
+
+    /// Leaves the host out of the identities of clients in the service's realm.
+    #[must_use]
+    pub fn without_host(self) -> Self {
+        Self { keeps_host: false, ..self }
+    }
+
+    /// Leaves the realm out of the identities of clients in the service's realm.
+    #[must_use]
+    pub fn without_realm(self) -> Self {
+        Self { keeps_realm: false, ..self }
+    }
+
+    /// Checks a client's first token. Returns the server's first one.
+    pub(super) fn accept(&self, now: WallTime, token: &[u8]) -> Result<(Exchange, Vec<u8>), String> {
+        let now = u64::try_from(now.as_millis() / 1_000).unwrap_or(0);
+        let Request { wants_reply, service, ticket, authenticator } =
+            Request::parse(token).ok_or("its token is not one of Kerberos")?;
+        let ticket = self.open(&service, &ticket, now)?;
+        let client = &ticket.client;
+        let plain = ticket.key.decrypt(AUTHENTICATOR, authenticator.bytes);
+        let proof = plain.as_deref().and_then(Authenticator::parse).filter(|proof| proof.client == *client);
+        let proof = proof.ok_or_else(|| format!("it lacks the key of the ticket of {client:?}"))?;
+        if proof.time.abs_diff(now) > SKEW {
+            return Err(format!(
+                "the clock of {client:?} is more than {SKEW} s off, or the log-in is a replay"
+            ));
+        }
+        self.remember(now, proof.time, authenticator.bytes)
+            .map_err(|why| format!("the log-in of {client:?} {why}"))?;
+        let (user, key) =
+            (self.user(client, &service), proof.key.clone().unwrap_or_else(|| ticket.key.clone()));
+        let mut exchange = Exchange { user, key, sequence: proof.sequence, has_offered: false };
+        let token = if wants_reply { proof.reply(&ticket.key) } else { exchange.offer() };
+        Ok((exchange, token.ok_or("the answer cannot be encrypted")?))
+    }
+
+    /// Decrypts a ticket, and checks that it is valid now.
+    fn open(&self, service: &Principal, ticket: &Encrypted<'_>, now: u64) -> Result<Ticket, String> {
+        let suite = suite(ticket.kind).ok_or_else(|| {
+            format!(
+                "its ticket has the encryption type {}, but only 17 and 18 (AES) are supported",
+                ticket.kind
+            )
+        })?;
+        let keys = self.keys.iter().filter(|(owner, key)| owner == service && key.suite == suite);
+        let plain = keys.filter_map(|(_, key)| key.decrypt(TICKET, ticket.bytes)).next();
+        let plain = plain.ok_or_else(|| format!("no key in the keytab opens its ticket for {service:?}"))?;
+        let ticket =
+            Ticket::parse(&plain).ok_or("its ticket is malformed, or its session key is not one of AES")?;
+        if ticket.is_invalid || ticket.valid_from > now + SKEW {
+            return Err(format!("the ticket of {:?} is not valid yet", ticket.client));
+        }
+        if ticket.valid_until + SKEW < now {
+            return Err(format!("the ticket of {:?} has expired", ticket.client));
+        }
+        Ok(ticket)
+    }
+
+    fn remember(&self, now: u64, time: u64, authenticator: &[u8]) -> Result<(), &'static str> {
+        let mut seen = self.seen.lock();
+        while seen.first().is_some_and(|(time, _)| time + SKEW < now) {
+            seen.pop_first();
+        }
+        if seen.len() >= MAX_REMEMBERED {
+            return Err("is one of too many within five minutes");
+        }
+        seen.insert((time, Sha256::digest(authenticator).into())).then_some(()).ok_or("is a replay")
+    }
+
+    /// Returns the id for ACLs. A client of another realm keeps its whole name, so that it cannot pass for a local one.
+    fn user(&self, client: &Principal, service: &Principal) -> String {
+        let is_local = client.realm == service.realm;
+        let parts = if is_local && !self.keeps_host { 1 } else { client.names.len() };
+        client.text(parts, self.keeps_realm || !is_local)
+    }
+}
+
+impl fmt::Debug for Kerberos {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Kerberos(..)")
+    }
+}
+
+impl Exchange {
+    /// Handles a further token. Returns the server's token, or else the user once the exchange is complete.
+    pub(super) fn step(&mut self, token: &[u8]) -> Result<(Option<Vec<u8>>, Option<String>), String> {
+        if !self.has_offered {
+            return Ok((Some(self.offer().ok_or("the answer cannot be signed")?), None));
+        }
+        match self.key.unwrap(token).as_deref() {
+            Some([NO_LAYER, _, _, _, ..]) => Ok((None, Some(self.user.clone()))),
+            Some(_) => Err(format!("{:?} asks for a security layer; use TLS for that", self.user)),
+            None => Err(format!("the last token of {:?} has a wrong signature", self.user)),
+        }
+    }
+
+    /// Returns the token that offers no security layer.
+    fn offer(&mut self) -> Option<Vec<u8>> {
+        self.has_offered = true;
+        self.key.wrap(SERVER_WRAP, self.sequence, &[NO_LAYER, 0, 0, 0])
+    }
+}
+
+impl Key {
+    fn new(kind: u32, bytes: &[u8]) -> Option<Self> {
+        let suite = suite(kind).filter(|suite| suite.cipher().key_size() == bytes.len())?;
+        Some(Self { suite, bytes: bytes.to_vec() })
+    }
+
+    fn decrypt(&self, usage: i32, bytes: &[u8]) -> Option<Vec<u8>> {
+        self.suite.cipher().decrypt(&self.bytes, usage, bytes).ok()
+    }
+
+    /// Signs a wrap token. Its two counts are not signed (RFC 4121, section 4.2.4).
+    fn sign(&self, usage: i32, payload: &[u8], flags: u8, sequence: &[u8]) -> Option<Vec<u8>> {
+        let signed = [payload, &[5, 4, flags, 0xff, 0, 0, 0, 0], sequence].concat();
+        self.suite.cipher().checksum_type().hasher().checksum(&self.bytes, usage, &signed).ok()
+    }
+
+    /// Returns a wrap token without encryption.
+    fn wrap(&self, usage: i32, sequence: u32, payload: &[u8]) -> Option<Vec<u8>> {
+        let (flags, sequence) = (u8::from(usage == SERVER_WRAP), u64::from(sequence).to_be_bytes());
+        let signature = self.sign(usage, payload, flags, &sequence)?;
+        Some(
+            [&[5, 4, flags, 0xff, 0, signature.len() as u8, 0, 0][..], &sequence, payload, &signature]
+                .concat(),
+        )
+    }
+
+    /// Returns the payload of a client's wrap token without encryption.
+    fn unwrap(&self, token: &[u8]) -> Option<Vec<u8>> {
+        let (&[5, 4, 0, 0xff, 0, signature_len, high, low, ref sequence @ ..], rest) =
+            token.split_first_chunk::<16>()?
+        else {
+            return None;
+        };
+        let mut rest = rest.to_vec();
+        let rotation = usize::from(u16::from_be_bytes([high, low])).checked_rem(rest.len())?;
+        rest.rotate_left(rotation);
+        let signature = rest.split_off(rest.len().checked_sub(signature_len.into())?);
+        bool::from(self.sign(CLIENT_WRAP, &rest, 0, sequence)?.ct_eq(&signature)).then_some(rest)
+    }
+}
+
+fn suite(kind: u32) -> Option<CipherSuite> {
+    match kind {
+        17 => Some(CipherSuite::Aes128CtsHmacSha196),
+        18 => Some(CipherSuite::Aes256CtsHmacSha196),
+        _ => None,
+    }
+}

@@ -1,0 +1,110 @@
+//! Tickets that no KDC would issue. `tests/interop/sasl.py` uses a real KDC and ZooKeeper's Java client.
+
+use std::time::Duration;
+
+use der::Encode as _;
+use der::asn1::GeneralizedTime;
+
+use super::message::{APPLICATION, MECHANISM, encrypt, item, message, sequence};
+use super::*;
+
+const NOW: u64 = 1_800_000_000;
+
+fn key(byte: u8) -> Key {
+    Key::new(18, &[byte; 32]).unwrap()
+}
+
+fn keytab() -> Vec<u8> {
+    let entry =
+        [&b"\0\x02\0\x04HERE\0\x09zookeeper\0\x02zk"[..], &[0; 9], b"\0\x12\0\x20", &[1; 32]].concat();
+    [&b"\x05\x02\xff\xff\xff\xfe??"[..], &(entry.len() as u32).to_be_bytes(), &entry].concat()
+}
+
+#[derive(Clone, Copy)]
+struct Attempt {
+    realm: &'static str,
+    service_key: u8,
+    session_key: u8,
+    prover: &'static str,
+    valid: (u64, u64),
+    time: u64,
+}
+
+const GOOD: Attempt = Attempt {
+    realm: "HERE",
+    service_key: 1,
+    session_key: 2,
+    prover: "ann",
+    valid: (NOW - 9, NOW + 9),
+    time: NOW,
+};
+
+impl Attempt {
+    fn token(self) -> Vec<u8> {
+        let text = |text: &str| item(0x1b, text.as_bytes()).unwrap();
+        let name =
+            |parts: [&str; 2]| sequence(&[(1, &item(0x30, &parts.map(text).concat()).unwrap())]).unwrap();
+        let time =
+            |at| GeneralizedTime::from_unix_duration(Duration::from_secs(at)).unwrap().to_der().unwrap();
+        let (flags, realm) = (item(3, &[0; 5]).unwrap(), text(self.realm));
+        let session = sequence(&[(0, &18_u8.to_der().unwrap()), (1, &item(4, &[2; 32]).unwrap())]).unwrap();
+        let (client, from, until) = (name(["ann", "pc"]), time(self.valid.0), time(self.valid.1));
+        let part =
+            message(3, &[(0, &flags), (1, &session), (2, &realm), (3, &client), (5, &from), (7, &until)])
+                .unwrap();
+        let part = encrypt(&key(self.service_key), TICKET, &part).unwrap();
+        let ticket = message(1, &[(1, &text("HERE")), (2, &name(["zookeeper", "zk"])), (3, &part)]).unwrap();
+        let proof =
+            message(2, &[(1, &realm), (2, &name([self.prover, "pc"])), (5, &time(self.time))]).unwrap();
+        let proof = encrypt(&key(self.session_key), AUTHENTICATOR, &proof).unwrap();
+        let request = message(14, &[(2, &flags), (3, &ticket), (4, &proof)]).unwrap();
+        item(APPLICATION, &[MECHANISM, &[1, 0], &request].concat()).unwrap()
+    }
+}
+
+fn service() -> Kerberos {
+    Kerberos::new(&keytab(), "zookeeper/zk").unwrap()
+}
+
+fn log_in(service: &Kerberos, token: &[u8], signer: u8) -> Result<String, String> {
+    let (mut exchange, _) = service.accept(WallTime::from_millis(NOW as i64 * 1_000), token)?;
+    Ok(exchange.step(&key(signer).wrap(CLIENT_WRAP, 0, &[NO_LAYER, 0, 0, 0]).unwrap())?.1.unwrap())
+}
+
+#[test]
+fn only_names_of_the_own_realm_are_shortened() {
+    let short = || service().without_host().without_realm();
+    assert_eq!(log_in(&service(), &GOOD.token(), 2).unwrap(), "ann/pc@HERE");
+    assert_eq!(log_in(&short(), &GOOD.token(), 2).unwrap(), "ann");
+    assert_eq!(log_in(&short(), &Attempt { realm: "THERE", ..GOOD }.token(), 2).unwrap(), "ann/pc@THERE");
+}
+
+#[test]
+fn wrong_log_in_is_refused_with_its_reason() {
+    let (service, replayed) = (service(), GOOD.token());
+    log_in(&service, &replayed, 2).unwrap();
+    for (token, signer, reason) in [
+        (replayed, 2, "is a replay"),
+        (Attempt { valid: (0, NOW - SKEW - 1), ..GOOD }.token(), 2, "has expired"),
+        (Attempt { valid: (NOW + SKEW + 1, NOW + 999), ..GOOD }.token(), 2, "not valid yet"),
+        (Attempt { time: NOW - SKEW - 1, ..GOOD }.token(), 2, "more than 300 s off"),
+        (Attempt { service_key: 3, ..GOOD }.token(), 2, "no key in the keytab opens"),
+        (Attempt { session_key: 3, ..GOOD }.token(), 2, "lacks the key"),
+        (Attempt { prover: "eve", ..GOOD }.token(), 2, "lacks the key"),
+        (GOOD.token(), 3, "wrong signature"),
+    ] {
+        let error = log_in(&service, &token, signer).unwrap_err();
+        assert!(error.contains(reason), "{reason}: {error}");
+    }
+}
+
+#[test]
+fn cut_tokens_and_keytabs_are_refused() {
+    let (token, keytab) = (GOOD.token(), keytab());
+    assert!((0..token.len()).all(|len| log_in(&service(), &token[..len], 2).is_err()));
+    assert!((0..keytab.len()).all(|len| Kerberos::new(&keytab[..len], "*").is_err()));
+    assert_eq!(
+        Kerberos::new(&keytab, "other").unwrap_err(),
+        KeytabError::NoKey(vec!["zookeeper/zk@HERE".to_owned()])
+    );
+}

@@ -1,0 +1,25 @@
+//! Reports the server's state to systemd. Without systemd, this does nothing.
+
+use std::time::Duration;
+
+use quorate::Node;
+use sd_notify::NotifyState;
+use tokio::time::timeout;
+
+/// Reports that the server is ready once it serves. If it has loaded its data but finds no quorum within `patience`, it is reported
+/// as ready too: otherwise the first server of an ensemble would block the command that goes on to start the second.
+pub(super) async fn report(node: Node, patience: Duration) {
+    if std::env::var_os("NOTIFY_SOCKET").is_none() || node.status().await.is_err() {
+        return;
+    }
+    drop(timeout(patience, node.until(|status| status.serving)).await);
+    let mut last = None;
+    while let Ok(status) = node.until(|status| Some((status.serving, status.role)) != last).await {
+        last = Some((status.serving, status.role));
+        let text =
+            if status.serving { format!("serves as {}", status.role) } else { "has no quorum".to_owned() };
+        if let Err(error) = sd_notify::notify(&[NotifyState::Ready, NotifyState::Status(&text)]) {
+            tracing::warn!("cannot notify systemd: {error}");
+        }
+    }
+}

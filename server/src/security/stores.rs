@@ -1,0 +1,181 @@
+//! Reads key stores and trust stores of PEM, PKCS12 and JKS, and converts them to the PEM that the library takes.
+
+use std::path::Path;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
+use pkcs8::EncryptedPrivateKeyInfoRef;
+use quorate::transport::tcp::TlsConfig;
+use quorate_zookeeper::{ClientTls, ClientTlsConfig};
+use x509_parser::parse_x509_certificate;
+
+use super::jks;
+use crate::config::{ClientAuth, ClientTlsSettings, Properties, Store, Stores};
+use crate::input::{self, MAX_STORE_LEN};
+use crate::run::RunError;
+
+pub(super) const DAMAGED: &str = "it is damaged, or is not a file of PEM, PKCS12 or JKS";
+pub(super) const WRONG_PASSWORD: &str = "its password is wrong or missing";
+
+const CERTIFICATE: &str = "CERTIFICATE";
+const KEY: &str = "PRIVATE KEY";
+
+/// The content of a store, in DER.
+#[derive(Default)]
+pub(super) struct Content {
+    pub(super) key: Option<Vec<u8>>,
+    /// The label of the key in PEM, unless it is PKCS8.
+    key_label: Option<String>,
+    pub(super) chain: Vec<Vec<u8>>,
+    /// The certificates that are trusted, if this is a trust store.
+    pub(super) others: Vec<Vec<u8>>,
+}
+
+/// The files of one side of TLS, as PEM.
+#[derive(Clone)]
+pub(crate) struct Pem {
+    pub(crate) chain: Bytes,
+    pub(crate) key: Bytes,
+    pub(crate) authorities: Option<Bytes>,
+    /// When the own certificate became valid and when it expires, in seconds since 1970.
+    pub(crate) validity: (i64, i64),
+}
+
+impl Pem {
+    pub(crate) fn read(stores: &Stores) -> Result<Self, RunError> {
+        let own = &stores.own;
+        let mut content = read(own, &own.file)?;
+        if let Some(file) = &stores.key {
+            content = Content { chain: content.chain, ..read(own, file)? };
+        }
+        let Some(key) = &content.key else {
+            let cause =
+                format!("it has no private key; if that is in another file, write {}.keyLocation", own.name);
+            return Err(unusable(stores.key.as_ref().unwrap_or(&own.file), cause));
+        };
+        let first = content.chain.first().and_then(|der| parse_x509_certificate(der).ok());
+        let (_, first) = first.ok_or_else(|| unusable(&own.file, "it has no certificate for its key"))?;
+        Ok(Self {
+            chain: encode(CERTIFICATE, &content.chain),
+            key: encode(content.key_label.as_deref().unwrap_or(KEY), std::slice::from_ref(key)),
+            authorities: stores.trusted.as_ref().map(read_authorities).transpose()?,
+            validity: (first.validity().not_before.timestamp(), first.validity().not_after.timestamp()),
+        })
+    }
+
+    pub(crate) fn for_peers(self) -> TlsConfig {
+        TlsConfig { authorities: self.authorities.unwrap_or_default(), chain: self.chain, key: self.key }
+    }
+
+    pub(crate) fn for_clients(self, auth: ClientAuth) -> ClientTlsConfig {
+        let client_authorities = self.authorities.filter(|_| auth != ClientAuth::None);
+        let require_client_certificate = auth == ClientAuth::Need;
+        ClientTlsConfig { chain: self.chain, key: self.key, client_authorities, require_client_certificate }
+    }
+
+    pub(crate) fn acceptor(self, settings: &ClientTlsSettings) -> Result<ClientTls, RunError> {
+        let has = |list: &[String], name: &str| list.is_empty() || list.iter().any(|listed| listed == name);
+        let is_allowed =
+            |protocol: &str, suite: &str| has(&settings.protocols, protocol) && has(&settings.suites, suite);
+        Ok(ClientTls::with_cipher_suites(&self.for_clients(settings.client_auth), is_allowed)?)
+    }
+}
+
+pub(crate) fn read_authorities(store: &Store) -> Result<Bytes, RunError> {
+    let Content { chain, others: mut all, .. } = read(store, &store.file)?;
+    // As in Java, the certificate of a key is trusted too.
+    let own = chain.into_iter().next().filter(|own| !all.contains(own));
+    all.extend(own);
+    if all.is_empty() {
+        Err(unusable(&store.file, "it has no certificate"))
+    } else {
+        Ok(encode(CERTIFICATE, &all))
+    }
+}
+
+fn read(store: &Store, file: &Path) -> Result<Content, RunError> {
+    let password = match &store.password_file {
+        Some(file) => input::read_secret(file)?,
+        None => store.password.as_ref().map(|secret| secret.0.clone()).unwrap_or_default(),
+    };
+    let bytes = input::read(file, MAX_STORE_LEN)?;
+    let content = if bytes.starts_with(jks::MAGIC) {
+        jks::read(&bytes, &password)
+    } else if matches!(bytes[..], [0x30, 0x80..=0x84, ..]) {
+        pkcs12(&bytes, &password)
+    } else {
+        pem(&Properties::decode(bytes), &password)
+    };
+    content.map_err(|cause| match cause {
+        WRONG_PASSWORD => unusable(file, format!("{cause}; check {}.password", store.name)),
+        _ => unusable(file, cause),
+    })
+}
+
+fn unusable(file: &Path, cause: impl Into<String>) -> RunError {
+    RunError::Unusable { file: file.to_owned(), cause: cause.into() }
+}
+
+fn pkcs12(bytes: &[u8], password: &str) -> Result<Content, &'static str> {
+    use p12_keystore::error::Error;
+    let open = |policy| {
+        KeyStore::from_pkcs12(bytes, password, policy).map_err(|error| match error {
+            Error::MacError(_) | Error::UnpadError | Error::Pkcs5Error(_) => WRONG_PASSWORD,
+            Error::UnsupportedEncryptionScheme | Error::UnsupportedMacAlgorithm => {
+                "its encryption is not supported; convert it to PEM with openssl pkcs12"
+            }
+            _ => DAMAGED,
+        })
+    };
+    let (mut store, mut content) = (open(Pkcs12ImportPolicy::Strict)?, Content::default());
+    match store.private_key_chain() {
+        Some((_, own)) => {
+            content.key = Some(own.key().as_der().to_vec());
+            content.chain = own.certs().iter().map(|certificate| certificate.as_der().to_vec()).collect();
+        }
+        // Only keytool marks certificates as trusted.
+        None => store = open(Pkcs12ImportPolicy::Raw)?,
+    }
+    for (_, entry) in store.entries() {
+        if let KeyStoreEntry::Certificate(certificate) = entry {
+            content.others.push(certificate.as_der().to_vec());
+        }
+    }
+    Ok(content)
+}
+
+/// Reads the blocks of PEM, however their lines are broken or indented.
+fn pem(text: &str, password: &str) -> Result<Content, &'static str> {
+    let mut content = Content::default();
+    let blocks: Vec<_> = text.split("-----BEGIN ").skip(1).collect();
+    for block in &blocks {
+        let (label, rest) = block.split_once("-----").ok_or(DAMAGED)?;
+        let (body, _) =
+            rest.split_once("-----END ").ok_or("a block of PEM has no end, so the file may be cut off")?;
+        if body.contains("ENCRYPTED") {
+            return Err("its key is encrypted in OpenSSL's old way; convert it with openssl pkcs8 -topk8");
+        }
+        let der = STANDARD.decode(body.split_whitespace().collect::<String>()).map_err(|_| DAMAGED)?;
+        match label {
+            CERTIFICATE | "X509 CERTIFICATE" => content.chain.push(der),
+            "ENCRYPTED PRIVATE KEY" => {
+                let old = "the encryption of its key is not supported; convert it with openssl pkcs8 -topk8 -v2 aes256";
+                let info = EncryptedPrivateKeyInfoRef::try_from(&der[..]).map_err(|_| old)?;
+                content.key = Some(info.decrypt(password).map_err(|_| WRONG_PASSWORD)?.as_bytes().to_vec());
+            }
+            _ if label.ends_with(KEY) => {
+                (content.key, content.key_label) = (Some(der), Some(label.to_owned()))
+            }
+            _ => {}
+        }
+    }
+    content.others.clone_from(&content.chain);
+    if blocks.is_empty() { Err(DAMAGED) } else { Ok(content) }
+}
+
+fn encode(label: &str, items: &[Vec<u8>]) -> Bytes {
+    let block = |der| format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", STANDARD.encode(der));
+    items.iter().map(block).collect::<String>().into()
+}

@@ -1,0 +1,75 @@
+//! `quorate top`: shows the largest subtrees, and the busiest clients of one server.
+
+use std::error::Error;
+use std::fmt::Write as _;
+use std::io::Read as _;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use serde_json::Value;
+
+use crate::admin::command;
+use crate::config::ZooCfg;
+use crate::console::{self, errln};
+use crate::input::MAX_STORE_LEN;
+use crate::run::Setup;
+
+/// How many clients are shown.
+const CLIENTS: usize = 20;
+
+/// The options of `quorate top`.
+#[derive(clap::Args, Clone, Debug)]
+pub(crate) struct TopOptions {
+    /// The configuration file of the running server
+    #[arg(value_name = "ZOO_CFG")]
+    config: PathBuf,
+    /// The node whose children are compared
+    #[arg(default_value = "/")]
+    path: String,
+}
+
+pub(crate) fn main(options: &TopOptions) -> ExitCode {
+    match text(options) {
+        Ok(text) => console::result(&text),
+        Err(error) => {
+            errln!("quorate: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn text(TopOptions { config, path }: &TopOptions) -> Result<String, Box<dyn Error>> {
+    let cfg = Setup::load(config)?.cfg;
+    let escaped: String = path.bytes().map(|byte| format!("%{byte:02X}")).collect();
+    let (largest, facts) = (ask(&cfg, &format!("/api/largest?path={escaped}"))?, ask(&cfg, "/api/facts")?);
+    let cell = |row: &Value, name| {
+        row.get(name)
+            .map_or_else(String::new, |value| value.as_str().map_or_else(|| value.to_string(), str::to_owned))
+    };
+    let rows = |answer: &Value, name| answer.get(name).and_then(Value::as_array).cloned().unwrap_or_default();
+    let mut text = format!("{:>12}  subtree\n", "nodes");
+    for row in rows(&largest, "subtrees") {
+        writeln!(text, "{:>12}  {}", cell(&row, "nodes"), cell(&row, "path"))?;
+    }
+    writeln!(
+        text,
+        "{}\n{:>12}  {:>12}  {:<18}  client",
+        cell(&largest, "note"),
+        "requests",
+        "sent",
+        "session"
+    )?;
+    for row in rows(&facts, "connections").iter().take(CLIENTS) {
+        let [received, sent, session, address] =
+            ["received", "sent", "session", "address"].map(|name| cell(row, name));
+        writeln!(text, "{received:>12}  {sent:>12}  {session:<18}  {address}")?;
+    }
+    Ok(text)
+}
+
+fn ask(cfg: &ZooCfg, path: &str) -> Result<Value, Box<dyn Error>> {
+    match command::ask(cfg, &format!("GET {path}"), &[])? {
+        (200, body) => Ok(serde_json::from_reader(body.take(MAX_STORE_LEN))?),
+        (_, body) => Err(command::text(body)?.into()),
+    }
+}
