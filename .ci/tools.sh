@@ -33,17 +33,25 @@ need_cargo_program() {
     PATH=$root/bin:$PATH
 }
 
-# The same, but takes the program from conda-forge where micromamba is installed.
-need_prebuilt_cargo_program() {
-    local root=$tools/$1-$2
+# need_conda_program PROGRAM PACKAGE VERSION: puts a program from conda-forge on the PATH, where micromamba is installed.
+need_conda_program() {
+    local root=$tools/$1-$3
     if [ ! -x "$root/bin/$1" ] && command -v micromamba >/dev/null; then
-        step micromamba create --yes --quiet --prefix "$root" --channel conda-forge "$1=$2" || rm -rf "$root"
+        step micromamba create --yes --quiet --prefix "$root" --channel conda-forge "$2=$3" || rm -rf "$root"
     fi
+    PATH=$root/bin:$PATH
+}
+
+# Like `need_cargo_program`, but prefers the build of conda-forge.
+need_prebuilt_cargo_program() {
+    need_conda_program "$1" "$1" "$2"
     need_cargo_program "$@"
 }
 
-# need_debian_program PROGRAM PACKAGE: installs a missing program, if root runs this on Debian. The caller skips what it cannot run.
+# need_debian_program PROGRAM PACKAGE: installs a missing program or file, if root runs this on Debian. The caller skips what it
+# cannot run.
 need_debian_program() {
+    [[ $1 == /* && -e $1 ]] && return
     PATH=$PATH:/usr/sbin:/sbin command -v "$1" >/dev/null && return
     [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null || return 0
     step apt-get update --quiet
@@ -52,9 +60,9 @@ need_debian_program() {
 
 has_python() { command -v python3 >/dev/null && python3 -c 'import ensurepip' 2>/dev/null; }
 
-# Sets `python` to an interpreter that has kazoo, ruff and mypy.
+# Sets `python` to an interpreter that has kazoo, PyYAML, ruff and mypy.
 need_python() {
     python=$tools/python/bin/python
     "$python" -m pip --version >/dev/null 2>&1 || step python3 -m venv --clear "$tools/python"
-    step "$python" -m pip install --quiet --disable-pip-version-check kazoo==2.11.0 mypy==2.5.0 ruff==0.17.8
+    step "$python" -m pip install --quiet --disable-pip-version-check kazoo==2.11.0 mypy==2.5.0 pyyaml==6.0.3 ruff==0.17.8
 }

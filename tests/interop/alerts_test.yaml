@@ -1,0 +1,61 @@
+# For `promtool test rules`: a healthy server raises no alert, and one with every fault raises them all.
+rule_files: [../../deploy/monitoring/alerts.yaml]
+evaluation_interval: 1m
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="quorate"}', values: 1+0x3000}
+      - {series: 'serving{job="quorate"}', values: 1+0x3000}
+      - {series: 'synced_followers{job="quorate"}', values: 2+0x3000}
+      - {series: 'quorum_size{job="quorate"}', values: 3+0x3000}
+      - {series: 'other_ensemble_servers{job="quorate"}', values: 0+0x3000}
+      - {series: 'problems{job="quorate"}', values: 0+0x3000}
+      - {series: 'configured_members_differ{job="quorate"}', values: 0+0x3000}
+      - {series: 'looking_count{job="quorate"}', values: 1+0x3000}
+      - {series: 'learner_lag{job="quorate"}', values: 20+0x3000}
+      - {series: 'fsynctime_sum{job="quorate"}', values: 0+200x3000}
+      - {series: 'fsynctime_count{job="quorate"}', values: 0+100x3000}
+      - {series: 'free_disk_bytes{job="quorate"}', values: 5e9+0x3000}
+      - {series: 'snapshot_error_count{job="quorate"}', values: 1+0x3000}
+      - {series: 'connection_rejected{job="quorate"}', values: 7+0x3000}
+      - {series: 'certificate_expiry{job="quorate"}', values: 0+0x3000}
+      - {series: 'last_backup{job="quorate"}', values: 0+0x3000}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 49h, exp_samples: []}
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="quorate"}', values: 0+0x3000}
+      - {series: 'serving{job="quorate"}', values: 0+0x3000}
+      - {series: 'synced_followers{job="quorate"}', values: 1+0x3000}
+      - {series: 'quorum_size{job="quorate"}', values: 3+0x3000}
+      - {series: 'other_ensemble_servers{job="quorate"}', values: 1+0x3000}
+      - {series: 'problems{job="quorate"}', values: 1+0x3000}
+      - {series: 'configured_members_differ{job="quorate"}', values: 1+0x3000}
+      - {series: 'looking_count{job="quorate"}', values: 0+60x3000}
+      - {series: 'learner_lag{job="quorate"}', values: 50000+0x3000}
+      - {series: 'fsynctime_sum{job="quorate"}', values: 0+50000x3000}
+      - {series: 'fsynctime_count{job="quorate"}', values: 0+100x3000}
+      - {series: 'free_disk_bytes{job="quorate"}', values: 1e8+0x3000}
+      - {series: 'snapshot_error_count{job="quorate"}', values: 0+1x3000}
+      - {series: 'connection_rejected{job="quorate"}', values: 0+1x3000}
+      - {series: 'certificate_expiry{job="quorate"}', values: 500000+0x3000}
+      - {series: 'last_backup{job="quorate"}', values: 1+0x3000}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 49h
+        exp_samples:
+          - {labels: '{alertname="QuorateNoQuorum"}', value: 1}
+          - {labels: '{alertname="QuorateServerDown"}', value: 1}
+          - {labels: '{alertname="QuorateServerNotServing"}', value: 1}
+          - {labels: '{alertname="QuorateVoterMissing"}', value: 1}
+          - {labels: '{alertname="QuorateTwoEnsembles"}', value: 1}
+          - {labels: '{alertname="QuorateOperatorNeeded"}', value: 1}
+          - {labels: '{alertname="QuorateMembersDiffer"}', value: 1}
+          - {labels: '{alertname="QuorateElectionsRepeat"}', value: 1}
+          - {labels: '{alertname="QuorateLearnerLags"}', value: 1}
+          - {labels: '{alertname="QuorateDiskSlow"}', value: 1}
+          - {labels: '{alertname="QuorateDiskAlmostFull"}', value: 1}
+          - {labels: '{alertname="QuorateSnapshotsFail"}', value: 1}
+          - {labels: '{alertname="QuorateConnectionsRejected"}', value: 1}
+          - {labels: '{alertname="QuorateCertificateExpires"}', value: 1}
+          - {labels: '{alertname="QuorateBackupOld"}', value: 1}
