@@ -1,8 +1,10 @@
 use std::fs;
 use std::path::Path;
 
+use tokio::process::Command;
+
 use super::client::Client;
-use super::harness::{TempDir, TestServer, run, wait_until};
+use super::harness::{PROGRAM, TempDir, TestServer, run, wait_until};
 
 /// Waits until a line of the server's metrics starts with `start`.
 async fn until_metric(server: &TestServer, start: &str) {
@@ -25,6 +27,11 @@ async fn backup_of_a_running_server_is_restored_on_another_one() {
     assert_eq!(client.restrict_access("/kept").await, Some(0));
     let (code, text) = run(&[backup, &server.file, &file]).await;
     assert_eq!(code, Some(0), "{text}");
+    let piped = Command::new(PROGRAM).arg(backup).arg(&server.file).arg("-").output().await.unwrap();
+    assert!(
+        piped.status.success() && quorate::backup::check_stream(&mut &piped.stdout[..]).is_ok(),
+        "{piped:?}"
+    );
     assert_eq!(server.get("/backup").await.0, 401, "a backup request without the key must be refused");
 
     let restore = Path::new("restore");

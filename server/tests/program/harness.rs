@@ -1,3 +1,4 @@
+use std::ffi::OsStr;
 use std::fs;
 use std::future::Future;
 use std::net::TcpListener;
@@ -139,6 +140,13 @@ impl TestServer {
     pub(crate) fn run_limited(&mut self, files: &str) {
         let mut command = Command::new("sh");
         command.args(["-c", &format!("ulimit {files}; exec \"$0\" \"$@\""), PROGRAM]);
+        self.spawn(command, &[]);
+    }
+
+    /// Like `run`, with a variable in the environment.
+    pub(crate) fn run_with_variable(&mut self, name: &str, value: impl AsRef<OsStr>) {
+        let mut command = Command::new(PROGRAM);
+        command.env(name, value);
         self.spawn(command, &[]);
     }
 

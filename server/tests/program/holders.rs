@@ -80,3 +80,22 @@ async fn invalid_path_or_server_is_an_error_that_names_it() {
         assert!(error.starts_with("quorate: ") && error.contains(named), "{error}");
     }
 }
+
+#[tokio::test]
+async fn latch_of_curator_is_shown_and_a_hidden_holder_is_not_called_absent() {
+    let dir = TempDir::new();
+    let mut server = TestServer::standalone(&dir, "");
+    server.run();
+    server.mode().await;
+    let address = format!("127.0.0.1:{}", server.client);
+    let client = client(&address).await;
+    client.create("/latch", "").await.unwrap();
+    let node = client.create("/latch/_c_1-latch-", "ann").sequential().await.unwrap();
+    assert!(run(&["leader", "/latch", "--server", &address]).await.contains("leads  ann"));
+
+    client.add_auth("digest", "ann:pw").await.unwrap();
+    client.set_acl(node.path, quorate::Acl::creator_only()).await.unwrap();
+    let shown =
+        Command::new(PROGRAM).args(["leader", "/latch", "--server", &address]).output().await.unwrap();
+    assert!(!shown.status.success() && shown.stdout.is_empty(), "{shown:?}");
+}

@@ -19,6 +19,7 @@ mod harness;
 mod holders;
 mod load;
 mod members;
+mod monitors;
 mod observe;
 mod output;
 mod process;

@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorate::types::{Lifetime, SessionId, WallTime};
+use quorate::types::{Lifetime, SessionId, WallTime, Zxid};
 
-use super::database::Database;
+use super::database::{Database, Node, Stat};
 use super::directory::{self, Loaded};
 use super::password::password_of;
-use super::{ReadError, read};
+use super::{Findings, ReadError, read};
+use crate::record::{Decoder, Record as _};
 
 /// The names of the fixtures. A real ZooKeeper 3.8 wrote both data directories while several sessions were writing nodes of all
 /// kinds. The second directory uses the format of version 3.5. The fixtures were generated with `import_zookeeper.py
@@ -161,4 +162,27 @@ fn compressed_snapshot_is_read() {
     let loaded = copy.load().unwrap();
     assert!(loaded.damaged_snapshots.is_empty());
     assert_eq!(lines(&loaded.database), expected);
+}
+
+/// Returns a database with one node.
+fn with_node(path: &str, data: &'static str) -> Database {
+    let stat = Stat::decode(&mut Decoder::new(vec![0; 60].into())).unwrap();
+    let (mut database, node) = (Database::default(), Node { data: Some(data.into()), acl: None, stat });
+    database.insert(path.into(), node);
+    database
+}
+
+#[test]
+fn digest_of_a_machine_whose_charset_is_ascii_is_accepted() {
+    let digest_of = |path| with_node(path, "").digest(Zxid::ZERO);
+    assert!(with_node("/größe", "").has_digest(digest_of("/gr??e")));
+    assert!(!with_node("/größe", "").has_digest(digest_of("/gr?e")));
+}
+
+#[test]
+fn only_hard_quotas_are_found() {
+    let found =
+        |limits| Findings::of(&with_node("/zookeeper/quota/app/zookeeper_limits", limits)).hard_quotas;
+    assert_eq!(found("count=-1,bytes=-1=;byteHardLimit=-1;countHardLimit=2"), ["/app".to_owned()].into());
+    assert!(found("count=5,bytes=-1=;byteHardLimit=-1;countHardLimit=-1").is_empty());
 }

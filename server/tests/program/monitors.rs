@@ -1,0 +1,96 @@
+//! What monitors, supervisors and operators' scripts read.
+
+use std::fs;
+use std::path::Path;
+
+use serde_json::Value;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpStream, UnixDatagram};
+use tokio::time::timeout;
+
+use super::client::Client;
+use super::harness::{DEADLINE, TempDir, TestServer, free_ports, run, wait_until};
+
+async fn ask(server: &TestServer, word: &str) -> String {
+    let mut stream = TcpStream::connect(("127.0.0.1", server.client)).await.unwrap();
+    stream.write_all(word.as_bytes()).await.unwrap();
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await.unwrap();
+    answer
+}
+
+#[tokio::test]
+async fn words_and_commands_of_a_leader_have_the_fields_of_zookeeper() {
+    let dir = TempDir::new();
+    let mut server = TestServer::ensemble(&dir, &[""], "standaloneEnabled=false\n").remove(0);
+    // `status` needs `srvr`, which is not listed.
+    server.run_with_variable("JVMFLAGS", "-Xmx1g -Dzookeeper.4lw.commands.whitelist=mntr,conf");
+    assert_eq!(server.mode().await, "leader");
+    for (word, field) in
+        [("mntr", "zk_pending_syncs\t0"), ("mntr", "zk_leader_uptime\t"), ("conf", "server.1=")]
+    {
+        let answer = ask(&server, word).await;
+        assert!(answer.contains(field), "{field}: {answer}");
+    }
+    let conf: Value = serde_json::from_str(&server.get("/commands/conf").await.1).unwrap();
+    assert_eq!((&conf["client_port"], &conf["tick_time"]), (&server.client.into(), &500.into()), "{conf}");
+}
+
+#[tokio::test]
+async fn leader_shows_the_lag_of_each_follower() {
+    let dir = TempDir::new();
+    let mut servers = TestServer::three(&dir, "");
+    servers[1..].iter_mut().for_each(TestServer::run);
+    let leader = if servers[1].mode().await == "leader" { 1 } else { 2 };
+    let (server, follower) = (&servers[leader], 4 - leader);
+    server.until_get("/metrics", 200, &format!("\nlearner_lag{{server=\"{follower}\"}} 0\n")).await;
+    let text = server.wait_for_command("members").await;
+    assert!(
+        text.contains("transactions behind, and was heard") && text.contains("Server 1 is not connected"),
+        "{text}"
+    );
+}
+
+#[tokio::test]
+async fn systemd_is_told_when_the_server_serves() {
+    let dir = TempDir::new();
+    // The path of a socket must be short.
+    let path = std::env::temp_dir().join(format!("quorate-notify-{}", std::process::id()));
+    let (systemd, mut message) = (UnixDatagram::bind(&path).unwrap(), [0; 256]);
+    let mut server = TestServer::standalone(&dir, "initLimit=7200\n");
+    server.run_with_variable("NOTIFY_SOCKET", &path);
+    let len = timeout(DEADLINE, systemd.recv(&mut message)).await.unwrap().unwrap();
+    fs::remove_file(path).unwrap();
+    assert!(message[..len].starts_with(b"READY=1\nSTATUS=serves"), "{:?}", str::from_utf8(&message[..len]));
+}
+
+#[tokio::test]
+async fn dynamic_file_and_client_port_follow_the_members() {
+    let (dir, [quorum, moved]) = (TempDir::new(), free_ports());
+    let dynamic = dir.0.join("zoo.cfg.dynamic");
+    let mut server =
+        TestServer::standalone(&dir, "standaloneEnabled=false\ninitLimit=7200\nsyncLimit=7200\n");
+    let line = |port| format!("server.1=127.0.0.1:{quorum}:1:participant;127.0.0.1:{port}");
+    fs::write(&dynamic, line(server.client)).unwrap();
+    fs::write(server.data.join("myid"), "1").unwrap();
+    server.add(&format!("dynamicConfigFile={}\n", dynamic.display()));
+    server.run();
+    server.mode().await;
+    let (code, text) = run(&[Path::new("join"), &server.file, line(moved).as_ref()]).await;
+    assert_eq!(code, Some(0), "{text}");
+    assert_eq!(Client::connect(moved).await.sync().await, Some(0));
+    wait_until("the file is rewritten", || async { fs::read_to_string(&dynamic).ok()?.find(&line(moved)) })
+        .await;
+}
+
+#[tokio::test]
+async fn large_log_of_a_background_server_is_rotated() {
+    let dir = TempDir::new();
+    let server = TestServer::standalone(&dir, "");
+    let log = server.data.join("quorate.log");
+    fs::File::create(&log).unwrap().set_len(65 << 20).unwrap();
+    server.command("start").await;
+    wait_until("the log is rotated", || async { fs::metadata(server.data.join("quorate.log.1")).ok() }).await;
+    server.wait_for_command("stop").await;
+    assert!(fs::read_to_string(log).unwrap().contains("the server has stopped"));
+}
