@@ -1,5 +1,6 @@
 //! `quorate check`: finds everything that would keep a server from starting or from importing ZooKeeper's data. Changes nothing.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -64,20 +65,30 @@ impl Report {
     fn check_all(&mut self, Parsed { cfg, additions, problems, warnings }: Parsed) {
         problems.iter().for_each(|problem| self.problem(problem));
         warnings.iter().for_each(|warning| self.note(warning));
-        self.check(login::access(&additions.login));
+        let access = login::access(&additions.login, |text| self.note(text));
+        self.check(access);
+        self.check_ports(&cfg);
+        if let Some(backups) = cfg.backups.as_ref().filter(|backups| !backups.dir.is_dir()) {
+            self.problem(format!(
+                "backup.dir={}: there is no such directory; create it",
+                backups.dir.display()
+            ));
+        }
         for tls in additions.client_tls.iter().chain(&additions.admin.tls) {
             if let Some(pem) = self.check_stores(&tls.stores) {
                 self.check(pem.acceptor(tls));
             }
         }
-        let has_peer_stores =
-            additions.peer_stores.as_ref().and_then(|stores| self.check_stores(stores)).is_some();
+        let peer_pem = additions.peer_stores.as_ref().and_then(|stores| self.check_stores(stores));
+        if peer_pem.as_ref().is_some_and(Pem::has_other_issuer) {
+            self.problem("no authority in ssl.quorum.trustStore has issued the certificate in ssl.quorum.keyStore; add it to the trust store, or the missing certificates to the key store");
+        }
         if cfg.data_dir.as_os_str().is_empty() {
             return;
         }
         if let Some(Setup { plan, .. }) = self.check(Setup::new(cfg.clone(), additions.clone(), Vec::new())) {
             plan.warnings.iter().for_each(|warning| self.note(warning));
-            if let Some(peers) = plan.peers.as_ref().filter(|_| has_peer_stores) {
+            if let Some(peers) = plan.peers.as_ref().filter(|_| peer_pem.is_some()) {
                 let (cluster, unused) = (plan.node.peer.cluster, (Ipv4Addr::LOCALHOST, 0).into());
                 self.check(run::peer_security(peers, additions.peer_stores.as_ref()).and_then(|security| {
                     Ok(TcpConfig::new(cluster, plan.server(), unused, peers.addresses.clone(), security)
@@ -87,6 +98,21 @@ impl Report {
         }
         if run::has_zookeeper_data(&cfg) {
             self.check_data(&cfg, &additions);
+        }
+    }
+
+    fn check_ports(&mut self, cfg: &ZooCfg) {
+        let ports = [
+            ("clientPort", cfg.clients.plain.as_ref().map(|plain| plain.port)),
+            ("secureClientPort", cfg.clients.secure.as_ref().map(|secure| secure.listen.port)),
+            ("admin.serverPort", cfg.admin.as_ref().map(|admin| admin.port)),
+            ("metricsProvider.httpPort", cfg.metrics.as_ref().map(|metrics| metrics.port)),
+        ];
+        let mut seen = BTreeMap::new();
+        for (key, port) in ports {
+            if let Some(other) = port.filter(|port| *port != 0).and_then(|port| seen.insert(port, key)) {
+                self.problem(format!("{key} is the same as {other}; change one of them"));
+            }
         }
     }
 

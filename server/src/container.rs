@@ -1,6 +1,8 @@
 //! `quorate container`: the entry point of the image. It writes a configuration from the variables of ZooKeeper's official image.
 
 use std::fs;
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -44,15 +46,19 @@ fn prepare() -> Result<PathBuf, RunError> {
         std::env::var(name).ok().map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
     };
     let file = Path::new(&variable("ZOO_CONF_DIR").unwrap_or_else(|| "/conf".to_owned())).join("zoo.cfg");
-    if !file.exists() || input::read(&file, MAX_CONFIG_LEN)?.starts_with(HEADING.as_bytes()) {
+    let is_written = !file.exists() || input::read(&file, MAX_CONFIG_LEN)?.starts_with(HEADING.as_bytes());
+    if is_written {
         write(&file, &configuration(variable))?;
     }
     let cfg = run::parse(&file)?.cfg;
-    let invalid = |error: String, fix: &str| {
-        let problem =
-            Problem { file: "ZOO_MY_ID".into(), line: None, setting: None, error, fix: fix.to_owned() };
-        RunError::from(InvalidConfig(vec![problem]))
-    };
+    if cfg.servers.is_empty() && variable("ZOO_SERVERS").is_some() && is_written {
+        return Err(refusal(
+            "ZOO_SERVERS",
+            "it lists no server".to_owned(),
+            "write server.1=zk1:2888:3888;2181 server.2=…",
+        ));
+    }
+    let invalid = |error, fix| refusal("ZOO_MY_ID", error, fix);
     let wanted = match variable("ZOO_MY_ID").as_deref() {
         Some("hostname") => {
             let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
@@ -82,9 +88,26 @@ fn prepare() -> Result<PathBuf, RunError> {
             return Err(invalid(format!("{wanted:?} is not a server id"), "write a number, or `hostname`"));
         }
         (None, _) if cfg.data_dir.as_os_str().is_empty() => {}
-        (None, wanted) => write(&my_id, &format!("{}\n", wanted.as_deref().unwrap_or("1")))?,
+        (None, wanted) => {
+            let id = wanted.and_then(|wanted| wanted.parse().ok()).unwrap_or(1);
+            if !cfg.standalone && !cfg.servers.contains_key(&id) {
+                return Err(invalid(format!("no server has the id {id}"), "correct it, or ZOO_SERVERS"));
+            }
+            write(&my_id, &format!("{id}\n"))?;
+        }
     }
     Ok(file)
+}
+
+fn refusal(variable: &str, error: String, fix: &str) -> RunError {
+    InvalidConfig(vec![Problem {
+        file: variable.into(),
+        line: None,
+        setting: None,
+        error,
+        fix: fix.to_owned(),
+    }])
+    .into()
 }
 
 fn configuration(variable: impl Fn(&str) -> Option<String>) -> String {
@@ -113,6 +136,9 @@ fn is_host(listed: &str, own: &str) -> bool {
 
 fn write(file: &Path, text: &str) -> Result<(), RunError> {
     let dir = file.parent().unwrap_or(file);
-    let written = fs::create_dir_all(dir).and_then(|()| fs::write(file, text));
+    // The settings may have passwords.
+    let create = |()| fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(file);
+    let written =
+        fs::create_dir_all(dir).and_then(create).and_then(|mut file| file.write_all(text.as_bytes()));
     written.map_err(|source| RunError::DataDirectory { dir: dir.to_owned(), source })
 }

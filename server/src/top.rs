@@ -6,6 +6,7 @@ use std::io::Read as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use quorate::ZnodePath;
 use serde_json::Value;
 
 use crate::admin::command;
@@ -40,10 +41,12 @@ pub(crate) fn main(options: &TopOptions) -> ExitCode {
 
 fn text(TopOptions { config, path }: &TopOptions) -> Result<String, Box<dyn Error>> {
     let cfg = Setup::load(config)?.cfg;
-    let escaped: String = path.bytes().map(|byte| format!("%{byte:02X}")).collect();
+    let escaped: String =
+        ZnodePath::parse(path)?.as_str().bytes().map(|byte| format!("%{byte:02X}")).collect();
     let (largest, facts) = (ask(&cfg, &format!("/api/largest?path={escaped}"))?, ask(&cfg, "/api/facts")?);
     let cell = |row: &Value, name| {
         row.get(name)
+            .filter(|value| !value.is_null())
             .map_or_else(String::new, |value| value.as_str().map_or_else(|| value.to_string(), str::to_owned))
     };
     let rows = |answer: &Value, name| answer.get(name).and_then(Value::as_array).cloned().unwrap_or_default();
@@ -70,6 +73,10 @@ fn text(TopOptions { config, path }: &TopOptions) -> Result<String, Box<dyn Erro
 fn ask(cfg: &ZooCfg, path: &str) -> Result<Value, Box<dyn Error>> {
     match command::ask(cfg, &format!("GET {path}"), &[])? {
         (200, body) => Ok(serde_json::from_reader(body.take(MAX_STORE_LEN))?),
-        (_, body) => Err(command::text(body)?.into()),
+        (_, body) => {
+            let text = command::text(body)?;
+            let answer: Value = serde_json::from_str(&text).unwrap_or_default();
+            Err(answer.get("error").and_then(Value::as_str).unwrap_or(&text).into())
+        }
     }
 }

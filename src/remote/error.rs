@@ -22,7 +22,7 @@ pub enum ConnectError {
     },
     /// The server uses another protocol, for example only ZooKeeper's.
     #[error(
-        "{server} is not a quorate server, or does not accept remote clients; check the address and the port"
+        "{server} is not a quorate server, or does not accept remote clients, or requires SASL; check the address and the port"
     )]
     NotQuorate {
         /// The server.

@@ -163,7 +163,7 @@ async fn read_largest(client: &Client, path: &str) -> Result<Value, ClientError>
     let note = match (sizes.len() + hidden, hidden) {
         (MAX_COMPARED, _) => format!("Only {MAX_COMPARED} children were compared."),
         (_, 0) => String::new(),
-        _ => format!("{hidden} children are not public."),
+        _ => format!("Children that are not public: {hidden}."),
     };
     sizes.sort_unstable();
     let rows =

@@ -1,9 +1,10 @@
 use std::error::Error;
+use std::fs::File;
 use std::io::{self, IsTerminal as _, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use quorate::backup::{BackupFacts, BackupFile, check_stream};
+use quorate::backup::{BackupError, BackupFacts, BackupFile, check_stream};
 use tokio::task::spawn_blocking;
 
 use super::describe;
@@ -23,7 +24,7 @@ pub struct BackupOptions {
     /// The configuration file of the running server
     #[arg(value_name = "ZOO_CFG")]
     config: PathBuf,
-    /// The file to write, or - for standard output. An existing file is replaced only when the new backup is complete
+    /// The file to write, or - for standard output. An existing backup is replaced only when the new backup is complete
     file: PathBuf,
 }
 
@@ -51,6 +52,20 @@ fn save(options: &BackupOptions) -> Result<BackupFacts, Box<dyn Error>> {
     if options.file == Path::new(STDOUT) && io::stdout().is_terminal() {
         return Err("standard output is a terminal; name a file, or a pipe".into());
     }
+    let is_filled =
+        options.file != Path::new(STDOUT) && options.file.metadata().is_ok_and(|file| file.len() > 0);
+    if is_filled
+        && matches!(
+            check_stream(File::open(&options.file)?.take(PIECE_LEN as u64)),
+            Err(BackupError::Foreign)
+        )
+    {
+        return Err(format!(
+            "{} exists, and is not a backup; delete it, or name another file",
+            options.file.display()
+        )
+        .into());
+    }
     let (code, response) = command::ask(&Setup::load(&options.config)?.cfg, "GET /backup", &[])?;
     if code != 200 {
         return Err(command::text(response)?.into());
@@ -58,9 +73,10 @@ fn save(options: &BackupOptions) -> Result<BackupFacts, Box<dyn Error>> {
     let bar = progress("saving the backup", megabytes);
     let mut response = bar.wrap_read(response);
     if options.file == Path::new(STDOUT) {
-        let mut copied = Copied { from: response, to: io::stdout().lock() };
-        let facts = check_stream(&mut copied)?;
-        return Ok(copied.to.flush().map(|()| facts)?);
+        let mut copied = Copied { from: response, to: io::stdout().lock(), written: Ok(()) };
+        let checked = check_stream(&mut copied);
+        copied.written.and_then(|()| copied.to.flush()).map_err(|error| format!("writing it: {error}"))?;
+        return Ok(checked?);
     }
     let mut file = BackupFile::create(&options.file)?;
     let mut piece = vec![0; PIECE_LEN];
@@ -72,15 +88,19 @@ fn save(options: &BackupOptions) -> Result<BackupFacts, Box<dyn Error>> {
     }
 }
 
-/// A reader that also writes what it reads.
+/// A reader that also writes what it reads. It ends if it cannot write.
 struct Copied<R, W> {
     from: R,
     to: W,
+    written: io::Result<()>,
 }
 
 impl<R: Read, W: Write> Read for Copied<R, W> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let len = self.from.read(buffer)?;
-        self.to.write_all(buffer.get(..len).unwrap_or_default()).map(|()| len)
+        if self.written.is_ok() {
+            self.written = self.to.write_all(buffer.get(..len).unwrap_or_default());
+        }
+        Ok(if self.written.is_ok() { len } else { 0 })
     }
 }

@@ -246,6 +246,9 @@ fn admin(settings: &mut Settings, stores: Option<Stores>, algorithm: DigestAlgor
     if let Some(entry) = settings.entry("admin.users") {
         let _is_valid = users.iter().all(|user| check_digest(settings, &entry, user, algorithm));
     }
+    if let Some(entry) = settings.empty("admin.users") {
+        settings.problem(Problem::at(&entry, "it names nobody", "write NAME:HASH, or remove the line"));
+    }
     let users = users.into_iter().map(Secret).collect();
     if settings.flag("admin.enableServer") == Some(false) {
         return AdminSettings::default();

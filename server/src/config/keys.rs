@@ -251,6 +251,15 @@ pub(super) fn example(key: &str) -> Option<&'static str> {
     IMPLEMENTED.iter().find(|(name, _)| *name == key).map(|(_, example)| *example)
 }
 
+/// Returns whether the key is read, or is known to have no effect.
+pub(super) fn is_known(key: &str) -> bool {
+    IMPLEMENTED.iter().chain(WITHOUT_EFFECT).any(|(name, _)| covers(name, key))
+}
+
+fn covers(name: &str, key: &str) -> bool {
+    name == key || name.ends_with(['.', '*']) && key.starts_with(name.trim_end_matches('*'))
+}
+
 /// Classifies a key that the parser did not read: it has no effect, is unknown, or enables a security feature which
 /// quorate does not have.
 pub(super) fn check_unused(key: &str, value: &str) -> KeyCheck {
@@ -274,8 +283,7 @@ pub(super) fn check_unused(key: &str, value: &str) -> KeyCheck {
             },
         };
     }
-    let matches = |name: &str| name.strip_suffix('*').map_or(name == key, |start| key.starts_with(start));
-    if let Some((_, why)) = WITHOUT_EFFECT.iter().find(|(name, _)| matches(name)) {
+    if let Some((_, why)) = WITHOUT_EFFECT.iter().find(|(name, _)| covers(name, key)) {
         return KeyCheck::Warn(format!("`{key}` has no effect: {why}"));
     }
     if let Some(name) = key.strip_prefix("zookeeper.") {
@@ -285,6 +293,8 @@ pub(super) fn check_unused(key: &str, value: &str) -> KeyCheck {
     }
     KeyCheck::Warn(match nearest(key) {
         Some(similar) => format!("`{key}` is unknown and has no effect; did you mean `{similar}`?"),
+        // This may be a part of a password.
+        None if value.is_empty() => "this line has no value, and no effect".to_owned(),
         None => format!("`{key}` is unknown and has no effect"),
     })
 }

@@ -60,9 +60,10 @@ impl Settings {
         }
     }
 
-    /// Returns all settings as lines, without their secrets.
+    /// Returns the settings as lines, without their secrets. An unknown one may be a mistyped secret, and is left out.
     pub(super) fn lines(&self) -> String {
-        self.entries.values().map(|entry| format!("{}\n", entry.shown())).collect()
+        let known = self.entries.values().filter(|entry| keys::is_known(&entry.key));
+        known.map(|entry| format!("{}\n", entry.shown())).collect()
     }
 
     pub(super) fn file(&self) -> &Arc<str> {
@@ -94,6 +95,11 @@ impl Settings {
         let entry = self.entries.get(key)?;
         self.used.insert(key.to_owned());
         (!entry.value.is_empty()).then(|| entry.clone())
+    }
+
+    /// Returns the setting, if it is present but empty.
+    pub(super) fn empty(&self, key: &str) -> Option<Entry> {
+        self.entries.get(key).filter(|entry| entry.value.is_empty()).cloned()
     }
 
     pub(super) fn text(&mut self, key: &str) -> Option<String> {

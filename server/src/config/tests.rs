@@ -94,6 +94,7 @@ fn invalid_value_is_refused_with_its_line_and_a_fix() {
         ("sessionRequireClientSASLAuth=true", "there is no JAAS file"),
         ("ssl.crl=true", "ignoring it would weaken your security"),
         ("audit.enable=true", "a protection that a `ZooCfg` cannot hold"),
+        ("admin.users=", "it names nobody"),
         ("ssl.clientAuth=perhaps", "write need, want or none"),
     ] {
         let problems = read(&format!("{THREE}{line}\n")).expect_err(line);
@@ -329,4 +330,15 @@ fn refused_secrets_are_not_printed() {
         let text = messages.concat();
         assert!(text.contains(key) && !text.contains("swordfish"), "{text}");
     }
+}
+
+#[test]
+fn mistyped_secrets_are_not_shown() {
+    let text = format!("{THREE}ssl.keyStore.pasword=swordfish\nssl.keyStore.password=\nswordfish\n");
+    let parsed = Parsed::new("zoo.cfg", &Properties::parse("zoo.cfg", &text), None, Vec::new());
+    let shown = format!("{} {:?}", parsed.additions.text, parsed.warnings);
+    assert!(
+        shown.contains("server.1=") && parsed.warnings.len() == 2 && !shown.contains("swordfish"),
+        "{shown}"
+    );
 }

@@ -52,8 +52,7 @@ impl AccessOptions {
         let client = connecting.map_err(|_| {
             let seconds = CONNECT_TIMEOUT.as_secs();
             format!(
-                "{} has not answered within {seconds} s; is the address correct, and is there a quorum? \
-                 A server that requires SASL or a digest of all clients does not answer this command",
+                "{} has not answered within {seconds} s; is the address correct, and is there a quorum?",
                 self.server
             )
         })??;

@@ -9,6 +9,7 @@ use quorate::node::Monitor;
 use quorate::peer::{Answer, ClientRequest, Input, Output, Reply, Request, Status};
 use quorate::types::{ClientId, CreateMode, Identity, Lifetime, Write, WriteResult};
 use quorate::{Now, SessionId};
+use quorate_zookeeper::DigestAlgorithm::{Sha1, Sha256, Sha384, Sha512};
 
 use crate::observe::Counters;
 use crate::shell::acl_text;
@@ -175,11 +176,16 @@ impl<'a> Operation<'a> {
 
 /// Returns an id without the hash of a password.
 fn user_of(identity: &Identity) -> &str {
-    identity
-        .id
-        .split_once(':')
-        .filter(|_| &*identity.scheme == "digest")
-        .map_or(&identity.id, |(user, _)| user)
+    match identity.id.split_once(':').filter(|_| &*identity.scheme == "digest") {
+        // Credentials without a colon are their own name, and may be a password.
+        Some((user, _))
+            if [Sha1, Sha256, Sha384, Sha512].iter().any(|hash| hash.identity(user) == *identity) =>
+        {
+            "…"
+        }
+        Some((user, _)) => user,
+        None => &identity.id,
+    }
 }
 
 fn type_of(mode: CreateMode) -> String {
@@ -189,5 +195,16 @@ fn type_of(mode: CreateMode) -> String {
         Lifetime::Ephemeral => format!("ephemeral{sequential}"),
         Lifetime::Container => "container".to_owned(),
         Lifetime::Ttl(_) => format!("persistent{sequential}_with_ttl"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn user_has_no_part_of_a_password() {
+        assert_eq!(user_of(&Sha1.identity("ann:swordfish")), "ann");
+        assert_eq!(user_of(&Sha256.identity("swordfish")), "…");
     }
 }

@@ -85,7 +85,8 @@ pub(super) fn rules(
         host: Arc::new(host),
         ..ServeOptions::default()
     };
-    let (access, has_unified_port) = (login::access(&additions.login)?, additions.has_unified_port);
+    let access = login::access(&additions.login, |text| tracing::warn!("{text}"))?;
+    let has_unified_port = additions.has_unified_port;
     let tls = additions.client_tls.as_ref().map(|tls| certificates.acceptor("clients", tls)).transpose()?;
     Ok(PortRules { options, access: Arc::new(access), tls, has_unified_port, backlog: clients.backlog })
 }

@@ -23,7 +23,7 @@ pub(crate) fn read_jaas(file: &Path, section: &str) -> Result<Option<Options>, R
     }
 }
 
-pub(crate) fn access(settings: &LoginSettings) -> Result<Access, RunError> {
+pub(crate) fn access(settings: &LoginSettings, warn: impl FnOnce(String)) -> Result<Access, RunError> {
     let mut access = Access::default().with_digest_algorithm(settings.digest_algorithm);
     access = settings.superusers.iter().fold(access, Access::with_superuser);
     access = settings.required_schemes.iter().fold(access, Access::requiring);
@@ -44,10 +44,14 @@ pub(crate) fn access(settings: &LoginSettings) -> Result<Access, RunError> {
         (Some(keytab), Some(principal)) => {
             access = with_kerberos(access, settings, keytab.as_ref(), principal)?
         }
-        (None, None) if users.is_empty() && settings.needs_sasl.is_some() => {
-            return Err(unusable(format!(
+        (None, None) if users.is_empty() => {
+            let error = unusable(format!(
                 "it has no section {section:?} with user_NAME=\"password\", or with a keyTab"
-            )));
+            ));
+            if settings.needs_sasl.is_some() {
+                return Err(error);
+            }
+            warn(format!("nobody can log in by SASL: {error}"));
         }
         (None, None) => {}
         _ => {

@@ -1,5 +1,6 @@
 //! Reads key stores and trust stores of PEM, PKCS12 and JKS, and converts them to the PEM that the library takes.
 
+use std::net::IpAddr;
 use std::path::Path;
 
 use base64::Engine as _;
@@ -7,8 +8,12 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
 use pkcs8::EncryptedPrivateKeyInfoRef;
+use quorate::hooks::host_verifier;
 use quorate::transport::tcp::TlsConfig;
 use quorate_zookeeper::{ClientTls, ClientTlsConfig};
+use rustls::CertificateError;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use x509_parser::parse_x509_certificate;
 
 use super::jks;
@@ -63,6 +68,22 @@ impl Pem {
             authorities: stores.trusted.as_ref().map(read_authorities).transpose()?,
             validity: (first.validity().not_before.timestamp(), first.validity().not_after.timestamp()),
         })
+    }
+
+    /// Returns whether the own certificate does not lead to one of the authorities.
+    pub(crate) fn has_other_issuer(&self) -> bool {
+        let read = |pem| Vec::from_iter(CertificateDer::pem_slice_iter(pem).flatten());
+        let (chain, verifier) =
+            (read(&self.chain), host_verifier(read(self.authorities.as_deref().unwrap_or_default())));
+        let (Some((own, rest)), Ok(verifier)) = (chain.split_first(), verifier) else { return false };
+        let verified =
+            verifier.verify_server_cert(own, rest, &IpAddr::from([0; 4]).into(), &[], UnixTime::now());
+        matches!(
+            verified,
+            Err(rustls::Error::InvalidCertificate(
+                CertificateError::UnknownIssuer | CertificateError::BadSignature
+            ))
+        )
     }
 
     pub(crate) fn for_peers(self) -> TlsConfig {

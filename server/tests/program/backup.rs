@@ -27,6 +27,8 @@ async fn backup_of_a_running_server_is_restored_on_another_one() {
     assert_eq!(client.restrict_access("/kept").await, Some(0));
     let (code, text) = run(&[backup, &server.file, &file]).await;
     assert_eq!(code, Some(0), "{text}");
+    assert!(run(&[backup, &server.file, &server.file]).await.1.contains("is not a backup"));
+    assert_eq!(run(&[backup, &server.file, &file]).await.0, Some(0), "an older backup is replaced");
     let piped = Command::new(PROGRAM).arg(backup).arg(&server.file).arg("-").output().await.unwrap();
     assert!(
         piped.status.success() && quorate::backup::check_stream(&mut &piped.stdout[..]).is_ok(),

@@ -12,10 +12,13 @@ async fn all_problems_are_listed_at_once_and_nothing_is_changed() {
 
     server.add("snapCount=many\nssl.crl=true\nsecureClientPort=2281\nssl.clientAuth=none\n");
     server.add("ssl.keyStore.location=/missing.p12\nssl.keyStore.password=hunter2\n");
+    server.add("backup.dir=/missing\nadmin.serverPort=2281\n");
     let flags = "\u{feff}SERVER_JVMFLAGS=\"-Dzookeeper.sessionRequireClientSASLAuth=true\"\r\n";
     fs::write(dir.0.join("java.env"), flags).unwrap();
     let (code, text) = server.command("check").await;
-    for expected in ["snapCount", "ssl.crl", "/missing.p12", "java.env:1", "4 problems"] {
+    for expected in
+        ["snapCount", "ssl.crl", "/missing.p12", "java.env:1", "backup.dir", "is the same as", "6 problems"]
+    {
         assert!(text.contains(expected), "{expected}: {text}");
     }
     assert!(code == Some(2) && !text.contains("hunter2"), "{text}");

@@ -22,6 +22,8 @@ async fn variables_configure_a_server_that_keeps_the_id_of_its_volume() {
         command.env("ZOO_CFG_EXTRA", "standaloneEnabled=false\n  snapCount=500");
         command
     };
+    assert_eq!(container("8").output().await.unwrap().status.code(), Some(2));
+    assert_eq!(container("7").env("ZOO_SERVERS", "zk1:2888").output().await.unwrap().status.code(), Some(2));
     let mut server = container("7").stderr(Stdio::null()).spawn().unwrap();
     assert_eq!(Client::connect(port).await.create("/a", b"").await, Some(0));
     server.kill().await.unwrap();

@@ -80,8 +80,12 @@ async fn servers_authenticate_each_other_by_certificates() {
     servers[1].run();
     servers[1].mode().await;
 
-    // A server does not start with the certificate of another server.
+    assert_eq!(servers[2].command("check").await.0, Some(0));
     servers[2].kill().await;
+    Authority::new().issue("127.0.0.1", &servers[2].data.join("peer.pem"));
+    assert!(servers[2].command("check").await.1.contains("problem: no authority in"));
+
+    // A server does not start with the certificate of another server.
     let other = TlsConfig::server_name(ClusterId::new(7), ServerId::new(1));
     authority.issue(&other, &servers[2].data.join("peer.pem"));
     servers[2].run();
