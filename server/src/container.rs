@@ -111,13 +111,14 @@ fn refusal(variable: &str, error: String, fix: &str) -> RunError {
 }
 
 fn configuration(variable: impl Fn(&str) -> Option<String>) -> String {
+    let (servers, extra) =
+        (variable("ZOO_SERVERS").unwrap_or_default(), variable("ZOO_CFG_EXTRA").unwrap_or_default());
+    let is_extra = |key| extra.split_whitespace().any(|line| line.split('=').next() == Some(key));
     let mut text = HEADING.to_owned();
     for (name, key, default) in SETTINGS {
         let value = variable(name).unwrap_or_else(|| default.to_owned()).replace(['\r', '\n'], " ");
-        text += &if value.is_empty() { String::new() } else { format!("{key}={value}\n") };
+        text += &if value.is_empty() || is_extra(key) { String::new() } else { format!("{key}={value}\n") };
     }
-    let (servers, extra) =
-        (variable("ZOO_SERVERS").unwrap_or_default(), variable("ZOO_CFG_EXTRA").unwrap_or_default());
     // Without any port, the container would be of no use.
     if !servers.contains(';') && !extra.contains("lientPort=") {
         text += "clientPort=2181\n";

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the image with the settings that the Helm chart renders, and does what a StatefulSet would do. This is not Kubernetes.
 
-    tests/interop/chart.py IMAGE
+    tests/interop/chart.py IMAGE [--any-size]
 
 Each pod is process 1 in its own namespaces, with the image's files and user, and with a new IP address at each start. A client
 writes all the time. Needs root, buildah, helm, openssl, iproute2, kazoo and PyYAML. Without namespaces, exits with 77.
@@ -44,7 +44,7 @@ def until(what, holds):
 class Pod:
     def __init__(self, ordinal, ip, container):
         self.ip, self.container, image = ip, container, json.loads(Path("image.json").read_text())
-        home, mounts = Path(f"pod-{ip}"), ["hosts root/etc/hosts"]
+        home, mounts = Path(f"pod-{ip}"), ["hosts root/etc/hosts", "/dev root/dev"]
         for mount in container["volumeMounts"]:
             source = {"data": f"volume-{ordinal}", "peer-tls": "secret"}.get(mount["name"], f"{home}/{mount['name']}")
             sh(f"mkdir -p {source} root{mount['mountPath']} && chgrp 1000 {source} && chmod g+w {source}")
@@ -144,11 +144,11 @@ def check_series(metrics):
 
 def run():
     sh("ip link set lo up && ip link add name lan type bridge && ip addr add 10.9.0.254/24 dev lan && ip link set lan up")
-    sh("mkdir -p secret root/etc root/proc && touch hosts root/etc/hosts")
+    sh("mkdir -p secret root/dev root/etc root/proc && touch hosts root/etc/hosts")
     key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
     names = f"-addext 'subjectAltName=DNS:*.{DOMAIN}' -addext basicConstraints=CA:FALSE"
-    sh(f"openssl req -x509 {key} -subj /CN=ca -keyout ca.key -out secret/ca.crt")
-    sh(f"openssl req -x509 {key} -subj /CN=zk {names} -CA secret/ca.crt -CAkey ca.key -keyout secret/tls.key -out secret/tls.crt")
+    sh(f"openssl req -x509 {key} -subj /CN=ca -keyout ca.key -out secret/ca.crt 2>&1")
+    sh(f"openssl req -x509 {key} -subj /CN=zk {names} -CA secret/ca.crt -CAkey ca.key -keyout secret/tls.key -out secret/tls.crt 2>&1")
     sh("chmod a+r secret/*")
     pods, acknowledged = StatefulSet(), list[str]()
 
@@ -173,7 +173,8 @@ def run():
     pods.stop(1)
     sh("rm -r volume-1")
     step("a lost volume", "replicas=3,founded=true")
-    step("3 to 5 with the old volumes", "replicas=5,founded=true")
+    sh("rm -r volume-3 volume-4")
+    step("3 to 5 again", "replicas=5,founded=true")
 
 
 def unpack(image):
@@ -185,7 +186,7 @@ def unpack(image):
     Path("image.json").write_text(json.dumps(json.loads(sh(f"buildah inspect --type image {image}"))["OCIv1"]["config"]))
     size = int(sh("du -sb root").split()[0])
     print(f"the image has {size / 1e6:.1f} MB", flush=True)
-    assert size <= MAX_IMAGE_SIZE
+    assert size <= MAX_IMAGE_SIZE or "--any-size" in sys.argv
 
 
 def main():

@@ -19,7 +19,7 @@ async fn variables_configure_a_server_that_keeps_the_id_of_its_volume() {
         command
             .envs(["ZOO_CONF_DIR", "ZOO_DATA_DIR", "ZOO_DATA_LOG_DIR"].map(|name| (name, dir.0.join(name))));
         command.env("ZOO_SERVERS", format!(" server.7=127.0.0.1:{quorum}:1;127.0.0.1:{port}\r\n"));
-        command.env("ZOO_CFG_EXTRA", "standaloneEnabled=false\n  snapCount=500");
+        command.env("ZOO_CFG_EXTRA", "standaloneEnabled=false\n  tickTime=500");
         command
     };
     assert_eq!(container("8").output().await.unwrap().status.code(), Some(2));
@@ -27,7 +27,8 @@ async fn variables_configure_a_server_that_keeps_the_id_of_its_volume() {
     let mut server = container("7").stderr(Stdio::null()).spawn().unwrap();
     assert_eq!(Client::connect(port).await.create("/a", b"").await, Some(0));
     server.kill().await.unwrap();
-    assert!(fs::read_to_string(dir.0.join("ZOO_CONF_DIR/zoo.cfg")).unwrap().ends_with("\nsnapCount=500\n"));
+    let written = fs::read_to_string(dir.0.join("ZOO_CONF_DIR/zoo.cfg")).unwrap();
+    assert_eq!(Vec::from_iter(written.lines().filter(|line| line.starts_with("tickTime"))), ["tickTime=500"]);
 
     let refused = container("8").output().await.unwrap();
     let text = String::from_utf8_lossy(&refused.stderr);
