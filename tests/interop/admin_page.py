@@ -97,6 +97,7 @@ def main():
         children = text_of(dom, "children")
         for name in (html.escape(NAME, quote=False), "binary", "closed", "mine"):
             check(name in children, f"{name} is not in {children}")
+        check("/hostile/lock" in text_of(dom, "largest"), "the largest subtrees are missing")
         check("a beat" in dom, "the data is missing")
         ensemble = text_of(dom, "ensemble")
         check(ensemble.count("follower") == 4 and ensemble.count("leader") == 2, ensemble)

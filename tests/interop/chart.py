@@ -72,8 +72,11 @@ class Pod:
     def passes(self, probe):
         return self.get(**self.container[probe]["httpGet"])
 
+    def pid(self):
+        return int(Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text())
+
     def stop(self):
-        os.kill(int(Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text()), signal.SIGTERM)
+        os.kill(self.pid(), signal.SIGTERM)
         assert self.process.wait(30) == 0
 
 
@@ -175,6 +178,8 @@ def run():
     step("a lost volume", "replicas=3,founded=true")
     sh("rm -r volume-3 volume-4")
     step("3 to 5 again", "replicas=5,founded=true")
+    sh(f"nsenter -t {pods.pods[0].pid()} --net --root -S 1000 -G 1000 quorate remove /conf/zoo.cfg 2 3 4 5")
+    step("5 to 1, after `remove`", "replicas=1,founded=true")
 
 
 def unpack(image):

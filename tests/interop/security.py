@@ -241,7 +241,8 @@ def check_kafka():
     folders = ["cross-dc-manager/lib", "modules/cross-dc/lib", "server/solr-webapp/webapp/WEB-INF/lib", "server/lib/ext"]
     jaas = write("jaas", f'Server {{ {DIGEST} user_kafka="pw"; }}; Client {{ {DIGEST} username="kafka" password="pw"; }};')
     java = [shutil.which("java"), "-cp", ":".join(f"{OPTIONS.solr}/{folder}/*" for folder in folders), "-Dzookeeper.fips-mode=false"]
-    ensemble, [port] = Ensemble(OPTIONS.program, settings=SASL.format(jaas)), free_ports(1)
+    [port] = free_ports(1)
+    ensemble = Ensemble(OPTIONS.program, settings="initLimit=10\nsyncLimit=5\n" + SASL.format(jaas))
     settings = f"zookeeper.connect={ensemble.hosts()}\nzookeeper.set.acl=true\nlisteners=PLAINTEXT://{HOST}:{port}\nlog.dirs=kafka\n"
     broker = [*java, f"-Djava.security.auth.login.config={jaas}", "kafka.Kafka", write("kafka.cfg", settings)]
     with ExitStack() as cleanup:
