@@ -54,7 +54,7 @@ def cost(program, name, count, measure):
         if name == "import":
             Path(server.data, "version-2").mkdir()
             Path(server.data, "version-2/snapshot.1").write_bytes(snapshot(count))
-            return measure([program, "import", server.config])
+            return measure([program, "import", "--log", server.data, server.config])
         dump = Path(home, "dump")
         dump.write_text("".join(f'{{"path":"{path}","data":"{"x" * 100}"}}\n' for path in paths(count)))
         server.start(program)
