@@ -8,7 +8,7 @@ use pkcs8::der::Decode as _;
 use pkcs8::der::asn1::AnyRef;
 use sha1::{Digest as _, Sha1};
 
-use super::stores::{Content, DAMAGED, WRONG_PASSWORD};
+use super::{Content, DAMAGED, WRONG_PASSWORD};
 
 pub(super) const MAGIC: &[u8] = &[0xfe, 0xed, 0xfe, 0xed, 0, 0, 0, 2];
 const HASH_LEN: usize = 20;

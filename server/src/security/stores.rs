@@ -16,27 +16,13 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use x509_parser::parse_x509_certificate;
 
-use super::jks;
+use super::{Content, DAMAGED, WRONG_PASSWORD, jks};
 use crate::config::{ClientAuth, ClientTlsSettings, Properties, Store, Stores};
 use crate::input::{self, MAX_STORE_LEN};
 use crate::run::RunError;
 
-pub(super) const DAMAGED: &str = "it is damaged, or is not a file of PEM, PKCS12 or JKS";
-pub(super) const WRONG_PASSWORD: &str = "its password is wrong or missing";
-
 const CERTIFICATE: &str = "CERTIFICATE";
 const KEY: &str = "PRIVATE KEY";
-
-/// The content of a store, in DER.
-#[derive(Default)]
-pub(super) struct Content {
-    pub(super) key: Option<Vec<u8>>,
-    /// The label of the key in PEM, unless it is PKCS8.
-    key_label: Option<String>,
-    pub(super) chain: Vec<Vec<u8>>,
-    /// The certificates that are trusted, if this is a trust store.
-    pub(super) others: Vec<Vec<u8>>,
-}
 
 /// The files of one side of TLS, as PEM.
 #[derive(Clone)]

@@ -52,7 +52,7 @@ async fn leader_shows_the_lag_of_each_follower() {
 }
 
 #[tokio::test]
-async fn systemd_is_told_when_the_server_serves() {
+async fn systemd_is_notified_when_the_server_serves() {
     let dir = TempDir::new();
     // The path of a socket must be short.
     let path = std::env::temp_dir().join(format!("quorate-notify-{}", std::process::id()));

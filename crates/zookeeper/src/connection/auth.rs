@@ -7,16 +7,14 @@ use quorate::peer::Request;
 use quorate::types::{Credentials, ErrorCode, Identity, Time};
 use subtle::ConstantTimeEq as _;
 
-use super::node_request::NodeRequest;
+use super::ConnectionOptions;
+use super::node_request::{NodeRequest, Translation, node_requests};
 use super::reply::ReplyKind;
 use crate::access::{Access, Login, Step};
-use crate::record::AuthPacket;
+use crate::record::{AuthPacket, RequestBody};
 
 /// ZooKeeper's `SESSIONCLOSEDREQUIRESASLAUTH`, which it uses for every required scheme.
 const LOGIN_REQUIRED: i32 = -124;
-
-/// The requests for the node, and whether the connection accepts no more after them.
-pub(super) type Translation = (Vec<NodeRequest>, bool);
 
 /// Who a client is.
 pub(super) struct Auth {
@@ -40,13 +38,29 @@ impl Auth {
         self.access = Some(access);
     }
 
-    /// Refuses a request of a client that is not admitted.
-    pub(super) fn keep_out(&self) -> Translation {
+    /// Handles a log-in, and lets other requests pass if the client is admitted.
+    pub(super) fn translate(
+        &mut self,
+        now: Time,
+        body: RequestBody,
+        options: &ConnectionOptions,
+    ) -> Translation {
+        match body {
+            RequestBody::Auth(packet) => self.handle_packet(&packet, options.super_digest.as_deref()),
+            RequestBody::Sasl(request) => self.handle_token(now, &request.token.unwrap_or_default()),
+            _ if self.is_admitted || matches!(body, RequestBody::CloseSession) => {
+                node_requests(body, options)
+            }
+            _ => self.keep_out(),
+        }
+    }
+
+    fn keep_out(&self) -> Translation {
         tracing::warn!(client = self.address(), "a client was disconnected, because it has not logged in");
         (vec![answer(ReplyKind::AuthRefusal { err: LOGIN_REQUIRED, has_token: false })], true)
     }
 
-    pub(super) fn handle_packet(&mut self, packet: &AuthPacket, super_digest: Option<&str>) -> Translation {
+    fn handle_packet(&mut self, packet: &AuthPacket, super_digest: Option<&str>) -> Translation {
         let (default, shared) = (Access::default(), self.access.clone());
         let access = shared.as_deref().unwrap_or(&default);
         let credentials = packet.auth.as_deref().unwrap_or_default();
@@ -74,7 +88,7 @@ impl Auth {
         (vec![NodeRequest::refuse(ErrorCode::AuthFailed)], true)
     }
 
-    pub(super) fn handle_token(&mut self, now: Time, token: &[u8]) -> Translation {
+    fn handle_token(&mut self, now: Time, token: &[u8]) -> Translation {
         let step = match self.login.as_mut().zip(self.access.as_ref()) {
             Some((login, access)) => login.step(access, now, token),
             None => Err("this server has no SASL; configure it, or turn it off in the client".to_owned()),

@@ -28,7 +28,7 @@ use super::record::{
 use super::words::Word;
 
 use auth::Auth;
-use node_request::{NodeRequest, node_requests};
+use node_request::NodeRequest;
 use output::Output;
 use reply::{ReplyKind, encode_reply};
 
@@ -351,7 +351,7 @@ impl ClientConnection {
         self.decoded_strings += input.strings();
         let len = frame_len + input.strings() * STRING_OVERHEAD;
         let (node_requests, is_last) = match body {
-            Ok(body) => node_requests(now, body, &mut self.auth, &self.options),
+            Ok(body) => self.auth.translate(now, body, &self.options),
             Err(RequestBodyError::Unknown(_)) => (vec![NodeRequest::refuse(ErrorCode::Unimplemented)], true),
             // A client that fails to authenticate is disconnected.
             Err(RequestBodyError::Malformed { op: OpCode::AUTH, .. }) => {

@@ -9,12 +9,11 @@ use crate::record::{
 };
 use quorate::peer::{MemberChange, ReadLevel, Request, WatchRequest};
 use quorate::types::{
-    CreateMode, ErrorCode, ExpectedVersion, Lifetime, Read, RequestPath, ServerId, Time, Ttl, WatchMode,
+    CreateMode, ErrorCode, ExpectedVersion, Lifetime, Read, RequestPath, ServerId, Ttl, WatchMode,
     WatchTarget, Write, Zxid,
 };
 
 use super::ConnectionOptions;
-use super::auth::{Auth, Translation};
 use super::reply::ReplyKind;
 
 /// A request to the node, and the kind of reply that the client gets for it.
@@ -45,21 +44,17 @@ impl NodeRequest {
     }
 }
 
-/// Returns the requests to the node for `body`, and whether `body` is the last request that the connection accepts.
-pub(super) fn node_requests(
-    now: Time,
-    body: RequestBody,
-    auth: &mut Auth,
-    options: &ConnectionOptions,
-) -> Translation {
+/// The requests for the node, and whether the connection accepts no more after them.
+pub(super) type Translation = (Vec<NodeRequest>, bool);
+
+pub(super) fn node_requests(body: RequestBody, options: &ConnectionOptions) -> Translation {
     let node_request = match body {
-        RequestBody::Auth(packet) => return auth.handle_packet(&packet, options.super_digest.as_deref()),
-        RequestBody::Sasl(request) => return auth.handle_token(now, &request.token.unwrap_or_default()),
+        // `Auth` answers these.
+        RequestBody::Auth(_) | RequestBody::Sasl(_) => NodeRequest::refuse(ErrorCode::AuthFailed),
         RequestBody::CloseSession => {
             let close = NodeRequest { request: Request::CloseSession, reply_kind: ReplyKind::HeaderOnly };
             return (vec![close], true);
         }
-        _ if !auth.is_admitted => return auth.keep_out(),
         RequestBody::Create(request) => create(request, OpCode::CREATE, ReplyKind::Path, options),
         RequestBody::Create2(request) => create(request, OpCode::CREATE2, ReplyKind::PathAndStat, options),
         RequestBody::CreateContainer(request) => {
