@@ -122,6 +122,7 @@ pub(crate) const SLOW_REQUEST: Duration = Duration::from_micros(50);
 pub(crate) const EXPENSIVE_READS: Pacer = Pacer { longest_pause: Duration::from_secs(1) };
 
 /// Paces the decoding of long requests of remote clients.
+#[cfg(feature = "tokio")]
 pub(crate) const REMOTE_DECODING: Pacer = Pacer { longest_pause: Duration::from_millis(100) };
 
 /// Paces the decoding of long requests in ZooKeeper's protocol.

@@ -64,7 +64,9 @@ use replica::{ApplyQueue, Replica};
 pub(crate) use config::LEVELS;
 pub(crate) use cost::check_write_size;
 pub(crate) use leader::messages::{decode_active_sessions, encode_active_sessions};
-pub(crate) use members::{CONFIG, REPLICAS};
+pub(crate) use members::CONFIG;
+#[cfg(feature = "tokio")]
+pub(crate) use members::REPLICAS;
 
 pub use crate::consensus::{EnsembleProblem, Role};
 pub use config::{ConfigError, Limits, PeerConfig, Timing};
@@ -412,6 +414,7 @@ impl Peer {
     }
 
     /// Returns the members in effect, and their version.
+    #[cfg(feature = "tokio")]
     pub(crate) fn versioned_members(&self) -> (Zxid, Arc<Ensemble>) {
         self.core.versioned_members()
     }

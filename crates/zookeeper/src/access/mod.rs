@@ -37,6 +37,7 @@ pub struct Access {
     digest_algorithm: DigestAlgorithm,
     pub(crate) keeps_failed_clients: bool,
     skips_acls: bool,
+    #[cfg(feature = "tokio")]
     pub(crate) allows_plain: bool,
 }
 
@@ -126,6 +127,7 @@ impl Access {
     }
 
     /// Lets a port with TLS accept clients without it too.
+    #[cfg(feature = "tokio")]
     #[must_use]
     pub fn allowing_plain(self) -> Self {
         Self { allows_plain: true, ..self }
