@@ -69,7 +69,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let longest_copy = statuses.iter().flatten().map(|status| status.longest_copy).max().unwrap_or_default();
     let elections = first.node().status().await?.epoch.number() - epoch.number();
     println!(
-        "snapshots of {saved:?} MB: longest clone {longest_copy:.0?}, longest write {longest_wait:.0?}, {elections} elections"
+        "snapshots of {saved:?} MB: longest clone {longest_copy:.2?}, longest write {longest_wait:.2?}, {elections} elections"
     );
     for server in servers {
         server.stop().await;
