@@ -122,7 +122,7 @@ pub(crate) const SLOW_REQUEST: Duration = Duration::from_micros(50);
 pub(crate) const EXPENSIVE_READS: Pacer = Pacer { longest_pause: Duration::from_secs(1) };
 
 /// Paces the decoding of long requests of remote clients.
-#[cfg(feature = "tokio")]
+#[allow(dead_code, reason = "remote clients are an optional feature")]
 pub(crate) const REMOTE_DECODING: Pacer = Pacer { longest_pause: Duration::from_millis(100) };
 
 /// Paces the decoding of long requests in ZooKeeper's protocol.

@@ -65,7 +65,7 @@ pub(crate) use config::LEVELS;
 pub(crate) use cost::check_write_size;
 pub(crate) use leader::messages::{decode_active_sessions, encode_active_sessions};
 pub(crate) use members::CONFIG;
-#[cfg(feature = "tokio")]
+#[allow(unused_imports, reason = "replicas are an optional feature")]
 pub(crate) use members::REPLICAS;
 
 pub use crate::consensus::{EnsembleProblem, Role};
@@ -414,7 +414,7 @@ impl Peer {
     }
 
     /// Returns the members in effect, and their version.
-    #[cfg(feature = "tokio")]
+    #[allow(dead_code, reason = "replicas are an optional feature")]
     pub(crate) fn versioned_members(&self) -> (Zxid, Arc<Ensemble>) {
         self.core.versioned_members()
     }

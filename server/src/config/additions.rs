@@ -110,11 +110,14 @@ impl Additions {
     }
 
     /// Returns whether a [`ZooCfg`] loses this key, although [`protect`](Self::protect) does not refuse it.
-    pub(super) fn is_only_here(key: &str) -> bool {
-        let names =
-            ["enforceQuota", "ensembleAuthName", "skipACL", "ssl.ciphersuites", "ssl.enabledProtocols", JAAS];
+    pub(super) fn is_only_here(&self, key: &str) -> bool {
         let ends = [".keyLocation", "Store.password", "Store.passwordPath"];
-        names.contains(&key) || key.starts_with("superUser") || ends.iter().any(|end| key.ends_with(end))
+        match key {
+            "enforceQuota" => self.ignores_quotas,
+            "skipACL" => self.login.skips_acls,
+            "ensembleAuthName" | "ssl.ciphersuites" | "ssl.enabledProtocols" | JAAS => true,
+            _ => key.starts_with("superUser") || ends.iter().any(|end| key.ends_with(end)),
+        }
     }
 
     /// Returns whether a server would be less protected without these settings.

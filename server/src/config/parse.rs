@@ -47,7 +47,7 @@ impl ZooCfg {
     ) -> Result<(Self, Vec<Warning>), InvalidConfig> {
         let Parsed { cfg, additions, mut problems, mut warnings } =
             Parsed::new(file, properties, dynamic, Vec::new());
-        let is_lost = |entry: &&Entry| Additions::is_only_here(&entry.key);
+        let is_lost = |entry: &&Entry| additions.is_only_here(&entry.key);
         let lost = properties.entries().iter().filter(is_lost);
         warnings.extend(lost.map(|Entry { key, place, .. }| Warning {
             place: Some(place.clone()),

@@ -212,6 +212,12 @@ impl TestServer {
         .await
     }
 
+    /// Repeats `join` until it succeeds. A new leader refuses it until it has stored its first members.
+    pub(crate) async fn join(&self, line: &str) {
+        let args = [Path::new("join"), &self.file, Path::new(line)];
+        wait_until("`join` succeeds", || async { (run(&args).await.0 == Some(0)).then_some(()) }).await;
+    }
+
     /// Waits until the server reports its mode, and returns it.
     pub(crate) async fn mode(&self) -> String {
         let text = self.wait_for_command("status").await;

@@ -1,7 +1,6 @@
 //! What monitors, supervisors and operators' scripts read.
 
 use std::fs;
-use std::path::Path;
 
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -9,7 +8,7 @@ use tokio::net::{TcpStream, UnixDatagram};
 use tokio::time::timeout;
 
 use super::client::Client;
-use super::harness::{DEADLINE, TempDir, TestServer, free_ports, run, wait_until};
+use super::harness::{DEADLINE, TempDir, TestServer, free_ports, wait_until};
 
 async fn ask(server: &TestServer, word: &str) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", server.client)).await.unwrap();
@@ -76,8 +75,7 @@ async fn dynamic_file_and_client_port_follow_the_members() {
     server.add(&format!("dynamicConfigFile={}\n", dynamic.display()));
     server.run();
     server.mode().await;
-    let (code, text) = run(&[Path::new("join"), &server.file, line(moved).as_ref()]).await;
-    assert_eq!(code, Some(0), "{text}");
+    server.join(&line(moved)).await;
     assert_eq!(Client::connect(moved).await.sync().await, Some(0));
     wait_until("the file is rewritten", || async { fs::read_to_string(&dynamic).ok()?.find(&line(moved)) })
         .await;

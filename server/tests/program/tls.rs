@@ -13,7 +13,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName}
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use super::client::Client;
-use super::harness::{TempDir, TestServer, free_ports, run, wait_until};
+use super::harness::{TempDir, TestServer, free_ports, wait_until};
 
 struct Authority(CertifiedIssuer<'static, KeyPair>);
 
@@ -119,8 +119,8 @@ async fn server_with_a_certificate_for_its_own_host_is_admitted_by_join() {
         servers[0].log().contains("only after `join`").then_some(())
     })
     .await;
-    let (code, text) = run(&["join".as_ref(), &servers[0].file, line.as_ref()]).await;
-    assert_eq!((code, &*servers[1].mode().await), (Some(0), "follower"), "{text}");
+    servers[0].join(&line).await;
+    assert_eq!(servers[1].mode().await, "follower");
 }
 
 #[tokio::test]

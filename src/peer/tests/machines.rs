@@ -8,7 +8,9 @@ use super::cluster::{Cluster, create, set, sid, write};
 use super::members::{change, start_new, voter};
 use crate::machine::tests::Sum;
 use crate::machine::{Machine, MachineError, Machines, encoding};
-use crate::peer::{Answer, EnsembleProblem, Halt, MemberChange, PeerConfig, PeerEvent, ReadLevel, Request};
+use crate::peer::{
+    Answer, EnsembleProblem, Halt, MemberChange, PeerConfig, PeerEvent, ReadLevel, Request, Role,
+};
 use crate::types::{
     Acl, AclEntry, ClientId, Condition, Conditions, CreateMode, ErrorCode, ExpectedVersion, Identity,
     Permissions, Query, Write, WriteResult,
@@ -220,8 +222,12 @@ fn new_leader_does_not_serve_while_a_clone_keeps_it_from_applying_its_log() {
         assert_eq!(add(&mut cluster, client, 1), sum);
     }
     cluster.create(client, "/taken", CreateMode::PERSISTENT);
+    // The others do not learn that this write is committed.
+    cluster.isolate(leader);
     cluster.stop(leader);
-    cluster.run_for(Duration::from_secs(1));
+    cluster
+        .run_until("another server is elected", |c| others.iter().any(|n| c.role(sid(*n)) == Role::Leading));
+    cluster.run_for(Duration::from_millis(200));
     assert!(others.iter().all(|n| !cluster.status(sid(*n)).serving));
 
     cluster.stalled_tasks.clear();

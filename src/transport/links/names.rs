@@ -87,17 +87,17 @@ mod tests {
 
     #[test]
     fn certificate_belongs_to_the_servers_that_it_names_or_else_to_those_on_its_hosts() {
-        let addresses = [(1, "zk1.example:1"), (2, "zk2.example:1"), (3, "[fd00::3]:1")];
+        let addresses = [(1, "zk1.a.test:1"), (2, "zk2.a.test:1"), (3, "[fd00::3]:1")];
         let addresses = addresses.map(|(id, address)| (ServerId::new(id), address.to_owned())).into();
         // Server 4 is a guest.
         for (names, common, servers) in [
-            (&["zk1.example"][..], "zk2.example", &[1, 4][..]),
-            (&["*.example"], "", &[1, 2, 4]),
+            (&["zk1.a.test"][..], "zk2.a.test", &[1, 4][..]),
+            (&["*.a.test"], "", &[1, 2, 4]),
             (&["fd00::3"], "", &[3, 4]),
-            (&[], "ZK2.example", &[2, 4]),
-            (&["worker.example"], "", &[]),
-            (&["server-2.0000000000000001.quorate", "zk1.example"], "", &[2]),
-            (&["server-1.0000000000000002.quorate", "zk1.example"], "", &[]),
+            (&[], "ZK2.a.test", &[2, 4]),
+            (&["worker.a.test"], "", &[]),
+            (&["server-2.0000000000000001.quorate", "zk1.a.test"], "", &[2]),
+            (&["server-1.0000000000000002.quorate", "zk1.a.test"], "", &[]),
             (&["*.0000000000000001.quorate"], "", &[]),
         ] {
             let mut params =

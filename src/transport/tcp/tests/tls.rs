@@ -119,7 +119,8 @@ async fn server_with_a_wildcard_certificate_is_refused() {
     let (_, connected) =
         async { tokio::join!(impostor.accept(Box::new(accepted)), honest.connect(Box::new(stream), TWO)) }
             .await;
-    assert_eq!(connected.err(), Some(LinkError::Tls("it has a wildcard".to_owned())));
+    let error = connected.err().unwrap().to_string();
+    assert!(error.contains("not that of server 2: it is for [\"*."), "{error}");
 }
 
 #[tokio::test]
