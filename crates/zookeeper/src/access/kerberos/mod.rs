@@ -10,6 +10,7 @@ mod tests;
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::panic::AssertUnwindSafe;
 
 use parking_lot::Mutex;
 use picky_krb::crypto::CipherSuite;
@@ -45,9 +46,11 @@ pub struct Kerberos {
     keys: Vec<(Principal, Key)>,
     keeps_host: bool,
     keeps_realm: bool,
-    /// The time and the hash of each recent authenticator.
-    seen: Mutex<BTreeSet<(u64, [u8; 32])>>,
+    seen: AssertUnwindSafe<Mutex<Seen>>,
 }
+
+/// The time and the hash of each recent authenticator.
+type Seen = BTreeSet<(u64, [u8; 32])>;
 
 #[derive(Clone)]
 struct Key {
@@ -71,7 +74,7 @@ impl Kerberos {
     /// Returns an error if the keytab is damaged, or has no such key.
     pub fn new(keytab: &[u8], principal: &str) -> Result<Self, KeytabError> {
         let keys = keytab::read(keytab, principal)?;
-        Ok(Self { keys, keeps_host: true, keeps_realm: true, seen: Mutex::default() })
+        Ok(Self { keys, keeps_host: true, keeps_realm: true, seen: AssertUnwindSafe::default() })
     }
 
     /// Leaves the host out of the identities of clients in the service's realm.
