@@ -121,7 +121,7 @@ class StatefulSet:
 
     def client(self):
         client = KazooClient(",".join(f"{pod.ip}:2181" for pod in list(self.pods.values())), timeout=2)
-        client.start(3)
+        client.start(10)
         return client
 
 
