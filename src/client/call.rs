@@ -12,6 +12,7 @@ use super::shared::Shared;
 use super::{Client, ClientError};
 
 use crate::node::{Clock, Sleep};
+use crate::peer::Request;
 
 /// A call to the quorum, as a future. It is issued when it is polled for the first time, and resolves with the
 /// quorum's answer. For a write, an answer means that the write was executed and is durable on a quorum.
@@ -99,6 +100,9 @@ impl<T> Call<T> {
         loop {
             match std::mem::replace(&mut self.state, CallState::Done) {
                 CallState::New { client, call, answer } => {
+                    if let Some(outcome) = client.read_directly(&call.operation) {
+                        return Poll::Ready(self.finish(outcome));
+                    }
                     let shared = Arc::clone(client.shared());
                     self.state = match shared.issue(call) {
                         Ok(number) => CallState::Issued { shared, number, answer },
@@ -110,15 +114,17 @@ impl<T> Call<T> {
                         self.state = CallState::Issued { shared, number, answer };
                         return Poll::Pending;
                     };
-                    let finish = self.finish.take().ok_or(ClientError::Stopped);
-                    return Poll::Ready(
-                        outcome.unwrap_or(Err(ClientError::Stopped)).and_then(|outcome| finish?(outcome)),
-                    );
+                    let outcome = outcome.unwrap_or(Err(ClientError::Stopped));
+                    return Poll::Ready(outcome.and_then(|outcome| self.finish(outcome)));
                 }
                 CallState::Failed(error) => return Poll::Ready(Err(error)),
                 CallState::Done => return Poll::Pending,
             }
         }
+    }
+
+    fn finish(&mut self, outcome: CallOutcome) -> Result<T, ClientError> {
+        self.finish.take().ok_or(ClientError::Stopped)?(outcome)
     }
 
     /// Stops waiting for the answer. If the call is still waiting for space in the client's window, it is never sent.
@@ -173,6 +179,16 @@ impl<T> fmt::Debug for Call<T> {
 impl Client {
     pub(super) fn shared(&self) -> &Arc<Shared> {
         &self.handle.shared
+    }
+
+    /// Answers a read on this thread, if the server is in this process and the read has nothing to wait for.
+    fn read_directly(&self, operation: &Operation) -> Option<CallOutcome> {
+        let Operation::Request(request @ (Request::Read { watch: false, .. } | Request::Query(..))) =
+            operation
+        else {
+            return None;
+        };
+        self.handle.shared.read_directly(&*self.handle.clock, request)
     }
 
     fn deadline(&self) -> Deadline {

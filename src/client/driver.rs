@@ -10,7 +10,7 @@ use futures::channel::mpsc::UnboundedReceiver;
 use super::background::Tasks;
 use super::machine::{DriverAction, SessionMachine, error_of};
 use super::members::SentChanges;
-use super::shared::Shared;
+use super::shared::{DirectAccess, Shared};
 use super::watch::Dropped;
 use super::{ClientError, ClientOptions, SessionState};
 
@@ -56,6 +56,10 @@ pub struct ClientDriver {
     last_heartbeat: Time,
     /// The time that [`report_validity`](Self::report_validity) last passed to the `Client` handles.
     valid_until: Option<Time>,
+    /// How many watch events this connection has delivered.
+    events: u64,
+    /// The value that [`report_access`](Self::report_access) last passed to the `Client` handles.
+    access: Option<DirectAccess>,
     alarm: Alarm,
     sent_changes: SentChanges,
 }
@@ -106,6 +110,8 @@ impl ClientDriver {
             last_delivery: now,
             last_heartbeat: now,
             valid_until: None,
+            events: 0,
+            access: None,
             alarm: Alarm::default(),
             sent_changes: SentChanges::default(),
         }
@@ -131,11 +137,12 @@ impl ClientDriver {
         any |= self.handle_deadline(now)?;
         any |= self.send(context);
         self.report_validity();
+        self.report_access();
         let answered = self.session.take_answered();
-        if answered.count > 0 {
-            self.shared.free(answered);
-            // The freed space may have let waiting calls into the client's window, so another turn is needed.
-            any = true;
+        // The freed space may let waiting calls into the client's window, so another turn is needed.
+        any |= answered.count > 0;
+        if any {
+            self.shared.record_answered(answered, self.session.last_seen());
         }
         Ok(any)
     }
@@ -182,11 +189,11 @@ impl ClientDriver {
                     action
                 }
                 Some(Delivery::Reply(reply)) => {
-                    self.shared.record_seen(reply.zxid.max(self.session.last_seen()));
-                    self.session.reply(reply)
+                    self.session.reply(reply, |answered, zxid| self.shared.record_answered(answered, zxid))
                 }
                 Some(Delivery::Watch(event)) => {
                     self.session.watch(&event);
+                    self.events += 1;
                     DriverAction::Continue
                 }
                 Some(Delivery::Closed(CloseReason::OtherHistory)) => {
@@ -294,6 +301,7 @@ impl ClientDriver {
             return Err(SessionEnd { state: SessionState::Closed, error: ClientError::ServersStopped });
         };
         self.last_heartbeat = now;
+        self.session.record_seen(self.shared.last_seen());
         let request = self.session.session_request(&self.options.identities, now);
         match server.open(request) {
             Ok(connection) => {
@@ -358,6 +366,19 @@ impl ClientDriver {
         }
     }
 
+    /// Lets the `Client` handles read directly, or stops them, if that has changed.
+    fn report_access(&mut self) {
+        let reader = match &self.connection {
+            ConnectionState::Connected { requests, .. } if !self.session.is_restoring() => requests.reader(),
+            _ => None,
+        };
+        let access = reader.map(|reader| DirectAccess { reader: reader.clone(), events: self.events });
+        if access != self.access {
+            self.access.clone_from(&access);
+            self.shared.set_direct(access);
+        }
+    }
+
     /// Drops the connection. The next server is tried after a delay.
     fn disconnect(&mut self, now: Time) {
         self.session.disconnected();
@@ -366,6 +387,8 @@ impl ClientDriver {
         self.failures = self.failures.saturating_add(1);
         let delay = self.retry_delay();
         self.connection = ConnectionState::Disconnected { retry_at: now + delay };
+        self.events = 0;
+        self.report_access();
         if self.session.id().is_some() {
             tracing::info!(session = ?self.session.id(), retry_in = ?delay, "the client is disconnected");
             self.shared.set_state(SessionState::Disconnected, None);

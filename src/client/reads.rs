@@ -71,6 +71,8 @@ pub struct Watched<T> {
 
 /// A read. Sent when awaited. By default it is answered by the client's current server, in session order: after the
 /// session's own earlier writes, and never from an older state than the session has seen.
+///
+/// If that server is in this process and nothing is under way, the read is answered on the caller's thread, in the first poll.
 #[must_use = "a read does nothing unless it is awaited"]
 pub struct ReadCall<T> {
     client: Client,

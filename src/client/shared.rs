@@ -8,11 +8,14 @@ use parking_lot::Mutex;
 
 use super::ClientError;
 use super::mailbox::Mailbox;
-use super::queued_call::QueuedCall;
+use super::queued_call::{CallOutcome, QueuedCall};
 use super::state::{STATES_CAPACITY, SessionState, SessionStates};
 use super::window::CallWindow;
 
-use crate::load::Load;
+use crate::load::limits::DIRECT_READ_WORK;
+use crate::load::{Budget, Load};
+use crate::node::{Clock, DirectReader};
+use crate::peer::{Reply, Request};
 use crate::types::{SessionId, Time, Zxid};
 
 /// State that the handles of a client share with its driver: the window of calls, and the state of the session.
@@ -34,6 +37,17 @@ struct SharedState {
     /// The tasks that wait for a connection.
     connecting: BTreeMap<u64, Waker>,
     next_connecting: u64,
+    direct: Option<DirectAccess>,
+    /// The work that direct reads may still do before the driver has run again.
+    direct_budget: Budget,
+}
+
+/// A connection to a server in this process whose identities and watches are restored.
+#[derive(Clone, PartialEq, Debug)]
+pub(super) struct DirectAccess {
+    pub(super) reader: DirectReader,
+    /// How many watch events of the connection have reached their watches.
+    pub(super) events: u64,
 }
 
 /// New work for the driver, collected from the client's handles.
@@ -67,6 +81,8 @@ impl Shared {
             listeners: Vec::new(),
             connecting: BTreeMap::new(),
             next_connecting: 0,
+            direct: None,
+            direct_budget: Budget::new(0),
         }))
     }
 
@@ -81,6 +97,31 @@ impl Shared {
         drop(inner);
         driver.into_iter().for_each(Waker::wake);
         Ok(number)
+    }
+
+    /// Answers a read on this thread, if the answer is one that the server could have sent now. That is not the case while an
+    /// earlier call or a watch event is under way, or after the lease has ended.
+    pub(super) fn read_directly(&self, clock: &dyn Clock, request: &Request) -> Option<CallOutcome> {
+        let inner = self.0.lock();
+        let is_allowed = inner.window.is_empty() && !inner.direct_budget.is_spent();
+        let (access, valid_until) =
+            (inner.direct.as_ref().filter(|_| is_allowed)?.clone(), inner.valid_until?);
+        // The host's code runs during the read, and may use this client.
+        drop(inner);
+        if valid_until <= clock.now().time {
+            return None;
+        }
+        let (Reply { zxid, result, .. }, work) = access.reader.read(access.events, request)?;
+        let mut inner = self.0.lock();
+        // If the connection was lost meanwhile, the next server may have accepted the client with an older zxid.
+        inner.direct.as_ref().filter(|current| current.reader == access.reader)?;
+        inner.direct_budget.spend(work);
+        inner.last_seen = inner.last_seen.max(zxid);
+        Some(CallOutcome { zxid, result, watch: None, owned: None })
+    }
+
+    pub(super) fn set_direct(&self, direct: Option<DirectAccess>) {
+        self.0.lock().direct = direct;
     }
 
     /// Withdraws a call whose caller has stopped waiting. It is never sent if it has not entered the window yet.
@@ -170,20 +211,18 @@ impl Shared {
     pub(super) fn take_work(&self, context: &mut Context<'_>) -> DriverWork {
         let mut inner = self.0.lock();
         inner.driver = Some(context.waker().clone());
+        inner.direct_budget = Budget::new(DIRECT_READ_WORK);
         DriverWork {
             entered: inner.window.take_entered(),
             abandoned: inner.abandoned && !inner.window.has_waiting(),
         }
     }
 
-    /// Frees the window space of calls that were answered.
-    pub(super) fn free(&self, answered: Load) {
-        self.0.lock().window.free(answered);
-    }
-
-    /// Records the zxid of an answer. Call this before the caller gets the answer.
-    pub(super) fn record_seen(&self, zxid: Zxid) {
+    /// Frees the window space of calls that were answered, and records the largest zxid that the driver has seen. Call this before
+    /// a caller gets its answer, so that its next read can be a direct one.
+    pub(super) fn record_answered(&self, answered: Load, zxid: Zxid) {
         let mut inner = self.0.lock();
+        inner.window.free(answered);
         inner.last_seen = inner.last_seen.max(zxid);
     }
 
@@ -215,7 +254,7 @@ impl Shared {
     ) -> impl Iterator<Item = QueuedCall> + use<> {
         let mut inner = self.0.lock();
         inner.ended.get_or_insert(error);
-        inner.valid_until = Some(Time::ZERO);
+        (inner.valid_until, inner.direct) = (Some(Time::ZERO), None);
         let late = inner.window.take_all();
         drop(inner);
         self.set_state(state, None);

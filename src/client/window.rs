@@ -59,6 +59,11 @@ impl CallWindow {
         self.fill();
     }
 
+    /// Returns whether all calls are answered.
+    pub(super) fn is_empty(&self) -> bool {
+        self.under_way.count == 0 && self.waiting.is_empty()
+    }
+
     pub(super) fn has_entered(&self) -> bool {
         !self.entered.is_empty()
     }

@@ -113,8 +113,12 @@ pub(crate) const TIME_SLICE: Duration = Duration::from_millis(2);
 /// How much work the peer may do for requests in one turn of the driver's loop, as measured by `Peer::work_done`.
 pub(crate) const WORK_SLICE: u64 = 20_000;
 
-/// If a request takes this long, the driver moves on to the next client.
+/// If a request takes this long, the driver moves on to the next client. After such a query, the next one is no direct read.
 pub(crate) const SLOW_REQUEST: Duration = Duration::from_micros(50);
+
+/// How much work direct reads may do until the server's driver has run again, and those of one client until its driver has.
+/// A direct read does not yield, so without this limit a loop of them would starve the other tasks of its thread.
+pub(crate) const DIRECT_READ_WORK: u64 = 4_000;
 
 // Pacers.
 
@@ -141,4 +145,6 @@ const _: () = {
     // A turn serves many clients, and its limit of work does not cut off a turn of small answers.
     assert!(SLOW_REQUEST.as_micros() * 10 <= TIME_SLICE.as_micros());
     assert!(MAX_INPUTS as u64 * ANSWER_COST <= WORK_SLICE);
+    // Direct reads delay a heartbeat less than the requests of one turn do.
+    assert!(DIRECT_READ_WORK < WORK_SLICE);
 };

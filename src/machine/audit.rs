@@ -61,6 +61,6 @@ type Hashes = (Result<u64, ErrorCode>, u64);
 
 /// Returns `None` if the call panics.
 fn run(mut state: Box<dyn Instance>, call: Call<'_>, at: &Context) -> Result<Option<Hashes>, Failure> {
-    let Ok(outcome) = state.call(call, at) else { return Ok(None) };
+    let Ok(outcome) = state.call(call, None, at) else { return Ok(None) };
     Ok(Some((outcome.map(|reply| reply.hash), state.fingerprint()?)))
 }

@@ -1,17 +1,17 @@
 //! The machines that are in effect.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::load::limits::{CALL_COST, REPLY_PER_UNIT, WORK_PER_MICROSECOND};
-use crate::types::{Encoded, ErrorCode, SessionId, WallTime, Zxid};
+use crate::load::limits::{CALL_COST, REPLY_PER_UNIT, SLOW_REQUEST, WORK_PER_MICROSECOND};
+use crate::types::{Encoded, ErrorCode, SessionId, WallTime, Zxid, pop_front_if};
 
 use super::audit::audit;
 use super::fingerprint::{chain, fingerprint};
-use super::instance::{Call, Failure, Instance, Outcome};
+use super::instance::{Call, Decoded, Failure, Instance, Outcome};
 use super::{Context, MachineError, MachineStatus, Machines};
 
 /// The machines that are in effect, as part of the replicated state.
@@ -38,6 +38,10 @@ pub(super) struct Slot {
     /// The open sessions that have sent a command.
     pub(super) sessions: BTreeSet<SessionId>,
     pub(super) status: MachineStatus,
+    /// Whether there was a query, and the last one was quick.
+    has_quick_queries: bool,
+    /// The commands that this server has proposed, as it decoded them for the check.
+    decoded: VecDeque<(Zxid, Decoded)>,
 }
 
 impl Installed {
@@ -61,11 +65,21 @@ impl Installed {
         };
         let state = (definition.begin)(state).map_err(failed(name, zxid, "created or upgraded"))?;
         let history = chain(history, version.into());
-        self.slots.insert(
-            name.into(),
-            Slot { version, state: Arc::new(AssertUnwindSafe(state)), history, sessions, status },
-        );
+        let slot = Slot::new(version, Arc::new(AssertUnwindSafe(state)), history, sessions);
+        self.slots.insert(name.into(), Slot { status, ..slot });
         Ok(())
+    }
+
+    /// Keeps the command that is proposed at `zxid`, so that it need not be decoded again.
+    pub(crate) fn keep_decoded(&mut self, name: &str, zxid: Zxid, command: Decoded) {
+        if let Some(slot) = self.slots.get_mut(name) {
+            slot.decoded.push_back((zxid, command));
+        }
+    }
+
+    /// Drops the decoded commands, because they may never be committed.
+    pub(crate) fn forget_decoded(&mut self) {
+        self.slots.values_mut().for_each(|slot| slot.decoded.clear());
     }
 
     /// Executes a command, and returns its reply.
@@ -99,9 +113,15 @@ impl Installed {
         let Some(slot) = self.slots.get_mut(name) else { return Ok(Err(self.absence(name))) };
         let at = Context::new(zxid, SessionId::NONE, WallTime::default());
         let (outcome, took) = slot.call(name, Call::Query(query), &at, &self.program, &mut self.work_done)?;
+        slot.has_quick_queries = took < SLOW_REQUEST;
         slot.status.queries += 1;
         slot.status.longest_query = slot.status.longest_query.max(took);
         Ok(outcome.unwrap_or(Err(ErrorCode::QueryPanicked)))
+    }
+
+    /// Returns whether the next query of this machine is likely to be quick.
+    pub(crate) fn has_quick_queries(&self, name: &str) -> bool {
+        self.slots.get(name).is_some_and(|slot| slot.has_quick_queries)
     }
 
     /// Returns the refusal for a machine that is not in effect.
@@ -156,6 +176,17 @@ impl Installed {
 }
 
 impl Slot {
+    pub(super) fn new(version: u16, state: SharedState, history: u64, sessions: BTreeSet<SessionId>) -> Self {
+        let (status, decoded) = Default::default();
+        Self { version, state, history, sessions, status, has_quick_queries: false, decoded }
+    }
+
+    /// Removes and returns the decoded command at `zxid`. Drops earlier ones, which were skipped.
+    fn take_decoded(&mut self, zxid: Zxid) -> Option<Decoded> {
+        let mut due = std::iter::from_fn(|| pop_front_if(&mut self.decoded, |(at, _)| *at <= zxid));
+        due.find_map(|(at, command)| (at == zxid).then_some(command))
+    }
+
     /// Runs a call that may change the state, and adds its reply to the history.
     fn change(
         &mut self,
@@ -206,12 +237,13 @@ impl Slot {
                 cause,
             });
         }
+        let decoded = self.take_decoded(at.zxid);
         let (outcome, took) = program.timed(|| match (call, Arc::get_mut(&mut self.state)) {
             (Call::Query(query), _) => self.state.answer(query),
-            (_, Some(state)) => state.call(call, at),
+            (_, Some(state)) => state.call(call, decoded, at),
             (_, None) => {
                 let mut copy = self.state.copy()?;
-                let outcome = copy.call(call, at);
+                let outcome = copy.call(call, decoded, at);
                 self.state = Arc::new(AssertUnwindSafe(copy));
                 outcome
             }

@@ -24,8 +24,12 @@ pub(super) type Outcome = Result<Encoded, ErrorCode>;
 /// The message of a panic, or an error of serde.
 pub(super) type Failure = String;
 
+/// A command that is decoded already.
+pub(crate) struct Decoded(AssertUnwindSafe<Box<dyn Any + Send>>);
+
 pub(super) trait Instance: Any + Send + Sync {
-    fn call(&mut self, call: Call<'_>, at: &Context) -> Result<Outcome, Failure>;
+    /// Runs a call. A command is decoded, unless `decoded` has it.
+    fn call(&mut self, call: Call<'_>, decoded: Option<Decoded>, at: &Context) -> Result<Outcome, Failure>;
 
     fn answer(&self, query: &[u8]) -> Result<Outcome, Failure>;
 
@@ -54,6 +58,12 @@ pub(super) fn decode_state<M: Machine>(bytes: &[u8]) -> Result<Box<dyn Instance>
     Ok(Box::new(guarded(|| encoding::decode::<M>(bytes))??))
 }
 
+/// Decodes a client's command. Returns `None` if it is not one of this machine.
+pub(super) fn decode_command<M: Machine>(bytes: &[u8]) -> Option<Decoded> {
+    let command = guarded(|| encoding::decode_untrusted::<M::Command>(bytes)).ok()??;
+    Some(Decoded(AssertUnwindSafe(Box::new(command))))
+}
+
 fn encode_reply(reply: &impl Serialize) -> Outcome {
     let bytes = encoding::encode(reply).ok().filter(|bytes| bytes.len() <= MAX_REPLY_LEN);
     let (bytes, hash) = bytes.zip(fingerprint(reply).ok()).ok_or(ErrorCode::ReplyTooLarge)?;
@@ -65,10 +75,13 @@ fn answer(machine: &impl Machine, query: &[u8]) -> Outcome {
 }
 
 impl<M: Machine> Instance for M {
-    fn call(&mut self, call: Call<'_>, at: &Context) -> Result<Outcome, Failure> {
+    fn call(&mut self, call: Call<'_>, decoded: Option<Decoded>, at: &Context) -> Result<Outcome, Failure> {
         guarded(|| match call {
             Call::Command(bytes) => {
-                let command = encoding::decode(bytes).map_err(|_| ErrorCode::OtherTypes)?;
+                let command = match decoded.map(|Decoded(command)| command.0.downcast::<M::Command>()) {
+                    Some(Ok(command)) => *command,
+                    _ => encoding::decode(bytes).map_err(|_| ErrorCode::OtherTypes)?,
+                };
                 encode_reply(&self.apply(command, at))
             }
             Call::SessionEnded => {

@@ -32,6 +32,7 @@ use serde::de::DeserializeOwned;
 use crate::types::{SessionId, WallTime, Zxid};
 
 pub(crate) use installed::Installed;
+pub(crate) use instance::Decoded;
 pub(crate) use registry::Offer;
 pub(crate) use snapshot::{Restoring, TaskResult, Unrestorable, empty_section};
 
@@ -85,7 +86,7 @@ pub const MAX_REPLY_LEN: usize = 4 << 20;
 /// 5. A change of the state's fields, or of what a command does, is a new type with a higher [`VERSION`](Self::VERSION).
 pub trait Machine: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// A request to change the state.
-    type Command: Serialize + DeserializeOwned;
+    type Command: Serialize + DeserializeOwned + Send + 'static;
     /// The result of a command.
     type Reply: Serialize + DeserializeOwned + Send + 'static;
     /// A request to read the state.
@@ -99,7 +100,7 @@ pub trait Machine: Clone + Default + Serialize + DeserializeOwned + Send + Sync 
     /// Executes a command. Every server does this, in the order of the log, and again when it replays its log.
     fn apply(&mut self, command: Self::Command, at: &Context) -> Self::Reply;
 
-    /// Answers a query. Only the caller's server does this.
+    /// Answers a query. Only the caller's server does this, for a client in its process often on the caller's thread.
     fn query(&self, query: Self::Query) -> Self::Answer;
 
     /// Handles the end of [`at.session`](Context::session), if that session has sent a command to this machine. This happens in the

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{Time, ZnodePath, Zxid};
 
-use super::instance::{Failure, Instance, decode_state, guarded};
-use super::{Machine, encoding, node_of};
+use super::instance::{Decoded, Failure, Instance, decode_command, decode_state, guarded};
+use super::{Machine, node_of};
 
 /// The longest name of a machine, in bytes.
 const MAX_NAME_LEN: usize = 255;
@@ -45,7 +45,7 @@ pub(super) struct Definition {
     /// Returns the first state, from that of the version that it upgrades, if there is one.
     pub(super) begin: fn(Option<Box<dyn Instance>>) -> Made,
     pub(super) decode: fn(&[u8]) -> Made,
-    is_command: fn(&[u8]) -> bool,
+    decode_command: fn(&[u8]) -> Option<Decoded>,
 }
 
 impl Machines {
@@ -98,9 +98,7 @@ impl Machines {
             offer: Offer { name: name.into(), version: M::VERSION, upgrades },
             begin,
             decode: decode_state::<M>,
-            is_command: |bytes| {
-                guarded(|| encoding::decode_untrusted::<M::Command>(bytes).is_some()) == Ok(true)
-            },
+            decode_command: decode_command::<M>,
         });
         self
     }
@@ -132,9 +130,9 @@ impl Machines {
         self.definitions.iter().map(|definition| &definition.offer)
     }
 
-    /// Returns whether `bytes` are a command of this version of a machine.
-    pub(crate) fn is_command(&self, name: &str, version: u16, bytes: &[u8]) -> bool {
-        self.find(name, version).is_some_and(|definition| (definition.is_command)(bytes))
+    /// Decodes a command of this version of a machine, or returns `None` if `bytes` are none.
+    pub(crate) fn decode_command(&self, name: &str, version: u16, bytes: &[u8]) -> Option<Decoded> {
+        (self.find(name, version)?.decode_command)(bytes)
     }
 
     pub(crate) fn has(&self, name: &str, version: u16) -> bool {

@@ -184,9 +184,7 @@ impl Restoring {
                 (definition.decode)(&bytes).map_err(failed(&name, zxid, "decoded"))?,
             ));
             installed.saved_len += bytes.len() as u64;
-            installed
-                .slots
-                .insert(name, Slot { version, state, history, sessions, status: MachineStatus::default() });
+            installed.slots.insert(name, Slot::new(version, state, history, sessions));
         }
         Ok(installed)
     }

@@ -11,6 +11,7 @@ use crate::types::{ClientId, WatchEvent};
 
 use super::channel::{Receiver, SendError, Sender, channel};
 use super::delivery::{Delivery, delivery_size, event_size};
+use super::direct::DirectReader;
 use super::unsent::{Budget, Unsent};
 
 /// When this many bytes wait to be sent to a client, the server stops reading its requests. It stops earlier if a
@@ -108,6 +109,7 @@ impl Connection {
                 queue: request_sender,
                 heartbeats: heartbeat_sender,
                 limit: usize::MAX,
+                reader: None,
             },
             deliveries: Deliveries {
                 queue: Some(delivery_receiver),
@@ -123,7 +125,7 @@ impl Connection {
             heartbeats: heartbeat_receiver,
             unsent: Arc::clone(&unsent),
         };
-        let outbound = Outbound { queue: delivery_sender, unsent, limit: outbound_len, reason };
+        let outbound = Outbound { queue: delivery_sender, unsent, limit: outbound_len, reason, events: 0 };
         (connection, ServerEnd { inbound, outbound })
     }
 
@@ -133,6 +135,11 @@ impl Connection {
     #[must_use]
     pub fn with_limit(mut self, unanswered: usize) -> Self {
         self.requests.limit = unanswered;
+        self
+    }
+
+    pub(super) fn with_reader(mut self, reader: DirectReader) -> Self {
+        self.requests.reader = Some(reader);
         self
     }
 
@@ -170,9 +177,15 @@ pub struct Requests {
     queue: Sender<(u64, Request)>,
     heartbeats: Sender<u64>,
     limit: usize,
+    reader: Option<DirectReader>,
 }
 
 impl Requests {
+    /// Returns the reader of the server's state, if the server is in this process.
+    pub(crate) fn reader(&self) -> Option<&DirectReader> {
+        self.reader.as_ref()
+    }
+
     /// Returns how many requests may be unanswered. [Local](crate::peer::ReadLevel::Local) reads count too.
     #[must_use]
     pub fn limit(&self) -> usize {
@@ -372,6 +385,8 @@ pub struct Outbound {
     unsent: Arc<Unsent>,
     limit: usize,
     reason: Arc<OnceLock<CloseReason>>,
+    /// How many events `queue_events` has received.
+    events: u64,
 }
 
 impl Outbound {
@@ -396,6 +411,7 @@ impl Outbound {
     /// Like [`deliver_events`](Self::deliver_events), without waking the client.
     pub(super) fn queue_events(&mut self, events: Arc<[WatchEvent]>) -> Result<(), Undeliverable> {
         let size = events.iter().map(event_size).sum();
+        self.events += events.len() as u64;
         if events.is_empty() { Ok(()) } else { self.enqueue(size, Queued::Events(events), Sender::try_queue) }
     }
 
@@ -444,6 +460,11 @@ impl Outbound {
     /// Pauses or resumes reading the client's requests. Heartbeats are still read.
     pub(super) fn hold_requests(&self, is_held: bool) {
         self.unsent.set_held(is_held);
+    }
+
+    /// Returns how many watch events were sent on this connection.
+    pub(super) fn events(&self) -> u64 {
+        self.events
     }
 
     /// Returns how many bytes wait to be sent to the client.

@@ -10,12 +10,14 @@ mod clock;
 mod config;
 mod connection;
 mod delivery;
+mod direct;
 mod driver;
 #[cfg(feature = "tokio")]
 mod embed;
 mod entropy;
 mod error;
 mod events;
+mod idle;
 #[cfg(test)]
 pub(crate) mod manual_clock;
 mod monitor;
@@ -44,6 +46,7 @@ pub use connection::{
     Undeliverable,
 };
 pub use delivery::Delivery;
+pub(crate) use direct::DirectReader;
 #[cfg(feature = "tokio")]
 pub use embed::EmbedError;
 pub use entropy::entropy;
@@ -53,6 +56,7 @@ pub use monitor::Monitor;
 pub(crate) use stored_state::{StatePart, StateReader, StoredState};
 
 use driver::{Command, Driver, StateRead};
+use idle::IdleDriver;
 use unsent::Budget;
 
 use crate::machine::MachineStatus;
@@ -103,6 +107,7 @@ struct Shared {
     forbids_remote_member_changes: AtomicBool,
     /// Counts and limits the unsent bytes, summed over all clients.
     unsent: Arc<Budget>,
+    idle: Arc<IdleDriver>,
     config: NodeConfig,
     clock: Arc<dyn Clock>,
 }
@@ -160,6 +165,7 @@ impl Node {
             is_recovering: AtomicBool::new(true),
             forbids_remote_member_changes: AtomicBool::new(false),
             unsent: Budget::new(config.unsent_len),
+            idle: Arc::default(),
             config,
             clock: Arc::clone(&clock),
         });
@@ -170,7 +176,8 @@ impl Node {
         let run = async move {
             let peer = recovery::recover(&shared.config, storage.as_ref(), &clock).await?;
             shared.is_recovering.store(false, Ordering::Relaxed);
-            Driver::new(peer, shared, transport, storage, clock, receiver, monitor).await
+            let idle = Arc::clone(&shared.idle);
+            idle.run(Box::new(Driver::new(peer, shared, transport, storage, clock, receiver, monitor))).await
         };
         Ok((node, NodeDriver(Box::pin(run))))
     }
@@ -473,7 +480,8 @@ impl Shared {
             budget,
         );
         send(commands, Command::Open { request, end }).map_err(|_| OpenError::Stopped)?;
-        Ok(connection.with_limit(config.peer.limits.requests_per_client))
+        let reader = DirectReader::new(self.idle.clone(), client);
+        Ok(connection.with_limit(config.peer.limits.requests_per_client).with_reader(reader))
     }
 }
 

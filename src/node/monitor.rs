@@ -4,7 +4,8 @@ use crate::types::Now;
 
 /// A monitor that sees all inputs and outputs of a [`Node`](super::Node)'s peer: for simulators, invariant checkers and recorders.
 ///
-/// It cannot change anything. The node's own future calls these methods, so a slow monitor slows the server down.
+/// It cannot change anything. The node's own future calls these methods, so a slow monitor slows the server down. A read that a
+/// client in this process makes between two turns is reported on that client's thread, with the tag 0. No two calls overlap.
 ///
 /// A *turn* is one iteration of the node's main loop: it passes the ready inputs to the peer, and then carries out the
 /// peer's outputs.

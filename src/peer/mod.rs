@@ -52,7 +52,7 @@ use crate::consensus::other_voters;
 use crate::election::Servers;
 use crate::machine::{MachineError, MachineStatus, MachineTask, MachineTaskDone};
 use crate::tree::MemoryFault;
-use crate::types::{EnsembleId, LogEntry, LogOp, Now, Recovered, ServerId, Time, WriteBatch, Zxid};
+use crate::types::{ClientId, EnsembleId, LogEntry, LogOp, Now, Recovered, ServerId, Time, WriteBatch, Zxid};
 
 use self::core::Core;
 use clients::Clients;
@@ -282,6 +282,11 @@ impl Peer {
         }
         self.run_components();
         self.core.outputs.pop_front()
+    }
+
+    /// Answers a read without a step, if that is possible. Also returns its work. All outputs must be drained.
+    pub(crate) fn read_directly(&mut self, client: ClientId, request: &Request) -> Option<(Reply, u64)> {
+        self.clients.read_directly(&mut self.core, client, request)
     }
 
     /// Returns the next task of the host's [machines](PeerConfig::set_machines). Call it after the outputs are drained. Run each

@@ -176,6 +176,16 @@ impl SessionMachine {
         self.last_seen
     }
 
+    /// Records a zxid that a direct read has seen.
+    pub(super) fn record_seen(&mut self, zxid: Zxid) {
+        self.last_seen = self.last_seen.max(zxid);
+    }
+
+    /// Returns whether the identities and watches of an earlier connection are still being restored.
+    pub(super) fn is_restoring(&self) -> bool {
+        self.restoring > 0
+    }
+
     /// Returns whether the session is being closed, and no caller is waiting for anything but the close.
     pub(super) fn is_only_closing(&self) -> bool {
         let closes = |call: &PendingCall| matches!(call.body, CallBody::Request(Request::CloseSession));
@@ -379,7 +389,9 @@ impl SessionMachine {
         self.subscriptions.offer(event);
     }
 
-    pub(super) fn reply(&mut self, mut reply: Reply) -> DriverAction {
+    /// Handles a reply. If it answers a call, passes [`take_answered`](Self::take_answered) and the last zxid seen to `answering`
+    /// before the caller gets the answer.
+    pub(super) fn reply(&mut self, mut reply: Reply, answering: impl FnOnce(Load, Zxid)) -> DriverAction {
         self.last_seen = self.last_seen.max(reply.zxid);
         match reply.result {
             Err(refusal) if refusal.code == ErrorCode::SessionExpired => {
@@ -418,6 +430,7 @@ impl SessionMachine {
         if call.number.is_some() {
             self.count_answer(call.acknowledges, &reply.result);
         }
+        answering(self.take_answered(), self.last_seen);
         self.answer(call, reply)
     }
 

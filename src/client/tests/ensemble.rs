@@ -45,6 +45,7 @@ pub(super) struct World {
     pub(super) stores: Vec<FaultyStorage>,
     pub(super) slots: Vec<ServerSlot>,
     starts: u8,
+    tune: fn(&mut PeerConfig),
     /// Connects the clients as if they were in another process.
     #[cfg(feature = "tokio")]
     remote: Option<super::remote::RemoteServers>,
@@ -52,6 +53,10 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn new(servers: usize) -> Self {
+        Self::tuned(servers, |_| {})
+    }
+
+    pub(super) fn tuned(servers: usize, tune: fn(&mut PeerConfig)) -> Self {
         let pool = LocalPool::new();
         let mut world = Self {
             spawner: pool.spawner(),
@@ -61,6 +66,7 @@ impl World {
             stores: (0..servers).map(|_| FaultyStorage::default()).collect(),
             slots: (0..servers).map(|_| ServerSlot::default()).collect(),
             starts: 0,
+            tune,
             #[cfg(feature = "tokio")]
             remote: None,
         };
@@ -77,7 +83,8 @@ impl World {
         let ids = (1..=self.stores.len() as u64).map(ServerId::new);
         let server = ServerId::new(index as u64 + 1);
         let seed = [self.starts; 32];
-        let peer = PeerConfig::new(self.hub.cluster(), server, Ensemble::majority(ids), seed);
+        let mut peer = PeerConfig::new(self.hub.cluster(), server, Ensemble::majority(ids), seed);
+        (self.tune)(&mut peer);
         let transport = Arc::new(self.hub.join(server));
         let storage = Arc::new(self.stores[index].clone());
         let clock: Arc<dyn Clock> = Arc::new(self.clock.clone());
@@ -488,4 +495,30 @@ pub(super) fn ephemeral_of_a_killed_client_is_deleted_when_its_session_expires()
     assert_eq!(gone.0, WatchEventKind::Deleted);
     let took = gone.1;
     assert!(took > Duration::from_secs(6) && took < Duration::from_secs(12), "{took:?}");
+}
+
+#[test]
+fn large_state_is_restored_and_replayed_whole() {
+    let tunes: [fn(&mut PeerConfig); 2] = [|_| {}, |config| config.limits.snapshot_every = 20];
+    for tune in tunes {
+        let mut world = World::tuned(1, tune);
+        let client = world.client(0, 1);
+        world.run(async move {
+            for number in 0..200_u8 {
+                let path = format!("/{}/{number}", number % 7);
+                client.create(path, vec![number; 100_000]).with_parents().await.unwrap();
+                client.sync().await.unwrap();
+            }
+            client.close().await.unwrap();
+        });
+        let state = |world: &mut World| {
+            let node = world.slots[0].node().unwrap();
+            let status = world.run(async move { node.until(|status| status.serving).await }).unwrap();
+            (status.applied, status.znodes, status.digest)
+        };
+        let before = state(&mut world);
+        world.crash(0);
+        world.start(0);
+        assert_eq!(state(&mut world), before);
+    }
 }

@@ -2,6 +2,7 @@
 //! ensemble.
 
 mod calls;
+mod direct;
 mod ensemble;
 mod heartbeats;
 mod one_shots;

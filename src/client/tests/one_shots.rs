@@ -126,7 +126,7 @@ impl Model {
             Step::Heartbeat => {
                 let (client, tag) = (ClientId::new(1), self.session.heartbeat(Time::ZERO));
                 let reply = Reply { client, tag, zxid: zxid(self.position), result: Ok(Answer::Done) };
-                assert_eq!(self.session.reply(reply), DriverAction::Continue);
+                assert_eq!(self.session.reply(reply, |_, _| {}), DriverAction::Continue);
             }
             Step::Break => {
                 self.session.disconnected();
@@ -196,7 +196,7 @@ impl Model {
             other => panic!("{other:?}"),
         };
         let reply = Reply { client: ClientId::new(1), tag, zxid: now, result };
-        assert_eq!(self.session.reply(reply), DriverAction::Continue);
+        assert_eq!(self.session.reply(reply, |_, _| {}), DriverAction::Continue);
         self.reads.retain_mut(|(path, answer)| match answer.try_recv() {
             Ok(None) => true,
             Ok(Some(outcome)) => {

@@ -158,7 +158,8 @@ impl Model {
 
     fn reply(&mut self, tag: u64, answer: Answer) {
         let zxid = zxid(self.position);
-        let action = self.session.reply(Reply { client: ClientId::new(1), tag, zxid, result: Ok(answer) });
+        let action =
+            self.session.reply(Reply { client: ClientId::new(1), tag, zxid, result: Ok(answer) }, |_, _| {});
         assert_eq!(action, DriverAction::Continue);
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::load::Budget;
 use crate::load::limits::{MAX_INPUTS, SLOW_REQUEST, TIME_SLICE, WORK_SLICE};
 use crate::node::{Delivery, ServerEnd, Undeliverable};
-use crate::peer::{ClientRequest, CloseReason, Input, Reply, SessionRequest};
+use crate::peer::{ClientRequest, CloseReason, Input, Output, Reply, Request, SessionRequest};
 use crate::types::{ClientId, ErrorCode, Now, Refusal, WatchEvent};
 
 use super::Driver;
@@ -92,6 +92,25 @@ impl Driver {
             }
         }
         any
+    }
+
+    /// Answers a read between two turns, if its client has handled all `events` that it was sent. Also returns the work.
+    pub(in crate::node) fn read_directly(
+        &mut self,
+        client: ClientId,
+        events: u64,
+        request: &Request,
+    ) -> Option<(Reply, u64)> {
+        if self.stopping || self.clients.get(&client)?.events() != events {
+            return None;
+        }
+        let (reply, work) = self.peer.read_directly(client, request)?;
+        if let Some(monitor) = &self.monitor {
+            let (now, tag) = (self.clock.now(), reply.tag);
+            monitor.input(now, &Input::Request(ClientRequest { client, tag, request: request.clone() }));
+            monitor.output(now, &Output::Reply(reply.clone()));
+        }
+        Some((reply, work))
     }
 
     /// Adds the connection of a client, and passes its request for a session to the peer.

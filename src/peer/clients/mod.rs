@@ -3,6 +3,7 @@
 mod access;
 mod backlog;
 mod connecting;
+mod direct;
 mod event_lists;
 mod expensive_in_flight;
 mod heartbeats;

@@ -248,7 +248,7 @@ impl Clients {
     }
 
     /// Reads from the tree, and registers a watch as ZooKeeper does. Adds the number of visited nodes to `work`.
-    fn read_tree(
+    pub(super) fn read_tree(
         &mut self,
         core: &mut Core,
         id: ClientId,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::machine::{NODES, Offer, name_in, node_of};
+use crate::machine::{Decoded, NODES, Offer, name_in, node_of};
 use crate::types::{
     Acl, Condition, Conditions, CreateMode, EntryKind, ErrorCode, ExpectedVersion, Refusal, ServerId,
     SessionId, Transaction, Txn, Write, Zxid,
@@ -119,13 +119,14 @@ impl Leader {
         Ok(txn)
     }
 
-    /// Checks that a write with the condition `Command` consists of checks, and a command that its machine can decode.
-    pub(super) fn check_command(
+    /// Checks that a write with the condition `Command` consists of checks, and a command that its machine can decode. Returns
+    /// the name of the machine, and the command.
+    pub(super) fn check_command<'a>(
         &self,
         core: &Core,
-        write: &Write,
+        write: &'a Write,
         conditions: &Conditions,
-    ) -> Result<(), ErrorCode> {
+    ) -> Result<(&'a str, Decoded), ErrorCode> {
         let writes = if let Write::Multi(writes) = write { &writes[..] } else { std::slice::from_ref(write) };
         let Some((Write::SetData { path, data: Some(command), expected: ExpectedVersion::Any }, checks)) =
             writes.split_last()
@@ -149,11 +150,7 @@ impl Leader {
         if command.len() > core.config.limits.data_len {
             return Err(ErrorCode::CommandTooLarge);
         }
-        if core.config.machines.is_command(name, version, command) {
-            Ok(())
-        } else {
-            Err(ErrorCode::OtherTypes)
-        }
+        Ok((name, core.config.machines.decode_command(name, version, command).ok_or(ErrorCode::OtherTypes)?))
     }
 }
 

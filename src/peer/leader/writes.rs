@@ -61,11 +61,12 @@ impl Leader {
         let (kind, txn) = if repeated {
             (EntryKind::Plain, Txn::Repeated)
         } else {
-            let is_command = conditions.has_command();
-            let checked = match is_command.then(|| self.check_command(core, &write, conditions)) {
+            let checked = conditions.has_command().then(|| self.check_command(core, &write, conditions));
+            let (checked, command) = match checked.transpose() {
                 // Before a machine is in effect, the log must not have codes that an older release cannot read.
-                Some(Err(code @ (ErrorCode::NoMachine | ErrorCode::MachineNotReady))) => return Err(code),
-                checked => checked.unwrap_or(Ok(())).map_err(Refusal::from),
+                Err(code @ (ErrorCode::NoMachine | ErrorCode::MachineNotReady)) => return Err(code),
+                Err(code) => (Err(Refusal::from(code)), None),
+                Ok(command) => (Ok(()), command),
             };
             let (tree, visits) = (&core.state.tree, core.state.tree.visits());
             let work = cost.work.min(core.config.limits.request_work);
@@ -76,9 +77,14 @@ impl Leader {
                 .and_then(|()| {
                     tree.prepare_if(&mut self.outstanding, &caller, zxid, core.now.wall, &write, conditions)
                 });
-            let entry = match is_command {
-                true => command_entry(&write, prepared),
-                false => (EntryKind::Plain, prepared.unwrap_or_else(Txn::Refused)),
+            let entry = match command {
+                Some((name, command)) => {
+                    if prepared.is_ok() {
+                        core.state.machines.keep_decoded(name, zxid, command);
+                    }
+                    command_entry(&write, prepared)
+                }
+                None => (EntryKind::Plain, prepared.unwrap_or_else(Txn::Refused)),
             };
             // Count the cost only if the write was estimated as expensive. All other writes bypass the queue of expensive
             // writes. If their cost counted too, the queued writes could wait forever.

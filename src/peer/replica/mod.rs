@@ -86,9 +86,10 @@ impl Replica {
         Ok(outcome)
     }
 
-    /// Drops the open comparisons and any unverified snapshot, because the leader is lost.
+    /// Drops the open comparisons, any unverified snapshot and the proposed commands, because the leader is lost.
     pub(super) fn handle_leader_lost(&mut self, core: &mut Core) {
         self.checkpoints.clear();
+        core.state.machines.forget_decoded();
         self.drop_unverified_snapshot(core);
     }
 }

@@ -1,13 +1,15 @@
 //! The host's machines: bad requests, and servers whose machines differ.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use super::cluster::{Cluster, create, set, sid, write};
 use super::members::{change, start_new, voter};
 use crate::machine::tests::Sum;
-use crate::machine::{Machine, MachineError, Machines, encoding};
+use crate::machine::{Context, Machine, MachineError, Machines, encoding};
 use crate::peer::{
     Answer, EnsembleProblem, Halt, MemberChange, PeerConfig, PeerEvent, ReadLevel, Request, Role,
 };
@@ -235,4 +237,43 @@ fn new_leader_does_not_serve_while_a_clone_keeps_it_from_applying_its_log() {
     let client = cluster.connect(sid(others[0]));
     let again = cluster.ask(client, write(create("/taken", CreateMode::PERSISTENT)));
     assert_eq!(again.unwrap_err().code, ErrorCode::NodeExists);
+}
+
+thread_local!(static DECODED: Cell<usize> = const { Cell::new(0) });
+
+/// A command that counts how often it is decoded, and a machine that replies with it.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(from = "u64")]
+struct Counted(u64);
+
+impl From<u64> for Counted {
+    fn from(number: u64) -> Self {
+        DECODED.set(DECODED.get() + 1);
+        Self(number)
+    }
+}
+
+impl Machine for Counted {
+    type Command = Self;
+    type Reply = u64;
+    type Query = ();
+    type Answer = ();
+
+    fn apply(&mut self, Self(number): Self, _: &Context) -> u64 {
+        number
+    }
+
+    fn query(&self, (): ()) {}
+}
+
+#[test]
+fn command_is_decoded_once_on_each_server_also_if_it_was_forwarded() {
+    let mut cluster = running([with::<Counted>; 3]);
+    for server in 1..=3 {
+        let client = cluster.connect(sid(server));
+        DECODED.set(0);
+        assert_eq!(add(&mut cluster, client, server), server);
+        cluster.run_for(Duration::from_millis(50));
+        assert_eq!(DECODED.get(), 3);
+    }
 }
