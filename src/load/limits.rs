@@ -49,18 +49,10 @@ pub(crate) const MAX_COST_IN_FLIGHT: u64 = 15_000;
 /// normal limit, because a multi keeps the processors busy.
 pub(crate) const QUICK_COMMIT: Duration = Duration::from_millis(30);
 
-/// How long the leader waits for the slowest follower to acknowledge a multi. There is no timer, so the wait may last
-/// until the first heartbeat after this time has passed. The wait for a multi that costs more than twice
-/// [`MAX_COST_IN_FLIGHT`] is longer in proportion.
-pub(crate) const FOLLOWER_WAIT: Duration = Duration::from_millis(100);
-
 /// Writes normally use only this part of the limit for outstanding proposals, the *share*. With a larger one, no write would be
 /// executed sooner, and a client with a single write would wait behind all others. The rest is a reserve for requests that are
 /// already in flight.
 pub(crate) const SHARE: usize = 8;
-
-/// Replaces [`SHARE`] while a follower is behind, so that it can catch up.
-pub(crate) const SHARE_WHILE_BEHIND: usize = 192;
 
 /// Each operation of a multi counts as one write, up to this many per multi. Larger multis are expensive, and have a
 /// queue of their own.
@@ -136,9 +128,7 @@ const _: () = {
     // The smallest expensive writes do not wait for each other one by one.
     assert!(MIN_EXPENSIVE * 10 <= MAX_COST_IN_FLIGHT);
     // The leader's own clients and the other servers each have half a share, and together less than two.
-    assert!(SHARE.is_multiple_of(2) && SHARE_WHILE_BEHIND.is_multiple_of(2) && SHARE < SHARE_WHILE_BEHIND);
-    // A commit that has waited for the slowest follower does not count as quick.
-    assert!(QUICK_COMMIT.as_micros() < FOLLOWER_WAIT.as_micros());
+    assert!(SHARE.is_multiple_of(2));
     // One batch is a small part of a step, and a step fits into a turn.
     assert!(RESTORE_BATCH as u64 * RESTORE_COST * 4 <= MAX_APPLY_WORK && MAX_APPLY_WORK <= WORK_SLICE);
     assert!(CLEANUP_BATCH <= RESTORE_BATCH && CLEANUP_BATCH as u64 <= IMMEDIATE_CLEANUPS);

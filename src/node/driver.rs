@@ -133,6 +133,8 @@ pub(super) struct Driver {
     serving_check_at: Time,
     /// Whether the last check found that the server was not serving clients.
     was_not_serving: bool,
+    /// Whether the server was too far behind to serve after the last turn.
+    lagged: bool,
     /// The commands sent by `Node` handles and connectors. Fields are dropped in order. Keep `commands` and
     /// `status_waiters` last: dropping them wakes the callers that wait for the server to stop, and the port and the
     /// storage must be free by then.
@@ -208,6 +210,7 @@ impl Driver {
             machine_log: MachineLog::default(),
             serving_check_at: Time::ZERO,
             was_not_serving: false,
+            lagged: false,
         }
     }
 

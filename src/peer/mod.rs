@@ -20,6 +20,7 @@
 //! | `mod` | the methods that the host calls |
 //! | `protocol` | messages, and the outputs of the election and of ZAB |
 //! | `serving` | what a server does while it has a leader; which requests it has capacity for |
+//! | `lag` | whether a learner is too far behind to serve |
 //! | `leader_link` | requests to the leader, and its replies |
 //! | `deliver` | committed transactions |
 //! | `inspect` | details for operators, beyond the status |
@@ -31,6 +32,7 @@ mod cost;
 mod deliver;
 mod input;
 mod inspect;
+mod lag;
 mod leader;
 mod leader_link;
 mod members;
@@ -56,6 +58,7 @@ use crate::types::{ClientId, EnsembleId, LogEntry, LogOp, Now, Recovered, Server
 
 use self::core::Core;
 use clients::Clients;
+use lag::Lag;
 use leader::Leader;
 use leader::messages::DeferredReply;
 use members::change::MemberChanges;
@@ -99,6 +102,7 @@ pub struct Peer {
     halted: bool,
     /// When `tick` runs next, which it does twice per `Timing::tick`. `None` while this server does not serve clients.
     next_tick: Option<Time>,
+    lag: Lag,
     replica: Replica,
     clients: Clients,
     /// Present while this server leads, from when its first epoch is established.
@@ -164,6 +168,7 @@ impl Peer {
         let mut peer = Self {
             halted: false,
             next_tick: None,
+            lag: Lag::default(),
             replica: Replica::new(&core, replay_to),
             clients: Clients::new(&mut core),
             leader: None,
@@ -336,7 +341,7 @@ impl Peer {
             members: Arc::clone(self.core.members.in_effect()),
             next_members: self.core.members.next.clone(),
             role: self.core.protocol.role(),
-            serving: self.is_serving(),
+            serving: self.serves_clients(),
             read_only: self.core.is_read_only(now.time),
             missing: self.core.protocol.missing_voters(),
             leader: self.core.protocol.leader(),

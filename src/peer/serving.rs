@@ -1,9 +1,10 @@
 //! Starts and stops serving clients. A leader serves once its epoch is established. A learner serves while it is synced
-//! and connected to the leader.
+//! and connected to the leader, unless it [lags](super::lag) far.
 
 use crate::types::{ClientId, Epoch};
 
 use super::cost::{is_expensive_read, is_expensive_watch, is_expensive_write};
+use super::lag::Lag;
 use super::leader::messages::LeaderRequest;
 use super::{Peer, PeerEvent, Request, SessionRequest};
 
@@ -15,12 +16,23 @@ impl Peer {
         self.core.protocol.is_serving()
     }
 
+    pub(super) fn serves_clients(&self) -> bool {
+        self.is_serving() && !self.lags_far()
+    }
+
+    /// Returns whether this server follows a leader, but is too far behind it to serve clients.
+    pub(crate) fn lags_far(&self) -> bool {
+        self.lag.is_far()
+    }
+
     pub(super) fn serve(&mut self, epoch: Epoch) {
         self.replica.forget_transfer();
         self.core.protocol.begin_serving(self.core.now.time, epoch);
         self.handle_notices();
         self.next_tick = Some(self.core.now.time + self.core.config.timing.tick / 2);
-        self.core.event(PeerEvent::Serving { epoch });
+        if !self.lags_far() {
+            self.core.event(PeerEvent::Serving { epoch });
+        }
         self.core.refresh_members();
         let list = self.core.config.ensemble.to_string();
         // If the link is lost, the list is sent again to the next leader.
@@ -33,9 +45,10 @@ impl Peer {
     /// Disconnects all clients, because answers cannot be guaranteed without a leader.
     pub(super) fn stop_serving(&mut self) {
         self.next_tick = None;
-        if self.core.protocol.end_serving() {
+        if self.core.protocol.end_serving() && !self.lags_far() {
             self.core.event(PeerEvent::NotServing);
         }
+        self.lag = Lag::default();
         (self.leader, self.member_changes) = Default::default();
         self.core.leader_level = 0;
         self.leader_replies.clear();
@@ -48,7 +61,7 @@ impl Peer {
 
     pub(super) fn handle_connect(&mut self, client: ClientId, request: SessionRequest) {
         let is_read_only = request.accepts_read_only && self.core.is_read_only(self.core.now.time);
-        let is_serving = self.is_serving() || is_read_only;
+        let is_serving = self.serves_clients() || is_read_only;
         if let Some(request) = self.clients.handle_connect(&mut self.core, is_serving, client, request) {
             self.forward_connect(client, request);
         }
@@ -62,6 +75,7 @@ impl Peer {
             self.send_urgently_to_leader(LeaderRequest::Touch(sessions.to_vec()));
         }
         self.report_heartbeats();
+        self.check_lag();
         self.compare_states();
         if let Some(leader) = &mut self.leader {
             leader.reap(&mut self.core);
@@ -74,6 +88,19 @@ impl Peer {
         self.core.forget_removed();
         self.core.protocol.probe_absent_servers(self.core.now.time);
         self.handle_notices();
+    }
+
+    /// Disconnects all clients when this server has fallen far behind, and accepts them again when it has caught up.
+    fn check_lag(&mut self) {
+        if !self.lag.measure(&self.core) {
+            return;
+        }
+        if self.lags_far() {
+            self.core.event(PeerEvent::NotServing);
+            self.clients.close_all(&mut self.core);
+        } else {
+            self.core.event(PeerEvent::Serving { epoch: self.core.protocol.zab.current_epoch() });
+        }
     }
 
     /// Reports to the leader whether this server's disk is full.

@@ -377,6 +377,15 @@ impl History {
         self.known_after.filter(|known| *known <= zxid)
     }
 
+    /// Returns how many of the available entries lie after `zxid`.
+    pub(super) fn count_after(&self, zxid: Zxid) -> u64 {
+        let count = |run: &Run| {
+            let before = if run.epoch == zxid.epoch() { zxid.counter() } else { 0 };
+            u64::from(run.last - before.max(run.first.saturating_sub(1)))
+        };
+        self.runs.iter().filter(|run| run.last() > zxid).map(count).sum()
+    }
+
     /// Returns how many entries of the window are at or before `zxid`. `None` if `zxid` is neither `base` nor in the
     /// window.
     fn offset(&self, zxid: Zxid) -> Option<usize> {

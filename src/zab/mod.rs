@@ -318,11 +318,12 @@ impl Zab {
         }
         self.core.dirty = true;
         let Some(mut purge) = history.set_snapshot(zxid) else { return };
-        if let RoleState::Leader(leader) = &self.role {
+        if let RoleState::Leader(leader) = &mut self.role {
+            leader.drop_outrun(&mut self.core, purge);
             purge = leader.oldest_needed_zxid().map_or(purge, |needed| needed.min(purge));
         }
-        if purge > history.log_start() {
-            history.purge(purge);
+        if purge > self.core.history.log_start() {
+            self.core.history.purge(purge);
             self.core.persist(LogOp::PurgeUpTo(purge));
         }
     }
@@ -488,8 +489,7 @@ impl Zab {
     }
 
     /// Returns whether a follower lags far behind the commits, or has rejoined and has not been sent all entries yet.
-    /// Such a follower catches up sooner if less is proposed in the meantime. Under full load it may never catch up,
-    /// unless it is faster than the other followers. Leader only.
+    /// ZAB does not wait for such a follower, and neither does a `Peer`. A host that wants to can propose less meanwhile. Leader only.
     #[must_use]
     pub fn has_follower_behind(&self) -> bool {
         match &self.role {
@@ -605,6 +605,14 @@ impl Zab {
     /// Declares that this server's empty data is that of a new server, so that it votes.
     pub(crate) fn count_as_new(&mut self) {
         self.core.may_have_lost_data = false;
+    }
+
+    /// Returns the leader's commit point as far as this server knows it. It may lie beyond the history of a learner that lags.
+    pub(crate) fn leader_committed(&self) -> Zxid {
+        match &self.role {
+            RoleState::Learner(learner) => learner.leader_committed(),
+            RoleState::Leader(_) | RoleState::Idle => self.committed(),
+        }
     }
 
     /// Returns the zxid of the newest saved snapshot, if there is one.

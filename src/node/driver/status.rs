@@ -49,6 +49,13 @@ impl Driver {
     /// Logs from time to time why the server does not serve, or serves with other members than configured.
     pub(super) fn warn_if_not_serving(&mut self, now: Now) {
         self.warn_if_members_differ(now);
+        let lagged = std::mem::replace(&mut self.lagged, self.peer.lags_far());
+        if self.lagged && !lagged {
+            tracing::warn!(
+                server = %self.server,
+                "the server is far behind the leader, and serves no clients until it has caught up; check its disk, processor and link"
+            );
+        }
         if now.time < self.serving_check_at {
             return;
         }

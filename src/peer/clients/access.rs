@@ -80,6 +80,9 @@ impl Clients {
     /// Records the changes of ACLs in a transaction that is about to be applied, and disconnects the clients whose watches
     /// they interrupt.
     pub(in super::super) fn handle_acl_changes(&mut self, core: &mut Core, zxid: Zxid, txn: &Txn) {
+        if !matches!(txn, Txn::SetAcl { .. } | Txn::Multi(_)) {
+            return;
+        }
         let (mut interrupted, mut checks) = (BTreeSet::new(), 0);
         let changes = access_changes(core, zxid, txn);
         for change in &changes {

@@ -4,17 +4,12 @@
 //! server limits the total cost of its expensive writes [in flight](super::super::clients::expensive_in_flight). The
 //! leader receives the expensive writes of all servers, and limits the total cost of those that it has proposed but not
 //! applied. Meanwhile, small writes of other clients overtake the expensive ones that wait.
-//!
-//! A multi can take longer on a follower than on the leader, because it may fire many watches there. Several multis
-//! could then pile up at a follower that the quorum does not need. To prevent this, the next expensive write also waits
-//! briefly for all followers to acknowledge the earlier multis.
 
 use std::collections::btree_map::{BTreeMap, Entry};
 
-use crate::load::limits::{FOLLOWER_WAIT, MAX_COST_IN_FLIGHT, MIN_EXPENSIVE, QUICK_COMMIT};
+use crate::load::limits::{MIN_EXPENSIVE, QUICK_COMMIT};
 use crate::load::{Load, Window};
 use crate::types::{ClientId, ServerId, Time, Write, Zxid};
-use crate::zab::Zab;
 
 use super::super::Limits;
 use super::super::cost::cost_in_flight;
@@ -26,11 +21,6 @@ pub(super) struct ExpensiveQueue {
     proposed: Window<(Zxid, Time)>,
     /// Whether the last expensive write was applied within [`QUICK_COMMIT`], and no multi was proposed since.
     is_quick: bool,
-    /// Whether a follower is behind. If so, only one expensive write may be in flight, which leaves disk bandwidth for
-    /// that follower to catch up.
-    has_follower_behind: bool,
-    /// Expensive multis that some follower has not acknowledged, with the times at which the waits end.
-    unacknowledged: Window<(Zxid, Time)>,
     /// The expensive writes waiting to be proposed, and any later requests from the same clients.
     waiting: Window<WaitingRequest>,
     /// How many waiting requests each client has.
@@ -47,10 +37,8 @@ struct WaitingRequest {
 
 impl ExpensiveQueue {
     fn has_capacity(&self, limits: &Limits) -> bool {
-        let limit = cost_in_flight(limits);
         let factor = if self.is_quick { 2 } else { 1 };
-        let proposed_limit = if self.has_follower_behind { 1 } else { limit.saturating_mul(factor) };
-        self.proposed.load().size < proposed_limit && self.unacknowledged.load().size < limit
+        self.proposed.load().size < cost_in_flight(limits).saturating_mul(factor)
     }
 
     /// Returns the request if it can be handled now. Otherwise queues it. A request is queued if an earlier request of
@@ -101,22 +89,7 @@ impl ExpensiveQueue {
             return;
         }
         self.proposed.push((zxid, now), Load::work(cost));
-        if matches!(write, Write::Multi(_)) {
-            self.is_quick = false;
-            let factor = u32::try_from(cost / (2 * MAX_COST_IN_FLIGHT)).unwrap_or(u32::MAX).max(1);
-            self.unacknowledged.push((zxid, now + FOLLOWER_WAIT * factor), Load::work(cost));
-        }
-    }
-
-    /// Stops waiting for the multis that all followers have acknowledged, and for those that have waited long enough.
-    /// Records whether a follower is behind.
-    pub(super) fn check_followers(&mut self, now: Time, zab: &Zab) {
-        self.has_follower_behind = zab.has_follower_behind();
-        let is_done = |&(zxid, until): &(Zxid, Time)| {
-            let mut followers = zab.learners().filter(|learner| learner.voting && learner.synced);
-            until <= now || followers.all(|follower| follower.acknowledged >= zxid)
-        };
-        while self.unacknowledged.pop_if(is_done).is_some() {}
+        self.is_quick &= !matches!(write, Write::Multi(_));
     }
 
     /// Removes the writes up to `applied`. Each of them is applied, or is committed and held until this server has

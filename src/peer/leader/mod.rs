@@ -19,7 +19,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use crate::codec::Encoder;
 use crate::load::Load;
-use crate::load::limits::{SHARE, SHARE_WHILE_BEHIND};
+use crate::load::limits::SHARE;
 use crate::tree::OutstandingChanges;
 use crate::types::{
     Conditions, EntryKind, ErrorCode, NumberedRequest, Origin, ServerId, SessionId, Time, Transaction, Txn,
@@ -115,7 +115,6 @@ impl Leader {
 
     /// Removes and returns the next request from the queue of expensive writes, if it can be handled now.
     pub(super) fn next_expensive(&mut self, core: &Core) -> Option<(ServerId, LeaderRequest)> {
-        self.expensive.check_followers(core.now.time, &core.protocol.zab);
         if self.epoch_accepts_proposals(core) { self.expensive.next(&core.config.limits) } else { None }
     }
 
@@ -222,18 +221,10 @@ impl Leader {
     /// neither starves the other. Together they stay below twice the share.
     pub(super) fn has_capacity(&self, core: &Core, own: bool) -> bool {
         let limit = core.config.limits.outstanding_load();
-        // Try the smaller share first. Under light load, this avoids the expensive call to `has_follower_behind`.
-        self.fits_share::<SHARE_WHILE_BEHIND>(limit, own)
-            || (self.fits_share::<SHARE>(limit, own) && !core.protocol.zab.has_follower_behind())
-    }
-
-    /// Like [`has_capacity`](Self::has_capacity), for a share that is the limit divided by `DIVISOR`. This runs many times
-    /// for each write, and a division by a constant is cheap.
-    fn fits_share<const DIVISOR: usize>(&self, limit: Load, own: bool) -> bool {
         let fills = |load: Load, divisor: usize| load.reaches(limit.part(divisor));
         let all = self.proposed.load();
-        let may_exceed = || !fills(self.proposed.load_of(own), 2 * DIVISOR) && !fills(all, DIVISOR / 2);
-        !fills(self.expensive.waiting(), DIVISOR) && (!fills(all, DIVISOR) || may_exceed())
+        let may_exceed = || !fills(self.proposed.load_of(own), 2 * SHARE) && !fills(all, SHARE / 2);
+        !fills(self.expensive.waiting(), SHARE) && (!fills(all, SHARE) || may_exceed())
     }
 
     /// Returns whether the epoch has zxids left, and no request waits for the next epoch.

@@ -138,38 +138,6 @@ fn outstanding_bytes_of_an_isolated_leader_are_limited() {
 }
 
 #[test]
-fn leader_takes_less_while_a_follower_catches_up() {
-    let mut cluster = Cluster::new(3).tuned(|config| config.limits.snapshot_chunk = 1 << 16).run();
-    let leader = cluster.leader().unwrap();
-    let follower = [1, 2, 3].map(sid).into_iter().find(|server| *server != leader).unwrap();
-    let client = cluster.connect(leader);
-    cluster.create(client, "/n", CreateMode::PERSISTENT);
-    let write_ten = |cluster: &mut Cluster| {
-        for _ in 0..10 {
-            let data = Some(vec![0; 100_000].into());
-            cluster.send(
-                client,
-                write(Write::SetData { path: "/n".into(), data, expected: ExpectedVersion::Any }),
-            );
-        }
-        cluster.peer(leader).accepts_writes()
-    };
-    cluster.stop(follower);
-    for _ in 0..5 {
-        assert!(write_ten(&mut cluster), "the leader must still accept writes");
-        cluster.run_for(Duration::from_millis(100));
-    }
-    cluster.start(follower);
-    cluster.run_until("the leader waits for the follower", |c| {
-        c.peer(leader).core.protocol.zab.has_follower_behind()
-    });
-    assert!(!write_ten(&mut cluster));
-    cluster.run_until("the follower catches up", |c| !c.peer(leader).core.protocol.zab.has_follower_behind());
-    cluster.run_for(Duration::from_millis(100));
-    assert!(write_ten(&mut cluster));
-}
-
-#[test]
 fn writes_held_back_behind_a_read_are_limited() {
     let mut cluster = Cluster::new(3).tuned(|config| config.limits.outstanding_len = 10_000).run();
     let follower = [1, 2, 3].map(sid).into_iter().find(|server| Some(*server) != cluster.leader()).unwrap();

@@ -95,23 +95,17 @@ fn multi_of_a_megabyte_with_the_creators_acl_is_not_too_large() {
 }
 
 #[test]
-fn expensive_multi_waits_a_moment_for_the_slowest_follower() {
+fn expensive_multi_does_not_wait_for_the_slowest_follower() {
     let mut cluster = cluster();
     let leader = cluster.leader().unwrap();
-    let (client, other) = (cluster.connect(leader), cluster.connect(leader));
+    let client = cluster.connect(leader);
     cluster.create(client, "/a", CreateMode::PERSISTENT);
-    let wait = |cluster: &mut Cluster, client, request| {
-        let began = cluster.now;
-        cluster.ask(client, request).unwrap();
-        cluster.now.since(began)
-    };
-    let moment = Duration::from_millis(50);
-    assert!((0..3).all(|_| wait(&mut cluster, client, large("/a")) < moment));
     cluster.hang_disk([1, 2].map(sid).into_iter().find(|server| *server != leader).unwrap());
-    assert!(wait(&mut cluster, client, large("/a")) < moment);
-    assert!(wait(&mut cluster, other, write(set("/a", "y"))) < moment);
-    let waited = wait(&mut cluster, client, large("/a"));
-    assert!(moment < waited && waited < moment * 5, "{waited:?}");
+    for _ in 0..3 {
+        let began = cluster.now;
+        cluster.ask(client, large("/a")).unwrap();
+        assert!(cluster.now.since(began) < Duration::from_millis(50));
+    }
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod formats;
 mod founding;
 mod guests;
 mod inspect;
+mod lag;
 mod machines;
 mod member_requests;
 mod members;

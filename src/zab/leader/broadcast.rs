@@ -206,6 +206,26 @@ impl Leader {
         }
     }
 
+    /// Drops the learners that keep the log from being purged up to `purge`, and whose lag has doubled since they began to. They
+    /// return with a snapshot. So the log stays bounded, and a learner that gains on the leader is not interrupted.
+    pub(in super::super) fn drop_outrun(&mut self, core: &mut Core, purge: Zxid) {
+        let mut outrun = Vec::new();
+        for (server, learner) in &mut self.learners {
+            match learner.phase {
+                SyncPhase::Streaming(sent) if sent < purge.min(core.history.base()) => {
+                    let lag = core.history.count_after(sent);
+                    if lag > *learner.max_lag.get_or_insert(2 * lag) {
+                        outrun.push(*server);
+                    }
+                }
+                _ => learner.max_lag = None,
+            }
+        }
+        for server in outrun {
+            self.drop_learner(core, server, "the learner falls further and further behind");
+        }
+    }
+
     /// Steps down if there is no quorum, or if this server's disk hangs and nothing can be committed without it.
     pub(super) fn check_quorum(&mut self, core: &Core) -> Result<(), StepDownReason> {
         if !self.is_established() {

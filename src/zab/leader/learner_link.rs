@@ -12,7 +12,7 @@ use super::super::link::LinkEnd;
 use super::super::message::{Body, Join, REQUEST_WINDOW, Timeouts, request_size};
 use super::super::output::ZabOutput;
 
-/// The leader slows down for a lagging learner, unless that learner has made no progress for this long.
+/// A learner that has made no progress for this long does not count as behind.
 const MAX_LAG_PAUSE: Duration = Duration::from_millis(500);
 
 /// A leader's view of one learner: the link to it, its progress, and the data in flight to it.
@@ -70,6 +70,8 @@ pub(super) struct LearnerLink {
     pub(super) up_to_date: bool,
     /// When the learner's synchronisation started. `None` once all entries have been sent.
     pub(super) behind_since: Option<Time>,
+    /// While the log is kept only for this learner: how many unsent entries it may lack before the leader gives that up.
+    pub(super) max_lag: Option<u64>,
     /// Whether UPTODATE was ever sent on this link. If so, the learner may have clients.
     pub(super) serves: bool,
     /// Whether the learner was sent the latest `Core::acknowledged`: the last committed entry that each voter has acknowledged.
@@ -168,6 +170,7 @@ impl LearnerLink {
             acked_new_leader: false,
             up_to_date: false,
             behind_since: None,
+            max_lag: None,
             serves: false,
             knows_acknowledged: false,
             sent_commit: Zxid::ZERO,
@@ -311,7 +314,7 @@ impl LearnerLink {
     }
 
     /// Returns whether the learner is synced, but its acknowledgements are far behind the commit point. Returns `false`
-    /// for a learner that makes no progress, because slowing the leader down would not help it.
+    /// for a learner that makes no progress.
     pub(super) fn lags(&self, core: &Core) -> bool {
         let committed = core.history.committed();
         let acked = if self.acked.epoch() < committed.epoch() { 0 } else { self.acked.counter() };

@@ -69,6 +69,9 @@ pub(super) struct Leader {
     holds_requests: bool,
     /// When requests of learners were last processed.
     requests_processed_at: Option<Time>,
+    /// Whether the last flush found all learners up to date and no change of the voters, and only messages of the broadcast
+    /// have arrived since. An established leader then has nothing to do but the broadcast.
+    is_steady: bool,
 }
 
 /// The stage of a leader.
@@ -111,6 +114,7 @@ impl Leader {
             recount: false,
             holds_requests: false,
             requests_processed_at: None,
+            is_steady: false,
         }
     }
 
@@ -121,6 +125,7 @@ impl Leader {
         message: ZabMessage,
     ) -> Result<(), StepDownReason> {
         let ZabMessage { link: id, sequence, body } = message;
+        self.is_steady &= matches!(body, Body::Ack { .. } | Body::Forward { .. });
         if let Body::Join(join) = body {
             return self.handle_join(core, from, id, sequence, *join);
         }
@@ -216,7 +221,7 @@ impl Leader {
         if core.now < self.next_tick {
             return Ok(());
         }
-        self.next_tick = core.now + core.config.heartbeat;
+        (self.next_tick, self.is_steady) = (core.now + core.config.heartbeat, false);
         self.drop_laggards(core);
         self.check_quorum(core)?;
         self.check_vote(core)?;
@@ -242,6 +247,12 @@ impl Leader {
 
     /// Processes all inputs since the last call, and produces the outputs that follow.
     pub(super) fn flush(&mut self, core: &mut Core) -> Result<(), StepDownReason> {
+        if self.is_steady && self.is_established() {
+            core.persist_appended();
+            self.count_commits(core);
+            self.send(core);
+            return Ok(());
+        }
         self.choose_epoch(core)?;
         if let LeaderStage::Gathering { epoch } = self.stage {
             self.count_promises(core, epoch);
@@ -253,13 +264,24 @@ impl Leader {
         self.count_commits(core);
         self.resolve_conflicts(core)?;
         self.synchronise(core);
+        self.send(core);
+        self.record_first_disks(core);
+        self.admit_disks(core);
+        let streams =
+            |learner: &LearnerLink| learner.up_to_date && matches!(learner.phase, SyncPhase::Streaming(_));
+        self.is_steady = self.is_established()
+            && self.completion.is_none()
+            && core.membership.previous.is_none()
+            && self.learners.values().all(streams);
+        Ok(())
+    }
+
+    /// Sends what the learners lack, and starts the next epoch if this one is exhausted.
+    fn send(&mut self, core: &mut Core) {
         self.stream(core);
         self.read_log(core);
         self.send_confirmation_heartbeat(core);
         self.check_counter(core);
-        self.record_first_disks(core);
-        self.admit_disks(core);
-        Ok(())
     }
 
     /// Starts the next epoch, with new voters if `change` names any. Synced learners keep their links, even if they

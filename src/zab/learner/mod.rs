@@ -320,6 +320,9 @@ impl Learner {
             core.outputs.push_back(ZabOutput::Synced { epoch });
         }
         deliver_replies_before(&mut self.replies, core, Zxid::MAX);
+        if self.requests.is_empty() {
+            return;
+        }
         let mut requests = Vec::new();
         while self.sent_bytes - self.processed_bytes < REQUEST_WINDOW
             && let Some(payload) = self.requests.pop_front()
@@ -344,8 +347,8 @@ impl Learner {
     }
 
     /// Returns whether there are entries to acknowledge now. If entries arrive faster than the learner applies them, it
-    /// delays its acknowledgements, so that the entries do not fill its memory. If the learner is a follower, the leader
-    /// then also proposes less.
+    /// delays its acknowledgements, so that the entries do not fill its memory. The leader then stops sending when
+    /// the learner's window is full.
     fn may_acknowledge(&self, core: &Core) -> bool {
         let (entries, bytes) = (core.history.deliverable_count(), core.history.undelivered_size());
         let is_full = entries > 0 && bytes > core.config.max_backlog();
@@ -388,6 +391,10 @@ impl Learner {
         self.leader
     }
 
+    pub(super) const fn leader_committed(&self) -> Zxid {
+        self.leader_committed
+    }
+
     pub(super) const fn is_synced(&self) -> bool {
         self.synced
     }
@@ -427,6 +434,9 @@ impl Learner {
     /// Returns the time at which this learner gives up on a silent leader.
     #[inline]
     fn silence_deadline(&self, core: &Core) -> Time {
+        if self.synced {
+            return self.heard + core.config.sync_timeout.max(self.leader_timeouts.sync);
+        }
         let Timeouts { sync, init } = self.timeouts(core);
         // A slow disk makes `init` longer. But heartbeats do not wait for the disk, so the silence timeout is not
         // extended.
@@ -435,7 +445,6 @@ impl Learner {
             LearnerPhase::Joining => {
                 (self.joining_since + init).min(self.joining_since.max(self.heard) + silence())
             }
-            _ if self.synced => self.heard + sync,
             _ => self.heard + silence(),
         }
     }

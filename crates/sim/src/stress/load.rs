@@ -4,17 +4,15 @@ use std::future::IntoFuture as _;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::{join, try_join, try_join_all};
+use futures::future::{join, try_join_all};
 
 use quorate::client::{Client, ClientOptions};
-use quorate::peer::Role;
 use quorate::types::{Acl, CreateMode, Epoch, ErrorCode, ExpectedVersion, Lifetime, Write};
 
 use super::{
-    Outcome, RETURN_TIME, SMALL_WRITE_TIME, Trial, demand, epoch_of, first_of, has_role, is_serving,
-    wait_until,
+    Outcome, RETURN_TIME, SMALL_WRITE_TIME, Trial, demand, epoch_of, first_of, is_serving, wait_until,
 };
-use crate::{CoveragePoint, Fault, LinkFaults};
+use crate::{CoveragePoint, Fault, LinkFaults, SimServer};
 
 /// How many bytes may be queued on one link under overload: the 1 MiB flow-control window, plus a margin for the
 /// messages that overshoot it. A real transport drops frames when its queue is full.
@@ -173,31 +171,39 @@ impl Trial<'_> {
     }
 
     pub(super) async fn returning_server(&mut self) -> Outcome {
-        let (leader, learner) = (self.leader.clone(), self.learner.clone());
-        let is_follower = has_role(&learner, Role::Following);
-        // `overwrite` below sends up to 4 MB per second, but the slow link carries only 2.4 to 2.8 MB. The learner also
-        // misses more than 300 writes while it is down.
+        let (world, leader, learner) = (self.world, self.leader.clone(), self.learner.clone());
+        // `overwrite` below sends up to 4 MB per second, but the slow link carries only 2.4 to 2.8 MB.
         let slow = LinkFaults { bytes_per_milli: self.between(2_400, 2_800) as u64, ..LinkFaults::default() };
-        let (client, down) = (self.client_of(leader.id()), Duration::from_millis(650 + self.rng.below(100)));
-        // While a follower (not an observer) is behind, the leader accepts fewer writes. This ends once all entries are
-        // sent, when up to 1 MiB may still be in flight. That is about 160 writes of 6,400 bytes. The limit of 260
-        // allows 100 more for the small writes of other clients.
-        let is_close = || {
-            let both = leader.status().zip(learner.status());
-            !is_follower
-                || both
-                    .is_some_and(|(leader, learner)| leader.logged.as_u64() <= learner.logged.as_u64() + 260)
+        let (client, period) =
+            (self.client_of(leader.id()), Duration::from_millis(650 + self.rng.below(100)));
+        let logged = |server: &SimServer| server.status().map_or(0, |status| status.logged.counter());
+        let writes_in_period = async || {
+            let before = logged(&leader);
+            world.sleep(period).await;
+            logged(&leader).saturating_sub(before)
         };
         let restart = async {
             learner.crash();
-            self.world.apply(Fault::Link(leader.id(), learner.id(), slow));
-            self.world.sleep(down).await;
+            world.apply(Fault::Link(leader.id(), learner.id(), slow));
+            let without = writes_in_period().await;
             learner.restart();
-            let catches_up = wait_until(self.world, "the follower to catch up", RETURN_TIME, is_close);
-            let serves = wait_until(self.world, "the server to serve", RETURN_TIME, || is_serving(&learner));
-            try_join(catches_up, serves).await.map(drop)
+            let with = writes_in_period().await;
+            demand(4 * with >= 3 * without, || {
+                format!("{with} writes with the slow server, and {without} without")
+            })
         };
         first_of(restart, overwrite(&client, 6_400, 64, usize::MAX)).await?;
+        // These writes take at most 70 % of the link.
+        let lighter = async {
+            let path = client.create("/lighter", "").await?.path;
+            loop {
+                let writes = try_join_all((0..25).map(|_| client.set(&path, vec![1; 6_400]).into_future()));
+                join(writes, world.sleep(Duration::from_millis(100))).await.0?;
+            }
+        };
+        let is_back = || is_serving(&learner) && logged(&leader) <= logged(&learner) + 100;
+        first_of(wait_until(world, "the server to catch up", Duration::from_secs(15), is_back), lighter)
+            .await?;
         self.check_leader_stays()
     }
 }

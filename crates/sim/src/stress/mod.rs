@@ -46,8 +46,8 @@ pub enum Stress {
     LargeValues,
     /// A client's connection breaks while many writes are in flight. The client still gets every answer.
     BrokenConnection,
-    /// A server restarts under a load that is too much for its link. It serves clients again and, if it is a follower,
-    /// catches up with the leader.
+    /// A server restarts under a load that is too much for its link. The leader does not slow down for it. Under a
+    /// lighter load, it catches up and serves clients again.
     ReturningServer,
     /// Every write to every disk takes up to four seconds. The leader does not change, and writes are committed.
     SlowDisks,
