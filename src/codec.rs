@@ -12,12 +12,16 @@
 //! Decoding never panics, and refuses bytes that follow the record. A decoded record takes at most a constant multiple
 //! of the input's memory. A string with a false length can briefly take up to `MAX_BODY_LEN` before it is refused.
 
+mod parts;
+
 use bincode::enc::write::{SizeWriter, Writer};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use serde::{Serialize, de::DeserializeOwned};
 use thiserror::Error;
 
 use crate::types::shared;
+
+pub(crate) use parts::encode_frame_parts;
 
 /// The first four bytes of every frame: `QRT` and the version of the format.
 pub const MAGIC: [u8; 4] = *b"QRT\x01";
@@ -94,7 +98,7 @@ impl Encoder {
         if self.block.capacity() < MIN_BLOCK_REST {
             self.block = BytesMut::with_capacity(BLOCK_LEN);
         }
-        let result = bincode::serde::encode_into_writer(record, BufferWriter(&mut self.block), config());
+        let result = bincode::serde::encode_into_writer(record, BlockWriter(&mut self.block), config());
         match result {
             Ok(()) if self.block.len() <= MAX_BODY_LEN => Ok(self.block.split().freeze()),
             Ok(()) => {
@@ -155,6 +159,19 @@ struct BufferWriter<'a>(&'a mut BytesMut);
 
 impl Writer for BufferWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> Result<(), bincode::error::EncodeError> {
+        self.0.extend_from_slice(bytes);
+        Ok(())
+    }
+}
+
+/// Like [`BufferWriter`], but leaves room after a long value. Otherwise the next field would move the value to a larger buffer.
+struct BlockWriter<'a>(&'a mut BytesMut);
+
+impl Writer for BlockWriter<'_> {
+    fn write(&mut self, bytes: &[u8]) -> Result<(), bincode::error::EncodeError> {
+        if bytes.len() >= MIN_SHARED_LEN {
+            self.0.reserve(bytes.len() + MIN_BLOCK_REST / 2);
+        }
         self.0.extend_from_slice(bytes);
         Ok(())
     }
@@ -280,6 +297,13 @@ pub fn decode_frame<T: DeserializeOwned>(frame: &[u8]) -> Result<T, CodecError> 
 /// Returns an error if the frame is incomplete or damaged, or does not contain a valid record.
 pub fn decode_frame_shared<T: DeserializeOwned>(frame: Bytes) -> Result<T, CodecError> {
     shared::decode_sharing(frame, MIN_SHARED_LEN, decode_frame)
+}
+
+/// Like [`decode_frame_shared`], but all payloads of a long frame share its memory. That wastes none if they are dropped at
+/// about the same time.
+pub(crate) fn decode_frame_of_batch<T: DeserializeOwned>(frame: Bytes) -> Result<T, CodecError> {
+    let min_shared_len = if frame.len() >= MIN_SHARED_LEN { 1 } else { MIN_SHARED_LEN };
+    shared::decode_sharing(frame, min_shared_len, decode_frame)
 }
 
 #[cfg(test)]

@@ -387,7 +387,7 @@ impl Driver {
             match self.frames.poll_next_unpin(context) {
                 Poll::Pending => return Ok(count > 0),
                 Poll::Ready(None) => return Err(NodeError::TransportClosed),
-                Poll::Ready(Some((from, frame))) => match codec::decode_frame_shared::<Message>(frame) {
+                Poll::Ready(Some((from, frame))) => match codec::decode_frame_of_batch::<Message>(frame) {
                     Ok(message) => self.feed(now, Input::Message { from, message }),
                     Err(error) => {
                         tracing::warn!(server = %self.server, %from, %error, "dropped an invalid frame");
@@ -458,12 +458,13 @@ impl Driver {
     }
 
     fn send(&self, to: ServerId, lane: Lane, message: &Message) {
-        match codec::encode_frame(message) {
-            Ok(frame) => self.transport.send(to, lane, frame),
-            // For the peer this is a lost message. Trying again would not help, so it is logged as an error.
-            Err(error) => {
-                tracing::error!(server = %self.server, %to, %error, "a message could not be encoded");
-            }
+        let sent = match codec::encode_frame_parts(message, message.payloads()) {
+            Some(parts) => parts.map(|parts| self.transport.send_parts(to, lane, parts)),
+            None => codec::encode_frame(message).map(|frame| self.transport.send(to, lane, frame)),
+        };
+        // For the peer this is a lost message. Trying again would not help, so it is logged as an error.
+        if let Err(error) = sent {
+            tracing::error!(server = %self.server, %to, %error, "a message could not be encoded");
         }
     }
 

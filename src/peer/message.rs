@@ -1,8 +1,9 @@
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::election::Notification;
 use crate::types::{EnsembleId, Lane, Zxid};
-use crate::zab::ZabMessage;
+use crate::zab::{Body, ZabMessage};
 
 use super::Ensemble;
 
@@ -38,5 +39,17 @@ impl Message {
             Self::Election { .. } | Self::Members { .. } => Lane::Urgent,
             Self::Zab(message) => message.lane(),
         }
+    }
+
+    /// Returns the entries, requests or chunk of a snapshot that the message carries, in order.
+    pub(crate) fn payloads(&self) -> impl Iterator<Item = &Bytes> {
+        let body = if let Self::Zab(message) = self { Some(&message.body) } else { None };
+        let (entries, others) = match body {
+            Some(Body::Propose { entries, .. } | Body::Inform { entries }) => (&entries[..], &[][..]),
+            Some(Body::Forward { payloads }) => (&[][..], &payloads[..]),
+            Some(Body::Chunk(chunk)) => (&[][..], std::slice::from_ref(&chunk.bytes)),
+            _ => (&[][..], &[][..]),
+        };
+        entries.iter().map(|entry| &entry.payload).chain(others)
     }
 }

@@ -135,6 +135,13 @@ pub trait Transport: Send + Sync {
     /// Sends a frame, best effort.
     fn send(&self, to: ServerId, lane: Lane, frame: Bytes);
 
+    /// Sends one frame that consists of these parts. The first part contains the whole header, and none is empty.
+    ///
+    /// The default implementation joins the parts. A transport that can write them one after the other saves that copy.
+    fn send_parts(&self, to: ServerId, lane: Lane, parts: Vec<Bytes>) {
+        self.send(to, lane, parts.concat().into());
+    }
+
     /// Returns the next frame and its sender, or `None` once the transport is closed.
     async fn recv(&self) -> Option<(ServerId, Bytes)>;
 

@@ -161,6 +161,10 @@ impl Transport for StreamTransport {
         self.0.send(to, lane, frame);
     }
 
+    fn send_parts(&self, to: ServerId, lane: Lane, parts: Vec<Bytes>) {
+        self.0.send_parts(to, lane, parts);
+    }
+
     async fn recv(&self) -> Option<(ServerId, Bytes)> {
         self.0.recv().await
     }

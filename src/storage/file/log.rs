@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 
 use super::control::{Control, ControlFile};
 use super::index::{Index, Segment};
-use super::record::{put_record, record_len};
+use super::record::{Records, put_record, record_len};
 use super::segment::{SEGMENT_HEADER_LEN, SegmentHeader, SegmentKind, segment_name, segment_seed};
 use super::snapshot::{received_name, snapshot_name};
 use super::{FileStorageOptions, io_error};
@@ -19,9 +19,7 @@ pub(super) const CONFLICT: &str = "conflict";
 /// Zeros for preallocation, written in pieces of this length.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 /// Preallocation is skipped after a batch of at least this length, in bytes.
-const LARGE_BATCH: usize = 64 << 10;
-/// After each batch, the write buffer shrinks to at most this capacity, in bytes.
-const BUFFER_KEPT: usize = 4 << 20;
+const LARGE_BATCH: u64 = 64 << 10;
 /// The log is evicted from the page cache in pieces of this length, in bytes.
 const EVICTED_AT_ONCE: u64 = 4 << 20;
 
@@ -44,7 +42,7 @@ pub(super) struct Log {
     pub(super) committed: Zxid,
     /// Whether a record on disk contains `committed`.
     pub(super) is_commit_saved: bool,
-    pub(super) buffer: Vec<u8>,
+    pub(super) records: Records,
 }
 
 /// The segment that the next record is written to.
@@ -147,7 +145,7 @@ impl Log {
         let mut tip = self.tip;
         for entry in entries {
             let len = record_len(entry.payload.len());
-            let mut at = self.active.end + self.buffer.len() as u64;
+            let mut at = self.active.end + self.records.len();
             if at > SEGMENT_HEADER_LEN && at + len > self.options.segment_len {
                 self.flush(std::mem::take(&mut staged), chain, tip)?;
                 self.roll()?;
@@ -156,26 +154,26 @@ impl Log {
             let seed = self.seed(self.active.number);
             // This cast is lossless: a segment is at most 1 GiB long, plus one record.
             let durable = self.active.end as u32;
-            chain = put_record(&mut self.buffer, seed, at, chain, durable, self.committed, &entry);
+            chain = put_record(&mut self.records, seed, at, chain, durable, self.committed, &entry);
             tip = entry.zxid;
             staged.push((entry.id(), at, at + len));
         }
         self.flush(staged, chain, tip)
     }
 
-    /// Writes the buffer, makes it durable, and makes the new entries visible to readers.
+    /// Writes the records, makes them durable, and makes the new entries visible to readers.
     fn flush(&mut self, staged: Vec<(EntryId, u64, u64)>, chain: u32, tip: Zxid) -> Result<(), StorageError> {
         if staged.is_empty() {
             return Ok(());
         }
         let number = self.active.number;
         let to_error = io_error(|| format!("appending to {}", self.fs.display(&segment_name(number))));
-        self.active.file.write_at(self.active.end, &self.buffer).map_err(&to_error)?;
-        let end = self.active.end + self.buffer.len() as u64;
+        let end = self.active.end + self.records.len();
+        self.records.write_to(&*self.active.file, self.active.end).map_err(&to_error)?;
         if end > self.active.allocated {
             // Do not preallocate after a large batch. Such batches extend the file anyway, and writing zeros first would
             // double what the disk has to write.
-            let is_large = self.buffer.len() >= LARGE_BATCH;
+            let is_large = end - self.active.end >= LARGE_BATCH;
             let ahead = if is_large { end } else { end.next_multiple_of(self.options.preallocate) };
             let filled = ahead.min(self.options.segment_len).max(end);
             write_zeros(&*self.active.file, end, filled).map_err(&to_error)?;
@@ -191,8 +189,6 @@ impl Log {
         self.active.chain = chain;
         self.tip = tip;
         self.is_commit_saved = true;
-        self.buffer.clear();
-        self.buffer.shrink_to(BUFFER_KEPT);
         let mut index = self.index.lock();
         index.outline.add_committed(self.committed);
         for (entry, begin, end) in staged {

@@ -1,6 +1,9 @@
-use bytes::{Buf as _, BufMut as _};
+use std::io;
+
+use bytes::{Buf as _, BufMut as _, Bytes};
 use crc32c::crc32c_append;
 
+use crate::storage::fs::File;
 use crate::types::{EntryId, LeadershipId, LogEntry, Zxid};
 
 /// The length of a record's header, in bytes.
@@ -32,6 +35,11 @@ pub(super) const ALIGN: u64 = 8;
 pub(super) const SECTOR: u64 = 512;
 /// The maximum length of a payload, in bytes.
 pub(super) const MAX_PAYLOAD: usize = 1 << 30;
+
+/// A payload of this length is written from where it is. For a shorter one, a copy costs less than another system call.
+const MIN_UNCOPIED_LEN: usize = 64 << 10;
+/// After each write, the buffer shrinks to at most this capacity, in bytes.
+const BUFFER_KEPT: usize = 4 << 20;
 
 const TRAIL_LEN: usize = 8;
 const END_MARK: u32 = 0x656E_6421;
@@ -105,15 +113,48 @@ impl Head {
     }
 }
 
+/// Consecutive records that are not written yet.
+#[derive(Default)]
+pub(super) struct Records {
+    /// Everything but the long payloads.
+    buffer: Vec<u8>,
+    /// The long payloads, each with its place in `buffer`, and their total length.
+    long: Vec<(usize, Bytes)>,
+    long_len: usize,
+}
+
+impl Records {
+    /// Returns the length in the file.
+    pub(super) fn len(&self) -> u64 {
+        (self.buffer.len() + self.long_len) as u64
+    }
+
+    /// Writes the records at offset `at`, and forgets them.
+    pub(super) fn write_to(&mut self, file: &dyn File, mut at: u64) -> io::Result<()> {
+        let mut write = |bytes: &[u8]| file.write_at(at, bytes).map(|()| at += bytes.len() as u64);
+        let mut from = 0;
+        for (place, payload) in self.long.drain(..) {
+            write(self.buffer.get(from..place).unwrap_or_default())?;
+            write(&payload)?;
+            from = place;
+        }
+        write(self.buffer.get(from..).unwrap_or_default())?;
+        self.long_len = 0;
+        self.buffer.clear();
+        self.buffer.shrink_to(BUFFER_KEPT);
+        Ok(())
+    }
+}
+
 /// Returns the length of a record with a payload of this length.
 pub(super) const fn record_len(payload_len: usize) -> u64 {
     (HEAD_LEN + TRAIL_LEN) as u64 + (payload_len as u64).next_multiple_of(ALIGN)
 }
 
-/// Encodes `entry` as a record and appends it to `buffer`. `at` is the offset that the record will have in its segment. Returns
+/// Encodes `entry` as a record and appends it to `records`. `at` is the offset that the record will have in its segment. Returns
 /// the record's checksum, which is stored in the next record's header.
 pub(super) fn put_record(
-    buffer: &mut Vec<u8>,
+    records: &mut Records,
     seed: u32,
     at: u64,
     previous: u32,
@@ -121,7 +162,7 @@ pub(super) fn put_record(
     committed: Zxid,
     entry: &LogEntry,
 ) -> u32 {
-    let payload = &entry.payload[..];
+    let (payload, Records { buffer, long, long_len }) = (&entry.payload[..], records);
     let begin = buffer.len();
     let flags =
         if holds_zero_sector(at + HEAD_LEN as u64, payload) { PLAIN | HAS_ZERO_SECTOR } else { PLAIN };
@@ -135,7 +176,12 @@ pub(super) fn put_record(
     buffer.put_u32(flags);
     let head = head_checksum(seed, at, buffer.get(begin..).unwrap_or_default());
     buffer.put_u32(head);
-    buffer.put_slice(payload);
+    if payload.len() < MIN_UNCOPIED_LEN {
+        buffer.put_slice(payload);
+    } else {
+        long.push((buffer.len(), entry.payload.clone()));
+        *long_len += payload.len();
+    }
     buffer.put_bytes(0, payload.len().next_multiple_of(ALIGN as usize) - payload.len());
     let checksum = crc32c_append(head, payload);
     buffer.put_u32(checksum);

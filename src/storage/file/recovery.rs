@@ -8,6 +8,7 @@ use super::index::Index;
 use super::io_error;
 use super::log::{ActiveSegment, CONFLICT, Log, create_segment};
 use super::options::{FileStorageOptions, IfEmpty, RecoveryPolicy};
+use super::record::Records;
 use super::segment::{SEGMENT_HEADER_LEN, SegmentHeader, SegmentKind, segment_name, segment_number};
 use super::snapshot::{
     SnapshotIdentity, SnapshotReader, UNFINISHED, received_name, received_zxid, snapshot_name, snapshot_zxid,
@@ -452,7 +453,7 @@ impl Recovery<'_> {
             tip,
             next_number,
             is_commit_saved: true,
-            buffer: Vec::new(),
+            records: Records::default(),
         };
         Ok((log, recovered))
     }

@@ -2,7 +2,7 @@
 
 use super::io_error;
 use super::log::Log;
-use super::record::put_record;
+use super::record::{Records, put_record};
 use super::segment::{SEGMENT_HEADER_LEN, SegmentHeader, SegmentKind, segment_seed};
 use crate::storage::StorageError;
 use crate::types::Zxid;
@@ -61,14 +61,14 @@ impl Log {
                 entries => entries?,
             };
             let Some(last) = entries.last().map(|entry| entry.zxid) else { break };
-            let mut buffer = Vec::new();
+            let mut records = Records::default();
             for entry in &entries {
-                let position = at + buffer.len() as u64;
-                chain = put_record(&mut buffer, seed, position, chain, 0, self.committed, entry);
+                let position = at + records.len();
+                chain = put_record(&mut records, seed, position, chain, 0, self.committed, entry);
             }
-            file.write_at(at, &buffer).map_err(&to_error)?;
-            at += buffer.len() as u64;
-            from = last;
+            let end = at + records.len();
+            records.write_to(&*file, at).map_err(&to_error)?;
+            (from, at) = (last, end);
         }
         file.sync_data().map_err(&to_error)?;
         self.fs.sync_dir().map_err(&to_error)

@@ -148,15 +148,21 @@ impl Links {
 #[async_trait]
 impl Transport for Links {
     fn send(&self, to: ServerId, lane: Lane, frame: Bytes) {
+        self.send_parts(to, lane, vec![frame]);
+    }
+
+    fn send_parts(&self, to: ServerId, lane: Lane, mut parts: Vec<Bytes>) {
+        parts.retain(|part| !part.is_empty());
+        let len = parts.iter().map(Bytes::len).sum();
         let Some(outbox) = self.shared.peers.outbox(to, lane) else { return };
         // If the data is not exactly one frame, the peer would close the connection, and valid frames in transit would
         // be lost.
-        if codec::frame_len(&frame) != Ok(frame.len()) {
+        if parts.first().map(|first| codec::frame_len(first)) != Some(Ok(len)) {
             outbox.count_dropped();
-            tracing::warn!(peer = %to, ?lane, len = frame.len(), "dropped data that is not one frame");
+            tracing::warn!(peer = %to, ?lane, len, "dropped data that is not one frame");
             return;
         }
-        outbox.offer(frame);
+        outbox.offer(parts);
     }
 
     async fn recv(&self) -> Option<(ServerId, Bytes)> {

@@ -13,6 +13,13 @@ use crate::types::{Lane, ServerId};
 /// How much is written to a connection at once.
 const BATCH: QueueLimit = QueueLimit { frames: 1024, bytes: 256 << 10 };
 
+/// The parts of a frame.
+type Frame = Vec<Bytes>;
+
+fn len_of(frame: &Frame) -> usize {
+    frame.iter().map(Bytes::len).sum()
+}
+
 /// The frames that wait to be sent to one peer in one lane, and the status of the connection.
 ///
 /// When the queue is full, the urgent lane drops its oldest frame, because a newer vote or heartbeat replaces the older
@@ -29,7 +36,7 @@ pub(super) struct Outbox {
 
 #[derive(Default, Debug)]
 struct OutboxState {
-    frames: VecDeque<Bytes>,
+    frames: VecDeque<Frame>,
     waiting: QueueSize,
     dropped: u64,
     connected: bool,
@@ -44,16 +51,16 @@ impl Outbox {
     }
 
     /// Adds a frame. When the queue is full, drops this frame or older ones, depending on the lane.
-    pub(super) fn offer(&self, frame: Bytes) {
+    pub(super) fn offer(&self, frame: Frame) {
         let mut state = self.state.lock();
-        while !self.limit.admits(state.waiting, frame.len()) {
+        while !self.limit.admits(state.waiting, len_of(&frame)) {
             state.dropped = state.dropped.saturating_add(1);
             if self.lane == Lane::Bulk || state.pop().is_none() {
                 return;
             }
         }
         let first = state.frames.is_empty();
-        state.waiting.add(frame.len());
+        state.waiting.add(len_of(&frame));
         state.frames.push_back(frame);
         drop(state);
         if first {
@@ -151,19 +158,19 @@ impl Outbox {
 }
 
 impl OutboxState {
-    fn pop(&mut self) -> Option<Bytes> {
+    fn pop(&mut self) -> Option<Frame> {
         let frame = self.frames.pop_front()?;
-        self.waiting.remove(frame.len());
+        self.waiting.remove(len_of(&frame));
         Some(frame)
     }
 
     fn batch(&mut self) -> Batch {
         let mut batch = Batch::default();
         let mut taken = QueueSize::default();
-        while self.frames.front().is_some_and(|frame| BATCH.admits(taken, frame.len())) {
+        while self.frames.front().is_some_and(|frame| BATCH.admits(taken, len_of(frame))) {
             let Some(frame) = self.pop() else { break };
-            taken.add(frame.len());
-            batch.frames.push_back(frame);
+            taken.add(len_of(&frame));
+            batch.frames.extend(frame);
         }
         batch.remaining = taken.bytes;
         batch
@@ -222,7 +229,7 @@ mod tests {
         ) {
             let outbox = Outbox::new(Lane::Bulk, QueueLimit { frames: 100, bytes: 1000 });
             for frame in &frames {
-                outbox.offer(frame.clone().into());
+                outbox.offer(vec![frame.clone().into()]);
             }
             let mut expected = frames.concat();
             let mut batch = outbox.batch().now_or_never().unwrap();
@@ -245,7 +252,7 @@ mod tests {
     fn batch_is_bounded_and_the_rest_stays_queued() {
         let outbox = Outbox::new(Lane::Bulk, QueueLimit { frames: 100, bytes: 10 << 20 });
         for _ in 0..3 {
-            outbox.offer(Bytes::from(vec![0; 200 << 10]));
+            outbox.offer(vec![Bytes::from(vec![0; 200 << 10])]);
         }
         assert_eq!(outbox.batch().now_or_never().unwrap().remaining(), 200 << 10);
         let status = outbox.status(ServerId::new(2));

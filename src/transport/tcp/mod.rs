@@ -136,6 +136,10 @@ impl Transport for TcpTransport {
         self.links.send(to, lane, frame);
     }
 
+    fn send_parts(&self, to: ServerId, lane: Lane, parts: Vec<Bytes>) {
+        self.links.send_parts(to, lane, parts);
+    }
+
     async fn recv(&self) -> Option<(ServerId, Bytes)> {
         self.links.recv().await
     }
