@@ -5,9 +5,12 @@ use futures::future::join;
 use super::{Clock, NodeConfig, NodeError};
 
 use crate::machine::Machines;
-use crate::peer::{Halt, Peer, PeerConfig, PeerError, ReplicatedState, RestoreError, StateRestore};
+use crate::peer::{
+    DecodedEntries, Halt, Peer, PeerConfig, PeerError, ReplicatedState, RestoreError, StateRestore,
+};
 use crate::storage::Storage;
-use crate::types::{DiskState, Epoch, Zxid};
+use crate::types::{DiskState, Epoch, SnapshotChunk, Zxid};
+use crate::workers::Workers;
 
 /// How many bytes of the log are read at a time while it is replayed.
 const REPLAY_LEN: usize = 1 << 20;
@@ -61,6 +64,7 @@ pub(super) async fn recover(
         Some(zxid) => Some(restore(&config, storage, zxid).await?),
         None => None,
     };
+    let replay_to = recovered.prev_log_zxid();
     let mut peer = Peer::new(config, recovered, state, clock.now()).map_err(|error| match error {
         PeerError::Machine(error) => NodeError::Halted(error.into()),
         error => error.into(),
@@ -68,26 +72,30 @@ pub(super) async fn recover(
     if let Some(record) = storage.acknowledged().await {
         peer.restore_acknowledged(&record);
     }
-    replay(&mut peer, storage).await?;
+    replay(&mut peer, storage, replay_to).await?;
     peer.failed_machine().map_or(Ok(peer), |error| Err(Halt::Machine(error).into()))
 }
 
-/// Applies the committed entries of the log. The storage reads the next batch while the current batch is applied.
-async fn replay(peer: &mut Peer, storage: &dyn Storage) -> Result<(), NodeError> {
-    let Some(first) = peer.replay_after() else { return Ok(()) };
-    let mut read = storage.read_log(first, REPLAY_LEN).await;
-    while let Some(after) = peer.replay_after() {
+/// Applies the entries of the log up to `last`. The storage reads the next batch and workers decode it while an earlier one is applied.
+async fn replay(peer: &mut Peer, storage: &dyn Storage, last: Zxid) -> Result<(), NodeError> {
+    let Some(mut after) = peer.replay_after() else { return Ok(()) };
+    let (mut read, mut workers) = (storage.read_log(after, REPLAY_LEN).await, Workers::new(true));
+    while after < last && peer.replay_after().is_some() {
         let entries = read?;
-        let last = entries.last().map_or(after, |entry| entry.zxid);
-        (read, ()) = join(storage.read_log(last, REPLAY_LEN), async { peer.replay(entries) }).await;
-        if peer.replay_after() == Some(after) {
-            return Err(NodeError::LogGap { after });
-        }
+        let Some(next) = entries.last().map(|entry| entry.zxid).filter(|next| *next > after) else { break };
+        after = next;
+        let apply = async {
+            if let Some(decoded) = workers.push(REPLAY_LEN, move || DecodedEntries::decode(entries)) {
+                peer.replay_decoded(decoded);
+            }
+        };
+        (read, ()) = join(storage.read_log(after, REPLAY_LEN), apply).await;
     }
-    Ok(())
+    workers.for_each(|decoded| peer.replay_decoded(decoded));
+    peer.replay_after().map_or(Ok(()), |after| Err(NodeError::LogGap { after }))
 }
 
-/// Restores the snapshot at `zxid`. The storage reads the next chunk while the current chunk is decoded.
+/// Restores the snapshot at `zxid`. The storage reads the next chunk and workers decode it while earlier nodes are added to the tree.
 async fn restore(
     config: &PeerConfig,
     storage: &dyn Storage,
@@ -99,7 +107,11 @@ async fn restore(
         RestoreError::Machine(error) => NodeError::Halted(error.into()),
         cause => NodeError::Restore { zxid, cause },
     };
-    let mut restore = StateRestore::new(config);
+    let (mut restore, mut workers) = (StateRestore::new(config), Workers::new(true));
+    let mut feed = |chunk: &SnapshotChunk| {
+        let records = restore.split(chunk)?;
+        workers.push(chunk.bytes.len(), move || records.decode()).map_or(Ok(()), |nodes| restore.add(nodes?))
+    };
     let mut offset = 0_u64;
     let read = |offset| storage.read_snapshot(zxid, offset, limits.snapshot_chunk);
     let mut chunk = read(offset).await?;
@@ -110,10 +122,11 @@ async fn restore(
             return Err(NodeError::SnapshotGap { zxid, offset });
         }
         if chunk.last {
-            return restore.feed(&chunk).and_then(|()| restore.finish()).map_err(invalid);
+            let added = feed(&chunk).and_then(|()| workers.try_for_each(|nodes| restore.add(nodes?)));
+            return added.and_then(|()| restore.finish()).map_err(invalid);
         }
         offset = offset.saturating_add(chunk.bytes.len() as u64);
-        let (next, fed) = join(read(offset), async { restore.feed(&chunk) }).await;
+        let (next, fed) = join(read(offset), async { feed(&chunk) }).await;
         fed.map_err(invalid)?;
         chunk = next?;
     }

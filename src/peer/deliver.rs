@@ -2,34 +2,63 @@
 
 use bytes::Bytes;
 
-use crate::codec;
-use crate::types::{EntryKind, Transaction, Txn, Zxid};
+use crate::codec::{self, CodecError};
+use crate::types::{EntryKind, LogEntry, Txn, Zxid};
 
 use super::members::concerns_members;
 use super::replica::Committed;
 use super::{CloseReason, Halt, Peer, Role, UnsupportedLevel};
 
+/// Committed entries of the log, decoded for a [replay](Peer::replay). They can be decoded on any thread.
+pub(crate) struct DecodedEntries(Vec<(Zxid, Result<Committed, CodecError>)>);
+
+impl DecodedEntries {
+    pub(crate) fn decode(entries: Vec<LogEntry>) -> Self {
+        Self(entries.into_iter().map(|entry| (entry.zxid, decode(entry.zxid, entry.payload))).collect())
+    }
+}
+
+fn decode(zxid: Zxid, payload: Bytes) -> Result<Committed, CodecError> {
+    let len = payload.len();
+    codec::decode_shared(payload).map(|(kind, transaction)| Committed { zxid, kind, transaction, len })
+}
+
 impl Peer {
-    /// Applies a committed transaction, or holds it if it has to wait.
+    /// Like [`replay`](Self::replay).
+    pub(crate) fn replay_decoded(&mut self, entries: DecodedEntries) {
+        for (zxid, decoded) in entries.0 {
+            if self.replay_after().is_some_and(|after| zxid.follows(after)) {
+                self.deliver_decoded(zxid, decoded);
+            }
+        }
+        if self.replay_after().is_none() {
+            self.core.refresh_members();
+        }
+    }
+
+    /// Applies a committed transaction, or holds it if it has to wait. The leader has kept its own proposals decoded.
     pub(super) fn deliver(&mut self, zxid: Zxid, payload: Bytes) {
         if self.halted {
             return;
         }
-        let len = payload.len();
-        let (kind, transaction): (_, Transaction) =
-            match self.leader.as_mut().and_then(|leader| leader.take_proposed(zxid)) {
-                Some(entry) => entry,
-                None => match codec::decode_shared(payload) {
-                    Ok(entry) => entry,
-                    Err(error) => return self.halt(Halt::Undecodable { zxid, cause: error.to_string() }),
-                },
-            };
-        if let Txn::FeatureLevel(level) = transaction.txn
+        let decoded = match self.leader.as_mut().and_then(|leader| leader.take_proposed(zxid)) {
+            Some((kind, transaction)) => Ok(Committed { zxid, kind, transaction, len: payload.len() }),
+            None => decode(zxid, payload),
+        };
+        self.deliver_decoded(zxid, decoded);
+    }
+
+    #[inline]
+    fn deliver_decoded(&mut self, zxid: Zxid, decoded: Result<Committed, CodecError>) {
+        let committed = match decoded {
+            Ok(committed) => committed,
+            Err(error) => return self.halt(Halt::Undecodable { zxid, cause: error.to_string() }),
+        };
+        if let Txn::FeatureLevel(level) = committed.transaction.txn
             && let Err(unsupported) = UnsupportedLevel::check(level, self.core.config.levels)
         {
             return self.halt(Halt::FeatureLevel(unsupported));
         }
-        let committed = Committed { zxid, kind, transaction, len };
         if self.has_unfinished() || self.clients.must_wait(&self.core, &committed.transaction) {
             self.hold(committed);
             self.apply_some_held();

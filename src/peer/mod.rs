@@ -66,6 +66,7 @@ use replica::{ApplyQueue, Replica};
 
 pub(crate) use config::LEVELS;
 pub(crate) use cost::check_write_size;
+pub(crate) use deliver::DecodedEntries;
 pub(crate) use leader::messages::{decode_active_sessions, encode_active_sessions};
 pub(crate) use members::CONFIG;
 #[allow(unused_imports, reason = "replicas are an optional feature")]
@@ -191,14 +192,7 @@ impl Peer {
     /// [`new`](Self::new) received in `recovered`. The entries can be passed in several batches, so that they need not
     /// fit in memory. The peer has no outputs until all of them are applied.
     pub fn replay(&mut self, entries: Vec<LogEntry>) {
-        for LogEntry { zxid, payload, .. } in entries {
-            if self.replay_after().is_some_and(|after| zxid.follows(after)) {
-                self.deliver(zxid, payload);
-            }
-        }
-        if self.replay_after().is_none() {
-            self.core.refresh_members();
-        }
+        self.replay_decoded(DecodedEntries::decode(entries));
     }
 
     /// Handles an input. Call [`poll_output`](Self::poll_output) to get the resulting outputs.

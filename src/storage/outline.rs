@@ -82,6 +82,15 @@ impl Outline {
         Ok(())
     }
 
+    /// Adds the entries from `first` to `last`, which have the same epoch. Returns `false`, and changes nothing, if they cannot follow.
+    pub(crate) fn push_range(&mut self, first: EntryId, last: Zxid) -> bool {
+        let follows = first.zxid.epoch() == last.epoch() && first.zxid <= last && self.push(first).is_ok();
+        if let Some(run) = self.runs.last_mut().filter(|_| follows) {
+            run.last = last;
+        }
+        follows
+    }
+
     /// Records that everything up to `zxid` is committed. The log may end before `zxid`.
     pub(crate) fn add_committed(&mut self, zxid: Zxid) {
         self.committed = self.committed.max(zxid);

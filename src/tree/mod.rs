@@ -54,7 +54,7 @@ pub use limits::TreeLimits;
 pub(crate) use memory_faults::MemoryFault;
 pub use outstanding::OutstandingChanges;
 pub(crate) use prepare::cost_of;
-pub(crate) use restore::TreeRestore;
+pub(crate) use restore::{DecodedNode, TreeRestore};
 pub use tree::Tree;
 
 #[doc(hidden)]

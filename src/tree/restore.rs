@@ -2,11 +2,13 @@ use std::collections::BTreeMap;
 
 use hashbrown::HashTable;
 
+use crate::types::Acl;
+
 use super::acls::AclId;
 use super::digest;
 use super::limits::TreeLimits;
 use super::names::NameIndexBuilder;
-use super::node::{FIRST_ORDINAL, NodeId};
+use super::node::{FIRST_ORDINAL, Node, NodeId};
 use super::quota::{self, Usage};
 use super::record;
 use super::tree::Tree;
@@ -14,7 +16,7 @@ use super::tree::Tree;
 /// Builds a [`Tree`] from the nodes of a snapshot. An error describes why the nodes do not form a valid tree.
 ///
 /// A snapshot may list a child before its parent. A node is therefore *attached* (linked into the tree) only once its parent is
-/// attached. Most nodes are attached right after they are decoded, while they are still in the processor's cache.
+/// attached. Most nodes are attached as soon as they are added, while they are still in the processor's cache.
 ///
 /// The input is not trusted. Memory use is proportional to its size, and nothing recurses.
 #[derive(Debug)]
@@ -31,6 +33,26 @@ pub(crate) struct TreeRestore {
     acls: BTreeMap<AclId, AclId>,
     /// The name of the node that is being attached. This is a field only so that its allocation is reused.
     name: Vec<u8>,
+}
+
+/// A node of a snapshot that is not in a tree yet. Nodes can be decoded in any order, and on any thread.
+#[derive(Debug)]
+pub(crate) struct DecodedNode {
+    in_snapshot: NodeId,
+    node: Node,
+    /// The node's ACL, if no earlier node has the same one.
+    acl: Option<Acl>,
+}
+
+impl DecodedNode {
+    pub(crate) fn decode(record: &[u8]) -> Result<Self, &'static str> {
+        let (in_snapshot, node, acl) = record::read_node(record).ok_or("a node is damaged")?;
+        let is_root = node.parent == NodeId::NONE;
+        if is_root != node.name_bytes().is_empty() || !(is_root || is_element(node.name_bytes())) {
+            return Err("a node has an invalid name");
+        }
+        Ok(Self { in_snapshot, node, acl })
+    }
 }
 
 /// The two ids of a restored node.
@@ -60,8 +82,8 @@ impl TreeRestore {
     }
 
     /// Adds the next node.
-    pub(crate) fn add(&mut self, record: &[u8]) -> Result<(), &'static str> {
-        let (in_snapshot, mut node, acl) = record::read_node(record).ok_or("a node is damaged")?;
+    pub(crate) fn add(&mut self, decoded: DecodedNode) -> Result<(), &'static str> {
+        let DecodedNode { in_snapshot, mut node, acl } = decoded;
         if let Some(acl) = acl
             && self.acls.insert(node.acl, self.tree.acls.acquire(&acl)).is_some()
         {
@@ -71,9 +93,6 @@ impl TreeRestore {
         node.acl = self.tree.acls.acquire_again(*acl);
         let parent = node.parent;
         let is_root = parent == NodeId::NONE;
-        if is_root != node.name_bytes().is_empty() || !(is_root || is_element(node.name_bytes())) {
-            return Err("a node has an invalid name");
-        }
         let in_tree = self.tree.slab.insert(node).ok_or("it has more nodes than a tree can have")?;
         let id = RestoredId { in_snapshot, in_tree };
         let attached = if is_root { Some(NodeId::NONE) } else { self.parent_ids.find(parent) };

@@ -13,6 +13,7 @@
 //! All members support that level, so every member can read the snapshots of every other.
 
 use std::mem;
+use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -21,7 +22,7 @@ use thiserror::Error;
 use crate::codec::{self, CodecError};
 use crate::machine::{MachineError, Machines, Restoring, Unrestorable, empty_section};
 use crate::session::Sessions;
-use crate::tree::TreeRestore;
+use crate::tree::{DecodedNode, TreeRestore};
 use crate::types::{Lineage, SnapshotChunk, VersionRange, Zxid};
 
 use super::super::leader::messages::MACHINES_LEVEL;
@@ -174,8 +175,29 @@ pub struct StateRestore {
     program: Machines,
     /// `None` if the snapshot has no section for machines.
     machines: Option<Restoring>,
+    /// How many records of nodes have arrived. Some may not be in `tree` yet.
+    nodes: u64,
     tree: TreeRestore,
     sessions: Sessions,
+}
+
+/// The records of the nodes that one chunk has completed.
+#[derive(Debug, Default)]
+pub(crate) struct NodeRecords {
+    buffer: Vec<u8>,
+    records: Vec<Range<usize>>,
+}
+
+impl NodeRecords {
+    /// Decodes the nodes. This is about half of the work of a restore, and can be done on any thread.
+    pub(crate) fn decode(self) -> Result<Vec<DecodedNode>, RestoreError> {
+        let mut nodes = Vec::with_capacity(self.records.len());
+        for record in self.records {
+            let record = self.buffer.get(record).unwrap_or_default();
+            nodes.push(DecodedNode::decode(record).map_err(RestoreError::Tree)?);
+        }
+        Ok(nodes)
+    }
 }
 
 impl StateRestore {
@@ -189,6 +211,7 @@ impl StateRestore {
             header: None,
             program: config.machines.clone(),
             machines: None,
+            nodes: 0,
             tree: TreeRestore::new(tree_limits(config)),
             sessions: Sessions::new(),
         }
@@ -201,20 +224,39 @@ impl StateRestore {
     /// Returns an error if this cannot be the next chunk of a snapshot. After an error, the restorer cannot be used
     /// again.
     pub fn feed(&mut self, chunk: &SnapshotChunk) -> Result<(), RestoreError> {
+        let nodes = self.split(chunk)?.decode()?;
+        self.add(nodes)
+    }
+
+    /// Like [`feed`](Self::feed), but returns the nodes. The caller decodes them, and [adds](Self::add) them in order.
+    pub(crate) fn split(&mut self, chunk: &SnapshotChunk) -> Result<NodeRecords, RestoreError> {
         if chunk.offset != self.offset {
             return Err(RestoreError::Gap { expected: self.offset, found: chunk.offset });
         }
         self.offset += chunk.bytes.len() as u64;
         let mut buffer = mem::take(&mut self.buffer);
         buffer.extend_from_slice(&chunk.bytes);
-        let mut rest = &buffer[..];
+        let (mut rest, mut records) = (&buffer[..], Vec::new());
         while let Some(record) = codec::next_record(&mut rest)? {
-            self.read(record)?;
+            if self.is_node(record) {
+                let end = buffer.len() - rest.len();
+                records.push(end - record.len()..end);
+                self.nodes += 1;
+            } else {
+                self.read(record)?;
+            }
         }
         let read = buffer.len() - rest.len();
-        buffer.drain(..read);
-        self.buffer = buffer;
-        Ok(())
+        if read == 0 {
+            self.buffer = buffer;
+            return Ok(NodeRecords::default());
+        }
+        self.buffer = buffer.split_off(read);
+        Ok(NodeRecords { buffer, records })
+    }
+
+    pub(crate) fn add(&mut self, nodes: Vec<DecodedNode>) -> Result<(), RestoreError> {
+        nodes.into_iter().try_for_each(|node| self.tree.add(node)).map_err(RestoreError::Tree)
     }
 
     /// Returns the restored state.
@@ -245,6 +287,13 @@ impl StateRestore {
         Ok(state)
     }
 
+    fn is_node(&self, record: &[u8]) -> bool {
+        self.header.as_ref().is_some_and(|header| self.nodes < header.nodes)
+            && self.machines.as_ref().is_none_or(Restoring::is_complete)
+            && !record.is_empty()
+    }
+
+    /// Reads a record that is not a node.
     fn read(&mut self, record: &[u8]) -> Result<(), RestoreError> {
         if let Some(machines) = self.machines.as_mut().filter(|machines| !machines.is_complete()) {
             return machines.add(record, &self.program).map_err(|error| match error {
@@ -261,9 +310,6 @@ impl StateRestore {
                 self.machines = (level >= MACHINES_LEVEL).then(Restoring::default);
             }
             Some(_) if record.is_empty() => {}
-            Some(header) if (self.tree.len() as u64) < header.nodes => {
-                self.tree.add(record).map_err(RestoreError::Tree)?;
-            }
             Some(_) => self.sessions.restore(codec::decode(record)?),
         }
         Ok(())

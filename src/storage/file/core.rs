@@ -14,6 +14,7 @@ use super::segment::segment_name;
 use super::snapshot::{
     SnapshotIdentity, SnapshotReader, SnapshotWriter, UNFINISHED, received_name, snapshot_name, snapshot_zxid,
 };
+use super::unchecked::check_segments;
 use super::{FileStorageOptions, format_1, io_error, recovery};
 use crate::storage::fs::{DirLock, File, FileSystem};
 use crate::storage::memory::chunk_refused;
@@ -32,7 +33,7 @@ pub(super) struct Core {
     reserve: ReserveFileSystem,
     /// Set when the storage is closed or dropped, to cancel its purges. A purge may take minutes, and cancelling it is
     /// safe: the next purge removes the files that are left.
-    closing: AtomicBool,
+    closing: Arc<AtomicBool>,
     saving: Mutex<Option<SnapshotWriter>>,
     log: Mutex<Option<Log>>,
     /// The snapshots that the last purge kept. Their checksums have already been verified.
@@ -60,7 +61,7 @@ impl Core {
             options: options.clamped(),
             fs: Arc::new(reserve.clone()),
             reserve,
-            closing: AtomicBool::new(false),
+            closing: Arc::default(),
             saving: Mutex::new(None),
             log: Mutex::new(None),
             verified: Mutex::new(Vec::new()),
@@ -78,14 +79,15 @@ impl Core {
         recovery::format(self.fs.clone(), &self.options)
     }
 
-    pub(super) fn recover(&self) -> Result<Recovered, StorageError> {
+    pub(super) fn recover(&self, uses_threads: bool) -> Result<Recovered, StorageError> {
         let mut log = self.log.lock();
         self.check()?;
         if log.is_some() {
             return Err(StorageError::Refused("the storage was already recovered".to_owned()));
         }
         self.poison_on_error(format_1::convert(&self.fs, &self.options))?;
-        let (opened, recovered) = self.poison_on_error(recovery::recover(self.fs.clone(), &self.options))?;
+        let (opened, recovered) =
+            self.poison_on_error(recovery::recover(self.fs.clone(), &self.options, uses_threads))?;
         *self.index.lock() = Some(opened.index.clone());
         *log = Some(opened);
         self.restore_reserve()?;
@@ -114,6 +116,14 @@ impl Core {
             self.poison_on_error(self.remove_unfinished())?;
         }
         self.poison_on_error(log.apply(batch.ops))
+    }
+
+    /// Returns a job that checks the segments that the recovery has not read. It stops early if the storage is closed, and does not
+    /// keep the directory locked.
+    pub(super) fn segment_check(&self) -> Result<impl FnOnce() + Send + use<>, StorageError> {
+        let (index, options, location) = (self.index()?, self.options.clone(), self.location());
+        let closing = self.closing.clone();
+        Ok(move || check_segments(&index, &options, &location, || !closing.load(Ordering::Relaxed)))
     }
 
     pub(super) fn save_acknowledged(&self, record: &Bytes) -> Result<(), StorageError> {
@@ -221,14 +231,23 @@ impl Core {
         self.check()?;
         let index = self.index()?;
         let _no_truncation = self.truncation.read();
+        let not_found = || StorageError::NotFound(format!("the log after {after}"));
         let ranges = {
             let index = index.lock();
             if !index.outline.contains(after) {
-                return Err(StorageError::NotFound(format!("the log after {after}")));
+                return Err(not_found());
             }
             index.ranges(after)
         };
-        self.poison_on_read_error(read_ranges(&ranges, after, limit, &self.options))
+        let entries = read_ranges(&ranges, after, limit, &self.options);
+        if let Err(StorageError::Damaged { .. }) = entries {
+            // The damage may be in an unchecked segment, which the log can do without.
+            self.segment_check()?();
+            if !index.lock().outline.contains(after) {
+                return Err(not_found());
+            }
+        }
+        self.poison_on_read_error(entries)
     }
 
     pub(super) fn save_snapshot(&self, chunk: &SnapshotChunk) -> Result<(), StorageError> {

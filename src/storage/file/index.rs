@@ -29,8 +29,10 @@ pub(super) struct Segment {
     /// The checksum of the last record before this segment.
     pub(super) chain: u32,
     pub(super) file: Arc<dyn File>,
-    /// The offset after the last durable record.
+    /// The offset after the last durable record. The end of the file while the segment is unchecked.
     pub(super) end: u64,
+    /// The zxid of the last record, while the segment is [unchecked](super::unchecked). It has no sparse index until then.
+    pub(super) unchecked_to: Option<Zxid>,
     /// The zxid and offset of one record per `INDEX_INTERVAL` bytes.
     sparse_index: Vec<(Zxid, u64)>,
 }
@@ -41,6 +43,7 @@ pub(super) struct SegmentRange {
     file: Arc<dyn File>,
     from: u64,
     end: u64,
+    unchecked_to: Option<Zxid>,
 }
 
 /// The number of a segment, and the zxid before its first record.
@@ -52,7 +55,15 @@ pub(super) struct SegmentStart {
 
 impl Segment {
     pub(super) fn new(number: u64, start: Zxid, chain: u32, file: Arc<dyn File>) -> Self {
-        Self { number, start, chain, file, end: SEGMENT_HEADER_LEN, sparse_index: Vec::new() }
+        Self {
+            number,
+            start,
+            chain,
+            file,
+            end: SEGMENT_HEADER_LEN,
+            unchecked_to: None,
+            sparse_index: Vec::new(),
+        }
     }
 
     /// Adds the next record.
@@ -69,8 +80,35 @@ impl Segment {
         self.end = end;
     }
 
+    /// Reads all records of an unchecked segment, and returns it with its index. `next_chain` is the checksum with which the next
+    /// segment continues.
+    pub(super) fn check(&self, next_chain: u32, options: &FileStorageOptions) -> Result<Self, StorageError> {
+        let mut checked = Self::new(self.number, self.start, self.chain, self.file.clone());
+        let mut cursor = Cursor::new(&self.range(SEGMENT_HEADER_LEN), options);
+        let (mut tip, mut tip_chain) = (self.start, self.chain);
+        while let Some(Record { entry, previous, chain }) = cursor.next()? {
+            if previous != tip_chain || !entry.zxid.follows(tip) {
+                return Err(cursor.damage("a record does not follow the one before"));
+            }
+            checked.add_record(entry.zxid, checked.end, cursor.at);
+            (tip, tip_chain) = (entry.zxid, chain);
+        }
+        let is_complete = Some(tip) == self.unchecked_to && tip_chain == next_chain;
+        if is_complete {
+            Ok(checked)
+        } else {
+            Err(cursor.damage("the next segment does not continue this one"))
+        }
+    }
+
     fn range(&self, from: u64) -> SegmentRange {
-        SegmentRange { number: self.number, file: self.file.clone(), from, end: self.end }
+        SegmentRange {
+            number: self.number,
+            file: self.file.clone(),
+            from,
+            end: self.end,
+            unchecked_to: self.unchecked_to,
+        }
     }
 
     /// Returns the offset at which to start scanning for the record after `zxid`. It is the offset of that record or of
@@ -161,6 +199,8 @@ pub(super) fn read_ranges(
 
 struct Record {
     entry: LogEntry,
+    /// The checksums of the record before, and of this one.
+    previous: u32,
     chain: u32,
 }
 
@@ -171,6 +211,7 @@ struct Cursor {
     number: u64,
     at: u64,
     end: u64,
+    unchecked_to: Option<Zxid>,
 }
 
 impl Cursor {
@@ -181,6 +222,7 @@ impl Cursor {
             number: range.number,
             at: range.from,
             end: range.end,
+            unchecked_to: range.unchecked_to,
         }
     }
 
@@ -196,7 +238,11 @@ impl Cursor {
             return Err(self.damage("a record that was intact before is damaged"));
         };
         self.at = end;
-        Ok(Some(Record { entry: LogEntry { zxid: head.zxid, leadership: head.leadership, payload }, chain }))
+        if self.unchecked_to == Some(head.zxid) {
+            self.end = end;
+        }
+        let entry = LogEntry { zxid: head.zxid, leadership: head.leadership, payload };
+        Ok(Some(Record { entry, previous: head.previous, chain }))
     }
 
     fn damage(&self, what: &str) -> StorageError {

@@ -39,10 +39,12 @@ mod segment;
 mod skipped;
 mod snapshot;
 mod survey;
+mod unchecked;
 mod version;
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread;
 
@@ -76,6 +78,7 @@ pub struct FileStorage {
     core: Arc<Core>,
     pace: Arc<Pace>,
     threads: Option<Threads>,
+    has_written: AtomicBool,
 }
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -161,7 +164,12 @@ impl FileStorage {
     ///
     /// Returns the same errors as [`open`](Self::open).
     pub fn open_inline(fs: Arc<dyn FileSystem>, options: FileStorageOptions) -> Result<Self, StorageError> {
-        Ok(Self { core: Arc::new(Core::open(fs, options)?), pace: Arc::default(), threads: None })
+        Ok(Self {
+            core: Arc::new(Core::open(fs, options)?),
+            pace: Arc::default(),
+            threads: None,
+            has_written: AtomicBool::new(false),
+        })
     }
 
     async fn run<T: Send + 'static>(
@@ -189,7 +197,8 @@ impl FileStorage {
 #[async_trait]
 impl Storage for FileStorage {
     async fn recover(&self) -> Result<Recovered, StorageError> {
-        self.run(Worker::Writes, Core::recover).await
+        let uses_threads = self.threads.is_some();
+        self.run(Worker::Writes, move |core| core.recover(uses_threads)).await
     }
 
     async fn write(&self, batch: WriteBatch) -> Result<(), StorageError> {
@@ -199,6 +208,14 @@ impl Storage for FileStorage {
             }
         }
         let purge = self.run(Worker::Writes, |core| core.write(batch)).await?;
+        // The first write shows that the server has started, so the check no longer delays that.
+        if !self.has_written.swap(true, Ordering::Relaxed) {
+            let check = self.core.segment_check()?;
+            match &self.threads {
+                Some(threads) => threads.post(Worker::Purges, Box::new(check))?,
+                None => check(),
+            }
+        }
         match (purge, &self.threads) {
             (None, _) => Ok(()),
             (Some(zxid), None) => self.core.purge(zxid, None),

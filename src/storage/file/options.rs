@@ -74,7 +74,8 @@ pub enum IfEmpty {
 }
 
 /// What to do if recovery finds damage that a power cut cannot have caused. If only the last record of the log is
-/// damaged, the server starts under either policy, and its data counts as possibly lost.
+/// damaged, the server starts under either policy, and its data counts as possibly lost. Records before the newest snapshot are
+/// usually checked only after the start; if they are damaged, the storage warns and does without them.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub enum RecoveryPolicy {
     /// Fail with [`Damaged`](crate::storage::StorageError::Damaged) and change nothing, so that an operator can

@@ -28,7 +28,7 @@ const MAX_CONFLICT: usize = 4 << 10;
 ///
 /// If the power fails in the middle, the directory still counts as empty, and the call can be repeated.
 pub(super) fn format(fs: Arc<dyn FileSystem>, options: &FileStorageOptions) -> Result<(), StorageError> {
-    let recovery = Recovery { fs, options };
+    let recovery = Recovery { fs, options, uses_threads: false };
     let files = recovery.list()?;
     recovery.check_versions(&files)?;
     let not_empty = || StorageError::NotEmpty(recovery.fs.display(""));
@@ -58,13 +58,15 @@ pub(super) fn format(fs: Arc<dyn FileSystem>, options: &FileStorageOptions) -> R
 pub(super) fn recover(
     fs: Arc<dyn FileSystem>,
     options: &FileStorageOptions,
+    uses_threads: bool,
 ) -> Result<(Log, Recovered), StorageError> {
-    Recovery { fs, options }.run()
+    Recovery { fs, options, uses_threads }.run()
 }
 
 struct Recovery<'a> {
     fs: Arc<dyn FileSystem>,
     options: &'a FileStorageOptions,
+    uses_threads: bool,
 }
 
 /// The files in the directory, by kind.
@@ -282,21 +284,30 @@ impl Recovery<'_> {
         Ok(created)
     }
 
-    /// Reads the log, and verifies the snapshot that the server will start from.
+    /// Verifies the snapshot that the server will start from, and reads the log after it.
     ///
-    /// Older snapshots usually make up most of the data, so they are not read now. A purge verifies them before relying on
-    /// them.
+    /// Older snapshots and segments usually make up most of the data, so they are not read now. A purge verifies the snapshots
+    /// before relying on them, and the segments are [checked later](super::unchecked). If anything is wrong, the whole log is read,
+    /// because a repair must start at the first damage.
     fn survey(&self, control: &Control, files: &Files) -> Result<Survey, StorageError> {
-        let with = |snapshots| survey(&*self.fs, self.options, control, &files.segments, snapshots);
+        let with = |snapshots, skip_before| {
+            survey(&*self.fs, self.options, control, &files.segments, snapshots, skip_before)
+        };
         let snapshots = self.complete_snapshots(files, 1)?;
-        let survey = with(&snapshots)?;
-        if survey.outline.newest_snapshot() == snapshots.last().copied() {
+        let newest = snapshots.last().copied();
+        let mut survey =
+            with(&snapshots, newest.filter(|_| control.truncating.is_none()).unwrap_or_default())?;
+        let is_sound = survey.problem.is_none() && survey.outline.newest_snapshot() == newest;
+        if !is_sound && survey.segments.iter().any(|segment| segment.unchecked_to.is_some()) {
+            survey = with(&snapshots, Zxid::ZERO)?;
+        }
+        if survey.outline.newest_snapshot() == newest {
             return Ok(survey);
         }
         // The newest snapshot does not belong to this log. The server may have to start from an older one, so verify
         // all of them.
         let verified = self.complete_snapshots(files, usize::MAX)?;
-        if verified == snapshots { Ok(survey) } else { with(&verified) }
+        if verified == snapshots { Ok(survey) } else { with(&verified, Zxid::ZERO) }
     }
 
     /// Returns the complete snapshots of this server. Verifies their checksums, newest first, and stops verifying once the
@@ -310,7 +321,7 @@ impl Recovery<'_> {
             let identity =
                 SnapshotIdentity { cluster: self.options.cluster, server: self.options.server, zxid: *zxid };
             if let Some(reader) = SnapshotReader::open(self.open(&name)?, identity).map_err(&to_error)?
-                && (sound.len() >= verified || reader.verify().map_err(&to_error)?)
+                && (sound.len() >= verified || reader.verify(self.uses_threads).map_err(&to_error)?)
             {
                 sound.insert(*zxid);
             }

@@ -1,4 +1,5 @@
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
@@ -7,6 +8,7 @@ use crc32c::{crc32c, crc32c_append};
 use super::version::put_start;
 use crate::storage::fs::File;
 use crate::types::{ClusterId, ServerId, SnapshotChunk, Zxid};
+use crate::workers::Workers;
 
 /// The name of a snapshot file until it is complete.
 pub(super) const UNFINISHED: &str = "snapshot.new";
@@ -20,6 +22,8 @@ const TRAILER_LEN: u64 = 52;
 const BLOCK: usize = 64 << 10;
 /// How many bytes are written between two syncs. A single sync of a large snapshot would delay the log's syncs.
 const SYNC_DISTANCE: u64 = 1 << 20;
+/// How many blocks one thread verifies in a row.
+const BLOCKS_PER_JOB: u64 = 128;
 const SUM_LEN: usize = 4;
 /// The offset, within the trailer, of the checksum that covers all blocks.
 const SUM_AT: u64 = 44;
@@ -48,6 +52,7 @@ pub(super) struct SnapshotWriter {
 }
 
 /// A complete snapshot file.
+#[derive(Clone)]
 pub(super) struct SnapshotReader {
     file: Arc<dyn File>,
     identity: SnapshotIdentity,
@@ -139,35 +144,52 @@ impl SnapshotReader {
     }
 
     /// Reads the whole file, and returns whether all checksums match.
-    pub(super) fn verify(&self) -> io::Result<bool> {
-        self.verify_blocks(|_| true)
+    pub(super) fn verify(&self, uses_threads: bool) -> io::Result<bool> {
+        let (mut workers, mut parts) = (Workers::new(uses_threads), Vec::new());
+        for first in (0..self.blocks()).step_by(BLOCKS_PER_JOB as usize) {
+            let (reader, end) = (self.clone(), self.blocks().min(first + BLOCKS_PER_JOB));
+            let len = (end - first) as usize * BLOCK;
+            parts.extend(workers.push(len, move || reader.checksums(first..end, |_| true)));
+        }
+        let sums: Option<Vec<_>> = parts.into_iter().chain(workers).collect::<io::Result<_>>()?;
+        sums.map_or(Ok(false), |sums| self.has_checksums(&sums.concat()))
     }
 
     /// Like [`verify`](Self::verify), but evicts the file from the page cache as it goes. If `is_wanted` returns
     /// `false`, stops and returns `false`.
     pub(super) fn verify_while(&self, is_wanted: impl Fn() -> bool) -> io::Result<bool> {
-        self.verify_blocks(|offset| {
+        let sums = self.checksums(0..self.blocks(), |offset| {
             if offset.is_multiple_of(SYNC_DISTANCE) {
                 self.file.evict(offset);
             }
             is_wanted()
-        })
+        })?;
+        sums.map_or(Ok(false), |sums| self.has_checksums(&sums))
     }
 
-    /// Returns whether all checksums match. Calls `may_read` with the offset of each block before reading the block,
-    /// and gives up if the call returns `false`.
-    fn verify_blocks(&self, may_read: impl Fn(u64) -> bool) -> io::Result<bool> {
-        let mut chain = self.identity.seed();
-        let mut buffer = Vec::new();
-        for block in 0..self.len.div_ceil(BLOCK as u64) {
+    fn blocks(&self) -> u64 {
+        self.len.div_ceil(BLOCK as u64)
+    }
+
+    /// Returns the checksums of these blocks, or `None` if one does not match. Calls `may_read` with the offset of each block
+    /// before reading the block, and gives up if the call returns `false`.
+    fn checksums(&self, blocks: Range<u64>, may_read: impl Fn(u64) -> bool) -> io::Result<Option<Vec<u8>>> {
+        let (mut sums, mut buffer) = (Vec::new(), Vec::new());
+        for block in blocks {
             if !may_read(block * BLOCK as u64) {
-                return Ok(false);
+                return Ok(None);
             }
-            let Some((_, sum)) = self.block(block, &mut buffer)? else { return Ok(false) };
-            chain = crc32c_append(chain, sum);
+            let Some((_, sum)) = self.block(block, &mut buffer)? else { return Ok(None) };
+            sums.extend_from_slice(sum);
         }
+        Ok(Some(sums))
+    }
+
+    /// Returns whether the trailer belongs to blocks with these checksums.
+    fn has_checksums(&self, sums: &[u8]) -> io::Result<bool> {
         let mut sum = [0; 4];
         let at = HEADER_LEN + self.len + sums_len(self.len) + SUM_AT;
+        let chain = crc32c_append(self.identity.seed(), sums);
         Ok(self.file.read_at(at, &mut sum)? == 4 && u32::from_be_bytes(sum) == chain)
     }
 

@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use super::control::Control;
 use super::index::Segment;
-use super::record::Head;
+use super::record::{HEAD_LEN, Head};
 use super::scan::{SegmentReader, Slot, Tail};
 use super::segment::{
     SEGMENT_HEADER_LEN, SegmentHeader, SegmentKind, segment_name, segment_number, segment_seed,
@@ -51,13 +51,15 @@ pub(super) struct Problem {
     pub(super) what: String,
 }
 
-/// Reads all segments in order, starting with the first one in use.
+/// Reads the segments in order, starting with the first one in use. Of those that end before `skip_before`, it reads only the
+/// headers, unless an epoch begins in them.
 pub(super) fn survey(
     fs: &dyn FileSystem,
     options: &FileStorageOptions,
     control: &Control,
     numbers: &[u64],
     complete_snapshots: &BTreeSet<Zxid>,
+    skip_before: Zxid,
 ) -> Result<Survey, StorageError> {
     let numbers: Vec<u64> =
         numbers.iter().copied().filter(|number| *number >= control.first_segment).collect();
@@ -75,11 +77,6 @@ pub(super) fn survey(
         let name = segment_name(*number);
         let to_error = io_error(|| format!("reading {}", fs.display(&name)));
         let file: Arc<dyn File> = fs.open(&name).map_err(&to_error)?.into();
-        // The disk loads the next segment while this one is checked. If the next segment cannot be opened, the next
-        // iteration reports the error.
-        if let Some(Ok(next)) = numbers.get(index + 1).map(|next| fs.open(&segment_name(*next))) {
-            next.prefetch();
-        }
         let header = read_header(&*file, &fs.display(&name), options)?;
         let is_first = index == 0;
         let refusal = match &header {
@@ -110,6 +107,18 @@ pub(super) fn survey(
                 format!("the records end here, before {}, where the next segment continues", header.start);
             surveyor.survey.problem = Some(surveyor.survey.problem_at_end(what));
             break;
+        }
+        // If the next segment cannot be opened or read, the next iteration reports the error.
+        if let Some(Ok(next)) = numbers.get(index + 1).map(|next| fs.open(&segment_name(*next))) {
+            let may_skip = header.start < skip_before;
+            let following = may_skip.then(|| read_header(&*next, "", options).ok().flatten()).flatten();
+            if let Some(following) = following.filter(|following| following.start < skip_before)
+                && surveyor.skip_segment(&header, &following, &file).map_err(&to_error)?
+            {
+                continue;
+            }
+            // The disk loads the next segment while this one is checked.
+            next.prefetch();
         }
         surveyor.read_segment(&header, file).map_err(&to_error)?;
         if surveyor.survey.problem.is_some() {
@@ -236,6 +245,31 @@ impl Surveyor<'_> {
 
     fn is_at_truncation(&self) -> bool {
         !self.survey.segments.is_empty() && self.truncating == Some(self.survey.tip())
+    }
+
+    /// Adds a segment as unchecked, if its first record and the header of the `next` one show which entries it has. Returns
+    /// whether they do.
+    fn skip_segment(
+        &mut self,
+        header: &SegmentHeader,
+        next: &SegmentHeader,
+        file: &Arc<dyn File>,
+    ) -> std::io::Result<bool> {
+        let mut first = [0; HEAD_LEN];
+        file.read_at(SEGMENT_HEADER_LEN, &mut first)?;
+        let first = Head::parse(&first, self.seed(header.number), SEGMENT_HEADER_LEN);
+        let is_known = next.number == header.number + 1
+            && next.kind == SegmentKind::Continues
+            && first.is_some_and(|first| {
+                first.previous == self.survey.chain && self.survey.outline.push_range(first.id(), next.start)
+            });
+        if is_known {
+            let mut segment = Segment::new(header.number, header.start, header.chain, file.clone());
+            (segment.end, segment.unchecked_to) = (file.len()?, Some(next.start));
+            self.survey.segments.push(segment);
+            self.survey.chain = next.chain;
+        }
+        Ok(is_known)
     }
 
     fn read_segment(&mut self, header: &SegmentHeader, file: Arc<dyn File>) -> std::io::Result<()> {

@@ -16,7 +16,7 @@ use crate::types::{
     SessionId, Stat, Transaction, Txn, WallTime, Write, WriteResult, ZnodePath, Zxid,
 };
 
-use super::{OutstandingChanges, Tree, TreeLimits, TreeRestore};
+use super::{DecodedNode, OutstandingChanges, Tree, TreeLimits, TreeRestore};
 
 /// A tree with its own leader: every write is prepared and applied at once.
 struct TestLeader {
@@ -164,7 +164,7 @@ fn finish_snapshot(tree: &mut Tree, mut written: BytesMut, len: usize) -> BytesM
 fn restore(mut records: &[u8]) -> Tree {
     let mut restore = TreeRestore::new(TreeLimits::default());
     while let Some(record) = codec::next_record(&mut records).unwrap() {
-        restore.add(record).unwrap();
+        restore.add(DecodedNode::decode(record).unwrap()).unwrap();
     }
     restore.finish().unwrap()
 }

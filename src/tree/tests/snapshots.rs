@@ -187,7 +187,7 @@ mod forged {
         let added = nodes.iter().zip(acls).try_for_each(|((id, node), acl)| {
             let mut record = BytesMut::new();
             record::put_node(&mut record, NodeId(*id), node, acl.as_ref());
-            restore.add(&record)
+            restore.add(crate::tree::DecodedNode::decode(&record)?)
         });
         added.and_then(|()| restore.finish().map(drop)).unwrap_err()
     }

@@ -16,3 +16,4 @@ mod scenarios_disk;
 mod scenarios_sync;
 mod sweep;
 mod threads;
+mod unchecked;

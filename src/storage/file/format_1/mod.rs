@@ -89,7 +89,7 @@ fn old_file(directory: &Directory<'_>) -> Result<Option<String>, StorageError> {
 /// Writes `history` to the empty directory `new`.
 fn write(old: &Directory<'_>, history: &History, new: Arc<dyn FileSystem>) -> Result<(), StorageError> {
     recovery::format(Arc::clone(&new), old.options)?;
-    let (mut log, _) = recovery::recover(new, old.options)?;
+    let (mut log, _) = recovery::recover(new, old.options, false)?;
     if let Some(snapshot) = &history.snapshot {
         write_snapshot(snapshot, history.is_tree, &mut log)?;
     }
