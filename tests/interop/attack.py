@@ -5,7 +5,7 @@
     tests/interop/attack.py silent   [--connections 5000] [--files 1024]    connections that send nothing
     tests/interop/attack.py greedy   [--connections 60] [--seconds 15]      clients that request long lists and read nothing
     tests/interop/attack.py flood    [--rounds 3] [--seconds 60]            more large writes than the servers can execute
-    tests/interop/attack.py restart  [--connections 600]                    restarts a follower under the maximum load of writes
+    tests/interop/attack.py restart  [--connections 600]                    restarts a follower under 70 % of the maximum load
     tests/interop/attack.py hung                                            stops the thread that writes the log, as a hung disk would
     tests/interop/attack.py nodes    [--nodes 1000000] [--only KIND,…]      the worst requests, with very many nodes
 
@@ -401,9 +401,10 @@ def restart(ensemble, _victim, options):
     others = [port for n, port in enumerate(ensemble.clients) if n != victim]
     for what, clients, size, window in [("100 B", 30, 100, 256), ("100 kB", options.connections, LARGE, 40)]:
         load = Load(others, clients, clients, size, window)
-        # By then the log has its full length, and all of it is read at a start.
+        # By then the log has its full length.
         time.sleep(20)
         before = load.rate(10)
+        load.limit(0.7 * before)
         ensemble.stop(victim)
         ensemble.start(victim)
         began, done = time.monotonic(), load.done
@@ -414,7 +415,7 @@ def restart(ensemble, _victim, options):
         writes = time.monotonic() - began
         meanwhile = (load.done - done) / writes
         print(
-            f"writes of {what}, {before:.0f} a second before the restart, {meanwhile:.0f} during it: the server serves after "
+            f"writes of {what}, {before:.0f} a second at most, {meanwhile:.0f} during the restart: the server serves after "
             f"{serves:.1f} s, and executes a write after {writes:.1f} s; {load.refused} refused, {load.lost} clients lost; {trouble(ensemble)}",
             flush=True,
         )

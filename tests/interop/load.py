@@ -67,7 +67,7 @@ class Load:
     """Clients that share the nodes and are spread over `ports`, until `stop`. Counts executed writes, refused writes and lost connections."""
 
     def __init__(self, ports, clients, nodes, size, window):
-        self.counts = multiprocessing.Array("q", 4, lock=False)
+        self.counts = multiprocessing.Array("q", 5, lock=False)
         self.began = multiprocessing.Event()
         self.process = multiprocessing.Process(target=self._run, args=(ports, clients, nodes, size, window), daemon=True)
         self.process.start()
@@ -86,6 +86,10 @@ class Load:
         time.sleep(seconds)
         return (self.done - done) / (time.monotonic() - began)
 
+    def limit(self, rate):
+        """Keeps to this many writes per second from now on."""
+        self.counts[4] = int(rate)
+
     def stop(self):
         self.process.terminate()
         self.process.join()
@@ -98,15 +102,20 @@ class Load:
             ready.register(client.socket, selectors.EVENT_READ | selectors.EVENT_WRITE, client)
         self.began.set()
         clients = [key.data for key in ready.get_map().values()]
-        looked = time.monotonic()
+        looked = due = time.monotonic()
         while True:
             for key, events in ready.select(1):
+                done = self.done
                 try:
                     self._go_on(ready, key.data, key.events, events)
                 except OSError:
                     ready.unregister(key.data.socket)
                     clients.remove(key.data)
                     self.counts[2] += 1
+                if self.counts[4]:
+                    # A pause of the servers is made up for, but only a short one.
+                    due = max(due, time.monotonic() - 0.1) + (self.done - done) / self.counts[4]
+                    time.sleep(max(0, due - time.monotonic()))
             if time.monotonic() > looked + 1:
                 looked = time.monotonic()
                 silence = looked - min((client.heard for client in clients), default=looked)

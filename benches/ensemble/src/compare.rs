@@ -1,9 +1,10 @@
 //! The comparison: all systems take turns in each round of each workload.
 
 use std::fs;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::ensemble::Ensemble;
@@ -18,7 +19,9 @@ pub async fn run(options: &Options) -> Result<()> {
     for system in &options.systems {
         eprintln!("{}: starting and warming up", system.name());
         let mut ensemble = Ensemble::start(system, options).await?;
-        prepare(&mut ensemble, options).await.with_context(|| ensemble.describe_failure())?;
+        prepare(&mut ensemble, options, options.warm_up)
+            .await
+            .with_context(|| ensemble.describe_failure())?;
         ensembles.push(ensemble);
     }
     let mut comparison = Comparison { options, ensembles, rate: options.rate, report: Report::new(options)? };
@@ -39,6 +42,18 @@ pub async fn run(options: &Options) -> Result<()> {
             ensemble.stop().await?;
         }
     }
+    drop(comparison);
+    if options.library { measure_library(options) } else { Ok(()) }
+}
+
+/// Runs the comparison with other libraries, which is a package of its own.
+fn measure_library(options: &Options) -> Result<()> {
+    let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/../peers/Cargo.toml");
+    let arguments =
+        ["run", "--release", "--manifest-path", manifest, "--", "--rounds", &options.rounds.to_string()];
+    println!();
+    let status = Command::new(env!("CARGO")).args(arguments).status().context("cannot run cargo")?;
+    ensure!(status.success(), "the comparison with other libraries has failed: {status}");
     Ok(())
 }
 

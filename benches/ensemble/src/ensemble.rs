@@ -15,6 +15,7 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use crate::connection::{Connection, Operation, TIMEOUT};
+use crate::distance::Relays;
 use crate::options::Options;
 use crate::system::{Member, System};
 
@@ -49,11 +50,24 @@ pub struct Ensemble {
 impl Ensemble {
     /// Starts servers without data, and waits until they are ready.
     pub async fn start(system: &System, options: &Options) -> Result<Self> {
+        Self::start_with(system, options, None).await
+    }
+
+    /// Like [`start`](Self::start). With `relays`, one server is connected to the others through them.
+    pub async fn start_with(
+        system: &System,
+        options: &Options,
+        mut relays: Option<&mut Relays>,
+    ) -> Result<Self> {
         let dir = TempDir::with_prefix("ensemble-bench-")?;
         let (reservation, members) = assign_ports(options)?;
         let mut servers = Vec::new();
         for member in &members {
-            let mut command = system.configure(&dir.path().join(member.id.to_string()), member, &members)?;
+            let seen = match &mut relays {
+                Some(relays) => relays.seen_by(member, &members).await?,
+                None => members.clone(),
+            };
+            let mut command = system.configure(&dir.path().join(member.id.to_string()), member, &seen)?;
             let log = dir.path().join(format!("{}.log", member.id));
             let output = File::create(&log)?;
             command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
@@ -149,27 +163,42 @@ impl Ensemble {
     }
 
     fn signal(&self, signal: Signal) -> Result<()> {
-        Ok(self.servers.iter().try_for_each(|server| kill_process(Pid::from_child(&server.child), signal))?)
+        (0..self.servers.len()).try_for_each(|index| self.signal_one(index, signal))
+    }
+
+    pub fn signal_one(&self, index: usize, signal: Signal) -> Result<()> {
+        Ok(kill_process(Pid::from_child(&self.servers[index].child), signal)?)
     }
 
     /// Opens `count` connections, spread evenly over the servers.
     pub async fn connect(&self, count: usize) -> Result<Vec<Connection>> {
-        let servers = self.servers.iter().cycle().take(count);
+        self.connect_except(count, None).await
+    }
+
+    /// Like [`connect`](Self::connect), but leaves out the server at this index.
+    pub async fn connect_except(&self, count: usize, except: Option<usize>) -> Result<Vec<Connection>> {
+        let servers = self.servers.iter().enumerate().filter(|(index, _)| Some(*index) != except);
+        let servers = servers.map(|(_, server)| server).cycle().take(count);
         try_join_all(servers.map(|server| Connection::open(&self.system, server.port))).await
     }
 
     pub async fn connect_to_leader(&self) -> Result<Connection> {
+        Connection::open(&self.system, self.servers[self.leader().await?].port).await
+    }
+
+    /// Returns the index of the leader.
+    pub async fn leader(&self) -> Result<usize> {
         let (request, markers): (_, &[_]) = match self.system {
             System::Etcd => ("GET /metrics HTTP/1.0\r\n\r\n", &["etcd_server_is_leader 1"]),
             _ => ("srvr", &["Mode: leader", "Mode: standalone"]),
         };
-        for server in &self.servers {
+        for (index, server) in self.servers.iter().enumerate() {
             let mut stream = TcpStream::connect(("127.0.0.1", server.port)).await?;
             stream.write_all(request.as_bytes()).await?;
             let mut status = String::new();
             timeout(TIMEOUT, stream.read_to_string(&mut status)).await??;
             if status.lines().any(|line| markers.contains(&line)) {
-                return Connection::open(&self.system, server.port).await;
+                return Ok(index);
             }
         }
         bail!("no server is the leader")

@@ -59,7 +59,15 @@ pub async fn throughput(
     requests: Requests,
     duration: Duration,
 ) -> Result<f64> {
-    let connections = ensemble.connect(options.clients).await?;
+    throughput_of(ensemble.connect(options.clients).await?, options, requests, duration).await
+}
+
+pub async fn throughput_of(
+    connections: Vec<Connection>,
+    options: &Options,
+    requests: Requests,
+    duration: Duration,
+) -> Result<f64> {
     let replies = closed_loop(connections, options.in_flight, requests, Some(window(duration))).await?;
     Ok(replies as f64 / duration.as_secs_f64())
 }

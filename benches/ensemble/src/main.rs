@@ -2,12 +2,14 @@
 
 mod compare;
 mod connection;
+mod distance;
 mod ensemble;
 mod etcd;
 mod keys;
 mod large;
 mod load;
 mod machine;
+mod minority;
 mod options;
 mod report;
 mod system;

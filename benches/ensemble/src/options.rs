@@ -22,10 +22,10 @@ usage: ensemble-bench [OPTIONS]         compares ZooKeeper, etcd and quorate
 
 For the comparison:
   --systems A,B      any of zookeeper,etcd,quorate; ratios refer to the first [all]
-  --workloads A,B    any of one-write,set,set-1k,get,mix,p99,create,ycsb-a,ycsb-b,ycsb-c [all]
+  --workloads A,B    any of one-write,set,set-1k,get,mix,p99,slow,far,create,ycsb-a,ycsb-b,ycsb-c,restart,library [all]
   --seconds S        measured time of a turn [1.5]
   --warm-up S        load before ZooKeeper's first turn; the others get a tenth [30]
-  --keys N           keys of create and YCSB [1000000]
+  --keys N           keys of create, YCSB and restart [1000000]
   --rate N           sets per second for p99 [half of the first system's figure for set]
   --plot PATH        where to write the plot [target/ensemble.svg]
 
@@ -45,6 +45,8 @@ pub struct Options {
     pub clients: usize,
     pub in_flight: usize,
     pub workloads: Vec<&'static str>,
+    /// Whether the workloads include `library`, which needs no servers.
+    pub library: bool,
     pub turn: Duration,
     pub warm_up: Duration,
     pub keys: usize,
@@ -66,6 +68,7 @@ impl Options {
             clients: if large { 8 } else { 30 },
             in_flight: 64,
             workloads: WORKLOADS.iter().map(|workload| workload.name).collect(),
+            library: true,
             turn: Duration::from_millis(1_500),
             warm_up: Duration::from_secs(30),
             keys: 1_000_000,
@@ -91,7 +94,7 @@ impl Options {
         if options.workloads.contains(&"p99") && options.rate.is_none() {
             options.workloads.push("set");
         }
-        if options.workloads.iter().any(|name| name.starts_with("ycsb")) {
+        if options.workloads.iter().any(|name| name.starts_with("ycsb") || *name == "restart") {
             options.workloads.push("create");
         }
         Ok(options)
@@ -107,8 +110,11 @@ impl Options {
             ("--clients", _) => self.clients = positive()?,
             ("--in-flight", _) => self.in_flight = positive()?,
             ("--workloads", false) => {
-                let names = value.split(',').map(|name| Ok(Workload::find(name)?.name));
-                self.workloads = names.collect::<Result<_>>()?;
+                let (library, names): (Vec<_>, Vec<_>) =
+                    value.split(',').partition(|name| *name == "library");
+                self.library = !library.is_empty();
+                self.workloads =
+                    names.into_iter().map(|name| Ok(Workload::find(name)?.name)).collect::<Result<_>>()?;
             }
             ("--seconds", false) => self.turn = seconds()?,
             ("--warm-up", false) => self.warm_up = seconds()?,

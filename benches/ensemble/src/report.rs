@@ -9,11 +9,14 @@ pub enum Unit {
     PerSecond,
     Milliseconds,
     Megabytes,
+    Percent,
 }
 
 impl Unit {
     pub fn format(self, value: f64) -> String {
         match self {
+            _ if value.is_nan() => "not measured".to_owned(),
+            Self::Percent => format!("{value:.0} % of the healthy rate"),
             Self::PerSecond => format!("{}/s", with_commas(value)),
             Self::Milliseconds if value < 1.0 => format!("{value:.3} ms"),
             Self::Milliseconds if value < 100.0 => format!("{value:.2} ms"),
@@ -42,12 +45,16 @@ impl Row {
     /// Returns how many times better a system is than the first one.
     fn ratio(&self, system: usize) -> f64 {
         let ratio = self.medians[system] / self.medians[0];
-        if self.unit == Unit::PerSecond { ratio } else { ratio.recip() }
+        if matches!(self.unit, Unit::PerSecond | Unit::Percent) { ratio } else { ratio.recip() }
     }
 
     fn cell(&self, system: usize) -> String {
         let figure = self.unit.format(self.medians[system]);
-        if system == 0 { figure } else { format!("{figure} ({:.2} ×)", self.ratio(system)) }
+        if system == 0 || self.ratio(system).is_nan() {
+            figure
+        } else {
+            format!("{figure} ({:.2} ×)", self.ratio(system))
+        }
     }
 }
 

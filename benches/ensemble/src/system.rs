@@ -30,6 +30,7 @@ pub enum System {
 }
 
 /// A server's id, role and ports.
+#[derive(Clone)]
 pub struct Member {
     pub id: usize,
     pub observer: bool,

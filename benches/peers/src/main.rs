@@ -1,11 +1,18 @@
 //! Compares the commit rates of quorate and other libraries, each with three servers on one thread. README.md describes the method.
 
+#[path = "../../trio/alone.rs"]
+#[allow(dead_code, reason = "this bench uses only part of the shared module")]
+mod alone;
 mod key_value;
 mod omnipaxos_trio;
 mod openraft_trio;
+#[path = "../../trio/pauses.rs"]
+#[allow(dead_code, reason = "this bench uses only part of the shared module")]
+mod pauses;
 #[path = "../../trio/peer.rs"]
 mod peer_trio;
 mod raft_trio;
+mod reads;
 #[path = "../../trio/zab.rs"]
 mod zab_trio;
 
@@ -101,6 +108,11 @@ fn main() -> Result<()> {
         let cell = |(rate, base): (f64, f64)| format!(" {:.2} ({:.2} ×) |", rate / 1e6, rate / base);
         println!("| {name} |{}", row.into_iter().zip(medians[0]).map(cell).collect::<String>());
     }
+    let times = (0..rounds).map(|_| Ok((reads::lookup()?, reads::embedded()?)));
+    let (lookups, reads) = times.collect::<Result<_>>()?;
+    let (lookup, read) = (median(lookups), median(reads));
+    println!("\n| one read at a time | µs |\n|---|---:|\n| the lookup in a `Peer` | {lookup:.2} |");
+    println!("| an embedded client | {read:.2} ({:.2} ×) |", read / lookup);
     Ok(())
 }
 

@@ -1,0 +1,85 @@
+//! Puts one server at a distance: its connections to the other servers pass through relays that can delay them.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use anyhow::Result;
+use bytes::BytesMut;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc::unbounded_channel;
+use tokio::task::{JoinSet, spawn_local};
+use tokio::time::{Instant, sleep_until};
+
+use crate::system::Member;
+
+/// The distant server. It has the lowest id, so it is the least likely to be elected.
+pub const DISTANT: usize = 1;
+
+/// The relays of an ensemble. They accept no more connections when they are dropped.
+#[derive(Default)]
+pub struct Relays {
+    /// How long the bytes take in each direction.
+    pub delay: Rc<Cell<Duration>>,
+    listeners: JoinSet<()>,
+}
+
+impl Relays {
+    /// Returns the members with the ports at which `own` reaches them.
+    pub async fn seen_by(&mut self, own: &Member, members: &[Member]) -> Result<Vec<Member>> {
+        let mut seen = members.to_vec();
+        for other in seen.iter_mut().filter(|other| (other.id == DISTANT) != (own.id == DISTANT)) {
+            other.peer_port = self.relay_to(other.peer_port).await?;
+            other.election_port = self.relay_to(other.election_port).await?;
+        }
+        Ok(seen)
+    }
+
+    /// Starts a relay, and returns its port.
+    async fn relay_to(&mut self, target: u16) -> Result<u16> {
+        let (listener, delay) = (TcpListener::bind("127.0.0.1:0").await?, self.delay.clone());
+        let port = listener.local_addr()?.port();
+        self.listeners.spawn_local(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                spawn_local(relay(stream, target, delay.clone()));
+            }
+        });
+        Ok(port)
+    }
+}
+
+async fn relay(near: TcpStream, target: u16, delay: Rc<Cell<Duration>>) -> Result<()> {
+    let far = TcpStream::connect(("127.0.0.1", target)).await?;
+    near.set_nodelay(true).and_then(|()| far.set_nodelay(true))?;
+    let (near, far) = (near.into_split(), far.into_split());
+    tokio::try_join!(copy(near.0, far.1, &delay), copy(far.0, near.1, &delay)).map(drop)
+}
+
+/// Copies one direction. The protocols limit how much is in flight.
+async fn copy(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, delay: &Cell<Duration>) -> Result<()> {
+    let (sender, mut in_flight) = unbounded_channel();
+    let read = async move {
+        let mut buffer = BytesMut::new();
+        loop {
+            if buffer.capacity() < 64 << 10 {
+                buffer.reserve(1 << 20);
+            }
+            if from.read_buf(&mut buffer).await? == 0 {
+                return anyhow::Ok(());
+            }
+            sender.send((Instant::now() + delay.get(), buffer.split()))?;
+        }
+    };
+    let write = async move {
+        while let Some((due, bytes)) = in_flight.recv().await {
+            if Instant::now() < due {
+                sleep_until(due).await;
+            }
+            to.write_all(&bytes).await?;
+        }
+        Ok(())
+    };
+    tokio::try_join!(read, write).map(drop)
+}
