@@ -31,6 +31,7 @@ mod owned_node;
 mod owned_writes;
 mod queued_call;
 mod reads;
+mod releases;
 mod shared;
 mod state;
 mod subscription;
@@ -153,9 +154,10 @@ impl Client {
         if servers.is_empty() {
             return Err(ClientError::NoServers);
         }
-        let shared = Arc::new(Shared::new(Load::new(options.window, options.window_len)));
         let (dropped, dropped_receiver) = mpsc::unbounded();
         let session = SessionMachine::new(options.session_timeout, dropped.clone());
+        let shared =
+            Arc::new(Shared::new(Load::new(options.window, options.window_len), session.releases().clone()));
         let (background, tasks) = background::channel();
         let driver = ClientDriver::new(
             Arc::clone(&shared),

@@ -2,6 +2,7 @@ use futures::channel::mpsc::UnboundedSender;
 use futures::channel::oneshot;
 
 use super::queued_call::OutcomeSender;
+use super::releases::Releases;
 use super::watch::Dropped;
 use super::{ClientError, Created};
 
@@ -20,11 +21,12 @@ pub(crate) struct OwnedNode {
     created: Created,
     /// `None` once the deletion was requested.
     dropped: Option<UnboundedSender<Dropped>>,
+    releases: Releases,
 }
 
 impl OwnedNode {
-    pub(super) fn new(created: Created, dropped: UnboundedSender<Dropped>) -> Self {
-        Self { created, dropped: Some(dropped) }
+    pub(super) fn new(created: Created, dropped: UnboundedSender<Dropped>, releases: Releases) -> Self {
+        Self { created, dropped: Some(dropped), releases }
     }
 
     /// Returns the path and the stat of the node, as it was created.
@@ -62,7 +64,8 @@ impl OwnedNode {
             let (delete, conditions) = self.deletion();
             let delete = Request::write_if(delete, conditions, None);
             // Fails only if the driver was dropped. Then the session expires by itself.
-            let _sent = dropped.unbounded_send(Dropped::Node { delete, done });
+            let _sent =
+                dropped.unbounded_send(Dropped::Node { delete, done, pending: self.releases.begin() });
         }
     }
 }

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use super::ClientError;
 use super::mailbox::Mailbox;
 use super::queued_call::{CallOutcome, QueuedCall};
+use super::releases::Releases;
 use super::state::{STATES_CAPACITY, SessionState, SessionStates};
 use super::window::CallWindow;
 
@@ -25,6 +26,7 @@ pub(super) struct Shared(Mutex<SharedState>);
 #[derive(Debug)]
 struct SharedState {
     window: CallWindow,
+    releases: Releases,
     next_number: u64,
     abandoned: bool,
     ended: Option<ClientError>,
@@ -67,9 +69,10 @@ struct StateListener {
 }
 
 impl Shared {
-    pub(super) fn new(window: Load) -> Self {
+    pub(super) fn new(window: Load, releases: Releases) -> Self {
         Self(Mutex::new(SharedState {
             window: CallWindow::new(window),
+            releases,
             next_number: 0,
             abandoned: false,
             ended: None,
@@ -100,10 +103,11 @@ impl Shared {
     }
 
     /// Answers a read on this thread, if the answer is one that the server could have sent now. That is not the case while an
-    /// earlier call or a watch event is under way, or after the lease has ended.
+    /// earlier call, the deletion of a dropped node or a watch event is under way, or after the lease has ended.
     pub(super) fn read_directly(&self, clock: &dyn Clock, request: &Request) -> Option<CallOutcome> {
         let inner = self.0.lock();
-        let is_allowed = inner.window.is_empty() && !inner.direct_budget.is_spent();
+        let is_allowed =
+            inner.window.is_empty() && inner.releases.is_empty() && !inner.direct_budget.is_spent();
         let (access, valid_until) =
             (inner.direct.as_ref().filter(|_| is_allowed)?.clone(), inner.valid_until?);
         // The host's code runs during the read, and may use this client.

@@ -9,6 +9,7 @@ use futures::{FutureExt as _, Stream};
 
 use super::mailbox::Mailbox;
 use super::queued_call::OutcomeSender;
+use super::releases::PendingRelease;
 use super::{ClientError, WatchItem};
 
 use crate::peer::Request;
@@ -89,7 +90,7 @@ pub(super) enum Dropped {
     Stream(u64),
     /// An [`OwnedNode`](super::owned_node::OwnedNode), with the request that deletes its node. `done` receives the outcome,
     /// if a caller waits.
-    Node { delete: Request, done: Option<OutcomeSender> },
+    Node { delete: Request, done: Option<OutcomeSender>, pending: PendingRelease },
 }
 
 /// The kinds of one-shot watches. Which one a read registers depends on the read and its result.

@@ -11,6 +11,7 @@ use chores::{Chore, watch_request};
 use super::lease::lease;
 use super::owned_node::OwnedNode;
 use super::queued_call::{CallOutcome, Operation, OutcomeSender, QueuedCall, WatchStart};
+use super::releases::{PendingRelease, Releases};
 use super::subscription::Subscription;
 use super::subscriptions::Subscriptions;
 use super::watch::{Dropped, OneShotKind, OneShots};
@@ -60,6 +61,7 @@ pub(super) struct SessionMachine {
     one_shots: OneShots,
     /// Cloned for each [`OwnedNode`], which reports here when it is dropped.
     dropped: UnboundedSender<Dropped>,
+    releases: Releases,
     subscriptions: Subscriptions,
     closing: bool,
     /// The calls that were answered since [`take_answered`](Self::take_answered) was last called.
@@ -89,7 +91,7 @@ enum CallBody {
     /// The creation of a node for an [`OwnedNode`].
     Own(Request),
     /// The deletion of a node whose [`OwnedNode`] was dropped.
-    Release(Request),
+    Release(Request, PendingRelease),
     Subscribe {
         id: u64,
         start: WatchStart,
@@ -128,6 +130,7 @@ impl SessionMachine {
             credentials: Vec::new(),
             one_shots: OneShots::new(dropped.clone()),
             dropped,
+            releases: Releases::default(),
             subscriptions: Subscriptions::default(),
             closing: false,
             answered: Load::default(),
@@ -181,9 +184,15 @@ impl SessionMachine {
         self.last_seen = self.last_seen.max(zxid);
     }
 
-    /// Returns whether the identities and watches of an earlier connection are still being restored.
+    /// Returns whether the identities and watches of an earlier connection are still being restored, or a watch that has lost
+    /// events is being started anew.
     pub(super) fn is_restoring(&self) -> bool {
-        self.restoring > 0
+        let mut chores = self.chores.iter().chain(self.chores_sent.values());
+        self.restoring > 0 || chores.any(|chore| matches!(chore, Chore::Add(_)))
+    }
+
+    pub(super) fn releases(&self) -> &Releases {
+        &self.releases
     }
 
     /// Returns whether the session is being closed, and no caller is waiting for anything but the close.
@@ -236,8 +245,8 @@ impl SessionMachine {
     /// Removes a watch or a node whose owner was dropped.
     pub(super) fn handle_dropped(&mut self, dropped: Dropped) {
         match dropped {
-            Dropped::Node { delete, done } => {
-                self.release(delete, done.unwrap_or_else(|| oneshot::channel().0))
+            Dropped::Node { delete, done, pending } => {
+                self.release(delete, pending, done.unwrap_or_else(|| oneshot::channel().0))
             }
             Dropped::OneShot(kind, path) => {
                 if self.one_shots.prune(kind, &path) {
@@ -255,18 +264,18 @@ impl SessionMachine {
 
     /// Deletes the node of a dropped `OwnedNode`. If the session is being closed, sends nothing: the node is ephemeral, so
     /// the close deletes it.
-    fn release(&mut self, delete: Request, answer: OutcomeSender) {
+    fn release(&mut self, delete: Request, pending: PendingRelease, answer: OutcomeSender) {
         if self.closing {
             drop(answer.send(Err(ClientError::Closed)));
             return;
         }
-        self.add_call(CallBody::Release(delete), 0, answer);
+        self.add_call(CallBody::Release(delete, pending), 0, answer);
     }
 
     fn add_call(&mut self, body: CallBody, size: usize, answer: OutcomeSender) {
         let is_write = match &body {
             CallBody::Request(request) => request.as_write().is_some(),
-            CallBody::Own(_) | CallBody::Release(_) => true,
+            CallBody::Own(_) | CallBody::Release(..) => true,
             CallBody::Subscribe { .. } => false,
         };
         let number = is_write.then_some(self.next_write);
@@ -337,7 +346,7 @@ impl SessionMachine {
             }
             let number = call.number.map(|id| NumberedRequest { id, acknowledged_below });
             let request = match &call.body {
-                CallBody::Request(request) | CallBody::Own(request) | CallBody::Release(request) => {
+                CallBody::Request(request) | CallBody::Own(request) | CallBody::Release(request, _) => {
                     numbered(request.clone(), number)
                 }
                 CallBody::Subscribe { id, start } => match self.subscriptions.get_mut(*id) {
@@ -424,7 +433,7 @@ impl SessionMachine {
         let Some(call) = self.calls.remove(at) else { return DriverAction::Reconnect };
         self.sent -= 1;
         // A `Release` is not counted in the client's window of calls.
-        if !matches!(call.body, CallBody::Release(_)) {
+        if !matches!(call.body, CallBody::Release(..)) {
             self.answered += Load::one(call.size);
         }
         if call.number.is_some() {
@@ -497,13 +506,16 @@ impl SessionMachine {
         let missed = take_missed(&mut reply);
         match (call.body, &reply.result) {
             (CallBody::Own(_), Ok(Answer::Written(written))) => {
-                owned = created_by(written).map(|created| OwnedNode::new(created, self.dropped.clone()));
+                owned = created_by(written)
+                    .map(|created| OwnedNode::new(created, self.dropped.clone(), self.releases.clone()));
             }
-            (CallBody::Release(delete), Err(refusal)) if refusal.code == ErrorCode::Throttled => {
+            (CallBody::Release(delete, pending), Err(refusal)) if refusal.code == ErrorCode::Throttled => {
                 // The throttled deletion had no effect. Try again until the node is deleted.
-                self.release(delete, call.answer);
+                self.release(delete, pending, call.answer);
                 return DriverAction::Continue;
             }
+            // The caller's next read may be a direct one.
+            (CallBody::Release(_, pending), _) => drop(pending),
             (CallBody::Request(Request::Read { read, watch: true, .. }), result) => {
                 let kind = match (&read, result) {
                     (Read::Get { .. } | Read::Exists { .. }, Ok(_)) => Some(OneShotKind::Data),

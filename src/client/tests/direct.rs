@@ -6,18 +6,18 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::super::{Client, ClientDriver, ClientOptions};
+use super::super::{Client, ClientDriver, ClientOptions, WatchItem};
 use super::ensemble::{ServerSlot, World};
 
 use crate::machine::{Context, Machine, Machines};
 use crate::node::manual_clock::ManualClock;
 use crate::node::{Connection, Connector, OpenError};
-use crate::peer::SessionRequest;
-use crate::types::{Acl, ErrorCode, Zxid};
+use crate::peer::{ReadLevel, Request, SessionRequest};
+use crate::types::{Acl, CreateMode, ErrorCode, Read, Zxid};
 
 /// Returns the result of a call if it is answered without any other task.
 fn at_once<T>(call: impl IntoFuture<Output = T>) -> Option<T> {
@@ -101,6 +101,35 @@ fn read_waits_for_an_open_write_of_its_client() {
     assert_eq!(reader.text(), None);
     reader.finish(reader.client.sync()).unwrap();
     assert_eq!(reader.text().unwrap(), "second");
+}
+
+#[test]
+fn read_is_sent_while_a_dropped_node_is_deleted() {
+    let mut reader = Reader::new(World::new(1));
+    drop(reader.finish(reader.client.create_owned("/b".into(), b"", CreateMode::EPHEMERAL)).unwrap());
+    assert!(reader.text().is_none());
+    reader.finish(reader.client.sync()).unwrap();
+    reader.finish(reader.client.sync()).unwrap();
+    assert_eq!(at_once(reader.client.exists("/b")), Some(Ok(None)));
+}
+
+#[test]
+fn new_data_is_not_read_before_a_resumed_watch_reports_its_loss() {
+    let mut reader = Reader::new(World::tuned(1, |config| config.limits.remembered_changes = 1));
+    let mut watch = reader.finish(reader.client.watch("/a")).unwrap();
+    reader.world.crash(0);
+    reader.world.start(0);
+    reader.set_elsewhere("second");
+    reader.set_elsewhere("third");
+    let (client, clock) = (reader.client.clone(), reader.world.clock.clone());
+    let get =
+        Request::Read { read: Read::Get { path: "/a".into() }, level: ReadLevel::Session, watch: false };
+    let item = reader.finish(std::future::poll_fn(|context| {
+        let item = watch.poll_next_unpin(context);
+        assert!(item.is_ready() || client.shared().read_directly(&clock, &get).is_none());
+        item
+    }));
+    assert!(matches!(item, Some(WatchItem::Lost { .. })), "{item:?}");
 }
 
 #[test]

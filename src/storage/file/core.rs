@@ -152,8 +152,13 @@ impl Core {
     /// Keeps only the newest snapshot and the log after it. Then recreates the reserve file if there is enough space.
     pub(super) fn free_space(&self) -> Result<(), StorageError> {
         let index = self.index()?;
-        let snapshots = index.lock().outline.usable_snapshots().count();
-        if snapshots > 1 {
+        let has_more = {
+            let Index { outline, segments } = &*index.lock();
+            // The log starts after its first segment if one was found damaged.
+            outline.usable_snapshots().count() > 1
+                || segments.first().is_some_and(|first| first.start < outline.start())
+        };
+        if has_more {
             self.purge_to(Zxid::from_u64(u64::MAX), 1)?;
         }
         self.restore_reserve()
@@ -240,8 +245,8 @@ impl Core {
             index.ranges(after)
         };
         let entries = read_ranges(&ranges, after, limit, &self.options);
-        if let Err(StorageError::Damaged { .. }) = entries {
-            // The damage may be in an unchecked segment, which the log can do without.
+        if let Err(StorageError::Damaged { .. } | StorageError::Io { .. }) = entries {
+            // The fault may be in an unchecked segment, which the log can do without.
             self.segment_check()?();
             if !index.lock().outline.contains(after) {
                 return Err(not_found());

@@ -1,7 +1,8 @@
 //! The segments before the newest snapshot, which a recovery does not read.
 
 use super::support::*;
-use quorate::storage::StorageError;
+use futures::executor::block_on;
+use quorate::storage::{Storage as _, StorageError};
 use quorate::types::{Epoch, LogEntry, LogOp, Zxid};
 use quorate_sim::disk::SimDisk;
 
@@ -20,7 +21,7 @@ fn segments(disk: &SimDisk) -> Vec<String> {
 
 /// Damages the second entry of the second segment.
 fn damage(disk: &SimDisk) {
-    assert!(disk.flip_bit(&segments(disk)[1], 1_300, 0));
+    assert!(disk.flip_bit(segments(disk).get(1).unwrap(), 1_300, 0));
 }
 
 #[test]
@@ -52,7 +53,10 @@ fn damage_before_the_snapshot_only_shortens_the_log() {
         }
         assert!(matches!(storage.read_log(Zxid::ZERO), Err(StorageError::NotFound(_))));
         assert_eq!(storage.read_log(zxid(1, 12)).unwrap(), log[12..]);
-        storage.write(vec![LogOp::PurgeUpTo(zxid(2, 35))]).unwrap();
+        match is_read_first {
+            true => storage.write(vec![LogOp::PurgeUpTo(zxid(2, 35))]).unwrap(),
+            false => block_on(storage.0.free_space()).unwrap(),
+        }
         assert!(segments(&disk).len() <= 2);
     }
 }
