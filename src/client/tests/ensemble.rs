@@ -496,29 +496,3 @@ pub(super) fn ephemeral_of_a_killed_client_is_deleted_when_its_session_expires()
     let took = gone.1;
     assert!(took > Duration::from_secs(6) && took < Duration::from_secs(12), "{took:?}");
 }
-
-#[test]
-fn large_state_is_restored_and_replayed_whole() {
-    let tunes: [fn(&mut PeerConfig); 2] = [|_| {}, |config| config.limits.snapshot_every = 20];
-    for tune in tunes {
-        let mut world = World::tuned(1, tune);
-        let client = world.client(0, 1);
-        world.run(async move {
-            for number in 0..200_u8 {
-                let path = format!("/{}/{number}", number % 7);
-                client.create(path, vec![number; 100_000]).with_parents().await.unwrap();
-                client.sync().await.unwrap();
-            }
-            client.close().await.unwrap();
-        });
-        let state = |world: &mut World| {
-            let node = world.slots[0].node().unwrap();
-            let status = world.run(async move { node.until(|status| status.serving).await }).unwrap();
-            (status.applied, status.znodes, status.digest)
-        };
-        let before = state(&mut world);
-        world.crash(0);
-        world.start(0);
-        assert_eq!(state(&mut world), before);
-    }
-}

@@ -9,6 +9,7 @@ mod flips;
 mod format;
 mod format_1;
 mod history;
+mod large_start;
 mod new_ensemble;
 mod properties;
 mod reserve;
