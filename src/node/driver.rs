@@ -62,11 +62,7 @@ pub(super) enum Command {
         end: ServerEnd,
     },
     Status(oneshot::Sender<Status>),
-    /// Asks for the status as soon as it differs from `after`.
-    NextStatus {
-        after: Box<Status>,
-        answer: oneshot::Sender<Status>,
-    },
+    NextStatus(StatusWaiter),
     Inspect(Detail, oneshot::Sender<Inspection>),
     Problems(oneshot::Sender<Vec<EnsembleProblem>>),
     Machines(oneshot::Sender<Vec<MachineStatus>>),
@@ -81,6 +77,14 @@ pub(super) enum Command {
     OfferMembers(crate::types::Zxid, crate::peer::Ensemble),
     FlipBit(MemoryFault),
     Shutdown,
+}
+
+/// A caller that waits for a status that is not the same as the `known` one.
+#[derive(Debug)]
+pub(super) struct StatusWaiter {
+    pub(super) known: Box<Status>,
+    pub(super) is_same: fn(&Status, &Status) -> bool,
+    pub(super) answer: oneshot::Sender<Status>,
 }
 
 /// The main loop of a server, as a future.
@@ -139,8 +143,7 @@ pub(super) struct Driver {
     /// `status_waiters` last: dropping them wakes the callers that wait for the server to stop, and the port and the
     /// storage must be free by then.
     commands: mpsc::Receiver<Command>,
-    /// Callers that wait for a change of the status, each with the last status that it has seen.
-    status_waiters: Vec<(Box<Status>, oneshot::Sender<Status>)>,
+    status_waiters: Vec<StatusWaiter>,
 }
 
 /// The id and the result of a storage call that has ended.
@@ -331,9 +334,7 @@ impl Driver {
                 Poll::Ready(Some(Command::Open { request, end })) => self.open(now, request, end),
                 // Sending an answer fails only if the caller no longer waits for it.
                 Poll::Ready(Some(Command::Status(answer))) => drop(answer.send(self.peer.status(now))),
-                Poll::Ready(Some(Command::NextStatus { after, answer })) => {
-                    self.status_waiters.push((after, answer));
-                }
+                Poll::Ready(Some(Command::NextStatus(waiter))) => self.status_waiters.push(waiter),
                 Poll::Ready(Some(Command::Inspect(detail, answer))) => {
                     let counts = self.peer.inspect(Detail::Counts);
                     match ListCursor::start(detail) {

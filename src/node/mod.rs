@@ -55,7 +55,7 @@ pub use events::Events;
 pub use monitor::Monitor;
 pub(crate) use stored_state::{StatePart, StateReader, StoredState};
 
-use driver::{Command, Driver, StateRead};
+use driver::{Command, Driver, StateRead, StatusWaiter};
 use idle::IdleDriver;
 use unsent::Budget;
 
@@ -232,7 +232,8 @@ impl Node {
     /// Waits until the status of the server fulfils a condition, and returns that status.
     ///
     /// The condition is checked now and after each change of the status, without any periodic polling. A status that
-    /// lasts only briefly can be missed.
+    /// lasts only briefly can be missed. Every write changes the status, so for a long wait prefer
+    /// [`until_role_or_members`](Self::until_role_or_members).
     ///
     /// ```
     /// # use quorate::node::{Node, NodeStopped};
@@ -248,11 +249,40 @@ impl Node {
     /// # Errors
     ///
     /// Returns an error if the server has stopped.
-    pub async fn until(&self, mut condition: impl FnMut(&Status) -> bool) -> Result<Status, NodeStopped> {
+    pub async fn until(&self, condition: impl FnMut(&Status) -> bool) -> Result<Status, NodeStopped> {
+        self.check_at_changes(Status::eq, condition).await
+    }
+
+    /// Like [`until`](Self::until), but checks the condition again only when `role`, `serving`, `leader`, `epoch` or `members`
+    /// have changed. So the wait costs a busy server nearly nothing.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the server has stopped.
+    pub async fn until_role_or_members(
+        &self,
+        condition: impl FnMut(&Status) -> bool,
+    ) -> Result<Status, NodeStopped> {
+        let is_same = |one: &Status, other: &Status| {
+            let role = |status: &Status| (status.role, status.serving, status.leader, status.epoch);
+            role(one) == role(other) && one.members == other.members
+        };
+        self.check_at_changes(is_same, condition).await
+    }
+
+    async fn check_at_changes(
+        &self,
+        is_same: fn(&Status, &Status) -> bool,
+        mut condition: impl FnMut(&Status) -> bool,
+    ) -> Result<Status, NodeStopped> {
         let mut status = self.status().await?;
         while !condition(&status) {
             let (sender, receiver) = oneshot::channel();
-            self.command(Command::NextStatus { after: Box::new(status), answer: sender })?;
+            self.command(Command::NextStatus(StatusWaiter {
+                known: Box::new(status),
+                is_same,
+                answer: sender,
+            }))?;
             status = receiver.await.map_err(|_| NodeStopped)?;
         }
         Ok(status)

@@ -218,6 +218,22 @@ fn until_returns_when_the_status_changes_or_the_server_stops() {
 }
 
 #[test]
+fn writes_do_not_wake_a_caller_that_waits_for_the_role_or_members() {
+    let mut world = World::new(config());
+    let (node, checks) = (world.node.clone(), Arc::new(Mutex::new(0)));
+    let counted = Arc::clone(&checks);
+    let never = move |_: &Status| {
+        *counted.lock() += 1;
+        false
+    };
+    let _waiting =
+        world.pool.spawner().spawn_local_with_handle(async move { node.until_role_or_members(never).await });
+    let mut connection = world.connect();
+    world.send(&mut connection, 0, create("/a"));
+    assert_eq!((deliveries(&mut connection).len(), *checks.lock()), (1, 1));
+}
+
+#[test]
 fn written_nodes_exist_after_a_restart() {
     let mut world = World::new(config());
     let mut connection = world.connect();

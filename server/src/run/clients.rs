@@ -115,7 +115,9 @@ impl PortRules {
         let own =
             |status: &Status| status.members.address(status.server).and_then(|line| line.client.clone());
         let (mut last, mut _open) = (listed.clone(), None);
-        while let Ok(status) = node.until(|status| status.serving && own(status) != last).await {
+        while let Ok(status) =
+            node.until_role_or_members(|status| status.serving && own(status) != last).await
+        {
             (last, _open) = (own(&status), None);
             let is_other = |new: &ClientAddress| {
                 new.port != configured && listed.as_ref().is_none_or(|old| old.port != new.port)

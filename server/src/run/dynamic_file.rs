@@ -29,7 +29,9 @@ pub(super) async fn keep(node: Node, file: PathBuf) {
                 file.display()
             );
         }
-        let Ok(status) = node.until(|status| status.serving && status.members != members).await else {
+        let Ok(status) =
+            node.until_role_or_members(|status| status.serving && status.members != members).await
+        else {
             return;
         };
         (members, is_due) = (status.members, true);

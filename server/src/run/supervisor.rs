@@ -14,7 +14,9 @@ pub(super) async fn report(node: Node, patience: Duration) {
     }
     drop(timeout(patience, node.until(|status| status.serving)).await);
     let mut last = None;
-    while let Ok(status) = node.until(|status| Some((status.serving, status.role)) != last).await {
+    while let Ok(status) =
+        node.until_role_or_members(|status| Some((status.serving, status.role)) != last).await
+    {
         last = Some((status.serving, status.role));
         let text =
             if status.serving { format!("serves as {}", status.role) } else { "has no quorum".to_owned() };

@@ -185,7 +185,7 @@ impl SessionMachine {
     }
 
     /// Returns whether the identities and watches of an earlier connection are still being restored, or a watch that has lost
-    /// events is being started anew.
+    /// events is being restarted.
     pub(super) fn is_restoring(&self) -> bool {
         let mut chores = self.chores.iter().chain(self.chores_sent.values());
         self.restoring > 0 || chores.any(|chore| matches!(chore, Chore::Add(_)))

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::Driver;
+use super::{Driver, StatusWaiter};
 use crate::peer::Status;
 use crate::types::Now;
 
@@ -19,20 +19,13 @@ impl Driver {
             return;
         }
         let status = self.peer.status(now);
-        let waiting = std::mem::take(&mut self.status_waiters).into_iter();
-        self.status_waiters = waiting
-            .filter_map(|(known, answer)| {
-                if answer.is_canceled() {
-                    None
-                } else if *known == status {
-                    Some((known, answer))
-                } else {
-                    // Fails only if the caller no longer waits.
-                    drop(answer.send(status.clone()));
-                    None
-                }
-            })
-            .collect();
+        let is_done = |waiter: &mut StatusWaiter| {
+            waiter.answer.is_canceled() || !(waiter.is_same)(&waiter.known, &status)
+        };
+        for waiter in self.status_waiters.extract_if(.., is_done) {
+            // Fails only if the caller no longer waits.
+            drop(waiter.answer.send(status.clone()));
+        }
     }
 
     /// Logs from time to time that the configured members are not in effect.
