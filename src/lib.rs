@@ -85,7 +85,6 @@ pub mod transport;
 pub mod tree;
 pub mod types;
 pub mod watch;
-mod workers;
 pub mod zab;
 
 pub use client::Client;

@@ -19,7 +19,6 @@ const MODULES: &[(&str, u8)] = &[
     ("consensus", 4),
     ("peer", 5),
     ("storage", 6),
-    ("workers", 6),
     ("transport", 6),
     ("node", 7),
     ("backup", 8),

@@ -8,9 +8,8 @@ use crate::machine::Machines;
 use crate::peer::{
     DecodedEntries, Halt, Peer, PeerConfig, PeerError, ReplicatedState, RestoreError, StateRestore,
 };
-use crate::storage::Storage;
+use crate::storage::{Storage, Workers};
 use crate::types::{DiskState, Epoch, SnapshotChunk, Zxid};
-use crate::workers::Workers;
 
 /// How many bytes of the log are read at a time while it is replayed.
 const REPLAY_LEN: usize = 1 << 20;

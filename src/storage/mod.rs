@@ -12,6 +12,7 @@ pub mod fs;
 mod memory;
 mod outline;
 mod perform;
+mod workers;
 
 use std::time::Duration;
 
@@ -27,6 +28,7 @@ pub(crate) use file::{complete_records, has_format_1};
 pub(crate) use file::{has_data, io_error, lock_directory};
 pub use memory::MemoryStorage;
 pub use perform::perform;
+pub(crate) use workers::Workers;
 
 use crate::types::{LogEntry, Recovered, SnapshotChunk, VersionRange, WriteBatch, Zxid};
 

@@ -6,9 +6,9 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use crc32c::{crc32c, crc32c_append};
 
 use super::version::put_start;
+use crate::storage::Workers;
 use crate::storage::fs::File;
 use crate::types::{ClusterId, ServerId, SnapshotChunk, Zxid};
-use crate::workers::Workers;
 
 /// The name of a snapshot file until it is complete.
 pub(super) const UNFINISHED: &str = "snapshot.new";

@@ -1,4 +1,4 @@
-//! Layer 6: spreads the work of a start over all cores.
+//! Spreads the work of a start over all cores.
 
 use std::collections::VecDeque;
 use std::num::NonZeroUsize;
