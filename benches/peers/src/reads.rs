@@ -18,6 +18,7 @@ const DATA: &[u8] = &[7; 100];
 /// Returns the microseconds that a `Peer` takes from a request to its reply.
 pub fn lookup() -> Result<f64> {
     let mut server = SingleServer::new(Limits::default());
+    server.is_timed = false;
     let (client, data) = (server.connect(), Some(Bytes::from_static(DATA)));
     let create = Write::Create { path: "/node".into(), data, acl: Acl::open(), mode: CreateMode::PERSISTENT };
     server.write(client, create).map_err(|refusal| anyhow!("{refusal:?}"))?;
