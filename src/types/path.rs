@@ -293,28 +293,18 @@ fn parent_of(path: &str) -> Option<&str> {
 }
 
 fn validate(path: &str) -> Result<(), PathError> {
-    if is_valid_ascii(path.as_bytes()) { Ok(()) } else { find_error(path) }
+    if is_plain(path.as_bytes()) { Ok(()) } else { find_error(path) }
 }
 
-/// Returns whether the path is valid and all printable ASCII, as most paths are. Any other path needs [`find_error`].
-fn is_valid_ascii(path: &[u8]) -> bool {
-    let Some((b'/', rest)) = path.split_first() else { return false };
-    // `len` is the length of the current element. It may saturate, because all lengths above 2 are treated alike. `dots`
-    // is whether the element consists only of dots.
-    let (mut len, mut dots) = (0u8, true);
-    let is_element = |len: u8, dots: bool| len > 0 && !(dots && len <= 2);
-    for byte in rest {
-        match byte {
-            b'/' if is_element(len, dots) => (len, dots) = (0, true),
-            b'/' => return false,
-            b' '..=b'~' => {
-                len = len.saturating_add(1);
-                dots &= *byte == b'.';
-            }
-            _ => return false,
-        }
-    }
-    rest.is_empty() || is_element(len, dots)
+/// Returns whether the path is valid in the way that most are: it is printable ASCII, and no element is empty or starts with a dot.
+/// Any other path needs [`find_error`].
+fn is_plain(path: &[u8]) -> bool {
+    let [b'/', rest @ ..] = path else { return false };
+    // Without branches, so that the compiler checks many bytes at once.
+    let fits = |(before, byte): (&u8, &u8)| {
+        matches!(byte, b' '..=b'~') & !((*before == b'/') & matches!(byte, b'/' | b'.'))
+    };
+    rest.last() != Some(&b'/') && path.iter().zip(rest).fold(true, |all, pair| all & fits(pair))
 }
 
 /// Checks every rule and reports the first that the path breaks.
@@ -407,8 +397,8 @@ mod tests {
             let longer = |path: &String| ["/", ".", "a", "\u{7f}", "ü"].map(|next| format!("{path}{next}"));
             paths = paths.iter().flat_map(longer).chain([String::new()]).collect();
             for path in &paths {
-                let plain = path.bytes().all(|byte| (b' '..=b'~').contains(&byte));
-                assert_eq!(is_valid_ascii(path.as_bytes()), plain && find_error(path).is_ok(), "{path:?}");
+                let plain = path.bytes().all(|byte| (b' '..=b'~').contains(&byte)) && !path.contains("/.");
+                assert_eq!(is_plain(path.as_bytes()), plain && find_error(path).is_ok(), "{path:?}");
             }
         }
     }
