@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate::client::ClientError;
 use quorate::types::{Acl, CreateMode, ErrorCode, ExpectedVersion, Write};
-use quorate_sim::{CoreShape, Fault, FaultKind, Mode, SimServer, Swarm, World, WorldConfig};
+use quorate_sim::{CoreShape, Fault, FaultKind, Mode, Outage, SimServer, Swarm, World, WorldConfig};
 
 fn assert_survives(swarm: &Swarm, seeds: impl IntoIterator<Item = u64>) {
     let mut committed = 0;
@@ -145,6 +145,20 @@ fn healed_quorum_recovers_despite_permanent_faults_around_it() {
         shapes.push(final_faults.shape);
     }
     assert!(shapes.contains(&CoreShape::Clique));
+}
+
+#[test]
+fn sessions_of_random_clients_outlast_the_round_trip_to_a_slow_leader() {
+    let swarm = Swarm::new(Mode::Liveness);
+    let mut slow = 0;
+    for case in (1..300).map(|seed| swarm.case(seed)) {
+        for (_, outage) in case.final_faults.outages {
+            let Outage::Slow(delay) = outage else { continue };
+            assert!(delay * 16 <= case.workload.session_timeout, "seed {}", case.seed);
+            slow += 1;
+        }
+    }
+    assert!(slow > 10);
 }
 
 #[test]

@@ -87,10 +87,15 @@ impl Default for FinalFaults {
 }
 
 impl FinalFaults {
-    /// Returns the longest delay of a server with slow links, or zero if there is none.
-    pub(crate) fn longest_delay(&self) -> Duration {
-        let delay = |outage| if let Outage::Slow(delay) = outage { delay } else { Duration::ZERO };
-        self.outages.iter().map(|(_, outage)| delay(*outage)).max().unwrap_or_default()
+    /// Shortens the delays of slow links, so that a session with this timeout can work if a slow server leads. A heartbeat then
+    /// takes four times the delay, and the guide asks for a timeout of four such round trips.
+    pub(crate) fn suited_to(mut self, session_timeout: Duration) -> Self {
+        for (_, outage) in &mut self.outages {
+            if let Outage::Slow(delay) = outage {
+                *delay = (*delay).min(session_timeout / 16);
+            }
+        }
+        self
     }
 
     /// Creates a fully connected core. No fault is added to the other servers.

@@ -155,7 +155,9 @@ impl Swarm {
         };
         let final_faults = match self.mode {
             Mode::Safety | Mode::Stress => FinalFaults::healed(draw_core(&mut rng, &topology, intact)),
-            Mode::Liveness => FinalFaults::draw(&mut rng, &topology, intact),
+            Mode::Liveness => {
+                FinalFaults::draw(&mut rng, &topology, intact).suited_to(workload.session_timeout)
+            }
         };
         let mut case = Case {
             seed,
@@ -296,11 +298,7 @@ impl Case {
             world.demand_progress(&final_faults.core, self.recovery_limit).await?;
         }
         final_faults.apply_to(world);
-        // Raise the session timeout in case a server with slow links becomes the leader. The round trip of a client's
-        // heartbeat then takes four times the link delay, and a session with a very short timeout would expire. Allow
-        // twice that round trip.
-        let session_timeout = self.workload.session_timeout.max(final_faults.longest_delay() * 8);
-        world.demand_next_writes(self.clients, session_timeout).await?;
+        world.demand_next_writes(self.clients, self.workload.session_timeout).await?;
         world.demand_liveness(&final_faults.core, working, self.recovery_limit).await
     }
 }
