@@ -14,7 +14,7 @@ use super::segment::segment_name;
 use super::snapshot::{
     SnapshotIdentity, SnapshotReader, SnapshotWriter, UNFINISHED, received_name, snapshot_name, snapshot_zxid,
 };
-use super::unchecked::check_segments;
+use super::unchecked::SegmentCheck;
 use super::{FileStorageOptions, format_1, io_error, recovery};
 use crate::storage::fs::{DirLock, File, FileSystem};
 use crate::storage::memory::chunk_refused;
@@ -33,7 +33,7 @@ pub(super) struct Core {
     reserve: ReserveFileSystem,
     /// Set when the storage is closed or dropped, to cancel its purges. A purge may take minutes, and cancelling it is
     /// safe: the next purge removes the files that are left.
-    closing: Arc<AtomicBool>,
+    closing: AtomicBool,
     saving: Mutex<Option<SnapshotWriter>>,
     log: Mutex<Option<Log>>,
     /// The snapshots that the last purge kept. Their checksums have already been verified.
@@ -61,7 +61,7 @@ impl Core {
             options: options.clamped(),
             fs: Arc::new(reserve.clone()),
             reserve,
-            closing: Arc::default(),
+            closing: AtomicBool::new(false),
             saving: Mutex::new(None),
             log: Mutex::new(None),
             verified: Mutex::new(Vec::new()),
@@ -118,12 +118,8 @@ impl Core {
         self.poison_on_error(log.apply(batch.ops))
     }
 
-    /// Returns a job that checks the segments that the recovery has not read. It stops early if the storage is closed, and does not
-    /// keep the directory locked.
-    pub(super) fn segment_check(&self) -> Result<impl FnOnce() + Send + use<>, StorageError> {
-        let (index, options, location) = (self.index()?, self.options.clone(), self.location());
-        let closing = self.closing.clone();
-        Ok(move || check_segments(&index, &options, &location, || !closing.load(Ordering::Relaxed)))
+    pub(super) fn segment_check(&self) -> Result<SegmentCheck, StorageError> {
+        Ok(SegmentCheck { index: self.index()?, options: self.options.clone(), location: self.location() })
     }
 
     pub(super) fn save_acknowledged(&self, record: &Bytes) -> Result<(), StorageError> {
@@ -244,15 +240,15 @@ impl Core {
             }
             index.ranges(after)
         };
-        let entries = read_ranges(&ranges, after, limit, &self.options);
-        if let Err(StorageError::Damaged { .. } | StorageError::Io { .. }) = entries {
-            // The fault may be in an unchecked segment, which the log can do without.
-            self.segment_check()?();
-            if !index.lock().outline.contains(after) {
-                return Err(not_found());
+        // A segment is checked when the read reaches it. If it is damaged, the log then starts after it.
+        let ranges = ranges.into_iter().map(|range| {
+            if range.unchecked_to.is_none() {
+                return Ok(range);
             }
-        }
-        self.poison_on_read_error(entries)
+            self.segment_check()?.one(range.number);
+            index.lock().checked_range(range.number, after).ok_or_else(not_found)
+        });
+        self.poison_on_read_error(read_ranges(ranges, after, limit, &self.options))
     }
 
     pub(super) fn save_snapshot(&self, chunk: &SnapshotChunk) -> Result<(), StorageError> {

@@ -38,12 +38,13 @@ pub(super) struct Segment {
 }
 
 /// A range of records in one segment. It can be read without the index.
+#[derive(Clone)]
 pub(super) struct SegmentRange {
-    number: u64,
+    pub(super) number: u64,
     file: Arc<dyn File>,
     from: u64,
     end: u64,
-    unchecked_to: Option<Zxid>,
+    pub(super) unchecked_to: Option<Zxid>,
 }
 
 /// The number of a segment, and the zxid before its first record.
@@ -164,11 +165,17 @@ impl Index {
         let segments = self.segments.iter().skip(self.segment_index_of_next(after));
         segments.map(|segment| segment.range(segment.offset_before(after))).collect()
     }
+
+    /// Like [`ranges`](Self::ranges), for one segment. Returns `None` if it is purged or unchecked.
+    pub(super) fn checked_range(&self, number: u64, after: Zxid) -> Option<SegmentRange> {
+        let segment = self.segments.iter().find(|segment| segment.number == number)?;
+        segment.unchecked_to.is_none().then(|| segment.range(segment.offset_before(after)))
+    }
 }
 
 /// Reads the entries after `after` from these ranges: at least one, then as many as fit in `limit` bytes of payload.
 pub(super) fn read_ranges(
-    ranges: &[SegmentRange],
+    ranges: impl Iterator<Item = Result<SegmentRange, StorageError>>,
     after: Zxid,
     limit: usize,
     options: &FileStorageOptions,
@@ -177,7 +184,7 @@ pub(super) fn read_ranges(
     let mut entries: Vec<LogEntry> = Vec::new();
     let mut tip = after;
     for range in ranges {
-        let mut cursor = Cursor::new(range, options);
+        let mut cursor = Cursor::new(&range?, options);
         while let Some(Record { entry, .. }) = cursor.next()? {
             if entry.zxid <= after {
                 continue;

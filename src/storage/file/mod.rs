@@ -78,7 +78,8 @@ pub struct FileStorage {
     core: Arc<Core>,
     pace: Arc<Pace>,
     threads: Option<Threads>,
-    has_written: AtomicBool,
+    /// Whether the check of the [`unchecked`] segments has to be started, or resumed.
+    is_check_due: Arc<AtomicBool>,
 }
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -168,8 +169,23 @@ impl FileStorage {
             core: Arc::new(Core::open(fs, options)?),
             pace: Arc::default(),
             threads: None,
-            has_written: AtomicBool::new(false),
+            is_check_due: Arc::new(AtomicBool::new(true)),
         })
+    }
+
+    /// Starts the check of the [`unchecked`] segments, if it is due. It pauses while another call waits for its thread.
+    fn check_segments(&self) -> Result<(), StorageError> {
+        if !self.is_check_due.swap(false, Ordering::Relaxed) {
+            return Ok(());
+        }
+        let (check, pace, is_due) =
+            (self.core.segment_check()?, self.pace.clone(), self.is_check_due.clone());
+        let job = move || is_due.store(!check.all_while(|| !pace.is_hurried()), Ordering::Relaxed);
+        let Some(threads) = &self.threads else {
+            job();
+            return Ok(());
+        };
+        threads.post(Worker::Purges, Box::new(job))
     }
 
     async fn run<T: Send + 'static>(
@@ -209,13 +225,7 @@ impl Storage for FileStorage {
         }
         let purge = self.run(Worker::Writes, |core| core.write(batch)).await?;
         // The first write shows that the server has started, so the check no longer delays that.
-        if !self.has_written.swap(true, Ordering::Relaxed) {
-            let check = self.core.segment_check()?;
-            match &self.threads {
-                Some(threads) => threads.post(Worker::Purges, Box::new(check))?,
-                None => check(),
-            }
-        }
+        self.check_segments()?;
         match (purge, &self.threads) {
             (None, _) => Ok(()),
             (Some(zxid), None) => self.core.purge(zxid, None),

@@ -50,6 +50,11 @@ impl Pace {
         Hurry(Arc::clone(self))
     }
 
+    /// Returns whether a call waits for the purge thread.
+    pub(super) fn is_hurried(&self) -> bool {
+        self.state.lock().waiting > 0
+    }
+
     /// Shrinks removed files step by step, and closes them.
     pub(super) fn release(&self, files: Vec<Arc<dyn File>>) -> io::Result<()> {
         self.state.lock().written = 0;

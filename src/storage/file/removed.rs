@@ -55,7 +55,7 @@ impl Log {
         let seed = segment_seed(cluster, server, 0);
         let (mut from, mut chain, mut at) = (after, 0, SEGMENT_HEADER_LEN);
         while from < self.tip {
-            let entries = match read_ranges(&ranges, from, PIECE_LEN, &self.options) {
+            let entries = match read_ranges(ranges.iter().cloned().map(Ok), from, PIECE_LEN, &self.options) {
                 // The copy ends with the last piece that can be read completely.
                 Err(StorageError::Damaged { .. }) => break,
                 entries => entries?,

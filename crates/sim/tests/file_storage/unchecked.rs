@@ -2,6 +2,7 @@
 
 use super::support::*;
 use futures::executor::block_on;
+use quorate::storage::fs::FileSystem as _;
 use quorate::storage::{Storage as _, StorageError};
 use quorate::types::{Epoch, LogEntry, LogOp, Zxid};
 use quorate_sim::disk::SimDisk;
@@ -58,6 +59,23 @@ fn damage_before_the_snapshot_only_shortens_the_log() {
             false => block_on(storage.0.free_space()).unwrap(),
         }
         assert!(segments(&disk).len() <= 2);
+    }
+}
+
+#[test]
+fn read_has_no_gap_where_the_end_of_an_epoch_is_missing() {
+    let (disk, log) = (SimDisk::new(), [entries(1, 1..=12, 500), entries(2, 1..=20, 500)].concat());
+    let (storage, _) = Driver::open(&disk);
+    storage.write(vec![LogOp::AcceptedEpoch(Epoch::new(2)), LogOp::Append(log.clone())]).unwrap();
+    storage.save(zxid(2, 20), &[1; 100]).unwrap();
+    drop(storage);
+    let name = &segments(&disk)[1];
+    // At some of these lengths, the file ends with a whole record.
+    for len in (700..2_000).rev().step_by(20) {
+        disk.open(name).unwrap().set_len(len).unwrap();
+        let (storage, _) = Driver::open(&disk);
+        assert!(matches!(storage.read_log(Zxid::ZERO), Err(StorageError::NotFound(_))), "{len} bytes");
+        assert_eq!(storage.read_log(zxid(1, 12)).unwrap(), log[12..]);
     }
 }
 
