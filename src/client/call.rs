@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 
 use super::queued_call::{CallOutcome, Operation, OutcomeReceiver, QueuedCall};
-use super::shared::Shared;
+use super::shared::{DirectRead, Shared};
 use super::{Client, ClientError};
 
 use crate::node::{Clock, Sleep};
@@ -57,6 +57,8 @@ enum CallState {
         number: u64,
         answer: OutcomeReceiver,
     },
+    /// Answered by a direct read, after which the task has yielded.
+    Answered(CallOutcome),
     Failed(ClientError),
     Done,
 }
@@ -100,8 +102,14 @@ impl<T> Call<T> {
         loop {
             match std::mem::replace(&mut self.state, CallState::Done) {
                 CallState::New { client, call, answer } => {
-                    if let Some(outcome) = client.read_directly(&call.operation) {
-                        return Poll::Ready(self.finish(outcome));
+                    if let Some(DirectRead { outcome, should_yield }) = client.read_directly(&call.operation)
+                    {
+                        if !should_yield {
+                            return Poll::Ready(self.finish(outcome));
+                        }
+                        self.state = CallState::Answered(outcome);
+                        context.waker().wake_by_ref();
+                        return Poll::Pending;
                     }
                     let shared = Arc::clone(client.shared());
                     self.state = match shared.issue(call) {
@@ -117,6 +125,7 @@ impl<T> Call<T> {
                     let outcome = outcome.unwrap_or(Err(ClientError::Stopped));
                     return Poll::Ready(outcome.and_then(|outcome| self.finish(outcome)));
                 }
+                CallState::Answered(outcome) => return Poll::Ready(self.finish(outcome)),
                 CallState::Failed(error) => return Poll::Ready(Err(error)),
                 CallState::Done => return Poll::Pending,
             }
@@ -170,7 +179,7 @@ impl<T> fmt::Debug for Call<T> {
         f.write_str(match self.state {
             _ if self.composed.is_some() => "Call(under way)",
             CallState::New { .. } => "Call(not issued)",
-            CallState::Issued { .. } => "Call(under way)",
+            CallState::Issued { .. } | CallState::Answered(_) => "Call(under way)",
             CallState::Failed(_) | CallState::Done => "Call(done)",
         })
     }
@@ -182,7 +191,7 @@ impl Client {
     }
 
     /// Answers a read on this thread, if the server is in this process and the read has nothing to wait for.
-    fn read_directly(&self, operation: &Operation) -> Option<CallOutcome> {
+    fn read_directly(&self, operation: &Operation) -> Option<DirectRead> {
         let Operation::Request(request @ (Request::Read { watch: false, .. } | Request::Query(..))) =
             operation
         else {

@@ -13,7 +13,7 @@ use super::releases::Releases;
 use super::state::{STATES_CAPACITY, SessionState, SessionStates};
 use super::window::CallWindow;
 
-use crate::load::limits::DIRECT_READ_WORK;
+use crate::load::limits::{DIRECT_READ_WORK, TIME_SLICE};
 use crate::load::{Budget, Load};
 use crate::node::{Clock, DirectReader};
 use crate::peer::{Reply, Request};
@@ -42,6 +42,15 @@ struct SharedState {
     direct: Option<DirectAccess>,
     /// The work that direct reads may still do before the driver has run again.
     direct_budget: Budget,
+    /// The time of the first direct read since the driver has run, or of the last one whose task has yielded.
+    direct_since: Option<Time>,
+}
+
+/// The result of a direct read.
+pub(super) struct DirectRead {
+    pub(super) outcome: CallOutcome,
+    /// Whether the task should let others run. Its own work between the reads may have kept its thread for long.
+    pub(super) should_yield: bool,
 }
 
 /// A connection to a server in this process whose identities and watches are restored.
@@ -86,6 +95,7 @@ impl Shared {
             next_connecting: 0,
             direct: None,
             direct_budget: Budget::new(0),
+            direct_since: None,
         }))
     }
 
@@ -104,7 +114,7 @@ impl Shared {
 
     /// Answers a read on this thread, if the answer is one that the server could have sent now. That is not the case while an
     /// earlier call, the deletion of a dropped node or a watch event is under way, or after the lease has ended.
-    pub(super) fn read_directly(&self, clock: &dyn Clock, request: &Request) -> Option<CallOutcome> {
+    pub(super) fn read_directly(&self, clock: &dyn Clock, request: &Request) -> Option<DirectRead> {
         let inner = self.0.lock();
         let is_allowed =
             inner.window.is_empty() && inner.releases.is_empty() && !inner.direct_budget.is_spent();
@@ -112,7 +122,8 @@ impl Shared {
             (inner.direct.as_ref().filter(|_| is_allowed)?.clone(), inner.valid_until?);
         // The host's code runs during the read, and may use this client.
         drop(inner);
-        if valid_until <= clock.now().time {
+        let now = clock.now().time;
+        if valid_until <= now {
             return None;
         }
         let (Reply { zxid, result, .. }, work) = access.reader.read(access.events, request)?;
@@ -121,7 +132,9 @@ impl Shared {
         inner.direct.as_ref().filter(|current| current.reader == access.reader)?;
         inner.direct_budget.spend(work);
         inner.last_seen = inner.last_seen.max(zxid);
-        Some(CallOutcome { zxid, result, watch: None, owned: None })
+        let should_yield = inner.direct_since.take_if(|since| *since + TIME_SLICE <= now).is_some();
+        inner.direct_since.get_or_insert(now);
+        Some(DirectRead { outcome: CallOutcome { zxid, result, watch: None, owned: None }, should_yield })
     }
 
     pub(super) fn set_direct(&self, direct: Option<DirectAccess>) {
@@ -215,7 +228,7 @@ impl Shared {
     pub(super) fn take_work(&self, context: &mut Context<'_>) -> DriverWork {
         let mut inner = self.0.lock();
         inner.driver = Some(context.waker().clone());
-        inner.direct_budget = Budget::new(DIRECT_READ_WORK);
+        (inner.direct_budget, inner.direct_since) = (Budget::new(DIRECT_READ_WORK), None);
         DriverWork {
             entered: inner.window.take_entered(),
             abandoned: inner.abandoned && !inner.window.has_waiting(),

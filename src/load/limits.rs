@@ -99,7 +99,7 @@ pub(crate) const MAX_INPUTS: usize = 1_024;
 /// How long a turn may process requests. A read takes time in proportion to the size of its result, and meanwhile no
 /// message from another server is processed. With this limit, a heartbeat waits at most for this time plus one request,
 /// and not for all waiting requests. (Reads that are queued behind a write are not subject to this limit: the peer itself answers
-/// them in batches.) After this time, the driver also yields to other tasks of the executor.
+/// them in batches.) After this time, the driver also yields to other tasks of the executor, as does a task that reads directly.
 pub(crate) const TIME_SLICE: Duration = Duration::from_millis(2);
 
 /// How much work the peer may do for requests in one turn of the driver's loop, as measured by `Peer::work_done`.
@@ -109,7 +109,7 @@ pub(crate) const WORK_SLICE: u64 = 20_000;
 pub(crate) const SLOW_REQUEST: Duration = Duration::from_micros(50);
 
 /// How much work direct reads may do until the server's driver has run again, and those of one client until its driver has.
-/// A direct read does not yield, so without this limit a loop of them would starve the other tasks of its thread.
+/// Without this limit, a loop of direct reads could keep the drivers from their thread, or from the peer.
 pub(crate) const DIRECT_READ_WORK: u64 = 4_000;
 
 // Pacers.

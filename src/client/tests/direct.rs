@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::super::{Client, ClientDriver, ClientOptions, WatchItem};
 use super::ensemble::{ServerSlot, World};
 
+use crate::load::limits::TIME_SLICE;
 use crate::machine::{Context, Machine, Machines};
 use crate::node::manual_clock::ManualClock;
 use crate::node::{Connection, Connector, OpenError};
@@ -181,6 +182,22 @@ fn readers_let_the_drivers_run() {
     (0..first - 1).for_each(|_| assert!(reader.text().is_some()));
     reader.set_elsewhere("second");
     assert_eq!(count(&reader.client), 1, "the client's driver has not run");
+}
+
+#[test]
+fn slow_loop_of_reads_yields_without_sending_them() {
+    let reader = Reader::new(World::new(1));
+    let yields = |_: &u32| {
+        let mut call = reader.client.get("/a").into_future();
+        let (yields, node) = match at_once(&mut call) {
+            Some(node) => (false, node),
+            None => (true, at_once(call).unwrap()),
+        };
+        assert_eq!(node.unwrap().text(), Ok("first"));
+        reader.world.clock.advance(TIME_SLICE / 4);
+        yields
+    };
+    assert_eq!(Vec::from_iter((0..10).filter(yields)), [4, 8]);
 }
 
 thread_local!(static CLOCK: RefCell<ManualClock> = RefCell::default());
