@@ -116,7 +116,8 @@ impl Clients {
 fn operations(core: &Core, zxid: Zxid) -> Option<(impl Iterator<Item = Txn>, usize)> {
     let payload = core.protocol.zab.payload(zxid)?;
     let size = payload.len();
-    let (_, transaction): (EntryKind, Transaction) = codec::decode_shared(payload).ok()?;
+    // The values are copied: a client may keep them, and the payload may be part of a long frame.
+    let (_, transaction): (EntryKind, Transaction) = codec::decode(&payload).ok()?;
     let operations = match transaction.txn {
         Txn::Multi(operations) => operations,
         operation => vec![operation],

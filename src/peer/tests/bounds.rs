@@ -6,11 +6,27 @@ use super::cluster::{Cluster, Received, create, read, set, sid, write};
 use crate::peer::{Answer, CloseReason, ConfigError, Input, PeerEvent, ReadLevel, Request, WatchRequest};
 use crate::types::{
     Acl, AclEntry, ClientId, CreateMode, Credentials, ErrorCode, ExpectedVersion, Identity, Password,
-    Permissions, Read, Refusal, SessionId, WatchMode, Write,
+    Permissions, Query, Read, Refusal, SessionId, WatchMode, Write,
 };
 
 fn code(result: Result<Answer, Refusal>) -> Option<ErrorCode> {
     result.err().map(|refusal| refusal.code)
+}
+
+#[test]
+fn value_of_a_change_does_not_keep_its_entry_alive() {
+    let mut cluster = Cluster::running(1);
+    let client = cluster.connect(sid(1));
+    let path = cluster.create(client, "/n", CreateMode::PERSISTENT);
+    let since = cluster.status(sid(1)).applied;
+    cluster.ask(client, write(set("/n", "value"))).unwrap();
+    let answer =
+        cluster.ask(client, Request::Query(Query::Changes { path: path.into(), since }, ReadLevel::Session));
+    let Ok(Answer::Changes(page)) = answer else { panic!("{answer:?}") };
+    let entry = cluster.peer(sid(1)).core.protocol.zab.payload(page.through).unwrap();
+    let data = page.changes[0].data.as_ref().unwrap();
+    assert_eq!(data, "value");
+    assert!(!entry.as_ptr_range().contains(&data.as_ptr()));
 }
 
 #[test]
