@@ -615,6 +615,11 @@ impl Zab {
         }
     }
 
+    /// Returns whether this server is a learner that has not acknowledged the entry at `zxid` yet.
+    pub(crate) fn owes_acknowledgement(&self, zxid: Zxid) -> bool {
+        matches!(&self.role, RoleState::Learner(learner) if learner.acked() < zxid)
+    }
+
     /// Returns the zxid of the newest saved snapshot, if there is one.
     pub(crate) fn newest_snapshot(&self) -> Option<Zxid> {
         self.core.history.snapshot()

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate::Node;
+use quorate::peer::Role;
 use sd_notify::NotifyState;
 use tokio::time::timeout;
 
@@ -18,8 +19,11 @@ pub(super) async fn report(node: Node, patience: Duration) {
         node.until_role_or_members(|status| Some((status.serving, status.role)) != last).await
     {
         last = Some((status.serving, status.role));
-        let text =
-            if status.serving { format!("serves as {}", status.role) } else { "has no quorum".to_owned() };
+        let text = match status.role {
+            role if status.serving => format!("serves as {role}"),
+            Role::Following | Role::Observing => "catches up with the leader".to_owned(),
+            Role::Looking | Role::Leading => "has no quorum".to_owned(),
+        };
         if let Err(error) = sd_notify::notify(&[NotifyState::Ready, NotifyState::Status(&text)]) {
             tracing::warn!("cannot notify systemd: {error}");
         }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::cluster::{Cluster, sid, write};
-use crate::peer::{CloseReason, PeerConfig, PeerEvent};
+use super::cluster::{Cluster, set, sid, write};
+use crate::peer::{CloseReason, PeerConfig, PeerEvent, Request};
 use crate::types::{ClientId, CreateMode, ExpectedVersion, ServerId, Write};
 use crate::zab::SyncMode;
 
@@ -72,6 +72,32 @@ fn follower_far_behind_sends_its_clients_away_until_it_has_caught_up() {
     assert_eq!(uneven.cluster.status(slow).digest, uneven.cluster.status(leader).digest);
     assert_eq!(uneven.count(|event| matches!(event, PeerEvent::LinkReset { .. })), 0);
     assert_eq!(uneven.count(|event| matches!(event, PeerEvent::NotServing)), 1);
+}
+
+/// Makes small writes for three seconds, while each write to the disks of `slow` takes almost the sync timeout.
+/// The `other` client only keeps its session.
+fn write_to_slow_disks(cluster: &mut Cluster, writer: ClientId, other: ClientId, slow: &[ServerId]) {
+    for _ in 0..4 {
+        slow.iter().for_each(|server| cluster.hang_disk(*server));
+        for _ in 0..17 {
+            cluster.send(writer, write(set("/n", "small")));
+            cluster.send(other, Request::Ping);
+            cluster.run_for(Duration::from_millis(50));
+        }
+        slow.iter().for_each(|server| cluster.release_disk(*server));
+    }
+}
+
+#[test]
+fn lag_within_the_window_counts_unless_the_quorum_is_as_slow() {
+    let Uneven { mut cluster, slow, writer } = Uneven::new(|_| {});
+    let client = cluster.connect(slow);
+    let followers = Vec::from_iter((1..=3).map(sid).filter(|server| Some(*server) != cluster.leader()));
+    write_to_slow_disks(&mut cluster, writer, client, &followers);
+    assert_eq!(cluster.clients[&client].closed, None);
+    write_to_slow_disks(&mut cluster, writer, client, &[slow]);
+    assert_eq!(cluster.clients[&client].closed, Some(CloseReason::NotServing));
+    cluster.run_until("it serves", |cluster| cluster.status(slow).serving);
 }
 
 #[test]

@@ -207,7 +207,7 @@ impl Leader {
     }
 
     /// Drops the learners that keep the log from being purged up to `purge`, and whose lag has doubled since they began to. They
-    /// return with a snapshot. So the log stays bounded, and a learner that gains on the leader is not interrupted.
+    /// return with a snapshot. A learner that gains on the leader is not interrupted, nor is the transfer of a snapshot.
     pub(in super::super) fn drop_outrun(&mut self, core: &mut Core, purge: Zxid) {
         let mut outrun = Vec::new();
         for (server, learner) in &mut self.learners {

@@ -395,6 +395,10 @@ impl Learner {
         self.leader_committed
     }
 
+    pub(super) const fn acked(&self) -> Zxid {
+        self.acked
+    }
+
     pub(super) const fn is_synced(&self) -> bool {
         self.synced
     }
