@@ -49,9 +49,9 @@ pub(super) struct Core {
     pub(super) successor: Option<ServerId>,
     /// The last commit point that was sent to the storage.
     pub(super) persisted_commit: Zxid,
-    /// Whether acknowledged data may be lost.
-    pub(super) may_have_lost_data: bool,
-    /// Once this write is durable, `may_have_lost_data` is cleared.
+    /// Whether the storage has reported that acknowledged data may be lost.
+    pub(super) is_loss_reported: bool,
+    /// Once this write is durable, `is_loss_reported` is cleared.
     intact_after: Option<Ticket>,
     /// The snapshot chunk that is being saved. The save continues even if this server's role ends.
     pub(super) saving: Option<PendingChunk>,
@@ -119,7 +119,7 @@ impl Core {
             disk_id,
             is_disk_id_stored,
             // `History::new` drops entries after a gap.
-            may_have_lost_data: may_have_lost_data || history.tip() != tip || current > accepted,
+            is_loss_reported: may_have_lost_data || history.tip() != tip || current > accepted,
             intact_after: None,
             history,
             feature_level: config.levels.lowest,
@@ -236,9 +236,19 @@ impl Core {
     pub(super) fn enter_epoch(&mut self, epoch: Epoch) {
         self.current = epoch;
         let ticket = self.persist(LogOp::CurrentEpoch(epoch));
-        if self.may_have_lost_data {
+        if self.is_loss_reported {
             self.intact_after.get_or_insert(ticket);
         }
+    }
+
+    /// Returns whether acknowledged data may be lost.
+    ///
+    /// A voter that was emptied and started as a new server learns that from the leader's record of its earlier data. The others
+    /// can tell only while its log is empty: with some entries, it looks as if a leader had synchronised it.
+    pub(super) fn may_have_lost_data(&self) -> bool {
+        let is_partly_filled = self.current == Epoch::ZERO && self.history.tip() > Zxid::ZERO;
+        let known = || self.membership.disks.get(&self.config.server);
+        self.is_loss_reported || is_partly_filled && known().is_some_and(|known| known.disk != self.disk_id)
     }
 
     /// Returns the epoch of this server's history.
@@ -310,7 +320,7 @@ impl Core {
             self.history.set_durable(tip);
         }
         if self.intact_after.take_if(|write| *write <= self.last_durable).is_some() {
-            self.may_have_lost_data = false;
+            self.is_loss_reported = false;
         }
         if let Some((_, conflict)) = self.pending_conflict.take_if(|(write, _)| *write <= self.last_durable) {
             self.outputs.push_back(ZabOutput::SteppedDown { reason: StepDownReason::Conflict(conflict) });

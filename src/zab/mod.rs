@@ -90,7 +90,7 @@ impl Zab {
     /// acknowledged data, steps down at once.
     pub fn lead(&mut self, now: Time) {
         self.end_role(now);
-        if self.core.may_have_lost_data || self.core.quorum.weight(self.core.config.server) == 0 {
+        if self.core.may_have_lost_data() || self.core.quorum.weight(self.core.config.server) == 0 {
             self.core.outputs.push_back(ZabOutput::SteppedDown { reason: StepDownReason::MustNotLead });
             return;
         }
@@ -561,14 +561,14 @@ impl Zab {
     /// it [is not settled](Self::is_settled) or may have lost acknowledged data.
     #[must_use]
     pub fn candidate(&self) -> Option<(Epoch, Zxid)> {
-        (self.is_settled() && !self.core.may_have_lost_data)
+        (self.is_settled() && !self.core.may_have_lost_data())
             .then(|| (self.core.current, self.core.history.tip()))
     }
 
     /// Returns whether this server may have lost acknowledged data, and has not got it back from a leader yet.
     #[must_use]
     pub fn may_have_lost_data(&self) -> bool {
-        self.core.may_have_lost_data
+        self.core.may_have_lost_data()
     }
 
     /// Returns the ensemble and its voters, as far as this server knows them. Durable once it
@@ -604,7 +604,7 @@ impl Zab {
 
     /// Declares that this server's empty data is that of a new server, so that it votes.
     pub(crate) fn count_as_new(&mut self) {
-        self.core.may_have_lost_data = false;
+        self.core.is_loss_reported = false;
     }
 
     /// Returns the leader's commit point as far as this server knows it. It may lie beyond the history of a learner that lags.

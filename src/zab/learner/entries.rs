@@ -132,7 +132,7 @@ impl Learner {
         self.needs_snapshot = false;
         // If this server may have lost data, the `CurrentEpoch` record marks its data as intact again. In that case the
         // record is written even if the epoch did not change.
-        if core.current < epoch || core.may_have_lost_data {
+        if core.current < epoch || core.may_have_lost_data() {
             core.enter_epoch(epoch);
         }
         // The order matters: first the history is durable, then the epoch, and only then is NEWLEADER acknowledged

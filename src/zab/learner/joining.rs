@@ -17,7 +17,7 @@ impl Learner {
             levels: core.config.levels,
             membership: Membership { ensemble: core.ensemble(), ..core.membership.clone() },
             observer: !core.is_voter(),
-            may_have_lost_data: core.may_have_lost_data,
+            may_have_lost_data: core.may_have_lost_data(),
             needs_snapshot: self.needs_snapshot,
             accepted: core.accepted,
             timeouts: core.timeouts(),

@@ -78,6 +78,39 @@ fn synced_server_votes_even_if_its_link_ends_before_the_epoch_is_durable() {
 }
 
 #[test]
+fn emptied_server_that_started_as_new_does_not_vote_with_a_part_of_the_log() {
+    let mut net = Net::new(3, 0, 54);
+    net.form(1, &[2, 3]);
+    net.commit(1, 2, &[1, 2, 3]);
+    net.crash(3);
+    net.commit(1, 3, &[1, 2]);
+    net.crash(2);
+    net.server(2).disk = Disk::default();
+    net.start(2);
+    net.follow(2, 1);
+    net.until("S2 has entries", |net| net.server(2).disk.log.len() >= 2);
+    net.crash(1);
+    net.crash(2);
+    // Only the first entries had arrived.
+    let disk = &mut net.server(2).disk;
+    disk.log.truncate(2);
+    disk.committed = Zxid::ZERO;
+
+    net.start(2);
+    net.start(3);
+    net.lead(3);
+    net.follow(2, 3);
+    net.until("S3's bid with S2 fails", |net| net.server(3).ended.ends_with(&[StepDownReason::NoQuorum]));
+    net.step_down(2);
+    assert!(net.zab(2).may_have_lost_data());
+
+    net.start(1);
+    net.form(1, &[2, 3]);
+    net.until("S2 counts again", |net| net.counts(1, 2));
+    assert!(net.zab(2).delivered() >= zx(1, 5) && !net.zab(2).may_have_lost_data());
+}
+
+#[test]
 fn promise_does_not_count_if_its_disk_is_lost_before_a_quorum_has_promised() {
     let mut net = Net::new(5, 0, 53);
     net.form(1, &[2, 3, 4, 5]);
