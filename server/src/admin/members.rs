@@ -39,10 +39,11 @@ pub(super) async fn show(State(admin): State<Arc<Admin>>, headers: HeaderMap) ->
     if let Some(next) = &status.next_members {
         text += &format!("{PENDING}\n{next}\n");
     }
+    // The comments have no commas: the commands of 2886e264 would parse what follows one.
     text += &match (status.members.member(status.server), status.leader) {
         (None, _) => format!("# Server {} is not a member.\n", status.server),
         (_, Some(leader)) => format!("# Server {leader} leads.\n"),
-        (_, None) => "# This server has no leader, so the list may be outdated.\n".to_owned(),
+        (_, None) => "# This server has no leader. The list may be outdated.\n".to_owned(),
     };
     for learner in &status.learners {
         let (server, silence) = (learner.server, learner.silent_for.as_millis());
@@ -51,7 +52,7 @@ pub(super) async fn show(State(admin): State<Arc<Admin>>, headers: HeaderMap) ->
         } else {
             "being synchronised".to_owned()
         };
-        text += &format!("# Server {server} is {state}, and was heard {silence} ms ago.\n");
+        text += &format!("# Server {server} is {state} and was heard {silence} ms ago.\n");
     }
     let is_absent = |server: &_| {
         *server != status.server && status.learners.iter().all(|learner| learner.server != *server)

@@ -1,6 +1,7 @@
 //! What monitors, supervisors and operators' scripts read.
 
 use std::fs;
+use std::path::Path;
 
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -8,7 +9,7 @@ use tokio::net::{TcpStream, UnixDatagram};
 use tokio::time::timeout;
 
 use super::client::Client;
-use super::harness::{DEADLINE, TempDir, TestServer, free_ports, wait_until};
+use super::harness::{DEADLINE, TempDir, TestServer, free_ports, run, wait_until};
 
 async fn ask(server: &TestServer, word: &str) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", server.client)).await.unwrap();
@@ -45,9 +46,13 @@ async fn leader_shows_the_lag_of_each_follower() {
     server.until_get("/metrics", 200, &format!("\nlearner_lag{{server=\"{follower}\"}} 0\n")).await;
     let text = server.wait_for_command("members").await;
     assert!(
-        text.contains("transactions behind, and was heard") && text.contains("Server 1 is not connected"),
+        text.contains("transactions behind and was heard") && text.contains("Server 1 is not connected"),
         "{text}"
     );
+    // The commands that change the members parse that text. Those of 2886e264 end a comment at a comma.
+    assert!(!text.contains(','), "{text}");
+    let remove = [Path::new("remove"), &server.file, Path::new("1")];
+    wait_until("`remove` succeeds", || async { (run(&remove).await.0 == Some(0)).then_some(()) }).await;
 }
 
 #[tokio::test]

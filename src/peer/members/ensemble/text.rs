@@ -19,8 +19,8 @@ const OVERRIDABLE: &str = "# addresses that each server's own configuration over
 /// The number and the servers of each group.
 type Groups = Vec<(u32, Vec<ServerId>)>;
 
-/// Parses lines that are separated by line breaks or commas. Comments and the line `version=` are ignored. If there are
-/// groups, each voter must be in exactly one.
+/// Parses lines that are separated by line breaks or commas. Comments and the line `version=` are ignored; a comment
+/// that begins a line may contain commas. If there are groups, each voter must be in exactly one.
 impl FromStr for Ensemble {
     type Err = EnsembleError;
 
@@ -118,9 +118,9 @@ impl Ensemble {
 fn parse_lines(text: &str) -> Result<(Ensemble, Groups), EnsembleError> {
     let mut ensemble = Ensemble::default();
     let (mut groups, mut weights) = (Vec::new(), Vec::new());
-    for line in
-        text.split(['\n', ',']).map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
-    {
+    let has_content = |line: &&str| !line.is_empty() && !line.starts_with('#');
+    let lines = text.lines().map(str::trim).filter(has_content);
+    for line in lines.flat_map(|line| line.split(',')).map(str::trim).filter(has_content) {
         let malformed = || EnsembleError::Line(line.to_owned(), "not a server, group or weight".to_owned());
         let number = |text: &str| {
             text.trim()
@@ -198,6 +198,12 @@ mod tests {
         assert_eq!(ensemble.check(), Ok(()));
         let short = "5=zk5:1:2:observer , # a comment,version=100".parse::<Ensemble>().unwrap();
         assert_eq!(short.to_string(), "server.5=zk5:1:2:observer");
+    }
+
+    #[test]
+    fn line_of_comment_may_have_commas() {
+        let text = " # Not in use, for now: server.2=zk2:1:2, server.3=zk3:1:2\r\nserver.1=zk1:1:2";
+        assert_eq!(text.parse::<Ensemble>().unwrap().to_string(), "server.1=zk1:1:2:participant");
     }
 
     #[test]
