@@ -21,18 +21,18 @@ impl Lag {
 
     /// Continues the measurement. Returns whether [`is_far`](Self::is_far) has changed.
     ///
-    /// A lag is far once it exceeds the sync timeout, and the quorum commits without this server: it has not acknowledged
-    /// what was committed back then, or was not even sent the latest commits. Without the second condition, all learners would
-    /// disconnect their clients whenever all of them are slow.
+    /// A lag is far once it exceeds the sync timeout, and the quorum has left this server behind: at the commit point of back
+    /// then, or so far that it was not even sent the latest commits. Without the second condition, all learners would disconnect
+    /// their clients whenever all of them are slow.
     pub(super) fn measure(&mut self, core: &Core) -> bool {
         let (zab, timing, was_far) = (&core.protocol.zab, &core.config.timing, self.is_far);
         let (committed, now) = (zab.leader_committed(), core.now.time);
         let (awaited, since) = *self.awaited.get_or_insert((committed, now));
         if core.state.applied >= awaited {
-            self.is_far &= zab.owes_acknowledgement(committed) && now.since(since) > timing.tick;
+            self.is_far &= zab.is_left_behind_at(committed) && now.since(since) > timing.tick;
             self.awaited = Some((committed, now));
         } else {
-            let is_left_behind = committed > zab.tip() || zab.owes_acknowledgement(awaited);
+            let is_left_behind = committed > zab.tip() || zab.is_left_behind_at(awaited);
             self.is_far |= is_left_behind && now.since(since) >= timing.sync_timeout();
         }
         self.is_far != was_far

@@ -615,9 +615,14 @@ impl Zab {
         }
     }
 
-    /// Returns whether this server is a learner that has not acknowledged the entry at `zxid` yet.
-    pub(crate) fn owes_acknowledgement(&self, zxid: Zxid) -> bool {
-        matches!(&self.role, RoleState::Learner(learner) if learner.acked() < zxid)
+    /// Returns whether the quorum has committed the entry at `zxid` without this server: a follower has not acknowledged it, or an
+    /// observer has not received it. An observer gets only committed entries, so its acknowledgements are always late.
+    pub(crate) fn is_left_behind_at(&self, zxid: Zxid) -> bool {
+        match &self.role {
+            RoleState::Learner(learner) if self.core.is_voter() => learner.acked() < zxid,
+            RoleState::Learner(_) => self.tip() < zxid,
+            RoleState::Leader(_) | RoleState::Idle => false,
+        }
     }
 
     /// Returns the zxid of the newest saved snapshot, if there is one.
