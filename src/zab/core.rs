@@ -49,7 +49,7 @@ pub(super) struct Core {
     pub(super) successor: Option<ServerId>,
     /// The last commit point that was sent to the storage.
     pub(super) persisted_commit: Zxid,
-    /// Whether the storage has reported that acknowledged data may be lost.
+    /// Whether the recovery has shown that acknowledged data may be lost.
     pub(super) is_loss_reported: bool,
     /// Once this write is durable, `is_loss_reported` is cleared.
     intact_after: Option<Ticket>,
