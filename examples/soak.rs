@@ -3,6 +3,7 @@
 //! | flag | meaning (default) |
 //! |---|---|
 //! | `--mode safety\|liveness\|stress` | what each world is checked for (safety) |
+//! | `--mode replicas` | deploy replicas with seeds; these worlds have no cases and no pages |
 //! | `--stress KIND` | use stress mode, and run only the seeds that select this kind of stress, such as `HungDisk` |
 //! | `--seed S` | the first seed (1) |
 //! | `--seeds N` | how many seeds (100; unlimited if only `--minutes` is given) |
@@ -90,9 +91,11 @@ fn main() -> ExitCode {
                     if options.stress.is_some() && case.stress != options.stress {
                         continue;
                     }
-                    let mut report = case.run(keep);
+                    let run =
+                        || if options.replicas { swarm.run_replicas(case.seed) } else { case.run(keep) };
+                    let mut report = run();
                     if options.twice {
-                        let (first, second) = (report.hash, case.run(keep).hash);
+                        let (first, second) = (report.hash, run().hash);
                         let diverged = Failure::Diverged { seed: case.seed, first, second };
                         report.failure = report.failure.or((first != second).then_some(diverged));
                     }
@@ -174,6 +177,10 @@ fn print_report(options: &Options, report: &SwarmReport, totals: &mut Totals) {
 fn write_evidence(options: &Options, case: &Case, report: &SwarmReport, failed: usize) {
     let evidence = &options.evidence;
     let diverged = matches!(report.failure, Some(Failure::Diverged { .. }));
+    if options.replicas {
+        let again = evidence::of_replicas(case.seed, if diverged { "--seeds 1 --twice" } else { "--print" });
+        return report.failure.iter().for_each(|_| println!("  again:  {again}"));
+    }
     let (name, again) = match &options.plan {
         Some(file) => evidence::of_file(file),
         None => evidence::of_seed(case, options.fault_duration, if diverged { "--twice" } else { "--trace" }),

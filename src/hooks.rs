@@ -17,7 +17,7 @@ use crate::zab::Zab;
 pub use crate::load::Pacer;
 pub use crate::load::limits::ZOOKEEPER_DECODING;
 #[cfg(feature = "tokio")]
-pub use crate::platform::{Platform, substitute as substitute_platform};
+pub use crate::platform::{Platform, StartingServer, substitute as substitute_platform};
 #[cfg(feature = "tokio")]
 pub use crate::remote::connector::{Attempts, Dial, RemoteConnector};
 #[cfg(feature = "tokio")]

@@ -4,14 +4,16 @@
 //! unchanged in a test.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
 use crate::node::{Clock, Monitor, SystemClock, entropy};
+use crate::peer::PeerConfig;
 use crate::storage::fs::{FileSystem, OsFileSystem};
-use crate::storage::{FileStorageOptions, IfEmpty};
+use crate::storage::{FileStorageOptions, IfEmpty, Storage};
 use crate::transport::links::{self, Incoming, StreamNetwork, TcpNetwork, TransportError};
 use crate::types::{ClusterId, ServerId};
 
@@ -42,10 +44,23 @@ pub trait Platform: Send + Sync {
         true
     }
 
-    /// Returns a monitor for a server that starts now.
-    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
+    /// Returns a monitor for a server that starts now, and may wrap its storage.
+    fn observe(&self, _server: StartingServer<'_>) -> Option<Arc<dyn Monitor>> {
         None
     }
+}
+
+/// A server that is about to start.
+#[non_exhaustive]
+pub struct StartingServer<'a> {
+    /// Its configuration.
+    pub config: &'a PeerConfig,
+    /// The addresses in its fixed list, or `None` if it has seeds.
+    pub list: Option<&'a BTreeMap<ServerId, String>>,
+    /// Its directory, or `None` if the host has its own storage.
+    pub dir: Option<&'a Path>,
+    /// Its storage, which is not recovered yet.
+    pub storage: &'a mut Arc<dyn Storage>,
 }
 
 thread_local! {

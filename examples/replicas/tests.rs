@@ -148,18 +148,18 @@ async fn run_with_faults(world: World, has_bug: bool) {
             world.sleep(Duration::from_micros(rng.below(longest))).await;
             let [one, other] = [(); 2].map(|()| &machines[rng.below(machines.len() as u64) as usize]);
             match rng.below(12) {
-                0 => one.host.kill(),
-                1 => one.host.lose_power(),
+                0 => one.host.crash(),
+                1 => one.host.power_loss(),
                 2 => one.host.restart(),
                 3 => one.host.pause(),
                 4 => one.host.resume(),
-                5 => one.host.cut_off(),
-                6 => one.host.cut_off_from(&other.host),
-                7 => one.host.reconnect(),
+                5 => one.host.isolate(),
+                6 => one.host.partition(&other.host),
+                7 => one.host.rejoin(),
                 8 => one.ask_to(Stop::ForRestart),
                 9 if round > 0 && std::mem::take(&mut may_remove) => one.ask_to(Stop::ForGood),
                 10 | 11 if std::mem::take(&mut may_remove) => {
-                    one.host.wipe();
+                    one.host.wipe_disk();
                     one.host.restart();
                 }
                 _ => {}
@@ -196,7 +196,7 @@ async fn heal(world: &World, machines: &[Machine], ledger: &Ledger) {
     ];
     for machine in machines {
         machine.host.resume();
-        machine.host.reconnect();
+        machine.host.rejoin();
     }
     // A leader needs a moment to notice what it has lost.
     let mut healthy_looks = 0;

@@ -50,6 +50,11 @@ pub fn of_seed(case: &Case, fault_duration: Option<Duration>, flag: &str) -> (St
     (format!("{prefix}-{}", case.seed), command(&arguments))
 }
 
+/// Returns the command that runs a world of replicas again, with `flags` appended.
+pub fn of_replicas(seed: u64, flags: &str) -> String {
+    command(&format!("--mode replicas --seed {seed} {flags}"))
+}
+
 fn command(arguments: &str) -> String {
     format!("cargo run --release --features sim --example soak -- {arguments}")
 }

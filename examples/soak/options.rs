@@ -13,6 +13,8 @@ use super::evidence::{Evidence, moment};
 pub struct Options {
     /// What each world is checked for.
     pub mode: Mode,
+    /// Whether the worlds are those of replicas with seeds. Then `mode` does not apply.
+    pub replicas: bool,
     /// The only kind of stress to run. Seeds that select a different kind are skipped.
     pub stress: Option<Stress>,
     /// The first seed.
@@ -55,6 +57,7 @@ pub enum Invocation {
 pub fn parse_args() -> Result<Invocation, String> {
     let mut options = Options {
         mode: Mode::Safety,
+        replicas: false,
         stress: None,
         first: 1,
         seeds: None,
@@ -75,11 +78,17 @@ pub fn parse_args() -> Result<Invocation, String> {
         let mut value = || args.next().ok_or(format!("{flag} needs a value"));
         match flag.as_str() {
             "--mode" => {
-                options.mode = match value()?.as_str() {
-                    "safety" => Mode::Safety,
+                let mode = value()?;
+                options.replicas = mode == "replicas";
+                options.mode = match mode.as_str() {
+                    "safety" | "replicas" => Mode::Safety,
                     "liveness" => Mode::Liveness,
                     "stress" => Mode::Stress,
-                    other => return Err(format!("unknown mode {other}; use safety, liveness or stress")),
+                    other => {
+                        return Err(format!(
+                            "unknown mode {other}; use safety, liveness, stress or replicas"
+                        ));
+                    }
                 }
             }
             "--stress" => {
@@ -107,6 +116,12 @@ pub fn parse_args() -> Result<Invocation, String> {
             "--help" | "-h" => return Ok(Invocation::Help),
             _ => return Err(format!("unknown flag {flag}; see --help")),
         }
+    }
+    let needs_case = options.trace || options.remote || options.plan.is_some() || options.stress.is_some();
+    if options.replicas && (needs_case || options.fault_duration.is_some()) {
+        return Err(
+            "--mode replicas goes with none of --trace, --remote, --plan, --stress and --span".to_owned()
+        );
     }
     if options.seeds.is_none() && options.limit.is_none() {
         options.seeds = Some(if options.trace || options.print || options.plan.is_some() { 1 } else { 100 });

@@ -108,11 +108,12 @@ impl Totals {
         let core = wall * options.jobs as f64;
         let per = |count: u64| format!("{count:>14}  {:>12.0} per second and core", count as f64 / core);
         let (simulated, idle) = (self.virtual_time.as_secs_f64(), self.idle.as_secs_f64());
+        let mode = if options.replicas { "Replicas".to_owned() } else { format!("{:?}", options.mode) };
         let mut lines = vec![
             String::new(),
             format!(
-                "{:?} mode, {} seeds from {}, {} jobs, {wall:.1} s",
-                options.mode, self.seeds, options.first, options.jobs
+                "{mode} mode, {} seeds from {}, {} jobs, {wall:.1} s",
+                self.seeds, options.first, options.jobs
             ),
             format!(
                 "  seeds             {:>14}  {:>12.1} per second and core",

@@ -13,7 +13,7 @@ use super::replicas::{self, Joined, Replica};
 use super::{ReplicaError, Server, ServerBuilder, StartError, StopReason, dropped, monitors};
 use crate::node::{EmbedError, Node, NodeConfig, NodeConnector, NodeDriver};
 use crate::peer::{Ensemble, PeerConfig};
-use crate::platform::{self, Platform};
+use crate::platform::{self, Platform, StartingServer};
 use crate::remote::{ClientTls, RemoteClients};
 use crate::storage::fs::FileSystem;
 use crate::storage::{FileStorage, FileStorageOptions, Storage, io_error};
@@ -112,12 +112,15 @@ impl Start {
             Some(address) => Some(self.listen_for_clients(address).await?),
             None => None,
         };
-        let Parts { config, transport, links, storage, replica } = match self.fixed_config()? {
-            Some((config, peers)) => self.with_list(config, &peers)?,
+        let (config, list) = self.fixed_config()?.unzip();
+        let Parts { config, transport, links, mut storage, replica } = match config.zip(list.as_ref()) {
+            Some((config, peers)) => self.with_list(config, peers)?,
             None => self.with_seeds().await?,
         };
-        let monitor =
-            monitors::combine(settings.monitors.iter().cloned().chain(self.platform.monitor()).collect());
+        let (list, dir) = (list.as_ref(), settings.storage.is_none().then_some(&*settings.dir));
+        let observer =
+            self.platform.observe(StartingServer { config: &config.peer, list, dir, storage: &mut storage });
+        let monitor = monitors::combine(settings.monitors.iter().cloned().chain(observer).collect());
         let (node, driver) = Node::start_with(config, transport, storage, clock, monitor)?;
         let (replica, companion) = replica.unzip();
         let (end, ended) = watch::channel(None);

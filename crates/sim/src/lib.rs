@@ -23,6 +23,7 @@
 //! | `machine` | tasks in virtual time, clocks, the network, and disks that lose unsynced data |
 //! | `world` | an ensemble and its clients, the handles that a test uses, random clients, and contenders for locks |
 //! | `host` | processes that run a service's own tokio code, with its server inside |
+//! | `replicas` | random worlds in which an operator deploys replicas with seeds on hosts |
 //! | `faults` | single faults, plans of random ones, permanent ones, and the mistakes of operators |
 //! | `stress` | heavy load or one fault in a healthy ensemble, and the limits on how much other clients may be affected |
 //! | `checks` | the invariants, the expected replies and watch events, and the progress that a quorum must make |
@@ -34,11 +35,16 @@
 #![warn(unreachable_pub)]
 
 mod checks;
+#[cfg(feature = "tokio")]
+#[doc(hidden)]
+mod deprecated;
 mod faults;
 #[cfg(feature = "tokio")]
 mod host;
 mod machine;
 pub mod model;
+#[cfg(feature = "tokio")]
+mod replicas;
 mod report;
 mod search;
 mod stress;

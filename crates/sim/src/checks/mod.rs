@@ -36,7 +36,7 @@ pub(crate) use cluster::{Cluster, CopyFacts, Ghost, Replacement, ServerEvent, Se
 pub(crate) use coverage::Coverage;
 pub use coverage::CoveragePoint;
 pub(crate) use ensembles::Ensembles;
-pub(crate) use holders::{Asked, CLOCK_RATES, Holders};
+pub(crate) use holders::{Asked, CLOCK_RATES, Holders, Holding};
 pub(crate) use invariant::Invariant;
 #[cfg(test)]
 pub(crate) use invariant::all as invariants;
@@ -248,6 +248,12 @@ impl Checker {
     /// Calls `read` with the current [`Cluster`].
     pub(crate) fn with_cluster<T>(&self, read: impl FnOnce(&Cluster) -> T) -> T {
         read(&self.state.lock().cluster)
+    }
+
+    /// Changes what is known about a server.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn change_view(&self, server: ServerId, change: impl FnOnce(&mut ServerView)) {
+        change(self.state.lock().cluster.servers.entry(server).or_default());
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use quorate::hooks::{Incoming, Platform, StreamNetwork};
+use quorate::hooks::{Incoming, Platform, StartingServer, StreamNetwork};
 use quorate::node::{Clock, Monitor};
 use quorate::storage::fs::FileSystem;
 use quorate::storage::{FileStorageOptions, IfEmpty};
@@ -77,7 +77,8 @@ impl Platform for Machine {
         false
     }
 
-    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
-        Some(self.watcher.monitor())
+    fn observe(&self, server: StartingServer<'_>) -> Option<Arc<dyn Monitor>> {
+        let disk = server.dir.map(|dir| self.disks.get(dir));
+        self.watcher.observe(server, disk)
     }
 }

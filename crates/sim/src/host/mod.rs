@@ -1,5 +1,7 @@
 //! Hosts: processes that run ordinary tokio code, and start servers and clients as they do in production.
 
+mod checks;
+mod conditions;
 mod machine;
 mod network;
 mod pipe;
@@ -15,29 +17,66 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
+use quorate::types::ClusterId;
+
+use self::checks::AllChecks;
 use self::machine::{Disks, Machine};
 use self::network::HostNetwork;
 use self::runtime::HostRuntime;
 use self::watcher::{HostWatcher, Watcher};
 use crate::disk::SimDisk;
-use crate::{Actor, Failure, SimClock, World};
+use crate::{Actor, Failure, SimClock, World, WorldCounters};
+
+pub(crate) use self::checks::EnsembleChecks;
+pub(crate) use self::conditions::{Addresses, Conditions};
 
 /// What the hosts of a world share.
 #[derive(Default)]
 pub(crate) struct Hosts {
     network: HostNetwork,
     watcher: Watcher,
+    checks: AllChecks,
 }
 
 impl Hosts {
     pub(crate) fn is_empty(&self) -> bool {
         !self.network.has_hosts()
     }
+
+    /// Sets the conditions. Call it before the first host starts.
+    pub(crate) fn set_conditions(&self, conditions: Conditions) {
+        self.network.set_conditions(conditions);
+    }
+
+    /// Returns the checks of the ensemble with this id, if one of its servers has started.
+    pub(crate) fn checks_of(&self, cluster: ClusterId) -> Option<EnsembleChecks> {
+        self.checks.all().into_iter().find(|checks| checks.cluster == cluster)
+    }
+
+    /// Lets the servers of this domain be several ensembles. Each is still checked by itself.
+    pub(crate) fn allow_second_ensemble(&self, domain: &str) {
+        self.watcher.allow_second_ensemble(domain);
+    }
+
+    /// Runs the final checks of all ensembles.
+    pub(crate) fn finish(&self, world: &World) {
+        for checks in self.checks.all() {
+            checks.checker.finish(world.now());
+            checks.report_to(world);
+        }
+    }
+
+    /// Adds what the checks of all ensembles have counted.
+    pub(crate) fn add_to(&self, counters: &mut WorldCounters) {
+        self.checks.all().iter().for_each(|checks| checks.add_to(counters));
+    }
 }
 
 type Main = dyn Fn(IpAddr) -> BoxFuture<'static, Result<(), String>> + Send + Sync;
 
 /// A machine of a [`World`] with one process, from [`World::host`]. A clone is another handle to the same host.
+///
+/// Its faults have the same names as those of a [`SimServer`](crate::SimServer).
 #[derive(Clone)]
 pub struct Host {
     world: World,
@@ -61,7 +100,8 @@ impl World {
     /// `main` is called at each start, with the IP address of that start. While the process runs, `name` resolves to this
     /// address. The part of a name after its first dot resolves to all hosts that share it, and those must form one ensemble.
     ///
-    /// If `main` returns `Ok`, the process exits. An error, or a panic in any task, fails the world.
+    /// If `main` returns `Ok`, the process exits. An error, or a panic in any task, fails the world. The servers
+    /// of each ensemble are checked like the world's own.
     ///
     /// ```
     /// use quorate::Server;
@@ -107,13 +147,13 @@ impl Host {
     /// Waits until the process has exited or was killed.
     pub async fn exited(&self) {
         while self.is_running() {
-            self.world.sleep(runtime::TICK).await;
+            self.world.sleep(self.world.inner().hosts.network.conditions().tick).await;
         }
     }
 
     /// Starts the process, with a new IP address. If it runs, kills it first.
     pub fn restart(&self) {
-        self.kill();
+        self.crash();
         let (world, hosts) = (&self.world, &self.world.inner().hosts);
         let interface = hosts.network.attach(world, self.number, &self.name);
         let ip = interface.ip();
@@ -128,11 +168,11 @@ impl Host {
             rng: Mutex::new(world.fork_rng()),
             watcher: HostWatcher::new(world, self.actor(), &self.name),
         };
-        let (host, main) = (self.clone(), Arc::clone(&self.main));
+        let (host, main, tick) = (self.clone(), Arc::clone(&self.main), hosts.network.conditions().tick);
         let runtime = HostRuntime::new(world, Arc::new(machine), pump);
         world.inner().executor().spawn(self.actor(), "host", async move {
             let ended = match runtime {
-                Ok(runtime) => runtime.run(async move { main(ip).await }).await,
+                Ok(runtime) => runtime.run(async move { main(ip).await }, tick).await,
                 Err(failure) => Err(failure),
             };
             match ended {
@@ -148,25 +188,26 @@ impl Host {
     }
 
     /// Kills the process, like `SIGKILL`. Its connections are closed, and the disk keeps all that was written.
-    pub fn kill(&self) {
-        self.end("kill");
+    pub fn crash(&self) {
+        self.end("crash");
         self.world.inner().executor().kill(self.actor());
     }
 
     /// Cuts the power. The disk may lose what was not synced, and the others get no sign that their connections have ended.
-    pub fn lose_power(&self) {
+    pub fn power_loss(&self) {
         self.ip.lock().inspect(|ip| self.world.inner().hosts.network.silence(*ip));
-        self.kill();
+        self.crash();
         let (mut rng, loss) = (self.world.fork_rng(), self.world.inner().config.files.loss);
         self.disks.each(|disk| disk.power_loss(&mut rng, loss));
         self.note("power loss");
     }
 
     /// Kills the process, and empties the disk.
-    pub fn wipe(&self) {
-        self.kill();
+    pub fn wipe_disk(&self) {
+        self.crash();
         self.disks.each(SimDisk::wipe);
         self.world.inner().hosts.watcher.forget(&self.name);
+        self.world.inner().hosts.checks.forget(&self.name);
         self.note("wipe");
     }
 
@@ -182,21 +223,21 @@ impl Host {
         self.world.inner().executor().resume(self.actor());
     }
 
-    /// Cuts the host off from all others, until [`reconnect`](Self::reconnect). Neither end gets an error.
-    pub fn cut_off(&self) {
-        self.note("cut off");
+    /// Cuts the host off from all others, until [`rejoin`](Self::rejoin). Neither end gets an error.
+    pub fn isolate(&self) {
+        self.note("isolate");
         self.world.inner().hosts.network.cut(self.number, None);
     }
 
-    /// Like [`cut_off`](Self::cut_off), from one other host only.
-    pub fn cut_off_from(&self, other: &Self) {
-        self.note("cut link");
+    /// Like [`isolate`](Self::isolate), from one other host only.
+    pub fn partition(&self, other: &Self) {
+        self.note("partition");
         self.world.inner().hosts.network.cut(self.number, Some(other.number));
     }
 
     /// Restores all links of this host.
-    pub fn reconnect(&self) {
-        self.note("reconnect");
+    pub fn rejoin(&self) {
+        self.note("rejoin");
         self.world.inner().hosts.network.heal(self.number);
     }
 
@@ -215,7 +256,8 @@ impl Host {
     /// Takes the name and the files from the process, so that its destructors change nothing.
     fn end(&self, how: &'static str) {
         if let Some(ip) = self.ip.lock().take() {
-            self.world.inner().hosts.network.detach(ip);
+            self.world.inner().hosts.network.detach(ip, self.world.now());
+            self.world.inner().hosts.checks.end_runs_on(self.actor(), self.world.now());
             self.disks.each(SimDisk::kill);
             self.note(how);
         }

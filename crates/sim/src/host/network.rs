@@ -13,14 +13,18 @@ use futures::channel::mpsc;
 use parking_lot::Mutex;
 
 use quorate::hooks::{Incoming, Stream, StreamNetwork};
-use quorate::types::SeededRng;
+use quorate::types::{SeededRng, Time};
 
+use super::conditions::{Addresses, Conditions};
 use super::pipe;
 use super::runtime::Signal;
 use crate::{Executor, Latency, World};
 
 /// The address of the first process, in the range that is reserved for tests.
 const FIRST_IP: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
+
+/// How long an address stays free before another process may get it.
+const REUSE_AFTER: Duration = Duration::from_millis(100);
 
 type Accepted = io::Result<(Box<dyn Stream>, String)>;
 
@@ -29,8 +33,11 @@ pub(super) struct HostNetwork(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    /// Every address that a process has had. An address is never used again.
-    processes: BTreeMap<IpAddr, Attached>,
+    conditions: Conditions,
+    /// Every process that was started.
+    processes: Vec<Attached>,
+    /// For each address: the index of the last process that had it.
+    owners: BTreeMap<IpAddr, usize>,
     /// The hosts that are cut off, each with the host that it cannot reach, or `None` for all.
     cuts: BTreeSet<(u64, Option<u64>)>,
     /// The readers whose data is held up by a cut.
@@ -39,8 +46,10 @@ struct State {
 
 struct Attached {
     host: u64,
-    /// `None` once the process has ended.
-    name: Option<String>,
+    name: String,
+    ip: IpAddr,
+    started: Time,
+    ended: Option<Time>,
     /// Whether its machine has lost power.
     is_silent: bool,
     ports: BTreeMap<u16, mpsc::UnboundedSender<Accepted>>,
@@ -50,6 +59,7 @@ struct Attached {
 /// The access of one process to the network.
 pub(super) struct Interface {
     network: HostNetwork,
+    process: usize,
     ip: IpAddr,
     pump: Arc<Signal>,
     executor: Executor,
@@ -60,7 +70,7 @@ pub(super) struct Interface {
 /// The way from one process to another.
 pub(super) struct Route {
     network: HostNetwork,
-    ends: [IpAddr; 2],
+    ends: [usize; 2],
     pub(super) executor: Executor,
     pub(super) latency: Latency,
 }
@@ -70,26 +80,46 @@ impl HostNetwork {
         !self.0.lock().processes.is_empty()
     }
 
-    /// Gives a new process its address.
-    pub(super) fn attach(&self, world: &World, host: u64, name: &str) -> Interface {
-        let (mut state, pump) = (self.0.lock(), Arc::<Signal>::default());
-        let ip = Ipv4Addr::from_bits(FIRST_IP.to_bits() + state.processes.len() as u32).into();
-        let (name, ports) = (Some(name.to_owned()), BTreeMap::new());
-        state.processes.insert(ip, Attached { host, name, is_silent: false, ports, pump: Arc::clone(&pump) });
-        let (executor, latency) = (world.inner().executor().clone(), world.inner().config.links.latency);
-        Interface { network: self.clone(), ip, pump, executor, latency, rng: Mutex::new(world.fork_rng()) }
+    pub(super) fn conditions(&self) -> Conditions {
+        self.0.lock().conditions
     }
 
-    pub(super) fn detach(&self, ip: IpAddr) {
-        let ports = self.0.lock().processes.get_mut(&ip).map(|process| {
-            process.name = None;
+    pub(super) fn set_conditions(&self, conditions: Conditions) {
+        self.0.lock().conditions = conditions;
+    }
+
+    /// Gives a new process its address.
+    pub(super) fn attach(&self, world: &World, host: u64, name: &str) -> Interface {
+        let (mut state, pump, mut rng) = (self.0.lock(), Arc::<Signal>::default(), world.fork_rng());
+        let (process, started) = (state.processes.len(), world.now());
+        let ip = state.address_for(host, started, &mut rng);
+        state.owners.insert(ip, process);
+        state.processes.push(Attached {
+            host,
+            name: name.to_owned(),
+            ip,
+            started,
+            ended: None,
+            is_silent: false,
+            ports: BTreeMap::new(),
+            pump: Arc::clone(&pump),
+        });
+        let (executor, latency) = (world.inner().executor().clone(), world.inner().config.links.latency);
+        Interface { network: self.clone(), process, ip, pump, executor, latency, rng: Mutex::new(rng) }
+    }
+
+    pub(super) fn detach(&self, ip: IpAddr, now: Time) {
+        let ports = self.0.lock().owner(ip).map(|process| {
+            process.ended = Some(now);
             std::mem::take(&mut process.ports)
         });
         drop(ports);
     }
 
     pub(super) fn silence(&self, ip: IpAddr) {
-        self.0.lock().processes.entry(ip).and_modify(|process| process.is_silent = true);
+        if let Some(process) = self.0.lock().owner(ip) {
+            process.is_silent = true;
+        }
     }
 
     pub(super) fn cut(&self, host: u64, from: Option<u64>) {
@@ -105,13 +135,54 @@ impl HostNetwork {
     }
 }
 
+impl State {
+    fn owner(&mut self, ip: IpAddr) -> Option<&mut Attached> {
+        self.processes.get_mut(*self.owners.get(&ip)?)
+    }
+
+    /// Chooses the address for a process that starts on `host`.
+    fn address_for(&self, host: u64, now: Time, rng: &mut SeededRng) -> IpAddr {
+        let mut owners = self.owners.values().filter_map(|owner| self.processes.get(*owner));
+        let used = match self.conditions.addresses {
+            Addresses::New => None,
+            Addresses::Kept => owners.find(|process| process.host == host),
+            Addresses::Reused => {
+                let is_free =
+                    |process: &&Attached| process.ended.is_some_and(|ended| ended + REUSE_AFTER <= now);
+                owners.filter(is_free).min_by_key(|_| rng.next_u64())
+            }
+        };
+        let new = Ipv4Addr::from_bits(FIRST_IP.to_bits() + self.owners.len() as u32);
+        used.map_or(new.into(), |process| process.ip)
+    }
+
+    /// Returns the addresses that the name service has for `name`.
+    fn addresses_of(&self, name: &str, now: Time) -> BTreeSet<IpAddr> {
+        let lag = self.conditions.name_lag;
+        let is_listed = |process: &&Attached| {
+            (process.name == name || domain(&process.name) == name)
+                && process.started + lag <= now
+                && process.ended.is_none_or(|ended| now < ended + lag)
+        };
+        self.processes.iter().filter(is_listed).map(|process| process.ip).collect()
+    }
+
+    /// Returns the process that answers an attempt to connect to `ip`, if only with a refusal.
+    fn answering_at(&self, ip: IpAddr) -> Option<usize> {
+        let owner = *self.owners.get(&ip)?;
+        let has_vanished = self.conditions.machines_vanish && self.processes.get(owner)?.ended.is_some();
+        (!has_vanished).then_some(owner)
+    }
+}
+
 impl Route {
     /// Returns whether data gets through. If not, wakes `waker` when that may have changed.
     pub(super) fn is_open(&self, waker: &Waker) -> bool {
         let mut state = self.network.0.lock();
-        let host =
-            |ip| state.processes.get(ip).filter(|process| !process.is_silent).map(|process| process.host);
-        let (Some(one), Some(other)) = (host(&self.ends[0]), host(&self.ends[1])) else { return false };
+        let host = |end: usize| {
+            state.processes.get(end).filter(|process| !process.is_silent).map(|process| process.host)
+        };
+        let [Some(one), Some(other)] = self.ends.map(host) else { return false };
         let cuts = [(one, None), (other, None), (one, Some(other)), (other, Some(one))];
         let is_open = one == other || !cuts.iter().any(|cut| state.cuts.contains(cut));
         if !is_open {
@@ -133,7 +204,7 @@ impl Interface {
 
     pub(super) fn listen(&self, port: u16) -> io::Result<Incoming> {
         let mut state = self.network.0.lock();
-        let process = state.processes.get_mut(&self.ip).ok_or(io::ErrorKind::AddrNotAvailable)?;
+        let process = state.processes.get_mut(self.process).ok_or(io::ErrorKind::AddrNotAvailable)?;
         if process.ports.get(&port).is_some_and(|listener| !listener.is_closed()) {
             return Err(io::ErrorKind::AddrInUse.into());
         }
@@ -156,10 +227,9 @@ impl StreamNetwork for Interface {
         } else if host == "localhost" {
             return Ok(vec![format!("127.0.0.1:{port}")]);
         }
-        let is_named = |name: &String| name == host || domain(name) == host;
-        let state = self.network.0.lock();
-        let named = state.processes.iter().filter(|(_, process)| process.name.as_ref().is_some_and(is_named));
-        let found: Vec<_> = named.map(|(ip, _)| format!("{ip}:{port}")).collect();
+        self.executor.sleep(self.network.conditions().name_latency).await;
+        let found = self.network.0.lock().addresses_of(host, self.executor.now());
+        let found: Vec<_> = found.iter().map(|ip| format!("{ip}:{port}")).collect();
         if found.is_empty() {
             Err(io::Error::other(format!("no running host has the name {host}")))
         } else {
@@ -170,14 +240,15 @@ impl StreamNetwork for Interface {
     async fn connect(&self, resolved: &str) -> io::Result<Box<dyn Stream>> {
         let address: SocketAddr = resolved.parse().map_err(|_| io::ErrorKind::InvalidInput)?;
         let ip = if address.ip().is_loopback() { self.ip } else { address.ip() };
-        let (network, executor) = (self.network.clone(), self.executor.clone());
-        let route = Route { network, ends: [self.ip, ip], executor, latency: self.latency };
         self.executor.sleep(self.round_trip()).await;
+        let Some(other) = self.network.0.lock().answering_at(ip) else { return std::future::pending().await };
+        let (network, executor) = (self.network.clone(), self.executor.clone());
+        let route = Route { network, ends: [self.process, other], executor, latency: self.latency };
         std::future::poll_fn(|context| {
             if route.is_open(context.waker()) { ().into() } else { std::task::Poll::Pending }
         })
         .await;
-        let listener = self.network.0.lock().processes.get(&ip).and_then(|process| {
+        let listener = self.network.0.lock().processes.get(other).and_then(|process| {
             Some((process.ports.get(&address.port())?.clone(), Arc::clone(&process.pump)))
         });
         let (listener, pump) = listener.ok_or(io::ErrorKind::ConnectionRefused)?;

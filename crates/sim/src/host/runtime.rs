@@ -8,7 +8,7 @@ use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Once};
-use std::task::Poll;
+use std::task::{Poll, Wake};
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -21,9 +21,6 @@ use quorate::hooks::{Platform, substitute_platform};
 use quorate::types::Time;
 
 use crate::{Executor, Failure, World};
-
-/// How often an idle runtime is polled. Tokio does not tell when its next timer is due, so a timer is late by up to this time.
-pub(super) const TICK: Duration = Duration::from_millis(2);
 
 /// A flag whose setting wakes a task.
 #[derive(Default)]
@@ -45,6 +42,12 @@ impl Signal {
             if self.is_set.swap(false, Ordering::Relaxed) { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
+    }
+}
+
+impl Wake for Signal {
+    fn wake(self: Arc<Self>) {
+        self.set();
     }
 }
 
@@ -85,10 +88,11 @@ impl HostRuntime {
         Ok(Self { runtime, executor, platform, pump, idle, has_started_thread, origin })
     }
 
-    /// Runs until `main` has returned.
+    /// Runs until `main` has returned. While the runtime is idle, polls it once in each `tick`.
     pub(super) async fn run<T: Send + 'static>(
         self,
         main: impl Future<Output = T> + Send + 'static,
+        tick: Duration,
     ) -> Result<T, Failure> {
         let mut main = self.runtime.spawn(main);
         loop {
@@ -96,13 +100,14 @@ impl HostRuntime {
             if let Some(Ok(result)) = (&mut main).now_or_never() {
                 return Ok(result);
             }
-            select(pin!(self.pump.take()), self.executor.sleep(TICK)).await;
+            select(pin!(self.pump.take()), self.executor.sleep(tick)).await;
         }
     }
 
     fn run_until_idle(&self) -> Result<(), Failure> {
         let at = self.executor.now();
         let outer = substitute_platform(Some(Arc::clone(&self.platform)));
+        self.executor.set_outer_waker(Some(Arc::clone(&self.pump).into()));
         let panic = catch_task_panics(|| {
             self.runtime.block_on(async {
                 let now = self.origin.1 + at.since(self.origin.0);
@@ -111,6 +116,7 @@ impl HostRuntime {
                 self.idle.take().await;
             });
         });
+        self.executor.set_outer_waker(None);
         substitute_platform(outer);
         match panic {
             Some(what) => Err(Failure::Panicked { at, what }),

@@ -1,16 +1,20 @@
-//! Watches the servers inside hosts: it records their steps in the trace, and checks that those of one domain are one ensemble
-//! with one history.
+//! Watches the servers inside hosts. It passes their steps to the [checks](super::checks) of their ensemble, and checks that the
+//! servers of one domain are one ensemble.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Once};
 
 use parking_lot::Mutex;
 
-use quorate::node::{Monitor, NodeConnector};
+use quorate::hooks::StartingServer;
+use quorate::node::Monitor;
 use quorate::peer::{Halt, Input, Output, Status};
 use quorate::types::{ClusterId, Now, Zxid};
 
+use super::checks::{EnsembleChecks, Run};
 use super::network::domain;
+use crate::checks::Probe;
+use crate::disk::SimDisk;
 use crate::report::advice_for_machines;
 use crate::world::WeakWorld;
 use crate::{Actor, Failure, World};
@@ -24,7 +28,9 @@ pub(super) struct Watcher {
 struct Domain {
     /// The ensemble in which each host has served since its last wipe.
     served: BTreeMap<Arc<str>, ClusterId>,
+    /// Compares the states also after a restore, when the other checks of the history have ended.
     digests: BTreeMap<Zxid, u64>,
+    may_be_split: bool,
 }
 
 /// Makes the monitors for the servers of one host.
@@ -37,7 +43,10 @@ pub(super) struct HostWatcher {
 
 struct ServerMonitor {
     host: HostWatcher,
-    cluster: OnceLock<ClusterId>,
+    checks: EnsembleChecks,
+    run: Arc<Run>,
+    probe: Probe,
+    first_step: Once,
     /// The last status in the trace: whether it served, its epoch, and what it had applied.
     noted: Mutex<[u64; 3]>,
 }
@@ -47,8 +56,12 @@ impl Watcher {
     pub(super) fn forget(&self, name: &str) {
         self.domains.lock().retain(|_, domain| {
             domain.served.remove(name);
-            !domain.served.is_empty()
+            domain.may_be_split || !domain.served.is_empty()
         });
+    }
+
+    pub(super) fn allow_second_ensemble(&self, domain: &str) {
+        self.domains.lock().entry(domain.to_owned()).or_default().may_be_split = true;
     }
 
     fn check(
@@ -58,7 +71,10 @@ impl Watcher {
         status: &Status,
     ) -> Result<(), (&'static str, String)> {
         let mut domains = self.domains.lock();
-        let Domain { served, digests } = domains.entry(domain(name).to_owned()).or_default();
+        let Domain { served, digests, may_be_split } = domains.entry(domain(name).to_owned()).or_default();
+        if *may_be_split {
+            return Ok(());
+        }
         if let Some((other, _)) = served.iter().find(|(_, other)| **other != cluster) {
             return Err(("OneEnsemble", format!("{name} serves in another ensemble than {other}")));
         }
@@ -82,39 +98,73 @@ impl HostWatcher {
         Self { world: world.weak(), actor, name: Arc::clone(name) }
     }
 
-    pub(super) fn monitor(&self) -> Arc<dyn Monitor> {
-        Arc::new(ServerMonitor { host: self.clone(), cluster: OnceLock::new(), noted: Mutex::default() })
+    /// Returns the monitor for a server that starts now, and wraps its storage. `disk` has its directory.
+    pub(super) fn observe(
+        &self,
+        start: StartingServer<'_>,
+        disk: Option<SimDisk>,
+    ) -> Option<Arc<dyn Monitor>> {
+        let (world, server) = (self.world.upgrade()?, start.config.server);
+        let checks = world.inner().hosts.checks.for_server(&world, &self.name, &start);
+        let run = checks.begin(&world, self.actor, &start, disk.as_ref());
+        *start.storage =
+            Arc::new(checks.storage(&world, server, Arc::clone(start.storage), disk.unwrap_or_default()));
+        let (host, probe) = (self.clone(), checks.probe(&world, server));
+        Some(Arc::new(ServerMonitor {
+            host,
+            checks,
+            run,
+            probe,
+            first_step: Once::new(),
+            noted: Mutex::default(),
+        }))
+    }
+}
+
+impl ServerMonitor {
+    /// Returns the probe, unless the server has ended.
+    fn probe(&self) -> Option<&Probe> {
+        self.first_step.call_once(|| self.checks.recovered(self.probe.server));
+        (!self.run.has_ended()).then_some(&self.probe)
+    }
+}
+
+impl Drop for ServerMonitor {
+    fn drop(&mut self) {
+        self.checks.end(self.probe.server, &self.run, self.probe.executor.now());
     }
 }
 
 impl Monitor for ServerMonitor {
-    fn attach(&self, node: NodeConnector) {
-        node.upgrade().map(|node| self.cluster.get_or_init(|| node.cluster()));
+    fn input(&self, now: Now, input: &Input) {
+        self.probe().inspect(|probe| probe.input(now, input));
     }
 
-    fn input(&self, _: Now, _: &Input) {}
-
-    fn output(&self, _: Now, output: &Output) {
+    fn output(&self, now: Now, output: &Output) {
+        self.probe().inspect(|probe| probe.output(now, output));
         if let (Output::Halt(Halt::Machine(error)), Some(world)) = (output, self.host.world.upgrade()) {
             let what = format!("{} stopped by itself: {error}", self.host.name);
             world.inner().checker().fail(Failure::Violated { at: world.now(), invariant: "NodeRuns", what });
         }
     }
 
-    fn turn(&self, _: Now, status: &Status) {
-        let numbers = [status.serving.into(), status.epoch.number().into(), status.applied.as_u64()];
-        let is_news = std::mem::replace(&mut *self.noted.lock(), numbers) != numbers;
+    fn turn(&self, now: Now, status: &Status) {
         let HostWatcher { world, actor, name } = &self.host;
-        let (true, Some(world), Some(cluster)) = (is_news, world.upgrade(), self.cluster.get()) else {
+        let Some(world) = world.upgrade() else { return };
+        self.probe().inspect(|probe| probe.turn(now, status));
+        self.checks.report_to(&world);
+        let numbers = [status.serving.into(), status.epoch.number().into(), status.applied.as_u64()];
+        if std::mem::replace(&mut *self.noted.lock(), numbers) == numbers {
             return;
-        };
+        }
         world.note(*actor, "server", &[numbers.as_slice(), &[status.digest]].concat(), || {
             let Status { server, role, serving, epoch, applied, members, .. } = status;
             let members: Vec<_> = members.members().map(|(id, member)| (id.number(), member.voting)).collect();
             format!("{name} is server {server}: {role:?}, serving {serving}, epoch {epoch}, applied {applied}, votes {members:?}")
         });
         if status.serving
-            && let Err((invariant, what)) = world.inner().hosts.watcher.check(name, *cluster, status)
+            && let Err((invariant, what)) =
+                world.inner().hosts.watcher.check(name, self.checks.cluster, status)
         {
             world.inner().checker().fail(Failure::Violated { at: world.now(), invariant, what });
         }

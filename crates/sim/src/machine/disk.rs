@@ -8,7 +8,7 @@ mod tests;
 use std::io;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use serde::{Deserialize, Serialize};
 
@@ -192,7 +192,7 @@ impl SimDisk {
 
     /// Flips one bit of a file, on the disk and in the cache. Returns `false` if the file has no byte at `offset`.
     pub fn flip_bit(&self, name: &str, offset: u64, bit: u8) -> bool {
-        let mut state = self.state.lock();
+        let mut state = self.edit();
         let Some(data) = state.data_named(name) else { return false };
         let mut flipped = false;
         for bytes in [&mut data.cached, &mut data.durable] {
@@ -206,7 +206,7 @@ impl SimDisk {
 
     /// Overwrites a part of a file, on the disk and in the cache, as a misdirected write does. Bytes beyond the end of the file are dropped.
     pub fn overwrite(&self, name: &str, offset: u64, with: &[u8]) {
-        let mut state = self.state.lock();
+        let mut state = self.edit();
         let Some(data) = state.data_named(name) else { return };
         for bytes in [&mut data.cached, &mut data.durable] {
             let place = bytes.iter_mut().skip(usize::try_from(offset).unwrap_or(usize::MAX));
@@ -222,7 +222,7 @@ impl SimDisk {
     /// Replaces the disk by an empty one.
     pub fn wipe(&self) {
         self.kill();
-        let mut state = self.state.lock();
+        let mut state = self.edit();
         state.files.clear();
         state.names.clear();
         state.durable_names.clear();
@@ -243,6 +243,8 @@ impl SimDisk {
         // Handles that were opened before the swap must be invalid for both disks.
         let incarnation = mine.incarnation.max(theirs.incarnation) + 1;
         (mine.incarnation, theirs.incarnation) = (incarnation, incarnation);
+        let edits = mine.edits.max(theirs.edits) + 1;
+        (mine.edits, theirs.edits) = (edits, edits);
         drop(theirs);
         *self.state.lock() = mine;
     }
@@ -269,7 +271,7 @@ impl SimDisk {
 
     /// Removes a file durably.
     pub fn lose_file(&self, name: &str) {
-        let mut state = self.state.lock();
+        let mut state = self.edit();
         state.names.remove(name);
         state.durable_names.remove(name);
         state.drop_unnamed();
@@ -277,7 +279,7 @@ impl SimDisk {
 
     /// Creates a file durably, or replaces the one with this name.
     pub fn put_file(&self, name: &str, bytes: &[u8]) {
-        let mut state = self.state.lock();
+        let mut state = self.edit();
         let file = state.new_file(FileData {
             cached: bytes.to_vec(),
             durable: bytes.to_vec(),
@@ -286,6 +288,18 @@ impl SimDisk {
         state.names.insert(name.to_owned(), file);
         state.durable_names.insert(name.to_owned(), file);
         state.drop_unnamed();
+    }
+
+    /// Returns how often the files were changed from outside, and not by a process.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn edits(&self) -> u64 {
+        self.state.lock().edits
+    }
+
+    fn edit(&self) -> MutexGuard<'_, SimDiskState> {
+        let mut state = self.state.lock();
+        state.edits += 1;
+        state
     }
 
     fn handle(&self, file: u64, incarnation: u64, open: Arc<()>) -> Box<dyn File> {

@@ -82,6 +82,7 @@ impl Executor {
             limits: ExecutorLimits::default(),
             counters: ExecutorCounters::default(),
             thread: None,
+            outer_waker: None,
         };
         let (now, woken) = (AtomicU64::new(Time::ZERO.as_micros()), Arc::default());
         Self { shared: Arc::new(ExecutorShared { now, state: Mutex::new(state), woken }) }
@@ -205,6 +206,12 @@ impl Executor {
         !self.lock().timers.is_empty()
     }
 
+    /// Sets a waker that the sleeps polled from now on also wake. A task that runs a runtime of its own needs that.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn set_outer_waker(&self, waker: Option<Waker>) {
+        self.lock().outer_waker = waker;
+    }
+
     /// Removes all timers.
     pub(crate) fn clear_timers(&self) {
         let timers = std::mem::take(&mut self.lock().timers);
@@ -238,7 +245,7 @@ impl Executor {
         state.counters.timers += 1;
         drop(state);
         match timer {
-            Some((_, Timer::Wake(waker))) => waker.wake(),
+            Some((_, Timer::Wake(waker, outer))) => [waker].into_iter().chain(outer).for_each(Waker::wake),
             Some((_, Timer::Call(action))) => action(),
             None => {}
         }
@@ -376,13 +383,13 @@ impl Future for SimSleep {
             return Poll::Ready(());
         }
         let mut state = executor.lock();
-        let waker = context.waker();
+        let (waker, state) = (context.waker(), &mut *state);
         match key.and_then(|key| state.timers.get_mut(&key)) {
-            Some(Timer::Wake(known)) if known.will_wake(waker) => {}
-            Some(slot) => *slot = Timer::Wake(waker.clone()),
+            Some(Timer::Wake(known, _)) if known.will_wake(waker) => {}
+            Some(slot) => *slot = Timer::Wake(waker.clone(), state.outer_waker.clone()),
             None => {
                 let new_key = (*deadline, state.number());
-                state.timers.insert(new_key, Timer::Wake(waker.clone()));
+                state.timers.insert(new_key, Timer::Wake(waker.clone(), state.outer_waker.clone()));
                 *key = Some(new_key);
             }
         }
@@ -421,7 +428,8 @@ struct Taken {
 }
 
 enum Timer {
-    Wake(Waker),
+    /// The waker of the sleep, and that of the runtime in which it was polled.
+    Wake(Waker, Option<Waker>),
     Call(Box<dyn FnOnce() + Send>),
 }
 
@@ -455,6 +463,7 @@ struct ExecutorState {
     limits: ExecutorLimits,
     counters: ExecutorCounters,
     thread: Option<ThreadId>,
+    outer_waker: Option<Waker>,
 }
 
 impl ExecutorState {

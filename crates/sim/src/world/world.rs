@@ -434,7 +434,8 @@ impl World {
     pub fn counters(&self) -> WorldCounters {
         let committed =
             self.inner.checker.with_cluster(|cluster| (cluster.ghost.len() as u64, cluster.ghost.last()));
-        WorldCounters {
+        #[cfg_attr(not(feature = "tokio"), expect(unused_mut, reason = "only hosts add to it"))]
+        let mut counters = WorldCounters {
             executor: self.inner.executor.counters(),
             network: self.inner.network.counters(),
             oracle: self.inner.oracle.counters(),
@@ -445,7 +446,10 @@ impl World {
             faults: self.faults(),
             coverage: self.inner.coverage.hits(),
             epochs: self.inner.checker.with_cluster(|cluster| cluster.established_epochs.len() as u64),
-        }
+        };
+        #[cfg(feature = "tokio")]
+        self.inner.hosts.add_to(&mut counters);
+        counters
     }
 
     /// Returns how often each fault has happened. A scheduled disk fault counts only once it has hit an operation.
@@ -479,6 +483,8 @@ impl World {
                 && let Poll::Ready(value) = future.as_mut().poll(&mut Context::from_waker(&waker))
             {
                 self.inner.checker.finish(executor.now());
+                #[cfg(feature = "tokio")]
+                self.inner.hosts.finish(self);
                 return self.inner.checker.failure().map_or(Ok(value), Err);
             }
             if let Some(failure) = self.inner.checker.failure() {

@@ -89,9 +89,9 @@ fn copy_that_starts_behind_a_partition_stops_when_that_ends() {
         let replicas = Replica::three(&world);
         let client = settled(&world, &replicas).await;
         let copy = copy_of(&world, &replicas[1]);
-        copy.host.cut_off();
+        copy.host.isolate();
         copy.id().await;
-        copy.host.reconnect();
+        copy.host.rejoin();
         let reason = copy.take(|server| async move { (None, server.stopped().await) }).await;
         assert!(matches!(reason, quorate::StopReason::Replica(ReplicaError::Copied(_))), "{reason}");
         client.put("/a", "y").await.unwrap();
@@ -151,7 +151,7 @@ fn replica_that_reaches_no_data_founds_a_second_ensemble_unless_that_is_forbidde
             };
             let first = [start("app-0.app", true)];
             settled(&world, &first).await;
-            first[0].host.cut_off();
+            first[0].host.isolate();
             let _second = start("app-1.app", may_found);
             world.sleep(seconds(5)).await;
         });

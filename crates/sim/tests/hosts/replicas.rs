@@ -41,11 +41,11 @@ fn majority_without_disks_founds_nothing_once_it_has_reached_a_member() {
     check(SEEDS, async |world: World| {
         let [a, b, c, d] = four(&world).await;
         for replica in [&a, &b, &c] {
-            replica.host.wipe();
+            replica.host.wipe_disk();
         }
         [&a, &b, &c].iter().for_each(|replica| replica.host.restart());
         world.sleep(seconds(3)).await;
-        d.host.kill();
+        d.host.crash();
         world.sleep(seconds(3)).await;
         assert_eq!([a, b, c].map(|replica| replica.files()), [["replica"]; 3]);
     });
@@ -55,7 +55,7 @@ fn majority_without_disks_founds_nothing_once_it_has_reached_a_member() {
 fn replicas_that_all_restart_at_new_addresses_find_each_other() {
     check(SEEDS, async |world: World| {
         let replicas = four(&world).await;
-        replicas.iter().for_each(|replica| replica.host.lose_power());
+        replicas.iter().for_each(|replica| replica.host.power_loss());
         replicas.iter().for_each(|replica| replica.host.restart());
         let client = replicas[3].client().await;
         assert_eq!(client.get("/a").await.unwrap().bytes(), "x");
@@ -78,7 +78,7 @@ fn replica_that_lost_its_disk_comes_back_without_any_timeout() {
         };
         let [a, _b, c] = ["app-0.app", "app-1.app", "app-2.app"].map(start);
         a.client().await.put("/a", "x").await.unwrap();
-        c.host.wipe();
+        c.host.wipe_disk();
         c.host.restart();
         c.until_members(vec![1, 2, 4], vec![]).await;
         assert_eq!(c.client().await.get("/a").await.unwrap().bytes(), "x");
@@ -90,7 +90,7 @@ fn observer_replaces_a_dead_voter_which_returns_as_an_observer() {
     check(SEEDS, async |world: World| {
         let [a, _b, _c, d] = four(&world).await;
         let (dead, since) = (a.id().await, world.now());
-        a.host.lose_power();
+        a.host.power_loss();
         let voters: Vec<_> = (1..=4).filter(|id| *id != dead).collect();
         d.until_members(voters.clone(), vec![]).await;
         assert!((seconds(10)..seconds(16)).contains(&world.now().since(since)), "{}", world.now());
@@ -109,7 +109,7 @@ fn dead_voter_stays_if_replacing_is_off() {
         a.id().await;
         let d = start(3);
         d.until_members(vec![1, 2, 3], vec![4]).await;
-        a.host.kill();
+        a.host.crash();
         world.sleep(seconds(70)).await;
         d.until_members(vec![1, 2, 3], vec![4]).await;
     });
@@ -180,9 +180,9 @@ fn fixed_list_needs_no_first_start_and_survives_a_lost_disk() {
         assert!(world.timeout(seconds(5), client.connected()).await.is_none());
         let c = start(3);
         client.put("/a", "x").await.unwrap();
-        a.host.cut_off();
-        b.host.wipe();
-        c.host.wipe();
+        a.host.isolate();
+        b.host.wipe_disk();
+        c.host.wipe_disk();
         [&b, &c].iter().for_each(|replica| replica.host.restart());
         assert!(
             world.timeout(seconds(5), b.client().await.connected()).await.is_none(),

@@ -104,12 +104,12 @@ fn remote_client_fails_over_between_the_addresses_of_one_name() {
         });
         for cut_off in &replicas {
             // It still accepts the worker's connections.
-            replicas.iter().for_each(|other| cut_off.host.cut_off_from(&other.host));
+            replicas.iter().for_each(|other| cut_off.host.partition(&other.host));
             world.sleep(seconds(5)).await;
             let before = *writes.lock();
             world.sleep(seconds(1)).await;
             assert!(*writes.lock() > before);
-            cut_off.host.reconnect();
+            cut_off.host.rejoin();
             world.sleep(seconds(3)).await;
         }
     });

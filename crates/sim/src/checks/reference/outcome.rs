@@ -132,6 +132,7 @@ impl ReferenceHistory {
         let node = at(path);
         let lacks = |path, wanted| at(path).is_some_and(|node| !node.acl.permits(wanted, identities));
         match code {
+            ErrorCode::NoAuth | ErrorCode::BadArguments if is_protected(path) => true,
             ErrorCode::NoNode => match write {
                 Write::Create { .. } => at(parent).is_none(),
                 _ => node.is_none(),
@@ -178,6 +179,13 @@ impl ReferenceHistory {
             _ => true,
         }
     }
+}
+
+/// Returns whether the servers protect a node from clients, whatever its ACL is.
+fn is_protected(path: &str) -> bool {
+    ["/zookeeper/config", "/zookeeper/replicas", "/zookeeper/machines"]
+        .iter()
+        .any(|own| path.starts_with(own))
 }
 
 /// Returns the path of a write. A multi has none.

@@ -15,6 +15,8 @@ pub(super) struct SimDiskState {
     pub(super) next_file: u64,
     /// Identifies the process that uses the disk. Every kill increments it, which invalidates the file handles opened so far.
     pub(super) incarnation: u64,
+    /// How often the files were changed from outside, and not by the process.
+    pub(super) edits: u64,
     pub(super) stopped: bool,
     pub(super) locked: bool,
     pub(super) operations: u64,

@@ -260,19 +260,23 @@ impl Page {
     /// Returns all servers, then the clients that sent or received messages.
     fn lanes(&self, story: &Story) -> Vec<Actor> {
         let servers = (1..=self.servers.0 + self.servers.1).map(quorate::types::ServerId::new);
+        let on_hosts = story.states.iter().map(|state| state.server);
+        let servers: BTreeSet<_> = servers.chain(on_hosts).collect();
         let clients: BTreeSet<_> = story
             .messages
             .iter()
             .flat_map(|message| [message.from, message.to])
             .filter(|actor| matches!(actor, Actor::Client(_)))
             .collect();
-        servers.map(Actor::Server).chain(clients).collect()
+        servers.into_iter().map(Actor::Server).chain(clients).collect()
     }
 
     fn lane_type(&self, actor: Actor) -> &'static str {
         match actor {
             Actor::Server(server) if server.number() <= self.servers.0 => "voter",
-            Actor::Server(_) => "observer",
+            Actor::Server(server) if server.number() <= self.servers.0 + self.servers.1 => "observer",
+            // The votes of servers on hosts move.
+            Actor::Server(_) => "server",
             _ => "client",
         }
     }

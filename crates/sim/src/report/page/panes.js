@@ -87,9 +87,10 @@ function renderHead() {
   verdict.textContent = failure ? `✗ ${failureTitle} at ${seconds(failure.at)}` : '✓ no violation';
   verdict.className = failure ? 'bad' : '';
   $('what').innerHTML = failure ? `<b>${escape(failure.what)}</b><br><span class="soft">${escape(INVARIANTS[failure.name] || '')}</span>` : '';
-  const voters = lanes.filter((lane) => lane.type === 'voter').length, observers = servers.length - voters;
+  const voters = lanes.filter((lane) => lane.type === 'voter').length, observers = lanes.filter((lane) => lane.type === 'observer').length;
   const clients = lanes.length - servers.length;
-  const members = `${voters} voting server${voters === 1 ? '' : 's'}${observers ? `, ${observers} observing` : ''}, ${clients} client${clients === 1 ? '' : 's'}`;
+  const own = voters ? `${voters} voting server${voters === 1 ? '' : 's'}` : `${servers.length} on hosts`;
+  const members = `${own}${observers ? `, ${observers} observing` : ''}, ${clients} client${clients === 1 ? '' : 's'}`;
   const facts = [['servers and clients', members], ...data.facts];
   $('facts').innerHTML = facts.map(([name, value]) => `<div><dt>${escape(name)}</dt><dd>${escape(value)}</dd></div>`).join('')
     + `<div><dt>run again</dt><dd><code id="replay">${escape(data.replay)}</code> <button id="copy" type="button">Copy</button>${data.case ? ' <button id="case" type="button" title="the whole case as text, for soak --plan FILE">Save the case</button>' : ''}</dd></div>`;

@@ -1,0 +1,141 @@
+//! The clients inside a replica.
+
+use std::collections::BTreeSet;
+use std::future::pending;
+use std::pin::pin;
+
+use futures::future::{join3, select};
+
+use quorate::Server;
+use quorate::client::{Client, ClientError};
+use quorate::recipes::{Lock, RecipeError, Shards};
+use quorate::types::Zxid;
+
+use super::service::{SHARDS, Service};
+use super::setup::{millis, up_to};
+use crate::CoveragePoint;
+use crate::checks::Asked;
+
+/// The parent of the nodes that must never be lost.
+const WRITES: &str = "/writes";
+
+/// The number of the lock among the resources.
+const LOCK: u32 = SHARDS;
+
+#[derive(Clone, Copy)]
+struct Clients<'a> {
+    service: &'a Service,
+    index: usize,
+}
+
+/// Works until the clients must rest.
+pub(super) async fn work(service: &Service, index: usize, server: &Server) {
+    let clients = Clients { service, index };
+    let sessions = async {
+        while let Ok(client) = server.client() {
+            let (writes, lock, shards) =
+                (clients.write(&client), clients.lock(&client), clients.own_shards(&client));
+            // Each ends with its session.
+            let _errors = join3(writes, lock, shards).await;
+            service.world.sleep(millis(100)).await;
+        }
+    };
+    select(pin!(service.rest()), pin!(sessions)).await;
+}
+
+/// Checks that the server has all writes that were acknowledged so far.
+pub(super) async fn find_writes(service: &Service, index: usize, server: &Server) {
+    let acknowledged = service.lock().acknowledged.clone();
+    let Ok(client) = server.client() else { return };
+    let list = async {
+        client.create(WRITES, "").if_absent().await?;
+        client.children(WRITES).await
+    };
+    let Ok(listed) = list.await else { return };
+    let found: BTreeSet<u64> = listed.names.iter().filter_map(|name| name.parse().ok()).collect();
+    match acknowledged.difference(&found).next() {
+        Some(lost) => service.violated(
+            "AckedIsKept",
+            &format!("replica {index} lacks {WRITES}/{lost}, which was acknowledged"),
+        ),
+        None => service.with(index, |replica| replica.process.has_found_writes = true),
+    }
+}
+
+impl Clients<'_> {
+    /// Creates nodes, and records each acknowledgement.
+    async fn write(self, client: &Client) -> Result<(), ClientError> {
+        let (service, mut rng) = (self.service, self.service.world.fork_rng());
+        loop {
+            let number = {
+                let mut state = service.lock();
+                state.writes += 1;
+                state.writes
+            };
+            client.create(format!("{WRITES}/{number}"), "").with_parents().await?;
+            {
+                let mut state = service.lock();
+                state.acknowledged.insert(number);
+                state.last_acknowledged = service.world.now();
+            }
+            service.world.sleep(millis(500 + rng.below(1_000))).await;
+        }
+    }
+
+    async fn lock(self, client: &Client) -> Result<(), RecipeError> {
+        let (world, mut rng) = (&self.service.world, self.service.world.fork_rng());
+        let (true, Some(holders)) = (self.service.setup.uses_recipes, self.service.holders.last()) else {
+            return Ok(());
+        };
+        let lock = Lock::new(client, "/lock")?;
+        loop {
+            let asked = holders.ask();
+            let guard = lock.acquire().await?;
+            world.inner().coverage.sometimes(CoveragePoint::LockHeld);
+            let duration = millis(500) + up_to(&mut rng, millis(8_000));
+            select(pin!(guard.lost()), pin!(world.timeout(duration, self.hold(LOCK, asked, guard.token()))))
+                .await;
+        }
+    }
+
+    async fn own_shards(self, client: &Client) -> Result<(), RecipeError> {
+        if !self.service.setup.uses_recipes {
+            return Ok(());
+        }
+        let asked: Vec<_> = self.service.holders.iter().map(|holders| holders.ask()).collect();
+        let work = |number: u32, token| {
+            let asked = asked.get(number as usize).copied();
+            async move {
+                if let Some(asked) = asked {
+                    self.hold(number, asked, token).await;
+                }
+            }
+        };
+        Shards::new(client, "/shards", SHARDS)?
+            .serve(self.index.to_string(), |shard| work(shard.number(), shard.token()))
+            .await
+    }
+
+    /// Acts as the holder of a resource, until the future is dropped.
+    async fn hold(self, resource: u32, asked: Asked, token: Zxid) {
+        let Some(holders) = self.service.holders.get(resource as usize) else { return };
+        let name = if resource == LOCK { "the lock".to_owned() } else { format!("shard {resource}") };
+        let holding = holders.enter(self.index as u64, &name, asked, token);
+        self.service.with(self.index, |replica| drop(replica.process.holdings.insert(resource, holding)));
+        let _held = Held { clients: self, resource };
+        pending().await
+    }
+}
+
+/// A resource that a replica holds until this value is dropped.
+struct Held<'a> {
+    clients: Clients<'a>,
+    resource: u32,
+}
+
+impl Drop for Held<'_> {
+    fn drop(&mut self) {
+        let Clients { service, index } = self.clients;
+        service.with(index, |replica| drop(replica.process.holdings.remove(&self.resource)));
+    }
+}

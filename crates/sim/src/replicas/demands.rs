@@ -1,0 +1,184 @@
+//! What the replicas must achieve, and by when.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use quorate::types::ServerId;
+
+use super::Excused;
+use super::replica::Order;
+use super::service::{Service, State};
+use super::setup::{millis, seconds};
+use crate::CoveragePoint;
+
+/// How long healed replicas may take to become ready.
+const RECOVERY_TIME: Duration = seconds(60);
+
+/// How long replicas that may have lost their quorum are watched.
+const HOPELESS_TIME: Duration = seconds(12);
+
+/// How long the votes may take to move. A voter may be absent for five seconds.
+const MOVE_TIME: Duration = seconds(12);
+
+/// How long the votes may take to come home. They wait for a calm minute.
+const HOME_TIME: Duration = seconds(90);
+
+/// The longest time without an acknowledged write during a planned change. A replica writes every 1.5 s or sooner.
+const WRITE_PAUSE: Duration = seconds(4);
+
+/// Returns the time for something that takes `time` if names resolve at once.
+pub(super) fn with_names(service: &Service, time: Duration) -> Duration {
+    time + 6 * service.conditions.name_latency + 2 * service.conditions.name_lag
+}
+
+/// Heals the service. All replicas must then become ready, unless a quorum of the voters has lost its disks.
+pub(super) async fn recovery(service: &Service) -> Result<(), Excused> {
+    let began = service.world.now();
+    loop {
+        service.heal_all();
+        if service.within(seconds(2), State::is_ready).await {
+            return Ok(());
+        }
+        let waited = service.world.now().since(began);
+        if waited >= with_names(service, HOPELESS_TIME) && !has_quorum(service) {
+            service.world.inner().coverage.sometimes(CoveragePoint::QuorumOfDisksLost);
+            service.note("excused", || "no quorum of the voters has kept its disks".to_owned());
+            return Err(Excused);
+        }
+        if waited >= with_names(service, RECOVERY_TIME) {
+            service.violated(
+                "Recovers",
+                &format!("a quorum has kept its disks, but not all are ready after {waited:?}"),
+            );
+        }
+    }
+}
+
+/// Returns whether a quorum of the voters runs on its own disks.
+fn has_quorum(service: &Service) -> bool {
+    missing_quorum(service).is_none()
+}
+
+/// Describes the voters, unless a quorum of them runs on its own disks.
+fn missing_quorum(service: &Service) -> Option<String> {
+    let state = service.lock();
+    let Some(cluster) = state.foundings.serving() else {
+        let lost = state.lost_while_founding;
+        return (2 * lost > state.setting).then(|| format!("{lost} founders may have lost their disks"));
+    };
+    let intact = state.replicas.iter().filter(|replica| !replica.is_restored);
+    let running: Vec<ServerId> = intact.filter_map(|replica| replica.running_in(cluster)).collect();
+    let checks = service.world.inner().hosts.checks_of(cluster)?;
+    checks.checker.with_cluster(|known| {
+        let quorum =
+            known.quorum().filter(|quorum| !quorum.is_reached(|server| running.contains(&server)))?;
+        Some(format!(
+            "the voters are {:?}, and the servers {running:?} run",
+            quorum.voters().collect::<Vec<_>>()
+        ))
+    })
+}
+
+/// Checks that a quorum runs and acknowledges writes, until the future is dropped.
+pub(super) async fn quorum_stays(service: &Service) -> Infallible {
+    let began = service.world.now();
+    loop {
+        if let Some(missing) = missing_quorum(service) {
+            service.violated("QuorumStays", &format!("a planned change has ended the quorum: {missing}"));
+        }
+        let pause = service.world.now().since(service.lock().last_acknowledged.max(began));
+        if pause > with_names(service, WRITE_PAUSE) {
+            service.violated("QuorumStays", &format!("a planned change has paused the writes for {pause:?}"));
+        }
+        service.world.sleep(millis(20)).await;
+    }
+}
+
+/// Demands that the right number of running replicas votes.
+pub(super) async fn votes_move(service: &Service) {
+    let have_moved = |state: &State| {
+        let running =
+            state.replicas.iter().filter(|replica| replica.is_desired && replica.host.is_running()).count();
+        let present = state.present().iter().filter(|(.., votes)| *votes).count();
+        let leader = state.foundings.serving().and_then(|cluster| state.leader_of(cluster));
+        let all =
+            leader.map_or(0, |(_, members)| members.members().filter(|(_, member)| member.voting).count());
+        present == state.voters.min(running) && all <= state.voters
+    };
+    if !service.within(with_names(service, MOVE_TIME), have_moved).await {
+        violated_by_votes(service, "VotesMove");
+    }
+}
+
+/// Demands that the votes are spread evenly over the zones, and that the oldest members of each zone vote.
+pub(super) async fn votes_come_home(service: &Service) {
+    let are_home = |state: &State| {
+        let present = state.present();
+        let (voters, observers): (Vec<_>, Vec<_>) = present.into_iter().partition(|(.., votes)| *votes);
+        let votes_in = |zone| voters.iter().filter(|(index, ..)| service.zone_of(*index) == zone).count();
+        let is_in_place = |(voter, voter_id, _): &(usize, ServerId, bool)| {
+            observers.iter().all(|(observer, observer_id, _)| {
+                let (own, other) = (service.zone_of(*voter), service.zone_of(*observer));
+                if own == other { voter_id < observer_id } else { votes_in(own) <= votes_in(other) + 1 }
+            })
+        };
+        !voters.is_empty() && voters.iter().all(is_in_place)
+    };
+    if !service.within(HOME_TIME, are_home).await {
+        violated_by_votes(service, "VotesComeHome");
+    }
+}
+
+fn violated_by_votes(service: &Service, invariant: &'static str) {
+    let state = service.lock();
+    let leader = state.foundings.serving().and_then(|cluster| state.leader_of(cluster));
+    let what = format!(
+        "{} should vote, but the members are {:?}",
+        state.voters,
+        leader.map(|(_, members)| members.to_string())
+    );
+    drop(state);
+    service.violated(invariant, &what);
+}
+
+/// Demands that each replica has all acknowledged writes.
+pub(super) async fn writes_are_kept(service: &Service) {
+    let desired = service.desired();
+    desired.iter().for_each(|index| service.with(*index, |replica| replica.order(Order::FindWrites)));
+    let have_found = |state: &State| {
+        state.replicas.iter().all(|replica| !replica.is_desired || replica.process.has_found_writes)
+    };
+    if !service.within(with_names(service, seconds(30)), have_found).await {
+        service.violated("Recovers", "a ready replica does not answer its client");
+    }
+}
+
+/// Heals the service. If both of its ensembles have a leader, each must then report a problem.
+pub(super) async fn both_ensembles_report(service: &Service) {
+    service.heal_all();
+    let end = service.world.now() + with_names(service, RECOVERY_TIME);
+    let clusters = service.lock().foundings.all_serving().to_vec();
+    for cluster in clusters.iter().copied() {
+        loop {
+            service.world.sleep(seconds(1)).await;
+            let leader = {
+                let state = service.lock();
+                let all_lead = clusters.iter().all(|cluster| state.leader_of(*cluster).is_some());
+                state.leader_of(cluster).filter(|_| all_lead).map(|(index, _)| index)
+            };
+            let node = leader.and_then(|index| {
+                service.with(index, |replica| replica.process.server.as_ref()?.1.upgrade())
+            });
+            let Some(node) = node else { return };
+            if !node.problems().await.is_ok_and(|problems| problems.is_empty()) {
+                break;
+            }
+            if service.world.now() >= end {
+                service.violated(
+                    "SecondEnsembleIsReported",
+                    &format!("the leader S{} reports no problem", node.server()),
+                );
+            }
+        }
+    }
+}

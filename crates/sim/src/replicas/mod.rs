@@ -1,0 +1,71 @@
+//! Random worlds of replicas with seeds. The replicas run on hosts, and an operator deploys them as an orchestrator does.
+//!
+//! The operator knows only whether a replica is ready, and can only start it and ask it to end. In a *calm* world nothing else
+//! happens, so each step must meet tight demands. In the others, random faults hit during the founding and the steps.
+
+mod clients;
+mod demands;
+mod faults;
+mod foundings;
+mod operator;
+mod program;
+mod replica;
+mod service;
+mod setup;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
+
+use futures::future::{Either, join_all, select};
+
+use quorate::types::{SeededRng, Time};
+
+use self::operator::Operator;
+use self::service::Service;
+use self::setup::WorldSetup;
+use crate::{Failure, RegisterCounters, Swarm, SwarmReport, World, WorldConfig};
+
+/// The end of a service's story, because an exemption applies. The exemption is recorded as a coverage point.
+struct Excused;
+
+impl Swarm {
+    /// Runs the world of replicas with seeds that this seed draws. Of the swarm's fields, only `keep` applies. Requires the
+    /// feature `tokio`.
+    #[must_use]
+    pub fn run_replicas(&self, seed: u64) -> SwarmReport {
+        let setup = WorldSetup::draw(&mut SeededRng::seed_from_u64(seed ^ 0x5265_706c_6963_6173));
+        let world = World::with(seed, WorldConfig { keep: self.keep, ..setup.config.clone() });
+        world.inner().hosts.set_conditions(setup.conditions);
+        let services: Vec<_> =
+            setup.services.iter().map(|own| Service::new(&world, own.clone(), setup.conditions)).collect();
+        let outcome = catch_unwind(AssertUnwindSafe(|| world.run(join_all(services.iter().map(operate)))));
+        let outcome = outcome.unwrap_or_else(|panic| Err(Failure::from_panic(world.now(), &*panic)));
+        let size = |own: &setup::Setup| (own.voters as u64, own.replicas.saturating_sub(own.voters) as u64);
+        let report = SwarmReport {
+            seed,
+            hash: world.trace_hash(),
+            servers: setup.services.first().map_or((0, 0), size),
+            kinds: Vec::new(),
+            final_faults: None,
+            stress: None,
+            virtual_time: world.now().since(Time::ZERO),
+            counters: world.counters(),
+            registers: RegisterCounters::default(),
+            failure: outcome.err(),
+            events: world.trace().events(),
+        };
+        world.end();
+        services.iter().for_each(Service::end);
+        report
+    }
+}
+
+/// Runs the story of one service.
+async fn operate(service: &Service) {
+    service.note("setup", || format!("{:?} {:?}", service.setup, service.conditions));
+    let (second, story) = (pin!(service.second_ensemble()), pin!(Operator::new(service).work()));
+    match select(second, story).await {
+        Either::Left(_) => demands::both_ensembles_report(service).await,
+        Either::Right((Ok(()) | Err(Excused), _)) => {}
+    }
+}

@@ -1,0 +1,124 @@
+//! What the operator and the checks know about one replica.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use futures::channel::mpsc;
+
+use quorate::node::NodeConnector;
+use quorate::peer::Ensemble;
+use quorate::types::{ClusterId, Epoch, ServerId, Time};
+
+use crate::Host;
+use crate::checks::Holding;
+
+/// The end of a fault that still lasts.
+pub(super) const NEVER: Time = Time::from_micros(u64::MAX);
+
+/// A machine of a service, with its directory and its process.
+pub(super) struct Replica {
+    pub(super) host: Host,
+    /// Whether the operator wants it to run.
+    pub(super) is_desired: bool,
+    /// The member whose data is in the directory.
+    pub(super) member: Option<(ClusterId, ServerId)>,
+    /// Whether the directory is an older image that no leader has synchronised yet.
+    pub(super) is_restored: bool,
+    /// Whether it has stopped with the advice to empty its directory.
+    pub(super) must_be_emptied: bool,
+    /// When its last partition or pause has ended.
+    pub(super) disturbed_until: Time,
+    pub(super) paused_until: Time,
+    /// The last process.
+    pub(super) process: Process,
+}
+
+/// One run of a replica's program.
+#[derive(Default)]
+pub(super) struct Process {
+    /// The number of earlier runs.
+    pub(super) number: u64,
+    pub(super) started: Time,
+    pub(super) orders: Option<mpsc::UnboundedSender<Order>>,
+    /// The other end of `orders`, until the program takes it.
+    pub(super) inbox: Option<mpsc::UnboundedReceiver<Order>>,
+    /// When its server has started, and that server.
+    pub(super) server: Option<(Time, NodeConnector)>,
+    /// Whether its server was the first of its ensemble.
+    pub(super) is_first_founder: bool,
+    /// Since when its server serves.
+    pub(super) serving_since: Option<Time>,
+    /// The epoch and the members, while its server leads and no change of members is in progress.
+    pub(super) leads: Option<(Epoch, Arc<Ensemble>)>,
+    pub(super) is_ready: bool,
+    /// Whether it has found all writes that were acknowledged before [`Order::FindWrites`].
+    pub(super) has_found_writes: bool,
+    /// What its clients hold, by the number of the resource.
+    pub(super) holdings: BTreeMap<u32, Holding>,
+}
+
+/// What the operator asks a process to do.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Order {
+    Stop,
+    Leave,
+    SetVoters(usize),
+    FindWrites,
+}
+
+impl Replica {
+    pub(super) fn new(host: Host) -> Self {
+        Self {
+            host,
+            is_desired: true,
+            member: None,
+            is_restored: false,
+            must_be_emptied: false,
+            disturbed_until: Time::ZERO,
+            paused_until: Time::ZERO,
+            process: Process::default(),
+        }
+    }
+
+    /// Prepares for a process that starts now.
+    pub(super) fn begin_process(&mut self, now: Time) {
+        let (orders, inbox) = mpsc::unbounded();
+        let number = self.process.number + 1;
+        self.process =
+            Process { number, started: now, orders: Some(orders), inbox: Some(inbox), ..Process::default() };
+        self.paused_until = self.paused_until.min(now);
+    }
+
+    pub(super) fn order(&self, order: Order) {
+        // A process that has ended needs no orders.
+        let _ended = self.process.orders.as_ref().map(|orders| orders.unbounded_send(order));
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.host.is_running() && self.process.is_ready && self.process.serving_since.is_some()
+    }
+
+    /// Returns its id in `cluster`, if its process runs.
+    pub(super) fn running_in(&self, cluster: ClusterId) -> Option<ServerId> {
+        self.member.filter(|(own, _)| *own == cluster && self.host.is_running()).map(|(_, server)| server)
+    }
+}
+
+/// Describes the replica in the message of a violation.
+impl fmt::Display for Replica {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let state = match &self.process {
+            _ if !self.host.is_running() => "is down",
+            Process { server: None, .. } => "waits",
+            Process { serving_since: None, .. } => "does not serve",
+            Process { is_ready: false, .. } => "is not ready",
+            Process { leads: None, .. } => "is ready",
+            Process { .. } => "leads",
+        };
+        match self.member {
+            Some((_, server)) => write!(f, "{} (S{server}) {state}", self.host.name()),
+            None => write!(f, "{} {state}", self.host.name()),
+        }
+    }
+}

@@ -1,0 +1,250 @@
+//! The state of a service, which its operator, its processes and the checks share.
+
+use std::collections::BTreeSet;
+use std::future::poll_fn;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
+
+use quorate::peer::Ensemble;
+use quorate::types::{ClusterId, ServerId, Time};
+
+use super::foundings::Foundings;
+use super::replica::{NEVER, Replica};
+use super::setup::Setup;
+use crate::checks::Holders;
+use crate::host::Conditions;
+use crate::{Actor, Failure, Host, World};
+
+/// The directory of each replica.
+pub(super) const DIR: &str = "data";
+
+/// The number of shards. The lock is the resource with this number.
+pub(super) const SHARDS: u32 = 3;
+
+/// A service. Its replicas are known by their indices. A clone is another handle to the same service.
+#[derive(Clone)]
+pub(super) struct Service(Arc<Parts>);
+
+pub(super) struct Parts {
+    pub(super) world: World,
+    pub(super) setup: Setup,
+    pub(super) conditions: Conditions,
+    /// The checks for each shard, and for the lock.
+    pub(super) holders: Vec<Holders>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    /// Every replica that was ever started.
+    pub(super) replicas: Vec<Replica>,
+    /// The setting `voters` of the processes that start from now on.
+    pub(super) setting: usize,
+    /// How many members should vote.
+    pub(super) voters: usize,
+    pub(super) foundings: Foundings,
+    /// How many directories were lost before an ensemble served.
+    pub(super) lost_while_founding: usize,
+    /// Whether a replica was cloned.
+    pub(super) has_clone: bool,
+    /// The number of writes that were begun.
+    pub(super) writes: u64,
+    pub(super) acknowledged: BTreeSet<u64>,
+    pub(super) last_acknowledged: Time,
+    pub(super) clients_rest: bool,
+    /// The tasks that wait for a second ensemble, or for the clients to rest.
+    pub(super) waiting: Vec<Waker>,
+}
+
+impl Service {
+    pub(super) fn new(world: &World, setup: Setup, conditions: Conditions) -> Self {
+        let holders = (0..=SHARDS)
+            .map(|_| Holders::new(world.inner().checker().clone(), world.inner().executor().clone()));
+        let state = Mutex::new(State { setting: setup.voters, voters: setup.voters, ..State::default() });
+        Self(Arc::new(Parts { world: world.clone(), setup, conditions, holders: holders.collect(), state }))
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
+    }
+
+    /// Calls `work` with a replica. Returns the default value once the service has ended.
+    pub(super) fn with<T: Default>(&self, index: usize, work: impl FnOnce(&mut Replica) -> T) -> T {
+        self.lock().replicas.get_mut(index).map(work).unwrap_or_default()
+    }
+
+    /// Calls `work` with the host of a replica. The state is not locked meanwhile, because the end of a process changes it.
+    pub(super) fn on_host(&self, index: usize, work: impl FnOnce(&Host)) {
+        self.with(index, |replica| Some(replica.host.clone())).inspect(|host| work(host));
+    }
+
+    /// Returns the replicas that the operator wants to run.
+    pub(super) fn desired(&self) -> Vec<usize> {
+        let state = self.lock();
+        state
+            .replicas
+            .iter()
+            .enumerate()
+            .filter(|(_, replica)| replica.is_desired)
+            .map(|(index, _)| index)
+            .collect()
+    }
+
+    /// Returns the zone of a replica, if the replicas name any.
+    pub(super) fn zone_of(&self, index: usize) -> Option<usize> {
+        index.checked_rem(self.setup.zones)
+    }
+
+    /// Kills the process of a replica, and empties its directory.
+    pub(super) fn wipe(&self, index: usize) {
+        self.on_host(index, Host::wipe_disk);
+        self.with(index, |replica| {
+            (replica.member, replica.is_restored, replica.must_be_emptied) = (None, false, false)
+        });
+        let mut state = self.lock();
+        state.lost_while_founding += usize::from(state.foundings.serving().is_none());
+    }
+
+    /// Starts the process of a desired replica, unless it runs.
+    pub(super) fn revive(&self, index: usize) {
+        if !self.with(index, |replica| replica.is_desired && !replica.host.is_running()) {
+            return;
+        }
+        if !self.setup.has_disks || self.with(index, |replica| replica.must_be_emptied) {
+            self.wipe(index);
+        }
+        self.with(index, |replica| replica.begin_process(self.world.now()));
+        self.on_host(index, Host::restart);
+    }
+
+    /// Pauses a replica. A paused process cannot notice that its leases end, so it no longer counts as a holder.
+    pub(super) fn pause(&self, index: usize) {
+        self.with(index, |replica| {
+            (replica.disturbed_until, replica.paused_until) = (NEVER, NEVER);
+            replica.process.holdings.clear();
+        });
+        self.on_host(index, Host::pause);
+    }
+
+    /// Ends the pause and the partitions of a replica.
+    pub(super) fn heal(&self, index: usize) {
+        let now = self.world.now();
+        if self.with(index, |replica| replica.disturbed_until == NEVER) {
+            self.on_host(index, Host::resume);
+            self.on_host(index, Host::rejoin);
+            self.with(index, |replica| {
+                (replica.disturbed_until, replica.paused_until) = (now, replica.paused_until.min(now))
+            });
+        }
+    }
+
+    /// Ends all faults, and starts the desired replicas that do not run.
+    pub(super) fn heal_all(&self) {
+        let count = self.lock().replicas.len();
+        for index in 0..count {
+            self.heal(index);
+            self.revive(index);
+        }
+    }
+
+    /// Waits until `condition` holds, for at most `limit`. Returns whether it holds.
+    pub(super) async fn within(&self, limit: Duration, condition: impl Fn(&State) -> bool) -> bool {
+        let end = self.world.now() + limit;
+        while !condition(&self.lock()) {
+            if self.world.now() >= end {
+                return false;
+            }
+            self.world.sleep(self.conditions.tick).await;
+        }
+        true
+    }
+
+    /// Waits until a second ensemble serves that nothing could prevent.
+    pub(super) async fn second_ensemble(&self) {
+        self.until(|state| state.foundings.has_second()).await;
+    }
+
+    /// Waits until the clients must rest.
+    pub(super) async fn rest(&self) {
+        self.until(|state| state.clients_rest).await;
+    }
+
+    async fn until(&self, condition: impl Fn(&State) -> bool) {
+        let mut known: Option<Waker> = None;
+        poll_fn(|context| {
+            let mut state = self.lock();
+            if condition(&state) {
+                return Poll::Ready(());
+            }
+            if !known.as_ref().is_some_and(|known| known.will_wake(context.waker())) {
+                state.waiting.push(known.insert(context.waker().clone()).clone());
+            }
+            Poll::Pending
+        })
+        .await;
+    }
+
+    /// Fails the world.
+    pub(super) fn violated(&self, invariant: &'static str, what: &str) {
+        let state = self.lock();
+        let shown = state.replicas.iter().filter(|replica| replica.is_desired || replica.host.is_running());
+        let what = format!("{what}; {}", shown.map(Replica::to_string).collect::<Vec<_>>().join(", "));
+        drop(state);
+        self.world.inner().checker().fail(Failure::Violated { at: self.world.now(), invariant, what });
+    }
+
+    pub(super) fn note(&self, kind: &'static str, detail: impl FnOnce() -> String) {
+        self.world.note(Actor::World, kind, &[], || format!("{}: {}", self.setup.domain, detail()));
+    }
+
+    /// Drops the hosts, whose programs would keep the service in memory.
+    pub(super) fn end(&self) {
+        let state = std::mem::take(&mut *self.lock());
+        drop(state);
+    }
+}
+
+impl Deref for Service {
+    type Target = Parts;
+
+    fn deref(&self) -> &Parts {
+        &self.0
+    }
+}
+
+impl State {
+    /// Ends the work of all clients.
+    pub(super) fn rest_clients(&mut self) {
+        self.clients_rest = true;
+        self.waiting.iter().for_each(Waker::wake_by_ref);
+    }
+
+    /// Returns whether all desired replicas are ready.
+    pub(super) fn is_ready(&self) -> bool {
+        self.replicas.iter().filter(|replica| replica.is_desired).all(Replica::is_ready)
+    }
+
+    /// Returns the index of the newest leader of `cluster`, and its members.
+    pub(super) fn leader_of(&self, cluster: ClusterId) -> Option<(usize, &Ensemble)> {
+        let running =
+            self.replicas.iter().enumerate().filter(|(_, replica)| replica.running_in(cluster).is_some());
+        let leaders = running.filter_map(|(index, replica)| Some((index, replica.process.leads.as_ref()?)));
+        leaders.max_by_key(|(_, (epoch, _))| *epoch).map(|(index, (_, members))| (index, &**members))
+    }
+
+    /// Returns the running members of the ensemble: the index and the id of each, and whether it votes. Returns none without a
+    /// leader.
+    pub(super) fn present(&self) -> Vec<(usize, ServerId, bool)> {
+        let Some(cluster) = self.foundings.serving() else { return Vec::new() };
+        let Some((_, members)) = self.leader_of(cluster) else { return Vec::new() };
+        let member = |(index, replica): (usize, &Replica)| {
+            let server = replica.running_in(cluster)?;
+            Some((index, server, members.member(server)?.voting))
+        };
+        self.replicas.iter().enumerate().filter_map(member).collect()
+    }
+}

@@ -1,0 +1,135 @@
+//! What a seed draws before its world starts.
+
+use std::time::Duration;
+
+use quorate::peer::Limits;
+use quorate::types::SeededRng;
+
+use crate::disk::DiskLoss;
+use crate::host::{Addresses, Conditions};
+use crate::{Latency, StorageConfig, WorldConfig};
+
+pub(super) struct WorldSetup {
+    pub(super) config: WorldConfig,
+    pub(super) conditions: Conditions,
+    /// The service, and perhaps a neighbour that has the same secret and its own seeds.
+    pub(super) services: Vec<Setup>,
+}
+
+/// How a service is deployed.
+#[derive(Clone, Debug)]
+pub(super) struct Setup {
+    /// The name that resolves to all its replicas.
+    pub(super) domain: &'static str,
+    pub(super) replicas: usize,
+    pub(super) voters: usize,
+    /// Whether a replica keeps its directory when its process ends.
+    pub(super) has_disks: bool,
+    /// Whether a replica's address is the name of its host, and not its IP address.
+    pub(super) uses_host_names: bool,
+    pub(super) uses_tls: bool,
+    /// The number of zones, or 0 if the replicas name none.
+    pub(super) zones: usize,
+    pub(super) replace_after: Option<Duration>,
+    /// Whether replicas that start after the first write must not found an ensemble.
+    pub(super) forbids_second_founding: bool,
+    /// How often the operator asks a starting replica whether it is ready.
+    pub(super) probe_period: Duration,
+    pub(super) session_timeout: Duration,
+    /// The number of transactions between two snapshots, if it is not the default.
+    snapshot_every: Option<u64>,
+    pub(super) uses_recipes: bool,
+    /// Whether no random faults happen.
+    pub(super) is_calm: bool,
+    /// The number of the operator's steps.
+    pub(super) steps: u64,
+}
+
+impl WorldSetup {
+    pub(super) fn draw(rng: &mut SeededRng) -> Self {
+        let (has_neighbour, is_named, uses_tls) = (rng.chance(1, 7), rng.chance(1, 3), rng.chance(1, 16));
+        let mut services = vec![Setup { uses_tls, ..Setup::draw(rng) }];
+        if has_neighbour {
+            let (replicas, voters) = pick(rng, [(2, 1), (3, 3)]);
+            let small = Setup { replicas, voters, uses_recipes: false, ..Setup::draw(rng) };
+            services.push(Setup { domain: "neighbour", uses_tls, ..small });
+            services.iter_mut().for_each(|service| service.uses_host_names &= rng.chance(1, 4));
+        }
+        let addresses = pick(rng, [Addresses::New, Addresses::New, Addresses::Kept, Addresses::Reused]);
+        // An outdated record of a reused address makes a seed lead to the neighbour. Only names keep the two apart then.
+        let may_lag = !has_neighbour || is_named;
+        let conditions = Conditions {
+            tick: millis(pick(rng, [5, 25, 25, 25])),
+            addresses: if has_neighbour { Addresses::Reused } else { addresses },
+            name_latency: millis(if rng.chance(1, 6) { pick(rng, [30, 400, 2_500]) } else { 0 }),
+            name_lag: millis(if may_lag && rng.chance(1, 8) { pick(rng, [200, 2_000]) } else { 0 }),
+            machines_vanish: rng.chance(1, 3),
+        };
+        let loss = pick(rng, [DiskLoss::Ordered, DiskLoss::Adversarial]);
+        let config = WorldConfig {
+            disk_latency: Latency { spread: Duration::from_micros(1 << rng.below(15)), ..Latency::default() },
+            files: StorageConfig { loss, ..StorageConfig::default() },
+            time_limit: Duration::from_secs(3_600),
+            ..WorldConfig::without_servers()
+        };
+        Self { config, conditions, services }
+    }
+}
+
+impl Setup {
+    fn draw(rng: &mut SeededRng) -> Self {
+        let voters = pick(rng, [1, 1, 3, 3, 3, 3, 3, 5]);
+        let has_disks = rng.chance(1, 2);
+        Self {
+            domain: "app",
+            replicas: (voters + pick(rng, [0, 0, 0, 0, 0, 1, 1, 1, 2, 3, 3, 6])).min(9),
+            voters,
+            has_disks,
+            uses_host_names: rng.chance(1, 3),
+            uses_tls: false,
+            zones: pick(rng, [0, 0, 0, 2, 3]),
+            replace_after: Some(Duration::from_secs(pick(rng, [8, 20, 60])))
+                .filter(|_| !has_disks || rng.chance(7, 8)),
+            forbids_second_founding: rng.chance(1, 3),
+            probe_period: millis(pick(rng, [25, 100, 500])),
+            session_timeout: Duration::from_secs(pick(rng, [2, 4, 10])),
+            snapshot_every: rng.chance(1, 3).then(|| 16 << rng.below(4)),
+            uses_recipes: rng.chance(1, 3),
+            is_calm: rng.chance(1, 2),
+            steps: 1 + rng.below(3),
+        }
+    }
+
+    pub(super) fn limits(&self) -> Limits {
+        let mut limits = Limits::default();
+        limits.snapshot_every = self.snapshot_every.unwrap_or(limits.snapshot_every);
+        limits
+    }
+}
+
+/// Draws one of `choices`.
+pub(super) fn pick<T: Copy, const N: usize>(rng: &mut SeededRng, choices: [T; N]) -> T {
+    #[expect(
+        clippy::indexing_slicing,
+        reason = "the index is below the length, and no caller has an empty list"
+    )]
+    choices[below(rng, N)]
+}
+
+/// Draws a number below `bound`.
+pub(super) fn below(rng: &mut SeededRng, bound: usize) -> usize {
+    rng.below(bound as u64) as usize
+}
+
+/// Draws a duration up to `longest`. Short ones are as likely as long ones, on a logarithmic scale.
+pub(super) fn up_to(rng: &mut SeededRng, longest: Duration) -> Duration {
+    Duration::from_micros(rng.below(longest.as_micros() as u64) >> rng.below(8))
+}
+
+pub(super) const fn millis(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+pub(super) const fn seconds(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
