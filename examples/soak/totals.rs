@@ -25,6 +25,8 @@ pub struct Totals {
     checks: u64,
     faults: BTreeMap<&'static str, u64>,
     points: BTreeMap<CoveragePoint, u64>,
+    /// For each exemption: the seeds of the worlds that it excused.
+    excused: BTreeMap<CoveragePoint, Vec<u64>>,
     /// How many frames were lost, duplicated and reordered.
     frames: [u64; 3],
     /// The seeds that failed.
@@ -55,6 +57,9 @@ impl Totals {
         }
         for (point, count) in &counters.coverage {
             *self.points.entry(*point).or_default() += count;
+            if point.is_exemption() {
+                self.excused.entry(*point).or_default().extend((*count > 0).then_some(report.seed));
+            }
         }
     }
 
@@ -144,6 +149,10 @@ impl Totals {
         lines.push("coverage points, by hits:".to_owned());
         lines.extend(self.points.iter().map(|(point, hits)| {
             format!("  {hits:>10}  {point}{}", if *hits == 0 { "  <- never" } else { "" })
+        }));
+        lines.push("exemptions, by the worlds that they excused, with the first seeds:".to_owned());
+        lines.extend(self.excused.iter().map(|(point, seeds)| {
+            format!("  {:>10}  {point} {:?}", seeds.len(), seeds.get(..3).unwrap_or(seeds))
         }));
         lines.push(format!("failed: {} {:?}", self.failed.len(), self.failed));
         lines.join("\n")

@@ -82,6 +82,8 @@ pub(crate) struct ServerView {
     pub(crate) pending: Option<WriteBatch>,
     /// `None` while the server is down.
     pub(crate) status: Option<Status>,
+    /// How many processes of the server have ended.
+    pub(crate) exits: u64,
     /// The zxid up to which the server's committed history was compared with the `Ghost` sequence.
     pub(crate) compared: Zxid,
     /// Whether the server's disk may have lost durable data since the server was last synced.
@@ -209,7 +211,7 @@ impl Cluster {
                 ..
             } => self.largest_led_epoch = self.largest_led_epoch.max(*epoch),
             ServerEvent::Sends { .. } | ServerEvent::Shown(_) | ServerEvent::Flipped => {}
-            ServerEvent::Down => view.status = None,
+            ServerEvent::Down => (view.status, view.exits) = (None, view.exits + 1),
             ServerEvent::Damaged => view.damaged = true,
             ServerEvent::Unmounted => {
                 let (durable, pending) = (view.durable.clone(), view.pending.take());

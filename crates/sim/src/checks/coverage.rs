@@ -93,13 +93,39 @@ points! {
     RestoredEnsembleWrites = "a restored or recovered ensemble acknowledges a write",
     FoundedUnaware = "servers that reach no data found a second ensemble, which nothing can prevent",
     HistoryForks = "a second history begins while the newer copies are out of reach, which nothing can prevent",
+    HistoryRestored = "an operator goes back in the history by a restore or a recovery",
+    RestoreRepeatsEpoch = "a second restore without a minimum epoch repeats an epoch",
+    HolderOutlastsRestore = "a holder from before a restore meets a new one",
+    HolderOutlastsSession = "a holder meets its successor just after a clock was wrong",
+    ProgressNotDemanded = "operators may have lost acknowledged writes, so no progress is demanded",
 }
 
 impl CoveragePoint {
     /// Returns whether the situation is so rare that a few hundred seeds may not reach it.
     #[must_use]
     pub const fn is_rare(self) -> bool {
-        matches!(self, Self::PromiseNewer | Self::EphemeralsEndInParts)
+        matches!(
+            self,
+            Self::PromiseNewer
+                | Self::EphemeralsEndInParts
+                | Self::HolderOutlastsRestore
+                | Self::HolderOutlastsSession
+        )
+    }
+
+    /// Returns whether the point is an exemption: a situation in which a check cannot hold, and is therefore left out.
+    #[must_use]
+    pub const fn is_exemption(self) -> bool {
+        matches!(
+            self,
+            Self::FoundedUnaware
+                | Self::HistoryForks
+                | Self::HistoryRestored
+                | Self::RestoreRepeatsEpoch
+                | Self::HolderOutlastsRestore
+                | Self::HolderOutlastsSession
+                | Self::ProgressNotDemanded
+        )
     }
 }
 

@@ -3,10 +3,11 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use quorate::peer::{Answer, Output, PeerEvent, Reply, Role};
-use quorate::types::{EnsembleId, Epoch, LogOp, ServerId, Time, WriteBatch, Zxid};
+use quorate::peer::{Answer, Input, Output, PeerEvent, Reply, Role};
+use quorate::types::{EnsembleId, Epoch, LogOp, Password, ServerId, Time, WriteBatch, Zxid};
 
 use crate::checks::cluster::{CopyFacts, Replacement};
+use crate::checks::forks::Forks;
 use crate::checks::{Checker, Cluster, Coverage, Holders, Reach, forks};
 use crate::{CoveragePoint, Failure};
 
@@ -34,6 +35,9 @@ struct EnsemblesState {
     all: Vec<Founded>,
     /// For each elected server: what would justify a founding by it.
     leaders: BTreeMap<ServerId, Reason>,
+    /// For each connection, in order: the password of its session, and the ensemble of its server.
+    sessions: Vec<(Password, EnsembleId)>,
+    forks: Forks,
 }
 
 struct Founded {
@@ -70,15 +74,44 @@ impl Ensembles {
         self.state.lock().all.iter().filter(|founded| founded.began.is_some()).count()
     }
 
+    /// Returns the ensemble that last accepted the session with this password. Session ids can repeat between ensembles.
+    pub(crate) fn of_session(&self, password: Password) -> Option<EnsembleId> {
+        self.state
+            .lock()
+            .sessions
+            .iter()
+            .rfind(|(known, _)| *known == password)
+            .map(|(_, ensemble)| *ensemble)
+    }
+
     /// Handles the end of a turn in which `server` leads or bids.
     pub(super) fn leads(&self, server: ServerId) {
-        if self.checker.with_cluster(|cluster| forks::is_unavoidable(cluster, &self.reach, server)) {
-            self.checker.allow_fork();
+        if self.update_forks(|forks, cluster| forks.leads(cluster, &self.reach, server)) {
+            self.checker.fork();
         }
     }
 
+    pub(super) fn input(&self, server: ServerId, input: &Input) {
+        self.update_forks(|forks, cluster| forks.input(cluster, server, input));
+    }
+
+    fn update_forks<T>(&self, update: impl FnOnce(&mut Forks, &Cluster) -> T) -> T {
+        let forks = &mut self.state.lock().forks;
+        let was_excused = forks.is_excused();
+        let result = self.checker.with_cluster(|cluster| update(forks, cluster));
+        if forks.is_excused() != was_excused {
+            self.checker.allow_fork(forks.is_excused());
+        }
+        result
+    }
+
     pub(super) fn output(&self, at: Time, server: ServerId, output: &Output) {
+        self.update_forks(|forks, cluster| forks.output(cluster, &self.reach, server, output));
         match output {
+            Output::Connected(connected) => {
+                let session = self.ensemble_of(server).map(|ensemble| (connected.password, ensemble));
+                self.state.lock().sessions.extend(session);
+            }
             Output::Event(PeerEvent::RoleChanged { role, .. }) => {
                 let mut state = self.state.lock();
                 state.leaders.remove(&server);
@@ -139,7 +172,7 @@ impl Ensembles {
             (_, None) => Ok(()),
             (Reason::Unaware, Some(_)) => {
                 self.coverage.sometimes(CoveragePoint::FoundedUnaware);
-                self.holders.tokens_are_forgotten();
+                self.holders.tokens_are_unknown_to(id);
                 Ok(())
             }
             (Reason::None, Some(rival)) => {
@@ -166,7 +199,8 @@ impl Ensembles {
                 continue;
             }
             if is_restored && copy.source != Some(old.id) && copy.min_epoch <= old.logged.epoch() {
-                self.holders.tokens_are_forgotten();
+                self.coverage.sometimes(CoveragePoint::RestoreRepeatsEpoch);
+                self.holders.tokens_are_unknown_to(new.id);
             } else if old.began.is_some() {
                 return Err((
                     "TokensGrow",

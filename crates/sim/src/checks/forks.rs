@@ -1,25 +1,172 @@
-//! The situations in which no quorum can prevent a second history, because the servers that elect a leader cannot know of
+//! The elections in which no quorum can prevent a second history, because the servers that elect the leader cannot know of
 //! the first one.
 
-use quorate::types::{ServerId, Zxid};
+use std::collections::BTreeMap;
+
+use quorate::peer::{Input, Message, Output, PeerEvent, Role};
+use quorate::types::{Epoch, LogOp, ServerId, Zxid};
+use quorate::zab::{Body, LinkId, Promise, ZabMessage};
 
 use crate::checks::{Cluster, Reach, Replacement, ServerView};
 
-/// Returns whether an operator's mistake may make `leader` start a second history. That is so in three cases:
+/// Decides whether a second history is excused now.
 ///
-/// * An emptied server runs, and the leader neither has nor reaches any data.
-/// * A server runs from an older image, and the leader does not reach the newest copy.
-/// * An emptied server runs, the leader has never learned the id of that server's earlier data, and it does not reach
-///   the newest copy. The leader cannot tell such a server from a new one.
-pub(super) fn is_unavoidable(cluster: &Cluster, reach: &Reach, leader: ServerId) -> bool {
-    let Some(own) = cluster.servers.get(&leader).map(|view| &view.requested) else { return false };
-    let mut running = cluster.servers.iter().filter(|(_, view)| view.status.is_some());
-    running.any(|(server, view)| match view.replacement {
-        Some(Replacement::Emptied) if own.tip() == Zxid::ZERO => !reaches_data(cluster, reach, leader),
-        Some(Replacement::Emptied) if own.membership.disks.contains_key(server) => false,
-        Some(Replacement::Emptied | Replacement::OlderImage) => !reaches_newest_copy(cluster, reach, leader),
-        Some(Replacement::Copy(_)) | None => false,
-    })
+/// An election is excused if its quorum contains a server that [has lost data unnoticed](Knowledge::may_fork). The loss may
+/// show only later, so the excuse lasts until [no other history can win](is_settled).
+#[derive(Default)]
+pub(super) struct Forks {
+    servers: BTreeMap<ServerId, Knowledge>,
+    /// While an election is excused: the first epoch whose leader can end the excuse.
+    excused_until: Option<Epoch>,
+}
+
+/// What the process of a server has learned from the others.
+#[derive(Default)]
+struct Knowledge {
+    /// The value of [`ServerView::exits`] while this process runs.
+    exits: u64,
+    /// The last link that the server has opened to a leader.
+    link: Option<LinkId>,
+    /// For each voter: a committed entry that it has acknowledged, as leaders have reported.
+    acknowledged: BTreeMap<ServerId, Zxid>,
+    /// Whether the server leads or bids.
+    leads: bool,
+    /// While the server leads: the learners that have accepted its epoch, each with the end of its history.
+    learners: BTreeMap<ServerId, Zxid>,
+    /// While the server leads: the last epoch that a quorum has promised it.
+    elected: Option<Epoch>,
+    /// Whether the server leads with a quorum that may start a second history.
+    is_excused: bool,
+}
+
+impl Forks {
+    /// Returns whether a second history is excused now.
+    pub(super) fn is_excused(&self) -> bool {
+        self.excused_until.is_some()
+    }
+
+    pub(super) fn input(&mut self, cluster: &Cluster, server: ServerId, input: &Input) {
+        let Input::Message { from, message: Message::Zab(message) } = input else { return };
+        let Some((view, known)) = self.knowledge(cluster, server) else { return };
+        match &message.body {
+            Body::AckEpoch(ack) if ack.epoch == view.requested.accepted && ack.promise != Promise::Newer => {
+                known.learners.insert(*from, ack.lineage.tip());
+            }
+            Body::Acknowledged(voters) if known.link == Some(message.link) => {
+                let Some(status) = view.status.as_ref().filter(|status| status.serving) else { return };
+                for (voter, zxid) in voters {
+                    let entry = known.acknowledged.entry(*voter).or_default();
+                    *entry = status.applied.min(*zxid).max(*entry);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn output(&mut self, cluster: &Cluster, reach: &Reach, server: ServerId, output: &Output) {
+        let Some((_, known)) = self.knowledge(cluster, server) else { return };
+        match output {
+            Output::Event(PeerEvent::RoleChanged { role, .. }) => {
+                known.learners.clear();
+                (known.leads, known.elected, known.is_excused) = (*role == Role::Leading, None, false);
+            }
+            Output::Send { message: Message::Zab(ZabMessage { link, body: Body::Join(_), .. }), .. } => {
+                known.link = Some(*link);
+            }
+            _ => {}
+        }
+        if let Some(epoch) = begun_epoch(output).filter(|_| known.leads)
+            && known.elected.replace(epoch) != Some(epoch)
+            && known.may_fork(cluster, reach, server)
+        {
+            known.is_excused = true;
+            // The leader may repeat an epoch, whose first history then remains a rival.
+            self.excused_until = self.excused_until.max(cluster.largest_led_epoch.next());
+        }
+    }
+
+    /// Handles the end of a turn in which `server` leads or bids. Returns whether it serves an excused second history.
+    pub(super) fn leads(&mut self, cluster: &Cluster, reach: &Reach, server: ServerId) -> bool {
+        let Some((view, known)) = self.knowledge(cluster, server) else { return false };
+        // A leader that was replaced gets a quorum again if a server forgets its promise to the successor.
+        let may_fork = known.elected.is_some() && known.may_fork(cluster, reach, server);
+        known.is_excused |= may_fork;
+        let has_lost = known.is_excused
+            && view.status.as_ref().is_some_and(|status| status.serving)
+            && !view.requested.covers(cluster.ghost.last());
+        if may_fork {
+            self.excused_until = self.excused_until.max(Some(cluster.largest_led_epoch));
+        }
+        self.excused_until.take_if(|epoch| is_settled(cluster, server, *epoch));
+        has_lost && self.is_excused()
+    }
+
+    fn knowledge<'a>(
+        &mut self,
+        cluster: &'a Cluster,
+        server: ServerId,
+    ) -> Option<(&'a ServerView, &mut Knowledge)> {
+        let (view, known) = (cluster.servers.get(&server)?, self.servers.entry(server).or_default());
+        if known.exits != view.exits {
+            *known = Knowledge { exits: view.exits, ..Knowledge::default() };
+        }
+        Some((view, known))
+    }
+}
+
+impl Knowledge {
+    /// Returns whether the quorum of `leader` may start a second history. That is so if it contains one of these:
+    ///
+    /// * An emptied server, while the leader neither has nor reaches any data.
+    /// * An older image, while the leader does not reach the newest copy. The image has all entries of which the leader
+    ///   knows that the server has acknowledged them.
+    /// * An emptied server whose earlier disk id the leader has never learned, while the leader does not reach the newest
+    ///   copy. The leader cannot tell such a server from a new one.
+    fn may_fork(&self, cluster: &Cluster, reach: &Reach, leader: ServerId) -> bool {
+        let Some(own) = cluster.servers.get(&leader).map(|view| &view.requested) else { return false };
+        let is_voter = |server| cluster.quorum_of(leader).is_none_or(|quorum| quorum.is_voter(server));
+        self.learners.iter().chain([(&leader, &Zxid::MAX)]).any(|(server, tip)| {
+            match cluster.servers.get(server).and_then(|view| view.replacement) {
+                Some(Replacement::Copy(_)) | None => false,
+                Some(_) if !is_voter(*server) => false,
+                Some(Replacement::Emptied) if own.tip() == Zxid::ZERO => {
+                    !reaches_data(cluster, reach, leader)
+                }
+                Some(Replacement::Emptied) if own.membership.disks.contains_key(server) => false,
+                Some(Replacement::OlderImage) if self.acknowledged.get(server) > Some(tip) => false,
+                Some(_) => !reaches_newest_copy(cluster, reach, leader),
+            }
+        })
+    }
+}
+
+/// Returns the epoch that a leader's output shows to be promised by a quorum.
+fn begun_epoch(output: &Output) -> Option<Epoch> {
+    match output {
+        Output::Send {
+            message: Message::Zab(ZabMessage { body: Body::NewLeader { epoch, .. }, .. }),
+            ..
+        } => Some(*epoch),
+        Output::Persist { batch, .. } => batch.ops.iter().find_map(|op| match op {
+            LogOp::CurrentEpoch(epoch) => Some(*epoch),
+            _ => None,
+        }),
+        _ => None,
+    }
+}
+
+/// Returns whether `leader` is established in `epoch` or later, and no other server leads or has a history of a later epoch.
+fn is_settled(cluster: &Cluster, leader: ServerId, epoch: Epoch) -> bool {
+    let own = cluster.servers.get(&leader).and_then(|view| view.status.as_ref());
+    let Some(own) = own.filter(|own| own.serving) else { return false };
+    let is_rival = |view: &ServerView| {
+        view.requested.current > own.epoch
+            || view
+                .status
+                .as_ref()
+                .is_some_and(|status| status.role == Role::Leading && status.server != leader)
+    };
+    own.epoch >= epoch.max(cluster.largest_led_epoch) && !cluster.servers.values().any(is_rival)
 }
 
 /// Returns whether `server` reaches another server that has data.
@@ -44,7 +191,7 @@ fn reaches_newest_copy(cluster: &Cluster, reach: &Reach, server: ServerId) -> bo
 
 #[cfg(test)]
 mod tests {
-    use quorate::types::{Epoch, SeededRng};
+    use quorate::types::SeededRng;
 
     use super::*;
     use crate::{Executor, KeptEvents, Network, Trace};

@@ -4,16 +4,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use quorate::types::{Epoch, Zxid};
+use quorate::types::{EnsembleId, Epoch, Time, Zxid};
 
-use crate::checks::Checker;
-use crate::{Executor, Failure, Fault};
+use crate::checks::{Checker, Coverage};
+use crate::{Actor, CoveragePoint, Executor, Failure, Fault};
 
 /// The rates, in millionths, between which all clocks must stay for a lock to have one holder.
 pub(crate) const CLOCK_RATES: RangeInclusive<u64> = 900_000..=1_100_000;
+
+/// How long a contender's lease can last on a slow clock. A wrong clock excuses two holders for this long.
+const LONGEST_LEASE: Duration = Duration::from_secs(4);
 
 /// Checks two invariants. A clone is another handle to the same state.
 ///
@@ -30,27 +34,40 @@ pub(crate) struct Holders {
 
 #[derive(Default)]
 struct HoldersState {
-    tokens: BTreeSet<Zxid>,
-    /// For each resource: the token of its last holder, and that holder's process unless it has left.
-    resources: BTreeMap<String, (Zxid, Option<u64>)>,
+    /// Everything that clients have acquired, in order.
+    grants: Vec<Grant>,
+    /// The ensemble that each process uses, if that is known.
+    ensembles: BTreeMap<u64, Option<EnsembleId>>,
     /// The tokens up to this one are from before the last restore.
     restored_after: Zxid,
-    /// Whether the ensemble cannot know which tokens were given.
-    has_forgotten: bool,
-    /// Whether a clock has jumped, or has left [`CLOCK_RATES`].
-    has_wrong_clock: bool,
+    /// The ensembles that cannot know which tokens the others have given.
+    unaware: BTreeSet<EnsembleId>,
+    /// The processes whose clocks are outside [`CLOCK_RATES`].
+    wrong_clocks: BTreeSet<Actor>,
+    /// When the last lease ends that a jump or a corrected rate may have made too long.
+    wrong_leases_end: Time,
 }
 
-/// The largest token that had been given when a client asked for a resource.
+struct Grant {
+    process: u64,
+    ensemble: Option<EnsembleId>,
+    resource: String,
+    token: Zxid,
+    is_held: bool,
+}
+
+/// The number of tokens that had been given when a client asked for a resource.
 #[derive(Clone, Copy)]
-pub(crate) struct Asked(Zxid);
+pub(crate) struct Asked(usize);
 
 /// A client that acts as a holder, until this value is dropped.
 pub(crate) struct Holding {
     holders: Holders,
-    resource: String,
-    token: Zxid,
+    /// The index in `grants`.
+    grant: usize,
 }
+
+type Violation = (&'static str, String);
 
 impl Holders {
     pub(crate) fn new(checker: Checker, executor: Executor) -> Self {
@@ -59,28 +76,52 @@ impl Holders {
 
     /// Records that a client is about to ask for a resource.
     pub(crate) fn ask(&self) -> Asked {
-        Asked(self.state.lock().tokens.last().copied().unwrap_or_default())
+        Asked(self.state.lock().grants.len())
+    }
+
+    /// Records which ensemble gives a process its next tokens.
+    pub(crate) fn uses_ensemble(&self, process: u64, ensemble: Option<EnsembleId>) {
+        self.state.lock().ensembles.insert(process, ensemble);
     }
 
     /// Checks a client that begins to act as a holder.
     pub(crate) fn enter(&self, process: u64, resource: &str, asked: Asked, token: Zxid) -> Holding {
-        let checked = self.state.lock().enter(process, resource, asked, token);
+        let (at, mut state) = (self.executor.now(), self.state.lock());
+        let ensemble = state.ensembles.get(&process).copied().flatten();
+        let new = Grant { process, ensemble, resource: resource.to_owned(), token, is_held: true };
+        let checked =
+            state.check_token(&new, asked).and_then(|()| state.check_turn(at, &new, self.checker.coverage()));
+        let grant = state.grants.len();
+        state.grants.push(new);
+        drop(state);
         if let Err((invariant, what)) = checked
             && !self.checker.has_forked()
         {
             let what = format!("C{process} holds {resource} with the token {token}, {what}");
-            self.checker.fail_always(Failure::Violated { at: self.executor.now(), invariant, what });
+            self.checker.fail_always(Failure::Violated { at, invariant, what });
         }
-        Holding { holders: self.clone(), resource: resource.to_owned(), token }
+        Holding { holders: self.clone(), grant }
     }
 
     /// Records a fault that had an effect.
     pub(crate) fn fault(&self, fault: Fault) {
-        self.state.lock().has_wrong_clock |= match fault {
-            Fault::ClockRate(_, rate) | Fault::ClientClockRate(_, rate) => !CLOCK_RATES.contains(&rate),
+        let mut state = self.state.lock();
+        let mut corrects = |actor, rate| {
+            if CLOCK_RATES.contains(&rate) {
+                return state.wrong_clocks.remove(&actor);
+            }
+            state.wrong_clocks.insert(actor);
+            false
+        };
+        let was_wrong = match fault {
+            Fault::ClockRate(server, rate) => corrects(Actor::Server(server), rate),
+            Fault::ClientClockRate(process, rate) => corrects(Actor::Client(process), rate),
             Fault::ClockJump(..) => true,
             _ => false,
         };
+        if was_wrong {
+            state.wrong_leases_end = self.executor.now() + LONGEST_LEASE;
+        }
     }
 
     /// Records that a restored ensemble has begun to serve in `epoch`. It may not know the holders of the old ensemble,
@@ -90,47 +131,63 @@ impl Holders {
         state.restored_after = state.restored_after.max(Zxid::new(epoch, 0));
     }
 
-    /// Ends the checks, because the ensemble cannot know which tokens were given.
-    pub(super) fn tokens_are_forgotten(&self) {
-        self.state.lock().has_forgotten = true;
+    /// Records that `ensemble` cannot know which tokens the others give. Its own tokens are still compared with each other.
+    pub(super) fn tokens_are_unknown_to(&self, ensemble: EnsembleId) {
+        self.state.lock().unaware.insert(ensemble);
     }
 }
 
 impl HoldersState {
-    fn enter(
-        &mut self,
-        process: u64,
-        resource: &str,
-        Asked(floor): Asked,
-        token: Zxid,
-    ) -> Result<(), (&'static str, String)> {
-        if self.has_forgotten {
-            return Ok(());
+    /// Returns whether the ensemble that gives `new` can know of `old`.
+    fn can_know(&self, old: &Grant, new: &Grant) -> bool {
+        match (old.ensemble, new.ensemble) {
+            (Some(old), Some(new)) => old == new || ![old, new].iter().any(|id| self.unaware.contains(id)),
+            _ => self.unaware.is_empty(),
         }
-        if !self.tokens.insert(token) {
-            return Err(("TokensGrow", "which was given before".to_owned()));
+    }
+
+    fn check_token(&self, new: &Grant, Asked(asked): Asked) -> Result<(), Violation> {
+        for (index, old) in self.grants.iter().enumerate().filter(|(_, old)| self.can_know(old, new)) {
+            if new.token == old.token {
+                return Err(("TokensGrow", "which was given before".to_owned()));
+            }
+            if new.token < old.token && index < asked {
+                return Err(("TokensGrow", format!("although {} was given before it asked", old.token)));
+            }
         }
-        if token < floor {
-            return Err(("TokensGrow", format!("although {floor} was given before it asked")));
+        Ok(())
+    }
+
+    /// Checks that the earlier holders of the resource have left, and had smaller tokens.
+    fn check_turn(&self, at: Time, new: &Grant, coverage: &Coverage) -> Result<(), Violation> {
+        let earlier =
+            self.grants.iter().filter(|old| old.resource == new.resource && self.can_know(old, new));
+        for old in earlier.filter(|old| old.is_held || new.token < old.token) {
+            if let Some(exemption) = self.exemption(at, old, new) {
+                coverage.sometimes(exemption);
+            } else if old.is_held {
+                return Err(("OneHolder", format!("while C{} holds it with {}", old.process, old.token)));
+            } else {
+                return Err(("TokensGrow", format!("after a holder with {}", old.token)));
+            }
         }
-        if self.has_wrong_clock || token <= self.restored_after {
-            return Ok(());
+        Ok(())
+    }
+
+    /// Returns what excuses a conflict between two holders.
+    fn exemption(&self, at: Time, old: &Grant, new: &Grant) -> Option<CoveragePoint> {
+        if old.token.min(new.token) <= self.restored_after {
+            return Some(CoveragePoint::HolderOutlastsRestore);
         }
-        let last = self.resources.insert(resource.to_owned(), (token, Some(process)));
-        match last.filter(|(last, _)| *last > self.restored_after) {
-            Some((last, Some(other))) => Err(("OneHolder", format!("while C{other} holds it with {last}"))),
-            Some((last, None)) if token < last => Err(("TokensGrow", format!("after a holder with {last}"))),
-            _ => Ok(()),
-        }
+        let is_clock_wrong = !self.wrong_clocks.is_empty() || at < self.wrong_leases_end;
+        is_clock_wrong.then_some(CoveragePoint::HolderOutlastsSession)
     }
 }
 
 impl Drop for Holding {
     fn drop(&mut self) {
-        let mut state = self.holders.state.lock();
-        if let Some((_, holder)) = state.resources.get_mut(&self.resource).filter(|last| last.0 == self.token)
-        {
-            *holder = None;
+        if let Some(grant) = self.holders.state.lock().grants.get_mut(self.grant) {
+            grant.is_held = false;
         }
     }
 }
@@ -178,6 +235,32 @@ mod tests {
                 overlap(holders);
             });
             assert_eq!(found, expected, "{server} and {client}");
+        }
+    }
+
+    #[test]
+    fn clock_that_jumps_excuses_two_holders_only_until_the_leases_end() {
+        for (pause, expected) in [(LONGEST_LEASE / 2, None), (LONGEST_LEASE, Some("OneHolder"))] {
+            let found = violated(|holders| {
+                holders.fault(Fault::ClockJump(ServerId::new(1), LONGEST_LEASE));
+                holders.executor.at(Time::ZERO + pause, || {});
+                while holders.executor.step(Time::ZERO + pause).unwrap() != crate::Step::Idle {}
+                overlap(holders);
+            });
+            assert_eq!(found, expected);
+        }
+    }
+
+    #[test]
+    fn ensemble_that_cannot_know_of_another_still_has_one_holder() {
+        for (first, expected) in [(1, None), (2, Some("OneHolder"))] {
+            let found = violated(|holders| {
+                holders.tokens_are_unknown_to(EnsembleId::new(2));
+                holders.uses_ensemble(0, Some(EnsembleId::new(first)));
+                holders.uses_ensemble(1, Some(EnsembleId::new(2)));
+                overlap(holders);
+            });
+            assert_eq!(found, expected);
         }
     }
 

@@ -60,6 +60,7 @@ use crate::Failure;
 pub(crate) struct Checker {
     state: Arc<Mutex<CheckerState>>,
     failed: Arc<AtomicBool>,
+    coverage: Coverage,
 }
 
 struct CheckerState {
@@ -80,23 +81,30 @@ struct CheckerState {
 enum Scope {
     /// All checks apply.
     All,
-    /// All checks apply, but a violation of the one history leads to `Forked`.
+    /// All checks apply, but an [`Invariant`] that finds a second history leads to `Forked`.
     MayFork,
     /// The history is not checked, because an operator has restored or recovered a server.
     Restored,
-    /// Neither the history nor tokens are checked, because an [unavoidable](forks::is_unavoidable) fork has happened.
+    /// Neither the history nor tokens are checked, because an [excused](forks::Forks) fork has happened.
     Forked,
     /// Nothing is checked, because a test makes up the data of servers.
     Nothing,
 }
 
 impl Scope {
-    /// Handles the violation of an invariant, and returns whether it is a failure.
-    fn is_failure(&mut self, needs_one_history: bool) -> bool {
-        if *self == Self::MayFork && needs_one_history {
-            *self = Self::Forked;
+    /// Handles the violation of an [`Invariant`], and returns whether it is a failure.
+    fn is_failure(&mut self, needs_one_history: bool, coverage: &Coverage) -> bool {
+        if needs_one_history {
+            self.fork(coverage);
         }
         self.includes(needs_one_history)
+    }
+
+    fn fork(&mut self, coverage: &Coverage) {
+        if *self == Self::MayFork {
+            *self = Self::Forked;
+            coverage.sometimes(CoveragePoint::HistoryForks);
+        }
     }
 
     fn includes(self, needs_one_history: bool) -> bool {
@@ -125,7 +133,13 @@ impl Checker {
             checks: 0,
             waiting: Vec::new(),
         };
-        Self { state: Arc::new(Mutex::new(state)), failed: Arc::default() }
+        Self { state: Arc::new(Mutex::new(state)), failed: Arc::default(), coverage: Coverage::new() }
+    }
+
+    /// Returns the coverage points of the world. A check that applies an [exemption](CoveragePoint::is_exemption) records
+    /// it there.
+    pub(crate) fn coverage(&self) -> &Coverage {
+        &self.coverage
     }
 
     /// Adds an invariant.
@@ -151,7 +165,7 @@ impl Checker {
         *checks += 1;
         let count_before = cluster.ghost.len();
         let handlers = handlers.get(ServerEventKind::from(event) as usize).map_or(&[][..], Vec::as_slice);
-        let checked = check(cluster, invariants, handlers, scope, server, event);
+        let checked = check(cluster, invariants, handlers, scope, &self.coverage, server, event);
         if let Err((invariant, what)) = checked {
             *failure = Some(Failure::Violated { at, invariant, what: format!("S{server}: {what}") });
             self.failed.store(true, Ordering::Relaxed);
@@ -175,7 +189,7 @@ impl Checker {
         }
         for invariant in invariants {
             if let Err(what) = invariant.at_end(cluster)
-                && scope.is_failure(invariant.needs_one_history())
+                && scope.is_failure(invariant.needs_one_history(), &self.coverage)
             {
                 *failure = Some(Failure::Violated { at, invariant: invariant.name(), what });
                 self.failed.store(true, Ordering::Relaxed);
@@ -191,12 +205,21 @@ impl Checker {
 
     /// Stops the checks that assume one history.
     pub(crate) fn end_history(&self) {
+        self.coverage.sometimes(CoveragePoint::HistoryRestored);
         self.narrow(Scope::Restored);
     }
 
-    /// Excuses a second history from now on. All checks continue until there is one.
-    fn allow_fork(&self) {
-        self.narrow(Scope::MayFork);
+    /// Begins or ceases to excuse a second history. All checks continue until there is one.
+    fn allow_fork(&self, is_allowed: bool) {
+        let scope = &mut self.state.lock().scope;
+        if *scope <= Scope::MayFork {
+            *scope = if is_allowed { Scope::MayFork } else { Scope::All };
+        }
+    }
+
+    /// Records that there is a second history, if one is excused now.
+    fn fork(&self) {
+        self.state.lock().scope.fork(&self.coverage);
     }
 
     fn narrow(&self, to: Scope) {
@@ -214,19 +237,20 @@ impl Checker {
         self.state.lock().scope == Scope::Forked
     }
 
-    /// Reports a violation that was found outside of the [`Invariant`]s, by a check that assumes one history.
+    /// Reports a failure that was found outside of the [`Invariant`]s. A violation counts only while there is one history.
     pub(crate) fn fail(&self, failure: Failure) {
-        self.report(failure, true);
+        let needs_one_history = matches!(failure, Failure::Violated { .. });
+        self.report(failure, needs_one_history);
     }
 
     /// Reports a violation that no second history excuses.
-    fn fail_always(&self, failure: Failure) {
+    pub(crate) fn fail_always(&self, failure: Failure) {
         self.report(failure, false);
     }
 
     fn report(&self, failure: Failure, needs_one_history: bool) {
         let mut state = self.state.lock();
-        if !state.scope.is_failure(needs_one_history) {
+        if !state.scope.includes(needs_one_history) {
             return;
         }
         state.failure.get_or_insert(failure);
@@ -262,6 +286,7 @@ fn check(
     invariants: &mut [Box<dyn Invariant>],
     handlers: &[usize],
     scope: &mut Scope,
+    coverage: &Coverage,
     server: ServerId,
     event: &ServerEvent<'_>,
 ) -> Result<(), (&'static str, String)> {
@@ -280,7 +305,7 @@ fn check(
                 invariant.before(server, event, cluster)
             };
             if let Err(what) = checked
-                && scope.is_failure(invariant.needs_one_history())
+                && scope.is_failure(invariant.needs_one_history(), coverage)
             {
                 return Err((invariant.name(), what));
             }

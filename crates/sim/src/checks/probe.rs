@@ -56,10 +56,13 @@ impl Monitor for Probe {
             self.coverage.sometimes(point);
         }
         self.leases.input(self.server, now.time, input);
+        self.ensembles.input(self.server, input);
         self.oracle.input(self.server, input);
     }
 
     fn output(&self, now: Now, output: &Output) {
+        // First, because the output that ends an excused election can already violate an invariant.
+        self.ensembles.output(self.executor.now(), self.server, output);
         match output {
             Output::Event(event) => self.note("event", &[], || describe_event(event)),
             Output::Send { to, message, .. } => {
@@ -87,7 +90,6 @@ impl Monitor for Probe {
         if let Some(point) = point_of_output(output) {
             self.coverage.sometimes(point);
         }
-        self.ensembles.output(self.executor.now(), self.server, output);
         self.leases.output(self.executor.now(), self.server, now.time, output, &self.checker);
         self.oracle.output(self.executor.now(), self.server, output, &self.checker);
     }

@@ -6,7 +6,9 @@ use parking_lot::Mutex;
 use quorate::codec;
 use quorate::node::Delivery;
 use quorate::peer::{Answer, CloseReason, ReadLevel, Reply, Request, SessionRequest};
-use quorate::types::{ErrorCode, LoggedTransaction, RequestId, SessionId, Time, Transaction, Txn, Zxid};
+use quorate::types::{
+    ErrorCode, LoggedTransaction, Password, RequestId, SessionId, Time, Transaction, Txn, Zxid,
+};
 
 use crate::Failure;
 use crate::checks::{Checker, Ghost};
@@ -31,6 +33,8 @@ struct SessionCheckState {
     sessions: BTreeMap<SessionId, SessionState>,
     /// The newest connection of each client.
     latest: BTreeMap<u64, u64>,
+    /// The password of each client's newest session.
+    passwords: BTreeMap<u64, Password>,
     /// A cache for `is_alive`: the count of transactions scanned so far, and the sessions that they ended.
     ended: (usize, BTreeSet<SessionId>),
 }
@@ -93,6 +97,11 @@ impl SessionCheck {
             }
         }
         number
+    }
+
+    /// Returns the password of a client's newest session.
+    pub(crate) fn password_of(&self, client: u64) -> Option<Password> {
+        self.state.lock().passwords.get(&client).copied()
     }
 
     /// Handles a request that a client sends.
@@ -186,6 +195,7 @@ impl SessionCheckState {
             Delivery::Connected(connected) => {
                 let session = connected.session;
                 self.resuming.remove(&connection);
+                self.passwords.insert(client, connected.password);
                 let known = self
                     .sessions
                     .entry(session)

@@ -3,9 +3,11 @@
 
 use std::time::Duration;
 
-use quorate::types::ServerId;
+use quorate::peer::Status;
+use quorate::types::{ServerId, Zxid};
 
-use crate::{CoveragePoint, Fault, Recipe, SimServer, Swarm, World, check};
+use crate::checks::ServerEvent;
+use crate::{CoveragePoint, Failure, Fault, Recipe, SimServer, Swarm, World, WorldConfig, check};
 
 const SECOND: Duration = Duration::from_secs(1);
 const ALL: [ServerId; 3] = [ServerId::new(1), ServerId::new(2), ServerId::new(3)];
@@ -120,6 +122,73 @@ fn older_image_forks_the_history_only_while_the_newer_copy_is_out_of_reach() {
             assert_eq!(world.inner().checker().has_forked(), is_out_of_reach);
         });
     }
+}
+
+/// Returns whether a fork is excused after `history`. Its sign is a server that has a state which was never committed.
+fn is_fork_excused(voters: u64, history: impl AsyncFn(&World)) -> bool {
+    let world = World::with(1, WorldConfig { voters, ..WorldConfig::default() });
+    let ran = world.run(async {
+        world.client().create("/kept", "").await.unwrap();
+        history(&world).await;
+        let status = Status { applied: Zxid::MAX, ..world.leader().await.status().unwrap() };
+        world.inner().checker().handle_event(world.now(), status.server, &ServerEvent::Status(&status));
+    });
+    assert_eq!(world.hits(CoveragePoint::HistoryForks), u64::from(ran.is_ok()), "{ran:?}");
+    world.end();
+    ran.is_ok()
+}
+
+/// Saves an image of `server`, and puts it back after another write.
+async fn go_back(world: &World, server: &SimServer) {
+    world.apply(Fault::CopyDirectory(server.id()));
+    world.client().put("/kept", "").await.unwrap();
+    world.sleep(SECOND).await;
+    world.apply(Fault::RestoreDirectory(server.id()));
+}
+
+#[test]
+fn older_image_outside_the_quorum_excuses_nothing() {
+    assert!(!is_fork_excused(5, async |world| {
+        let leader = world.leader().await.id();
+        let follower = world.servers().into_iter().find(|server| server.id() != leader).unwrap();
+        go_back(world, &follower).await;
+        follower.isolate();
+        follower.restart();
+        world.sleep(SECOND / 2).await;
+        let client = world.process().client_of(&[leader], world.client_options());
+        for _ in 0..20 {
+            client.put("/kept", "").await.unwrap();
+        }
+    }));
+}
+
+#[test]
+fn excuse_for_an_election_ends_if_it_has_lost_nothing() {
+    assert!(!is_fork_excused(3, async |world| {
+        let leader = world.leader().await;
+        let followers: Vec<_> =
+            world.servers().into_iter().filter(|server| server.id() != leader.id()).collect();
+        let client = world.process().client_of(&[leader.id()], world.client_options());
+        client.connected().await.unwrap();
+        world.sleep(SECOND).await;
+        world.apply(Fault::CopyDirectory(followers[0].id()));
+        // The newest copy is out of reach, but its last entry is not committed.
+        leader.isolate();
+        assert!(world.timeout(SECOND / 10, async { client.put("/kept", "").await }).await.is_none());
+        leader.crash();
+        world.apply(Fault::RestoreDirectory(followers[0].id()));
+        followers[0].restart();
+        world.sleep(5 * SECOND).await;
+    }));
+}
+
+#[test]
+fn restore_does_not_excuse_a_failure_that_needs_no_history() {
+    let world = World::new(1);
+    world.inner().checker().end_history();
+    world.inner().checker().fail(Failure::Misused("planted".to_owned()));
+    assert_eq!(world.run_for(SECOND), Err(Failure::Misused("planted".to_owned())));
+    world.end();
 }
 
 #[test]

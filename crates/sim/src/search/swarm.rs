@@ -246,9 +246,6 @@ impl Case {
                 world.run(self.stress.ok_or_else(missing)?.check(world))
             }
         }??;
-        if world.inner().checker().has_forked() {
-            world.inner().coverage.sometimes(CoveragePoint::HistoryForks);
-        }
         if world.inner().checker().has_one_history() {
             world.check_registers()
         } else {
@@ -279,6 +276,7 @@ impl Case {
     /// Checks that every acknowledged write survives on at least one disk, even though operators empty or
     /// replace data directories.
     async fn check_disks_keep_writes(&self, world: &World) -> Result<(), Failure> {
+        world.inner().coverage.sometimes(CoveragePoint::ProgressNotDemanded);
         let end = self.until + EXTRA_WORK_TIME / 2;
         write_at_each_server(world, end).await;
         world.sleep_until(self.until).await;

@@ -9,7 +9,7 @@ use quorate::client::{Client, ClientOptions, Multi};
 use quorate::recipes::{Guard, Leadership, Lock, Queue, RecipeError, Term};
 use quorate::types::{ErrorCode, ExpectedVersion, SeededRng, ServerId, Zxid};
 
-use crate::checks::Asked;
+use crate::checks::{Asked, Holding};
 use crate::{CoveragePoint, Failure, Process, Recipe, World};
 
 const PARENT: &str = "/recipes";
@@ -174,9 +174,17 @@ impl Contender {
         duration: Duration,
         end: impl Future,
     ) {
-        let _holding = self.world.inner().holders.enter(self.process.number(), resource, asked, token);
+        let _holding = self.enter(resource, asked, token);
         self.world.sleep(duration).await;
         end.await;
+    }
+
+    fn enter(&self, resource: &str, asked: Asked, token: Zxid) -> Holding {
+        let (inner, process) = (self.world.inner(), self.process.number());
+        let ensemble =
+            inner.sessions.password_of(process).and_then(|password| inner.ensembles.of_session(password));
+        inner.holders.uses_ensemble(process, ensemble);
+        inner.holders.enter(process, resource, asked, token)
     }
 
     /// Draws a duration between 4 ms and 1 s, with a logarithmic distribution.

@@ -4,7 +4,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use quorate::node::{Node, NodeConfig, NodeError};
-use quorate::peer::{Ensemble, PeerConfig, PeerError};
+use quorate::peer::{Ensemble, Halt, PeerConfig, PeerError};
+use quorate::storage::StorageError;
 use quorate::types::{ClusterId, ServerId, VersionRange};
 
 use crate::checks::{Probe, ServerEvent};
@@ -190,10 +191,17 @@ impl World {
         if is_refused {
             self.inner().coverage.sometimes(CoveragePoint::StandaloneRefused);
         }
+        let meets_other_history = !self.inner().checker().has_one_history()
+            && matches!(
+                ended,
+                Err(NodeError::Halted(Halt::Conflict(_) | Halt::Diverged { .. })
+                    | NodeError::Storage(StorageError::Conflict(_)))
+            );
         let fork = self.fork_rng();
         let state = self.with_machine(server, |machine| {
             let mut rng = fork;
             let expected = ended.is_ok()
+                || meets_other_history
                 || is_refused && machine.listing == Listing::Standalone
                 || machine.may_fail() && matches!(ended, Err(NodeError::Storage(_)))
                 || machine.memory_damaged && matches!(ended, Err(NodeError::Halted(_)));
@@ -218,7 +226,7 @@ impl World {
     }
 
     fn report_unexpected_stop(&self, server: ServerId, reason: &str) {
-        self.inner().checker().fail(Failure::Violated {
+        self.inner().checker().fail_always(Failure::Violated {
             at: self.now(),
             invariant: "NodeRuns",
             what: format!("S{server} stopped by itself: {reason}"),

@@ -139,7 +139,7 @@ pub(crate) struct WorldParts {
     pub(crate) network: Network,
     checker: Checker,
     pub(crate) oracle: Oracle,
-    sessions: SessionCheck,
+    pub(crate) sessions: SessionCheck,
     pub(crate) leases: Leases,
     pub(crate) registers: Registers,
     pub(crate) coverage: Coverage,
@@ -188,7 +188,7 @@ impl World {
                 (server, machine)
             })
             .collect();
-        let coverage = Coverage::new();
+        let coverage = checker.coverage().clone();
         let reach = Reach::new(executor.clone(), network.clone());
         let holders = Holders::new(checker.clone(), executor.clone());
         let state = WorldState { rng, machines, processes: BTreeMap::new(), faults: BTreeMap::new() };
