@@ -2,6 +2,8 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod listing;
+#[cfg(feature = "tokio")]
+mod replicas;
 
 use std::collections::BTreeSet;
 use std::fs;
