@@ -9,22 +9,25 @@ cd "$(dirname "$0")/.."
 
 root=$PWD
 work=$root/target/api
-latest=2886e264
-crates=(quorate quorate_server quorate_sim quorate_zookeeper)
+# Each release has all public items of the one before it, so one comparison covers them all.
+latest=2cae4a54
+crates=(quorate quorate_admin quorate_server quorate_sim quorate_zookeeper)
 # The examples of e7dac91 that compile unchanged. Those that use `sim` or `protocol` cannot: these modules are crates now.
 first_examples=(configuration custom_transport fair_lock group_membership on_smol service_registry three_processes)
 
 examples() {
-    local package=$work/examples name
+    local package=$work/examples release name file
     rm -rf "$package"
-    mkdir -p "$package"
-    git archive "$latest" examples | tar -x -m -C "$package"
-    rm "$package"/examples/{Cargo.toml,lib.rs}
-    for name in "${first_examples[@]}"; do git show "e7dac91:examples/$name.rs" >"$package/examples/e7dac91_$name.rs"; done
+    mkdir -p "$package/e7dac91"
+    for release in 2886e264 "$latest"; do
+        git archive --prefix "$release/" "$release:examples" | tar -x -m -C "$package"
+        rm "$package/$release"/{Cargo.toml,lib.rs}
+    done
+    for name in "${first_examples[@]}"; do git show "e7dac91:examples/$name.rs" >"$package/e7dac91/$name.rs"; done
     # No alias brings back a field. Two examples use such fields, and get the edits that the upgrade page asks for.
-    git show e7dac91:examples/custom_storage.rs | sed 's/{ doing:/{ operation:/' >"$package/examples/e7dac91_custom_storage.rs"
+    git show e7dac91:examples/custom_storage.rs | sed 's/{ doing:/{ operation:/' >"$package/e7dac91/custom_storage.rs"
     git show e7dac91:examples/embedded_quorum.rs | sed 's/because_of/proposed_by/; s/mode, from }/mode }/; s/{mode} from {from}/{mode}/' \
-        >"$package/examples/e7dac91_embedded_quorum.rs"
+        >"$package/e7dac91/embedded_quorum.rs"
     # The same versions and the same profile as the workspace, so that most dependencies are compiled already.
     cp Cargo.lock "$package"
     cat >"$package/Cargo.toml" <<TOML
@@ -39,6 +42,7 @@ async-trait = "*"
 bytes = "*"
 futures = { version = "*", default-features = false, features = ["std", "async-await", "executor", "thread-pool"] }
 quorate = { path = "../../..", features = ["tokio"] }
+quorate-admin = { path = "../../../crates/admin" }
 quorate-sim = { path = "../../../crates/sim", features = ["tokio"] }
 quorate-zookeeper = { path = "../../../crates/zookeeper", features = ["tokio"] }
 serde = { version = "*", features = ["derive"] }
@@ -52,6 +56,10 @@ incremental = false
 [lints.rust]
 deprecated = "allow"
 TOML
+    for file in $(cd "$package" && echo */*.rs */*/main.rs); do
+        name=${file%.rs}
+        printf '\n[[example]]\nname = "%s"\npath = "%s"\n' "of_${name//\//_}" "$file" >>"$package/Cargo.toml"
+    done
     cargo check --manifest-path "$package/Cargo.toml" --target-dir target --examples --keep-going
 }
 
@@ -81,8 +89,6 @@ compare() {
         git archive "$latest" | tar -x -m -C "$sources"
         # With the same version, cargo would take the release's crates for today's: they share the target folder.
         git show "$latest:Cargo.toml" | sed 's/^version = "\(.*\)"/version = "\1+released"/' >"$sources/Cargo.toml"
-        # cargo-semver-checks does not follow a re-export from another crate. server/tests/program/observe.rs covers this module.
-        sed -i.orig 's/^pub mod observe;/mod observe;/' "$sources/server/src/lib.rs"
         describe "$sources" "$old"
         rm -rf "$sources"
     fi
