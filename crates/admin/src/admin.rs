@@ -64,12 +64,16 @@ impl AdminService {
         self.health().await == Health::Ready
     }
 
-    /// Returns the text of `/metrics`, for a host that adds it to its own.
+    /// Returns the text of `/metrics`, for a host that adds it to its own. While a replica waits for the others, the only
+    /// metric is `serving`.
     ///
     /// # Errors
     ///
-    /// Returns an error if no server runs.
+    /// Returns an error if the server has stopped.
     pub async fn metrics(&self) -> Result<String, NodeStopped> {
+        if self.is_starting() {
+            return Ok(metrics::text(&[metrics::serving(false)]));
+        }
         Ok(metrics::text(&metrics::collect(&self.facts(Detail::Counts).await?)))
     }
 
@@ -123,7 +127,7 @@ impl AdminService {
     }
 
     pub(crate) async fn health(&self) -> Health {
-        if self.0.server.lock().is_none() {
+        if self.is_starting() {
             return Health::Starting;
         }
         let ask = async {
@@ -136,6 +140,11 @@ impl AdminService {
             })
         };
         timeout(STATUS_TIMEOUT, ask).await.ok().and_then(Result::ok).unwrap_or(Health::Silent)
+    }
+
+    /// Returns whether no server has been started yet.
+    pub(crate) fn is_starting(&self) -> bool {
+        self.0.server.lock().is_none()
     }
 
     pub(crate) fn server(&self) -> Result<(Node, Time), NodeStopped> {

@@ -44,6 +44,10 @@ pub fn counter(name: &'static str, help: &'static str, value: u64) -> Metric {
     Metric { name, help, value: Measure::Counter(value) }
 }
 
+pub(crate) fn serving(is_serving: bool) -> Metric {
+    gauge("serving", "1 while this server serves clients, otherwise 0", f64::from(u8::from(is_serving)))
+}
+
 fn gauges(facts: &Facts) -> Vec<Metric> {
     let status = &facts.status;
     let voters = status.members.members().filter(|(_, member)| member.voting).count();
@@ -63,11 +67,7 @@ fn gauges(facts: &Facts) -> Vec<Metric> {
         gauge("znode_count", "Nodes in the tree", status.znodes as f64),
         gauge("watch_count", "Watches of this server's clients", status.watches as f64),
         gauge("global_sessions", "Sessions in the ensemble", status.sessions as f64),
-        gauge(
-            "serving",
-            "1 while this server serves clients, otherwise 0",
-            f64::from(u8::from(status.serving)),
-        ),
+        serving(status.serving),
         gauge("epoch", "Last epoch in which this server was fully synced", f64::from(status.epoch.number())),
         gauge(
             "problems",

@@ -62,6 +62,11 @@ impl AdminService {
                 _ => respond(StatusCode::OK, TEXT, "live\n"),
             },
             "/health/ready" => health(self.health().await),
+            "/api/overview" | "/api/facts" | "/api/tree" | "/api/largest" | "/api/contenders"
+                if self.is_starting() =>
+            {
+                failure(StatusCode::SERVICE_UNAVAILABLE, "the server waits for the other replicas")
+            }
             "/api/overview" => json_response(self.facts(Detail::Counts).await.map(|facts| {
                 api::overview(&facts, &self.history().samples(), &facts.mode(false), &BTreeMap::new())
             })),

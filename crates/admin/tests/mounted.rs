@@ -48,6 +48,18 @@ async fn health_follows_the_life_of_the_server() {
 }
 
 #[tokio::test]
+async fn waiting_replica_is_not_reported_as_stopped() {
+    let admin = AdminService::new();
+    let (status, metrics) = ask(&admin, "GET", "/metrics").await;
+    assert!(status == 200 && metrics.ends_with("\nserving 0\n"), "{status}: {metrics}");
+    for path in ["/api/overview", "/api/facts", "/api/tree"] {
+        assert!(ask(&admin, "GET", path).await.1.contains("waits for the other replicas"), "{path}");
+    }
+    start(&admin, 1).await.stop().await;
+    assert!(ask(&admin, "GET", "/metrics").await.1.contains("has stopped"));
+}
+
+#[tokio::test]
 async fn counters_are_live() {
     let admin = AdminService::new();
     let server = start(&admin, 1).await;
