@@ -386,11 +386,16 @@ impl ClientDriver {
         self.server = (self.server + 1) % self.servers.len().max(1);
         self.failures = self.failures.saturating_add(1);
         let delay = self.retry_delay();
+        let was_connected = matches!(self.connection, ConnectionState::Connected { .. });
         self.connection = ConnectionState::Disconnected { retry_at: now + delay };
         self.events = 0;
         self.report_access();
         if self.session.id().is_some() {
-            tracing::info!(session = ?self.session.id(), retry_in = ?delay, "the client is disconnected");
+            if was_connected {
+                tracing::info!(session = ?self.session.id(), "the client is disconnected");
+            } else {
+                tracing::debug!(session = ?self.session.id(), retry_in = ?delay, "the client is still disconnected");
+            }
             self.shared.set_state(SessionState::Disconnected, None);
         }
     }

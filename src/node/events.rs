@@ -97,7 +97,7 @@ pub(super) fn trace(server: ServerId, event: &PeerEvent) {
         }
         PeerEvent::Conflict(conflict) => error!(%server, "{conflict}. {CONFLICT_HELP}"),
         PeerEvent::SnapshotSaved { zxid, bytes } => info!(%server, %zxid, bytes, "a snapshot was saved"),
-        PeerEvent::SnapshotNotSaved { zxid } => warn!(%server, %zxid, "a snapshot could not be saved"),
+        PeerEvent::SnapshotNotSaved { zxid } => debug!(%server, %zxid, "a snapshot was abandoned"),
         PeerEvent::LearnerSync { learner, mode } => {
             info!(%server, %learner, %mode, "synchronising a learner");
         }

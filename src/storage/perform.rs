@@ -23,15 +23,21 @@ pub async fn perform(storage: &dyn Storage, task: StorageTask) -> Result<Storage
         }
         StorageTask::SaveSnapshot(chunk) => {
             let (zxid, offset) = (chunk.zxid, chunk.offset);
-            let is_saved = match storage.save_snapshot(chunk).await {
-                Ok(()) => true,
-                // Only the snapshot is lost. The log is not affected.
-                Err(
-                    StorageError::Refused(_) | StorageError::Full { .. } | StorageError::TooManyFiles { .. },
-                ) => false,
+            let cause = match storage.save_snapshot(chunk).await {
+                Ok(()) => None,
+                // Only the snapshot is lost. The log is not affected, so the server needs no restart.
+                Err(StorageError::Full { operation }) => {
+                    Some(format!("{operation}: the disk is full; free some space"))
+                }
+                Err(error @ (StorageError::Refused(_) | StorageError::TooManyFiles { .. })) => {
+                    Some(error.to_string())
+                }
                 Err(error) => return Err(error),
             };
-            StorageDone::SnapshotSaved { zxid, offset, is_saved }
+            if let Some(cause) = &cause {
+                tracing::warn!(%zxid, "a snapshot could not be saved: {cause}");
+            }
+            StorageDone::SnapshotSaved { zxid, offset, is_saved: cause.is_none() }
         }
     })
 }

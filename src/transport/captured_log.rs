@@ -33,6 +33,11 @@ impl CapturedLog {
         let is_match = |(level, message): &&(Level, String)| *level == Level::WARN && message.contains(text);
         LINES.with_borrow(|lines| lines.iter().flatten().filter(is_match).count())
     }
+
+    /// Returns the number of all lines.
+    pub(crate) fn count(&self) -> usize {
+        LINES.with_borrow(|lines| lines.iter().flatten().count())
+    }
 }
 
 struct Capture;

@@ -11,6 +11,7 @@ use super::world::{TIMEOUT, World, set, zxid};
 
 use crate::node::Delivery;
 use crate::peer::{Answer, CloseReason, Connected, Request};
+use crate::transport::captured_log::CapturedLog;
 use crate::types::{ClientId, ErrorCode, Password, SessionId};
 
 fn options() -> ClientOptions {
@@ -64,6 +65,21 @@ fn attempts_back_off_while_no_server_accepts() {
     // At full backoff (`retry_max`), attempts are 250 to 500 ms apart, which gives 20 to 40 attempts in ten seconds. The
     // shorter delays at the start add a few more.
     assert!((20..=50).contains(&attempts), "{attempts} attempts");
+}
+
+#[test]
+fn outage_is_logged_once() {
+    let mut world = World::with(1, options());
+    let mut link = world.attach();
+    let log = CapturedLog::start();
+    link.close(CloseReason::NotServing);
+    for _ in 0..500 {
+        if let Some((_, mut link)) = world.attempt(0) {
+            link.close(CloseReason::NotServing);
+        }
+        world.advance(Duration::from_millis(10));
+    }
+    assert_eq!((world.client.state(), log.count()), (SessionState::Disconnected, 1));
 }
 
 #[test]

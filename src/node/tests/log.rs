@@ -1,9 +1,13 @@
 //! Tests of the warnings that a server logs.
 
+use futures::executor::block_on;
+
 use super::*;
+use crate::consensus::{StorageDone, StorageTask};
 use crate::node::events::trace;
-use crate::storage::removed_entries_file_name;
+use crate::storage::{perform, removed_entries_file_name};
 use crate::transport::captured_log::CapturedLog;
+use crate::types::SnapshotChunk;
 
 /// Starts one of three voters, without data.
 fn lone_voter() -> World {
@@ -37,4 +41,15 @@ fn removal_of_entries_is_a_warning_that_names_their_file() {
     let [to, from] = [3, 9].map(|counter| Zxid::new(Epoch::new(1), counter));
     trace(ServerId::new(1), &PeerEvent::RolledBack { to, from });
     assert_eq!(log.warnings(&removed_entries_file_name(to, from)), 1);
+}
+
+#[test]
+fn snapshot_that_is_not_saved_is_logged_with_the_cause() {
+    let (log, storage) = (CapturedLog::start(), MemoryStorage::new());
+    block_on(storage.recover()).unwrap();
+    let chunk = SnapshotChunk { zxid: Zxid::from_u64(1), offset: 7, bytes: "x".into(), last: false };
+    let cause = block_on(storage.save_snapshot(chunk.clone())).unwrap_err();
+    let done = block_on(perform(&storage, StorageTask::SaveSnapshot(chunk))).unwrap();
+    assert!(matches!(done, StorageDone::SnapshotSaved { is_saved: false, .. }));
+    assert_eq!(log.warnings(&format!("a snapshot could not be saved: {cause}")), 1);
 }
