@@ -1,6 +1,7 @@
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::{ConnectError, Refused, ServeError};
+use crate::transport::links::describe;
 use crate::transport::links::greeting::{ANSWER_LEN, GREETING_LEN, Greeting};
 use crate::types::VersionRange;
 
@@ -25,7 +26,7 @@ pub(super) async fn greet(
     let lost = |error: std::io::Error| {
         tls_failure(&error).unwrap_or_else(|| ConnectError::Unreachable {
             server: server.to_owned(),
-            reason: error.to_string(),
+            reason: describe(&error),
         })
     };
     stream.write_all(&PROTOCOL.encode()).await.map_err(lost)?;

@@ -8,8 +8,8 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio_rustls::TlsConnector;
 
 use super::ConnectError;
-use crate::transport::links::crypto_provider;
 use crate::transport::links::frames::Stream;
+use crate::transport::links::{crypto_provider, describe};
 
 /// The PEM files for a client's encrypted connections. They are read again for every connection, so they can be replaced at any time.
 #[derive(Clone)]
@@ -31,7 +31,7 @@ impl ClientCertificates {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned()).map_err(|error| failed(error.to_string()))?;
         let connector = TlsConnector::from(Arc::new(self.config().map_err(failed)?));
-        let stream = connector.connect(name, stream).await.map_err(|error| failed(error.to_string()))?;
+        let stream = connector.connect(name, stream).await.map_err(|error| failed(describe(&error)))?;
         Ok(Box::new(stream))
     }
 

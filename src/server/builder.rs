@@ -93,7 +93,8 @@ impl ServerBuilder {
 
     /// Sets the address at which the others reach this replica, as `host:port`. It may differ at each start.
     ///
-    /// The replica listens there. If the host is a name other than `localhost`, it listens at every IPv4 address of the machine.
+    /// The replica listens there. If the host is a name other than `localhost`, it listens at every IPv4 address of the machine,
+    /// or at every IPv6 address if the name has only those.
     pub fn address(self, address: impl Into<String>) -> Self {
         Self { address: Some(address.into()), ..self }
     }

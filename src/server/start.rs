@@ -20,7 +20,7 @@ use crate::storage::{FileStorage, FileStorageOptions, Storage, io_error};
 use crate::transport::Transport;
 use crate::transport::links::{
     Endpoint, Incoming, Links, Names, Port, Security, StreamNetwork, Task, Tls, TransportError,
-    check_runtime, listen_address,
+    check_runtime, listen_address, listen_as,
 };
 use crate::types::{ClusterId, ServerId};
 
@@ -291,9 +291,11 @@ impl Start {
             (None, _) => None,
         };
         let tls = if self.platform.has_threads() { tls.map(Tls::on_threads).transpose()? } else { tls };
-        let (network, incoming) = match &settings.streams {
-            Some(streams) => (Arc::new(streams.clone()) as Arc<dyn StreamNetwork>, streams.incoming()?),
-            None => (self.platform.network(), self.platform.listen(listen)?),
+        let (platform, system) = (Arc::clone(&self.platform), self.platform.network());
+        let (network, incoming): (Arc<dyn StreamNetwork>, _) = match &settings.streams {
+            Some(streams) => (Arc::new(streams.with_names(system)), streams.incoming()?),
+            None if settings.listen.is_some() => (system, platform.listen(listen)?),
+            None => (Arc::clone(&system), listen_as(address, listen, system, move |at| platform.listen(at))?),
         };
         let is_loopback_only = matches!(self.security(), Security::LoopbackOnly);
         Ok(Port::open(

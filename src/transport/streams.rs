@@ -56,6 +56,8 @@ pub struct Streams {
     open: Arc<Open>,
     /// The queue of the server that uses these streams now.
     accepted: Arc<Mutex<Option<Queue>>>,
+    /// Resolves seeds, which may stand for several servers.
+    names: Arc<dyn StreamNetwork>,
 }
 
 impl Streams {
@@ -69,7 +71,7 @@ impl Streams {
         S: AsyncRead + AsyncWrite + Send + 'static,
     {
         let open = Arc::new(move |address| open(address).map(|opened| opened.map(boxed)).boxed());
-        Self { open, accepted: Arc::default() }
+        Self { open, accepted: Arc::default(), names: Arc::new(TcpNetwork) }
     }
 
     /// Hands over a stream that another server has opened. It is dropped if no server runs, or 1,024 streams wait already.
@@ -78,6 +80,11 @@ impl Streams {
             // The other server tries again.
             drop(accepted.try_send(boxed(stream)));
         }
+    }
+
+    /// Returns the same streams, with the name service of `names`.
+    pub(crate) fn with_names(&self, names: Arc<dyn StreamNetwork>) -> Self {
+        Self { names, ..self.clone() }
     }
 
     /// Returns the streams that are accepted from now on.
@@ -105,7 +112,7 @@ impl StreamNetwork for Streams {
     }
 
     async fn resolve_each(&self, address: &str) -> io::Result<Vec<String>> {
-        match TcpNetwork.resolve(address).await {
+        match self.names.resolve(address).await {
             Ok(several) if several.len() > 1 => Ok(several),
             _ => self.resolve(address).await,
         }

@@ -188,7 +188,7 @@ impl Listener {
             None => (stream, None),
         };
         let mut greeting = [0; GREETING_LEN];
-        stream.read_exact(&mut greeting).await.map_err(closed)?;
+        stream.read_exact(&mut greeting).await.map_err(LinkError::in_handshake)?;
         if let (Some(versions), Some(answerer)) = (calls::PROTOCOL.decode(&greeting), self.answerer.get()) {
             if !is_proven(&self.endpoint, identity.as_ref(), ServerId::new(0)) {
                 return Err(LinkError::Refused(ConnectionRefusal::WrongCertificate));
@@ -208,10 +208,6 @@ fn is_proven(endpoint: &Endpoint, identity: Option<&Identity>, server: ServerId)
     endpoint.tls.as_ref().zip(identity).is_none_or(|(tls, identity)| tls.proves(identity, server))
 }
 
-fn closed(error: std::io::Error) -> LinkError {
-    LinkError::Handshake(error.to_string())
-}
-
 /// Identifies the connecting server, and replies with an acceptance or a refusal. Does not change the state of the links.
 async fn answer_hello(
     shared: &Shared,
@@ -225,7 +221,7 @@ async fn answer_hello(
         None => Err(ConnectionRefusal::Version),
         Some(_) => {
             let mut rest = [0; Hello::LEN - GREETING_LEN];
-            stream.read_exact(&mut rest).await.map_err(closed)?;
+            stream.read_exact(&mut rest).await.map_err(LinkError::in_handshake)?;
             Hello::decode(&rest).and_then(|hello| {
                 // The certificate must be valid for the server that the hello names.
                 let is_proven = || is_proven(&shared.endpoint, identity.as_ref(), hello.from);
@@ -241,15 +237,18 @@ async fn answer_hello(
             })
         }
     };
-    stream.write_all(&hello::encode_answer(versions, answer.map(|_| ()))).await.map_err(closed)?;
-    stream.flush().await.map_err(closed)?;
+    stream
+        .write_all(&hello::encode_answer(versions, answer.map(|_| ())))
+        .await
+        .map_err(LinkError::in_handshake)?;
+    stream.flush().await.map_err(LinkError::in_handshake)?;
     match answer {
         Ok(Hello { from, lane, .. }) => Ok(PeerConnection { from, lane, stream, may_be_guest }),
         Err(refusal) => {
-            stream.shutdown().await.map_err(closed)?;
+            stream.shutdown().await.map_err(LinkError::in_handshake)?;
             // Closing a connection with unread bytes resets it, and the peer might never receive the refusal.
             let mut rest = stream.take(DRAIN_LEN);
-            tokio::io::copy(&mut rest, &mut tokio::io::sink()).await.map_err(closed)?;
+            tokio::io::copy(&mut rest, &mut tokio::io::sink()).await.map_err(LinkError::in_handshake)?;
             Err(LinkError::Refused(refusal))
         }
     }

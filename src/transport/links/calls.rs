@@ -2,8 +2,6 @@
 //!
 //! The caller sends a [`Greeting`] and one frame. The other side sends the answer to the greeting, and one frame.
 
-use std::io;
-
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
@@ -37,7 +35,7 @@ impl Endpoint {
             };
             send(&mut stream, &PROTOCOL.encode(), question).await?;
             let mut answer = [0; ANSWER_LEN];
-            stream.read_exact(&mut answer).await.map_err(broken)?;
+            stream.read_exact(&mut answer).await.map_err(LinkError::in_handshake)?;
             match PROTOCOL.decode_answer(&answer) {
                 Some((_, 0)) => self.receive(&mut stream).await,
                 Some(_) => Err(LinkError::Refused(ConnectionRefusal::Version)),
@@ -69,10 +67,6 @@ impl Endpoint {
 }
 
 async fn send(stream: &mut Box<dyn Stream>, greeting: &[u8], frame: &[u8]) -> Result<(), LinkError> {
-    stream.write_all(&[greeting, frame].concat()).await.map_err(broken)?;
-    stream.flush().await.map_err(broken)
-}
-
-fn broken(error: io::Error) -> LinkError {
-    LinkError::Handshake(error.to_string())
+    stream.write_all(&[greeting, frame].concat()).await.map_err(LinkError::in_handshake)?;
+    stream.flush().await.map_err(LinkError::in_handshake)
 }

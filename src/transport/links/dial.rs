@@ -245,7 +245,7 @@ pub(crate) async fn introduce(
         stream.flush().await?;
         stream.read_exact(&mut answer).await
     };
-    exchanged.await.map_err(|error: io::Error| LinkError::Handshake(error.to_string()))?;
+    exchanged.await.map_err(LinkError::in_handshake)?;
     hello::decode_answer(&answer)
         .ok_or_else(|| LinkError::Handshake("it uses another protocol".to_owned()))?
         .map_err(LinkError::Refused)?;

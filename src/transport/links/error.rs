@@ -111,6 +111,26 @@ pub enum LinkError {
     Frame(CodecError),
 }
 
+impl LinkError {
+    /// Converts the error of an open connection.
+    pub(crate) fn closed(error: io::Error) -> Self {
+        Self::Closed(describe(&error))
+    }
+
+    /// Converts the error of a connection during the greetings.
+    pub(crate) fn in_handshake(error: io::Error) -> Self {
+        Self::Handshake(describe(&error))
+    }
+}
+
+/// Describes the error of a stream. TLS reports a plain end as a fault, but frames have lengths, so it cannot hide a loss.
+pub(crate) fn describe(error: &io::Error) -> String {
+    match error.kind() {
+        io::ErrorKind::UnexpectedEof => "the peer closed it".to_owned(),
+        _ => error.to_string(),
+    }
+}
+
 /// Why a server refused a connection. A refused connection does not affect the refusing server.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Error)]
 #[non_exhaustive]

@@ -62,7 +62,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             }
             match timeout(self.idle_timeout, self.stream.read_buf(&mut self.buffer)).await {
                 Err(_) => return Err(LinkError::Silent),
-                Ok(Err(error)) => return Err(LinkError::Closed(error.to_string())),
+                Ok(Err(error)) => return Err(LinkError::closed(error)),
                 Ok(Ok(0)) => return Err(LinkError::Closed("the peer closed it".to_owned())),
                 Ok(Ok(_)) => {}
             }
@@ -94,7 +94,7 @@ pub(super) async fn write_ping(stream: &mut (impl AsyncWrite + Unpin)) -> Result
         stream.write_all(&PING).await?;
         stream.flush().await
     };
-    written.await.map_err(|error| LinkError::Closed(error.to_string()))
+    written.await.map_err(LinkError::closed)
 }
 
 #[cfg(test)]

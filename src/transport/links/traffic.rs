@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::future::{pending, poll_fn};
-use std::io;
 use std::pin::pin;
 use std::task::Poll;
 
@@ -31,7 +30,7 @@ pub(super) async fn exchange_frames(
             let batch = tokio::select! {
                 biased;
                 () = is_replaced.notified() => {
-                    writer.shutdown().await.map_err(closed)?;
+                    writer.shutdown().await.map_err(LinkError::closed)?;
                     pending().await
                 }
                 batch = timeout(shared.limits.ping, outbox.batch()) => batch,
@@ -44,7 +43,7 @@ pub(super) async fn exchange_frames(
                 writer.write_all_buf(&mut batch).await?;
                 writer.flush().await
             };
-            written.await.map_err(closed)?;
+            written.await.map_err(LinkError::closed)?;
         }
     };
     first_error(write, fill_inbox(shared, peer, lane, reader)).await
@@ -102,8 +101,4 @@ async fn first_error(
     })
     .await;
     error
-}
-
-fn closed(error: io::Error) -> LinkError {
-    LinkError::Closed(error.to_string())
 }

@@ -5,6 +5,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::*;
+use crate::transport::links::frames::FrameReader;
 use crate::transport::links::hello::Hello;
 
 struct Authority(CertifiedIssuer<'static, KeyPair>);
@@ -49,6 +50,17 @@ async fn servers_with_certificates_of_one_authority_connect() {
         two.send(ONE, lane, frame(2));
         assert_eq!(next(&one).await, (TWO, 2));
     }
+}
+
+#[tokio::test]
+async fn end_of_a_peer_is_reported_as_without_tls() {
+    let authority = Authority::new();
+    let [one, two] = [ONE, TWO].map(|server| Tls::unchecked(&authority.server(server), CLUSTER));
+    let (near, far) = tokio::io::duplex(1 << 16);
+    let (opened, accepted) = tokio::join!(one.connect(Box::new(near), TWO), two.accept(Box::new(far)));
+    drop(accepted.unwrap());
+    let error = FrameReader::new(opened.unwrap(), Duration::from_secs(600)).next().await.unwrap_err();
+    assert_eq!(error.to_string(), "the connection ended: the peer closed it");
 }
 
 #[tokio::test]
