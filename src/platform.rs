@@ -1,4 +1,4 @@
-//! Layer 8: what [`Server`](crate::Server) and remote clients take from their surroundings. Requires the feature `tokio`.
+//! Layer 8: what [`Server`](crate::Server), remote clients and backups take from their surroundings. Requires the feature `tokio`.
 //!
 //! That is the operating system, unless the simulator has put itself in its place. So the code that starts a server runs
 //! unchanged in a test.
@@ -77,6 +77,11 @@ pub fn substitute(platform: Option<Arc<dyn Platform>>) -> Option<Arc<dyn Platfor
 pub(crate) fn current() -> Arc<dyn Platform> {
     static SYSTEM: LazyLock<Arc<dyn Platform>> = LazyLock::new(|| Arc::new(System));
     SUBSTITUTE.with_borrow(|substitute| Arc::clone(substitute.as_ref().unwrap_or(&SYSTEM)))
+}
+
+/// Returns the platform of this thread, unless that is the operating system.
+pub(crate) fn simulated() -> Option<Arc<dyn Platform>> {
+    SUBSTITUTE.with_borrow(Clone::clone)
 }
 
 struct System;

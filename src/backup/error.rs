@@ -83,6 +83,14 @@ pub enum BackupError {
 }
 
 impl BackupError {
+    /// Converts the error of a storage from which a backup is read.
+    pub(super) fn of_reading(error: StorageError) -> Self {
+        match error {
+            StorageError::NotFound(_) => Self::Removed,
+            error => error.into(),
+        }
+    }
+
     /// Returns a function that converts an I/O error to `Self::Io`. `operation` describes the failed operation.
     pub(super) fn io(operation: impl Fn() -> String) -> impl Fn(io::Error) -> Self {
         move |error| Self::Io { operation: operation(), cause: error.to_string() }

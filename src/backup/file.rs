@@ -1,12 +1,12 @@
+use std::fmt;
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
-use std::{fmt, fs};
+use std::sync::Arc;
 
 use super::record::RecordReader;
-use super::{BackupError, BackupFacts};
+use super::{BackupError, BackupFacts, disk};
 
-use crate::node::entropy;
-use crate::storage::fs::{File, FileSystem as _, OsFileSystem};
+use crate::storage::fs::{File, FileSystem};
 use crate::types::SeededRng;
 
 /// How many bytes are written between two syncs. If a server's log is on the same disk, the log's syncs wait for the
@@ -19,7 +19,7 @@ const SYNC_DISTANCE: u64 = 256 << 10;
 /// All calls wait for the disk.
 pub struct BackupFile {
     path: PathBuf,
-    dir: OsFileSystem,
+    dir: Arc<dyn FileSystem>,
     name: String,
     /// The temporary name, used until the file is complete.
     part: String,
@@ -40,14 +40,8 @@ impl BackupFile {
     pub fn create(path: impl Into<PathBuf>) -> Result<Self, BackupError> {
         let path = path.into();
         let to_error = BackupError::io(|| format!("creating {}", path.display()));
-        let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        // A missing directory is not created: its disk may not be mounted.
-        if !fs::metadata(dir).map_err(&to_error)?.is_dir() {
-            return Err(to_error(io::ErrorKind::NotADirectory.into()));
-        }
-        let dir = OsFileSystem::new(dir).map_err(&to_error)?;
-        let name = path.file_name().and_then(|name| name.to_str());
-        let name = name.ok_or_else(|| to_error(io::ErrorKind::InvalidFilename.into()))?.to_owned();
+        let (dir, name) = disk::split(&path).map_err(&to_error)?;
+        let (dir, name) = (disk::directory(dir).map_err(&to_error)?, name.to_owned());
         for other in dir.list().map_err(&to_error)?.iter().filter(|other| is_part_of(other, &name)) {
             match dir.remove(other) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(to_error(error)),
@@ -55,7 +49,7 @@ impl BackupFile {
             }
         }
         // With a fixed name, an earlier backup that is still running would rename this file while it is incomplete.
-        let number = SeededRng::new(entropy().map_err(&to_error)?).next_u64();
+        let number = SeededRng::new(disk::random().map_err(&to_error)?).next_u64();
         let part = format!("{name}.{number:016x}.part");
         let file = dir.create_new(&part).map_err(&to_error)?;
         drop(to_error);
@@ -160,7 +154,7 @@ fn read_to_end(mut records: RecordReader<impl Read>) -> Result<BackupFacts, Back
 }
 
 /// Opens a backup.
-pub(super) fn open(file: &Path) -> Result<RecordReader<BufReader<fs::File>>, BackupError> {
-    let opened = fs::File::open(file).map_err(BackupError::io(|| format!("opening {}", file.display())))?;
+pub(super) fn open(file: &Path) -> Result<RecordReader<impl Read + use<>>, BackupError> {
+    let opened = disk::read(file).map_err(BackupError::io(|| format!("opening {}", file.display())))?;
     RecordReader::new(BufReader::new(opened))
 }

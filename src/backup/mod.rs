@@ -1,4 +1,4 @@
-//! Layer 8: backups of a running ensemble, and new ensembles made from old data.
+//! Layer 9: backups of a running ensemble, and new ensembles made from old data.
 //!
 //! [`Node::backup`](crate::Node::backup) returns the state at one zxid as a stream of bytes. The server reads the state
 //! from its storage and keeps serving its clients. [`restore`] writes a backup into an empty directory, which becomes
@@ -6,8 +6,10 @@
 //! has lost its majority. The other servers restore the same backup, or start without data. The new ensemble is founded
 //! when a majority of its voters first meets.
 //!
+//! If no quorum is left to make a backup, [`rescue`] makes one from the directory of any replica.
+//!
 //! A backup contains everything: all nodes with their ACLs, and the sessions with their passwords. The file is readable
-//! only by its owner.
+//! only by its owner. On a host of the simulator, every path leads to the simulated disk of that host.
 //!
 //! ```no_run
 //! use std::sync::Arc;
@@ -38,11 +40,13 @@
 //! New zxids are larger than any zxid of the old ensemble, so fencing tokens keep growing. After repeated restores, that
 //! needs [`FoundingOptions::min_epoch`].
 
+mod disk;
 mod error;
 mod file;
 mod new_ensemble;
 mod options;
 mod record;
+mod rescue;
 mod scratch;
 mod stream;
 mod survivor;
@@ -55,5 +59,6 @@ pub(crate) use new_ensemble::restore_from_bytes;
 pub use new_ensemble::{NewEnsemble, restore, restore_with};
 pub use options::FoundingOptions;
 pub use record::BackupFacts;
+pub use rescue::{Rescued, rescue};
 pub use stream::Backup;
 pub use survivor::Survivor;

@@ -10,6 +10,7 @@
 
 use std::io::{self, Read};
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::BackupError;
@@ -37,9 +38,9 @@ pub struct BackupFacts {
     pub zxid: Zxid,
     /// When the backup was started.
     pub started: WallTime,
-    /// The number of nodes.
+    /// The number of nodes; 0 in a [rescued](super::rescue) backup.
     pub znodes: u64,
-    /// The number of sessions.
+    /// The number of sessions; 0 in a rescued backup.
     pub sessions: u64,
     /// The feature level of the state. A server that does not support it cannot use the backup.
     pub feature_level: u16,
@@ -58,6 +59,12 @@ pub(super) enum Record {
 /// Returns the bytes before the first record.
 pub(super) fn magic() -> Vec<u8> {
     [&NAME[..], &[VERSION]].concat()
+}
+
+/// Returns the frame of a record.
+pub(super) fn encode(record: &Record) -> Result<Bytes, BackupError> {
+    codec::encode_frame(record)
+        .map_err(|error| BackupError::io(|| "encoding the backup".to_owned())(io::Error::other(error)))
 }
 
 /// Reads the records of a backup. The input is not trusted.

@@ -14,7 +14,13 @@ use crate::storage::fs::{DirLock, File, FileSystem};
 pub(super) struct ScratchFileSystem {
     real: Arc<dyn FileSystem>,
     files: Mutex<BTreeMap<String, Entry>>,
+    takes_lock: bool,
 }
+
+/// Stands for a lock that was not taken.
+struct NoLock;
+
+impl DirLock for NoLock {}
 
 #[derive(Clone)]
 enum Entry {
@@ -40,7 +46,12 @@ struct Content {
 impl ScratchFileSystem {
     pub(super) fn new(real: Arc<dyn FileSystem>) -> io::Result<Self> {
         let files = real.list()?.into_iter().map(|name| (name.clone(), Entry::Real(name))).collect();
-        Ok(Self { real, files: Mutex::new(files) })
+        Ok(Self { real, files: Mutex::new(files), takes_lock: true })
+    }
+
+    /// Leaves the lock file alone too, so that the view works beside a running server.
+    pub(super) fn without_lock(self) -> Self {
+        Self { takes_lock: false, ..self }
     }
 }
 
@@ -86,7 +97,7 @@ impl FileSystem for ScratchFileSystem {
     }
 
     fn lock(&self, name: &str) -> io::Result<Box<dyn DirLock>> {
-        self.real.lock(name)
+        if self.takes_lock { self.real.lock(name) } else { Ok(Box::new(NoLock)) }
     }
 
     fn display(&self, name: &str) -> String {

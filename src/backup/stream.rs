@@ -1,20 +1,16 @@
+use std::fmt;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use std::{fmt, io, thread};
 
 use bytes::{Bytes, BytesMut};
-use futures::channel::oneshot;
-use futures::executor::block_on;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt as _};
 
-use super::record::{Record, magic};
-use super::{BackupError, BackupFacts, BackupFile};
+use super::record::{Record, encode, magic};
+use super::{BackupError, BackupFacts, BackupFile, disk};
 
-use crate::codec;
-use crate::node::{Node, NodeStopped, StateReader};
-use crate::storage::StorageError;
+use crate::node::{Node, StateReader};
 
 /// A backup that is being made: the bytes of its file, as a stream.
 ///
@@ -72,21 +68,12 @@ impl Backup {
     /// Returns an error if the server cannot supply the data, or if the file cannot be written or verified. An older file
     /// of this name is unchanged, unless only the final sync of the directory failed.
     pub async fn save(self, file: impl Into<PathBuf>) -> Result<BackupFacts, BackupError> {
-        let file = file.into();
-        let (done, saved) = oneshot::channel();
-        let run = move || {
-            let result = self.write_to(file, || !done.is_canceled());
-            // Fails only if the caller no longer waits.
-            drop(done.send(result));
-        };
-        let to_error = BackupError::io(|| "starting a thread".to_owned());
-        thread::Builder::new().name("quorate-backup".to_owned()).spawn(run).map_err(to_error)?;
-        saved.await.unwrap_or_else(|_| Err(NodeStopped.into()))
+        disk::off_the_executor(self.write_to(file.into())).await
     }
 
-    fn write_to(mut self, file: PathBuf, is_wanted: impl Fn() -> bool) -> Result<BackupFacts, BackupError> {
+    async fn write_to(mut self, file: PathBuf) -> Result<BackupFacts, BackupError> {
         let mut file = BackupFile::create(file)?;
-        while let Some(bytes) = block_on(self.next()).filter(|_| is_wanted()) {
+        while let Some(bytes) = self.next().await {
             file.write(&bytes?)?;
         }
         file.finish()
@@ -126,7 +113,7 @@ async fn encode_next(
         }
         NextPart::State(reader) => {
             let (reader, part) = node.read_state(reader).await?;
-            match part.map_err(removed)? {
+            match part.map_err(BackupError::of_reading)? {
                 Some(part) => (encode(&Record::Part(part))?, NextPart::State(reader)),
                 None => (encode(&Record::End)?, NextPart::Nothing),
             }
@@ -134,16 +121,4 @@ async fn encode_next(
         NextPart::Nothing => return Ok(None),
     };
     Ok(Some((bytes, (node, next))))
-}
-
-fn encode(record: &Record) -> Result<Bytes, BackupError> {
-    codec::encode_frame(record)
-        .map_err(|error| BackupError::io(|| "encoding the backup".to_owned())(io::Error::other(error)))
-}
-
-fn removed(error: StorageError) -> BackupError {
-    match error {
-        StorageError::NotFound(_) => BackupError::Removed,
-        error => error.into(),
-    }
 }

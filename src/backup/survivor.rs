@@ -14,11 +14,11 @@ use crate::types::{DiskState, Epoch, Recovered, Zxid};
 /// The data of a stopped server whose ensemble has lost its majority for good. The data is only read, never changed.
 ///
 /// If several servers are left, recover the server with the largest [epoch](Self::epoch). If the epochs are equal,
-/// choose the largest [zxid](Self::last).
+/// choose the largest [zxid](Self::last). For replicas with seeds, use [`rescue`](super::rescue).
 pub struct Survivor {
-    storage: FileStorage,
-    options: FileStorageOptions,
-    found: Recovered,
+    pub(super) storage: FileStorage,
+    pub(super) options: FileStorageOptions,
+    pub(super) found: Recovered,
 }
 
 impl Survivor {
@@ -33,6 +33,11 @@ impl Survivor {
     pub fn open(dir: Arc<dyn FileSystem>, options: &FileStorageOptions) -> Result<Self, BackupError> {
         let location = dir.display("");
         let files = ScratchFileSystem::new(dir).map_err(BackupError::io(|| format!("reading {location}")))?;
+        Self::read(files, options)
+    }
+
+    pub(super) fn read(files: ScratchFileSystem, options: &FileStorageOptions) -> Result<Self, BackupError> {
+        let location = files.display("");
         let _no_conflict = files.remove("conflict");
         let tolerant = FileStorageOptions {
             if_empty: IfEmpty::Refuse,
@@ -98,11 +103,16 @@ impl Survivor {
             return Err(BackupError::OmittedVoters(omitted));
         }
         let mut ensemble = NewEnsemble::begin(into, &self.options)?;
-        let mut reader = StateReader::new(self.found.snapshot, self.last(), None);
+        let mut reader = self.reader();
         while let Some(part) = complete(reader.next(&self.storage))? {
             ensemble.add(part)?;
         }
         ensemble.finish_with(self.found.accepted_epoch, founding)
+    }
+
+    /// Returns a reader for all the data.
+    pub(super) fn reader(&self) -> StateReader {
+        StateReader::new(self.found.snapshot, self.last(), None)
     }
 }
 

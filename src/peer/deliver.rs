@@ -23,6 +23,14 @@ fn decode(zxid: Zxid, payload: Bytes) -> Result<Committed, CodecError> {
     codec::decode_shared(payload).map(|(kind, transaction)| Committed { zxid, kind, transaction, len })
 }
 
+/// Returns the feature level to which an entry raises the state, if it does.
+pub(crate) fn level_of_entry(entry: LogEntry) -> Option<u16> {
+    match decode(entry.zxid, entry.payload).ok()?.transaction.txn {
+        Txn::FeatureLevel(level) => Some(level),
+        _ => None,
+    }
+}
+
 impl Peer {
     /// Like [`replay`](Self::replay).
     pub(crate) fn replay_decoded(&mut self, entries: DecodedEntries) {

@@ -66,11 +66,12 @@ use replica::{ApplyQueue, Replica};
 
 pub(crate) use config::LEVELS;
 pub(crate) use cost::check_write_size;
-pub(crate) use deliver::DecodedEntries;
+pub(crate) use deliver::{DecodedEntries, level_of_entry};
 pub(crate) use leader::messages::{decode_active_sessions, encode_active_sessions};
 pub(crate) use members::CONFIG;
 #[allow(unused_imports, reason = "replicas are an optional feature")]
 pub(crate) use members::REPLICAS;
+pub(crate) use replica::level_of_snapshot;
 
 pub use crate::consensus::{EnsembleProblem, Role};
 pub use config::{ConfigError, Limits, PeerConfig, Timing};

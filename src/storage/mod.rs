@@ -23,7 +23,7 @@ use thiserror::Error;
 pub use file::{
     FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy, removed_entries_file_name, skip_transaction,
 };
-pub(crate) use file::{complete_records, has_format_1};
+pub(crate) use file::{complete_records, has_format_1, owner};
 #[cfg(feature = "tokio")]
 pub(crate) use file::{has_data, io_error, lock_directory};
 pub use memory::MemoryStorage;

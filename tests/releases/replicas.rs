@@ -204,3 +204,19 @@ async fn replicas_keep_their_ids_machine_and_shards_and_admit_another() {
         assert_continues(servers).await;
     }
 }
+
+#[tokio::test]
+async fn voter_and_observer_are_rescued_with_their_machine_and_shards() {
+    let rescue_and_found = async |fixture: &Path, name: &str| {
+        let (old, new) =
+            (Replicas::copy_of(&format!("old-{name}"), fixture), Replicas::new(name, "203.0.113"));
+        let backup = old.dir.join("backup");
+        let rescued = quorate::backup::rescue(old.dir.join(name), &backup).await.unwrap();
+        assert_eq!((rescued.damage, rescued.facts.feature_level), (None, 4));
+        let start = async |number| new.builder(number).found_from(&backup).start().await.unwrap();
+        assert_continues(join_all([1, 2, 3].map(start)).await).await;
+    };
+    for fixture in fixtures() {
+        join_all(["1", "4"].map(|name| rescue_and_found(&fixture, name))).await;
+    }
+}

@@ -26,10 +26,13 @@ use quorate::backup::BackupFacts;
 /// Formats the facts about a backup, for messages.
 fn describe(facts: &BackupFacts) -> String {
     let started = Timestamp::from_millisecond(facts.started.as_millis()).unwrap_or_default();
+    // Every tree has some nodes, but a rescue does not count them.
+    let content = match facts.znodes {
+        0 => "rescued data".to_owned(),
+        nodes => format!("{nodes} nodes and {} sessions", facts.sessions),
+    };
     format!(
-        "{} nodes and {} sessions as of {}, up to zxid {:#x}",
-        facts.znodes,
-        facts.sessions,
+        "{content} as of {}, up to zxid {:#x}",
         started.strftime("%Y-%m-%d %H:%M:%S UTC"),
         facts.zxid.as_u64()
     )

@@ -1,5 +1,6 @@
 mod files;
 mod recovery;
+mod rescue;
 mod running;
 
 use std::collections::BTreeMap;

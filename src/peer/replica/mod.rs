@@ -24,6 +24,8 @@ pub(super) use digest::Digest;
 pub(super) use machines::check_program;
 pub(super) use state::ApplyOutcome;
 
+pub(crate) use snapshot::level_of_snapshot;
+
 pub use builder::{BuildError, NodeCopy, SnapshotChunks, StateBuilder};
 pub use snapshot::{RestoreError, StateRestore};
 pub use state::ReplicatedState;

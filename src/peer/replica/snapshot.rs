@@ -43,6 +43,16 @@ struct Header {
     lineage: Lineage,
 }
 
+/// Returns the feature level in the record of a header.
+fn level_of_header(record: &[u8]) -> Option<u16> {
+    Some(u16::from_be_bytes(*record.strip_prefix(&MAGIC)?.first_chunk()?))
+}
+
+/// Returns the feature level of a snapshot, if this is its first chunk.
+pub(crate) fn level_of_snapshot(chunk: &SnapshotChunk) -> Option<u16> {
+    level_of_header(chunk.bytes.get(size_of::<u32>()..).filter(|_| chunk.offset == 0)?)
+}
+
 /// Writes the state at one zxid, chunk by chunk, while later transactions are applied.
 #[derive(Debug)]
 pub(super) struct SnapshotWriter {
@@ -303,8 +313,7 @@ impl StateRestore {
         }
         match &self.header {
             None => {
-                let level = record.strip_prefix(&MAGIC).and_then(|rest| rest.first_chunk());
-                let level = u16::from_be_bytes(*level.ok_or(RestoreError::Header)?);
+                let level = level_of_header(record).ok_or(RestoreError::Header)?;
                 UnsupportedLevel::check(level, self.levels)?;
                 self.header = Some(codec::decode(record)?);
                 self.machines = (level >= MACHINES_LEVEL).then(Restoring::default);

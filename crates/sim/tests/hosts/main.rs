@@ -6,4 +6,5 @@ mod machines;
 mod mistakes;
 mod replicas;
 mod support;
+mod surroundings;
 mod tokio_code;

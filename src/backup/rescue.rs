@@ -1,0 +1,116 @@
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::new_ensemble::complete;
+use super::record::{Record, encode, magic};
+use super::scratch::ScratchFileSystem;
+use super::{BackupError, BackupFacts, BackupFile, Survivor, disk};
+
+use crate::node::StatePart;
+use crate::peer::{level_of_entry, level_of_snapshot};
+use crate::storage::fs::FileSystem;
+use crate::storage::{FileStorageOptions, IfEmpty, owner};
+use crate::types::{ClusterId, EnsembleId, ServerId};
+
+/// How often a directory is read while a running server adds or removes files.
+const ATTEMPTS: usize = 5;
+
+/// What [`rescue`] has saved.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Rescued {
+    /// The metadata of the backup. Of several survivors, the one with the largest `(epoch, zxid)` has the newest data. `znodes`
+    /// and `sessions` are 0: to count them, the rescue would need as much memory as the server.
+    pub facts: BackupFacts,
+    /// The damage that the directory has, if any. Then the backup has only the data before the damage, and another survivor may
+    /// have more.
+    pub damage: Option<String>,
+}
+
+/// Saves everything that a replica has in `dir` as a backup in `file`. Use this when the ensemble has lost its majority for good.
+/// Then found a new one with `ServerBuilder::found_from`, or with [`restore`](super::restore).
+///
+/// The replica may be a voter or an observer, and it may still run. So a replica without a lasting disk can be rescued before it is
+/// stopped. Nothing in `dir` is changed, and `file` must be in another directory.
+///
+/// The backup also has the last writes in the log, which may never have been acknowledged. It lacks those that only other replicas
+/// have stored. The file is written as by [`Backup::save`](super::Backup::save).
+///
+/// ```no_run
+/// # async fn example() -> Result<(), quorate::backup::BackupError> {
+/// let rescued = quorate::backup::rescue("data", "rescued.backup").await?;
+/// println!("saved epoch {} up to {}", rescued.facts.epoch, rescued.facts.zxid);
+/// # Ok(())
+/// # }
+/// ```
+///
+/// # Errors
+///
+/// Returns an error if `dir` has no data or cannot be read, or if the file cannot be written. Returns
+/// [`Removed`](BackupError::Removed) if a running replica replaces its files meanwhile; then call this again.
+pub async fn rescue(dir: impl Into<PathBuf>, file: impl Into<PathBuf>) -> Result<Rescued, BackupError> {
+    let (dir, file) = (dir.into(), file.into());
+    disk::off_the_executor(async move { save(&dir, &file) }).await
+}
+
+fn save(dir: &Path, file: &Path) -> Result<Rescued, BackupError> {
+    if disk::split(file).is_ok_and(|(parent, _)| disk::is_same(parent, dir)) {
+        let cause = io::Error::other("it is in the directory of the replica; choose another directory");
+        return Err(BackupError::io(|| format!("creating {}", file.display()))(cause));
+    }
+    let files = disk::directory(dir).map_err(BackupError::io(|| format!("opening {}", dir.display())))?;
+    let survivor = read(&files)?;
+    let mut backup = BackupFile::create(file)?;
+    backup.write(&magic())?;
+    backup.write(&encode(&Record::Facts(facts(&survivor)?))?)?;
+    let mut reader = survivor.reader();
+    while let Some(part) = complete(reader.next(&survivor.storage)).map_err(BackupError::of_reading)? {
+        backup.write(&encode(&Record::Part(part))?)?;
+    }
+    backup.write(&encode(&Record::End)?)?;
+    Ok(Rescued { facts: backup.finish()?, damage: survivor.damage().map(str::to_owned) })
+}
+
+/// Reads a directory without its lock.
+///
+/// A running server may append to its log meanwhile, which does no harm. But if it starts a new file or removes an old one, the
+/// directory looks damaged, and the result would lack writes. So a result counts only if the same files exist before and after.
+pub(super) fn read(files: &Arc<dyn FileSystem>) -> Result<Survivor, BackupError> {
+    let to_error = BackupError::io(|| format!("reading {}", files.display("")));
+    for _ in 0..ATTEMPTS {
+        let before = files.list().map_err(&to_error)?;
+        // If no file names its owner, the recovery finds the reason, whatever the ids are.
+        let (cluster, server) =
+            owner(&**files).map_err(&to_error)?.unwrap_or((ClusterId::new(1), ServerId::new(1)));
+        let view = ScratchFileSystem::new(Arc::clone(files)).map_err(&to_error)?.without_lock();
+        let survivor = Survivor::read(view, &FileStorageOptions::new(cluster, server, IfEmpty::Refuse));
+        if files.list().map_err(&to_error)? == before {
+            return survivor;
+        }
+    }
+    Err(BackupError::Removed)
+}
+
+fn facts(survivor: &Survivor) -> Result<BackupFacts, BackupError> {
+    let (mut reader, mut feature_level) = (survivor.reader(), 1);
+    while let Some(part) = complete(reader.next(&survivor.storage)).map_err(BackupError::of_reading)? {
+        let level = match part {
+            StatePart::Snapshot(chunk) => level_of_snapshot(&chunk),
+            StatePart::Entries(entries) => entries.into_iter().filter_map(level_of_entry).max(),
+        };
+        feature_level = feature_level.max(level.unwrap_or_default());
+    }
+    Ok(BackupFacts {
+        cluster: survivor.options.cluster,
+        // Damage can lose the id and the current epoch. A restore needs neither.
+        ensemble: survivor.found.membership.ensemble.unwrap_or(EnsembleId::of_copy(0)),
+        epoch: survivor.epoch().max(survivor.last().epoch()),
+        zxid: survivor.last(),
+        started: disk::now().map_err(BackupError::io(|| "reading the clock".to_owned()))?,
+        znodes: 0,
+        sessions: 0,
+        feature_level,
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+    })
+}
