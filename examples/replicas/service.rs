@@ -8,10 +8,14 @@ use futures::FutureExt as _;
 use quorate::recipes::{Config, Leadership, Shard, Shards, Term};
 use quorate::{Client, Server};
 use quorate_admin::AdminService;
+use tokio::time::sleep;
 
 pub type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
 pub const SHARDS: u32 = 12;
+
+/// How long a replica that stops tries to hand over its shards. Without a quorum, it cannot.
+const HANDOVER: Duration = Duration::from_secs(2);
 
 /// The settings of a replica. On separate machines, only `address` differs.
 pub struct Replica {
@@ -21,6 +25,8 @@ pub struct Replica {
     pub secret: String,
     /// Where it accepts clients in other processes.
     pub clients: String,
+    /// A backup from which a new ensemble is founded, after the old one has lost its majority.
+    pub backup: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy)]
@@ -45,8 +51,9 @@ pub async fn run(
     app: &impl App,
     stop: impl Future<Output = Stop>,
 ) -> Result {
+    let stop = &stop.shared();
     // The same call at every start: the first one, a restart, after the loss of the disk, and for an added replica.
-    let server = Server::builder(&replica.dir)
+    let mut builder = Server::builder(&replica.dir)
         .address(&replica.address)
         .seeds(&replica.seeds)
         .voters(3)
@@ -54,10 +61,16 @@ pub async fn run(
         .clients(&replica.clients)
         .session_timeout(Duration::from_secs(2))
         .replace_after(Duration::from_secs(5))
-        .monitor(admin.monitor())
-        .start()
-        .await?;
-    let stop = &stop.shared();
+        .monitor(admin.monitor());
+    if let Some(backup) = &replica.backup {
+        builder = builder.found_from(backup);
+    }
+    let server = tokio::select! {
+        biased;
+        started = builder.start() => started?,
+        // The start may wait long for the other replicas. It is safe to drop it.
+        _ = stop.clone() => return Ok(()),
+    };
     // If the session expires, this runs again with a new one.
     let coordination = server.coordinate(|client| async move {
         let pause = Config::follow(&client, "/app/pause", 200).await?;
@@ -71,7 +84,11 @@ pub async fn run(
             scheduled = scheduler.lead(|term| app.schedule(term, &pause)) => scheduled,
         }
     });
-    coordination.await??;
+    tokio::select! {
+        biased;
+        ended = coordination => ended??,
+        () = stop.clone().then(|_| sleep(HANDOVER)) => {}
+    }
     match stop.clone().await {
         Stop::ForRestart => server.stop().await,
         Stop::ForGood => server.leave().await?,
