@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds the programs of an earlier release from the git history, and prints the folder that has them: `quorate`, and the example
-# `with_lock` if the release has it. Each release is built once, unoptimised. All releases share their dependencies.
+# Builds the programs of an earlier release from the git history, and prints the folder that has them: `quorate`, and the examples
+# `with_lock` and `replicas` if the release has them. Each release is built once, unoptimised. All releases share their dependencies.
 #
 #   scripts/build-release.sh COMMIT
 set -euo pipefail
@@ -17,9 +17,12 @@ if [ ! -x "$programs/quorate" ]; then
     git archive "$commit" | tar -x -m -C "$sources"
     export CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0
     build=(cargo build --locked --manifest-path "$sources/Cargo.toml" --target-dir "$home/build" -p quorate-server --bin quorate)
-    if [ -f "$sources/examples/with_lock.rs" ]; then
-        "${build[@]}" -p quorate-examples --example with_lock --features quorate-examples/tokio
-        cp "$home/build/debug/examples/with_lock" "$programs"
+    examples=()
+    [ ! -f "$sources/examples/with_lock.rs" ] || examples+=(with_lock)
+    [ ! -d "$sources/examples/replicas" ] || examples+=(replicas)
+    if ((${#examples[@]} > 0)); then
+        "${build[@]}" -p quorate-examples "${examples[@]/#/--example=}" --features quorate-examples/tokio
+        cp "${examples[@]/#/$home/build/debug/examples/}" "$programs"
     else
         "${build[@]}"
     fi

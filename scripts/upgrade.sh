@@ -1,18 +1,20 @@
 #!/usr/bin/env bash
 # Upgrades running ensembles from the earlier releases to target/debug/quorate, while clients write.
 #
-#   cargo build -p quorate-server && scripts/upgrade.sh [COMMIT [OPTION…]]
+#   cargo build -p quorate-server && cargo build --features tokio --example replicas
+#   scripts/upgrade.sh [COMMIT [OPTION…]]
 #
-# From the last release, the servers are upgraded one by one, go back, and are upgraded again. From e7dac91, all servers are stopped
-# and then started with the new program. With a COMMIT, only the upgrade from that commit runs, and the options are passed to its script.
+# From the last release, the servers are upgraded one by one, go back, and are upgraded again. So are replicas with seeds, where the
+# machine has network namespaces. From e7dac91, all servers are stopped and then started with the new program. With a COMMIT, only the
+# upgrade from that commit runs, and the options are passed to the script for its servers.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-last_release=2886e264
+last_release=2cae4a54
 first_release=e7dac91
 
 upgrade() {
-    local old
+    local old status=0
     old=$(scripts/build-release.sh "$1")
     printf '\n== from %s ==\n' "$1"
     local programs=(--old "$old/quorate" --new target/debug/quorate)
@@ -21,6 +23,10 @@ upgrade() {
     else
         python3 tests/interop/upgrade.py "${programs[@]}" --with-lock "$old/with_lock" "${@:2}"
     fi
+    [ -x "$old/replicas" ] || return 0
+    python3 tests/interop/upgrade_replicas.py --old "$old/replicas" --new target/debug/examples/replicas || status=$?
+    [ $status != 77 ] || { echo 'SKIPPED: replicas with seeds (need namespaces and iproute2)'; return 0; }
+    return $status
 }
 
 if [ $# -gt 0 ]; then

@@ -1,144 +1,177 @@
 #!/usr/bin/env python3
-"""Runs the example `replicas` on machines that are network namespaces. Each start has a new IP address.
+"""Treats the example `replicas` as an orchestrator does, while a client writes.
 
-    tests/interop/replicas.py target/debug/examples/replicas
+    tests/interop/replicas.py target/debug/examples/replicas [SCENARIO…]
 
-All replicas run the same command, and find each other through one name. No file is edited, apart from the name service's. Needs
-Linux with util-linux and iproute2, and root or user namespaces. Without them, exits with 77.
+Without names, runs all scenarios. Each checks that no acknowledged write is lost and that the ensemble serves afterwards, and prints
+the longest pause of the writes. A replica with a new name has an empty directory. `replica_network.py` describes the machines.
 """
 
+import argparse
 import json
-import os
+import random
 import secrets
 import socket
-import subprocess
-import sys
-import tempfile
 import time
-from pathlib import Path
 
-AS_ROOT = [] if os.geteuid() == 0 else ["--user", "--map-root-user"]
-UNSHARE = ["unshare", *AS_ROOT, "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
-# The first line of input is the address, once the machine has one.
-COMMAND = 'read ip && exec "$0" data "$ip:7100" app:7100 127.0.0.1:2181'
-PATIENCE = 120
+from replica_network import PATIENCE, Network, isolate, until
+
+# Longer than the minute after which votes return to the oldest members.
+CALM = 75
 
 
-def sh(command):
-    subprocess.run(command, shell=True, check=True)
+def names(prefix, count):
+    return [f"{prefix}{number}" for number in range(count)]
 
 
-class Network:
-    def __init__(self, folder, program):
-        self.folder, self.program, self.secret = folder, program, secrets.token_hex(32)
-        self.running, self.starts = {}, 0
-        (folder / "hosts").touch()
-        sh(f"mount --bind {folder}/hosts /etc/hosts && ip link set lo up")
-        if Path("/etc/host.conf").exists():
-            (folder / "host.conf").write_text("multi on\n")
-            sh(f"mount --bind {folder}/host.conf /etc/host.conf")
-        sh("ip link add name lan type bridge && ip addr add 10.9.0.254/24 dev lan && ip link set lan up")
-
-    def start(self, name, secret=None):
-        self.starts += 1
-        ip, home = f"10.9.0.{self.starts}", self.folder / name
-        home.mkdir(exist_ok=True)
-        process = subprocess.Popen(
-            ["unshare", "--net", "sh", "-c", "echo; " + COMMAND, self.program],
-            cwd=home, env={**os.environ, "SECRET": secret or self.secret}, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
-        )
-        process.stdout.readline()
-        sh(f"ip link add name v{self.starts} master lan up type veth peer name eth0 netns {process.pid}")
-        sh(f"nsenter -t {process.pid} -n sh -c 'ip link set lo up && ip addr add {ip}/24 dev eth0 && ip link set eth0 up'")
-        self.running[name] = (process, ip)
-        self.tell(name, ip)
-        # The name resolves only after the process has started.
-        self.publish()
-
-    def publish(self):
-        (self.folder / "hosts").write_text("".join(f"{ip} app\n" for _, ip in self.running.values()))
-
-    def tell(self, name, line):
-        print(line, file=self.running[name][0].stdin, flush=True)
-
-    def end(self, name, command=None):
-        """Sends a command and waits for the exit, or kills the process."""
-        process = self.running[name][0]
-        self.tell(name, command) if command else process.kill()
-        status = process.wait(PATIENCE)
-        assert status == 0 or not command, f"{name} exits with {status} after `{command}`"
-        del self.running[name]
-        self.publish()
-
-    def status(self, name):
-        self.tell(name, "status")
-        line = self.running[name][0].stdout.readline()
-        assert line, f"{name} has ended"
-        return dict(part.split() for part in line.split(",") if part.strip())
-
-    def state(self, name):
-        return json.loads((self.folder / name / "data/replica").read_text())["record"]["state"]
-
-    def expect(self, what, names):
-        """Waits until exactly these replicas are one ensemble with three voters. Returns its id."""
-        began = time.monotonic()
-        while True:
-            found = [self.status(name) for name in names]
-            leader = {"quorum_size": "3", "synced_followers": "2", "learners": str(len(names) - 1)}
-            if all(status["ready"] == "true" for status in found) and any(leader.items() <= status.items() for status in found):
-                break
-            assert time.monotonic() < began + PATIENCE, f"{what}: {found}"
-            time.sleep(0.1)
-        clusters = {self.state(name)["Member"]["cluster"] for name in names}
-        assert len(clusters) == 1, f"{what}: {clusters}"
-        print(f"{what}: after {time.monotonic() - began:.1f} s")
-        return clusters.pop()
+def found(network, *replicas):
+    network.add(*replicas)
+    network.begin_writes()
 
 
-def run(network):
-    for name in "abc":
-        network.start(name)
-    clusters = {network.expect("three identical commands form a quorum", "abc")}
-
-    for name in "abc":
-        network.end(name)
-    for name in "abc":
-        network.start(name)
-    clusters.add(network.expect("all are killed, and return at new addresses", "abc"))
-
-    for name in "de":
-        network.start(name)
-    clusters.add(network.expect("five replicas", "abcde"))
+def addresses(network):
+    """All replicas return at new addresses. Replicas are added, leave and are replaced. Strangers get nothing."""
+    found(network, *"abc")
+    network.kill(*"abc")
+    network.start(*"abc")
+    network.check("all are killed, and return at new addresses")
+    network.add(*"de")
     for name in "ab":
-        network.end(name, "leave")
-    clusters.add(network.expect("two founders have left", "cde"))
-
-    network.end("c")
+        network.stop(name, command="leave")
+    network.check("two founders have left")
+    network.kill("c")
     network.start("f")
-    clusters.add(network.expect("a new machine has replaced a dead one", "def"))
+    network.check("a new machine has replaced a dead one")
 
-    network.start("stranger", secret=secrets.token_hex(32))
+    network.start("stranger", SECRET=secrets.token_hex(32))
     time.sleep(3)
-    assert network.state("stranger") == "New" and network.status("stranger") == {"ready": "false"}
-    with socket.create_connection((network.running["d"][1], 7100), PATIENCE) as call:
+    assert not network.running["stranger"].is_ready()
+    assert json.loads((network.folder / "stranger/data/replica").read_text())["record"]["state"] == "New"
+    # Its start still waits.
+    network.stop("stranger")
+    with socket.create_connection((network.running["d"].ip, 7100), PATIENCE) as call:
         call.sendall(b"QRT-call\0\1\0\1")
         answer = call.recv(4096)
     assert b"QRT" not in answer and len(answer) < 8, answer
-    clusters.add(network.expect("a wrong secret, and none, get nothing", "def"))
-    assert len(clusters) == 1, clusters
+    network.check("a wrong secret, and none, get nothing")
+
+
+def rollout_of_three(network):
+    """A new replica starts. Once it is ready, an old one ends."""
+    found(network, *names("old", 3))
+    for old, new in zip(names("old", 3), names("new", 3)):
+        network.add(new)
+        network.stop(old)
+    network.check("a rollout of three")
+
+
+def rollout_of_ten(network):
+    """At most thirteen replicas run, and at least eight are ready, as in a Deployment with the default settings."""
+    old, new = names("old", 10), names("new", 10)
+    found(network, *old)
+    while old:
+        added, new = new[: 13 - len(network.running)], new[13 - len(network.running) :]
+        network.start(*added)
+        network.stop(*old[:2])
+        network.await_ready(*added)
+        old = old[2:]
+    network.check("a rollout of ten")
+
+
+def ten_to_three(network):
+    """Seven of ten replicas end at once: first all voters and four others, then any seven."""
+    found(network, *names("first", 10))
+    voters = network.voters()
+    network.stop(*voters, *random.sample([name for name in network.running if name not in voters], 7 - len(voters)))
+    network.check("ten to three, ending all voters")
+    network.add(*names("second", 7))
+    ended = random.sample(list(network.running), 7)
+    network.stop(*ended)
+    network.check(f"ten to three, ending {' '.join(sorted(ended))}")
+
+
+def two_voters_killed(network):
+    """The leader is killed, and another founder 15 seconds later. Each is replaced at once."""
+    found(network, *"abc")
+    first = network.leader()
+    network.kill(first)
+    network.start("d")
+    time.sleep(15)
+    network.kill(random.choice([name for name in "abc" if name != first]))
+    network.start("e")
+    network.check("two voters killed 15 s apart")
+
+
+def zone_killed(network):
+    """Six replicas are in three zones, and two founders in the same one. Once the votes are spread, the leader's zone is killed."""
+    for batch in (["a0", "a1", "b0"], ["b1", "c0", "c1"]):
+        for name in batch:
+            network.start(name, ZONE=name[0])
+        network.await_ready(*batch)
+    network.begin_writes()
+    until("each zone has a vote", lambda: sorted(name[0] for name in network.voters()) == ["a", "b", "c"])
+    zone = network.leader()[0]
+    network.kill(f"{zone}0", f"{zone}1")
+    network.check("one of three zones killed")
+
+
+def disks(network):
+    """Five replicas keep their disks, as in a StatefulSet. After a rolling restart and a calm while, none runs, then the first three."""
+    five = names("app", 5)
+    found(network, *five[:3])
+    for how, groups in [("at once", [five]), ("in turn", [[name] for name in reversed(five)])]:
+        for name in five[3:]:
+            network.add(name)
+        for name in reversed(five):
+            network.stop(name)
+            network.add(name)
+        network.check("a rolling restart of five")
+        time.sleep(CALM)
+        for group in groups:
+            network.stop(*group)
+        network.start(*five[:3])
+        network.check(f"all five end {how}, and the first three return")
+
+
+def rescue(network):
+    """Two of three disks are lost. The survivor is rescued while it runs, and new replicas are founded from its data."""
+    network.start(*"abc")
+    # The writer uses only the survivor, which therefore has every acknowledged write.
+    network.await_ready("c")
+    network.begin_writes()
+    network.kill(*"ab")
+    network.start(*"de")
+    until("the survivor has no quorum", lambda: not network.running["c"].is_ready())
+    backup = str(network.folder / "rescued.backup")
+    network.call("rescue", str(network.folder / "c/data"), backup)
+    network.stop(*"cde")
+    network.start(*"fgh", BACKUP=backup)
+    network.check("two of three disks lost, and the survivor rescued")
+
+
+def ipv6(network):
+    """Each replica has a name as its address, and all names have only IPv6 addresses."""
+    network.has_ipv6_names = True
+    found(network, *"abc")
+    network.check("names with only IPv6 addresses")
+
+
+SCENARIOS = [addresses, rollout_of_three, rollout_of_ten, ten_to_three, two_voters_killed, zone_killed, disks, rescue, ipv6]
 
 
 def main():
-    program = str(Path(sys.argv[1]).resolve())
-    if os.getpid() != 1:
-        # Only root has `ip` in its usual path.
-        os.environ["PATH"] += ":/usr/sbin:/sbin"
-        probe = "ip link add name lan type bridge && ip link add name near type veth peer name far"
-        if subprocess.run([*UNSHARE, "sh", "-c", probe], check=False).returncode != 0:
-            sys.exit(77)
-        with tempfile.TemporaryDirectory() as folder:
-            sys.exit(subprocess.run([*UNSHARE, sys.executable, __file__, program, folder], check=False).returncode)
-    run(Network(Path(sys.argv[2]), program))
+    known = {scenario.__name__: scenario for scenario in SCENARIOS}
+    listing = "\n".join(f"{name}: {scenario.__doc__}" for name, scenario in known.items())
+    parser = argparse.ArgumentParser(description=__doc__, epilog=listing, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("program")
+    parser.add_argument("scenarios", nargs="*")
+    arguments = parser.parse_args()
+    if unknown := set(arguments.scenarios) - known.keys():
+        parser.error(f"there is no scenario {min(unknown)}")
+    folder = isolate()
+    for name in arguments.scenarios or known:
+        with Network(folder / name, arguments.program) as network:
+            known[name](network)
 
 
 if __name__ == "__main__":
