@@ -76,6 +76,8 @@ pub use registry::{Instances, Registry, ServiceInstance};
 pub use rw_lock::{RwLock, WriteGuard};
 pub use semaphore::Semaphore;
 pub use sessions::across_sessions;
+#[cfg(feature = "tokio")]
+pub(crate) use sessions::{ENDING_PATIENCE, across_sessions_with};
 pub use several::{MultiGuard, MultiLock};
 pub use shards::{Router, Shard, Shards, balance};
 pub use value::{Counter, SharedValue};

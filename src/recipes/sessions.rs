@@ -1,8 +1,13 @@
+use std::future::pending;
 use std::pin::pin;
+use std::time::Duration;
 
 use futures::future::{Either, select};
 
 use crate::client::{Client, SessionState};
+
+/// How long a process that is ending waits for a quorum. A change of the leader takes less.
+pub(crate) const ENDING_PATIENCE: Duration = Duration::from_millis(1_500);
 
 /// Runs `work` with a client from `open`, and runs it again with a new client each time the session expires.
 ///
@@ -29,8 +34,21 @@ use crate::client::{Client, SessionState};
 ///
 /// Returns the error of `open`.
 pub async fn across_sessions<T, E, OpenError, Opening, Work>(
+    open: impl FnMut() -> Opening,
+    work: impl FnMut(Client) -> Work,
+) -> Result<Result<T, E>, OpenError>
+where
+    Opening: Future<Output = Result<Client, OpenError>>,
+    Work: Future<Output = Result<T, E>>,
+{
+    across_sessions_with(open, work, None).await
+}
+
+/// Like [`across_sessions`], but waits for the last session to close only until the client has been disconnected for `patience`.
+pub(crate) async fn across_sessions_with<T, E, OpenError, Opening, Work>(
     mut open: impl FnMut() -> Opening,
     mut work: impl FnMut(Client) -> Work,
+    patience: Option<Duration>,
 ) -> Result<Result<T, E>, OpenError>
 where
     Opening: Future<Output = Result<Client, OpenError>>,
@@ -45,8 +63,14 @@ where
         if let Some(result) =
             result.filter(|result| result.is_ok() || client.state() != SessionState::Expired)
         {
-            // This fails only if the session has ended already.
-            let _closed = client.close().await;
+            let gives_up = async {
+                match patience {
+                    Some(patience) => disconnected_for(&client, patience).await,
+                    None => pending().await,
+                }
+            };
+            // The call fails only if the session has ended already.
+            select(pin!(client.close()), pin!(gives_up)).await;
             return Ok(result);
         }
         tracing::warn!(session = ?client.session_id(), "the session has expired; its work starts again in a new one");
@@ -58,7 +82,28 @@ async fn expiry(client: &Client) {
     let mut states = client.states();
     while client.state() != SessionState::Expired {
         if states.next().await.is_none() && client.state() != SessionState::Expired {
-            std::future::pending::<()>().await;
+            pending::<()>().await;
+        }
+    }
+}
+
+/// Waits until the client has not been connected for `duration` at a stretch.
+pub(super) async fn disconnected_for(client: &Client, duration: Duration) {
+    let (mut states, clock) = (client.states(), client.clock());
+    loop {
+        while client.state() == SessionState::Connected {
+            states.next().await;
+        }
+        let connected = async {
+            while client.state() != SessionState::Connected {
+                if states.next().await.is_none() {
+                    pending::<()>().await;
+                }
+            }
+        };
+        if let Either::Left(_) = select(clock.sleep_until(clock.now().time + duration), pin!(connected)).await
+        {
+            return;
         }
     }
 }

@@ -20,7 +20,7 @@ use self::replicas::Replica;
 use crate::client::{Client, ClientError, ClientOptions};
 use crate::node::Node;
 use crate::platform::Platform;
-use crate::recipes::across_sessions;
+use crate::recipes::{ENDING_PATIENCE, across_sessions_with};
 use crate::remote::{ClientTls, ClientTlsConfig, TlsError};
 use crate::transport::links::{Links, Task, TlsConfig, TransportError};
 
@@ -86,8 +86,9 @@ impl Server {
         start_client(&self.node, options)
     }
 
-    /// Runs `work` with a new client, and again with another one each time the session expires; see [`across_sessions`].
-    /// Returns the result of `work`.
+    /// Runs `work` with a new client, and again with another one each time the session expires; see
+    /// [`across_sessions`](crate::recipes::across_sessions). Returns the result of `work` once its session is closed. Without a
+    /// quorum, it waits for that only 1.5 seconds.
     ///
     /// # Errors
     ///
@@ -99,7 +100,7 @@ impl Server {
         tokio::select! {
             biased;
             reason = self.stopped() => Err(reason),
-            result = across_sessions(|| ready(self.client()), work) => match result {
+            result = across_sessions_with(|| ready(self.client()), work, Some(ENDING_PATIENCE)) => match result {
                 // The clients of a stopped server fail before its reason is known.
                 Ok(Err(_)) if self.node.status().await.is_err() => Err(self.stopped().await),
                 result => Ok(result.unwrap_or_else(|error| Err(error.into()))),

@@ -29,6 +29,7 @@ use twox_hash::XxHash3_64;
 
 use super::RecipeError;
 use super::place::{MEMBER, Place, retry_if_overloaded, wait_until_deleted};
+use super::sessions::{ENDING_PATIENCE, disconnected_for};
 use crate::client::Client;
 use crate::types::{PathError, SessionId, ZnodePath};
 
@@ -132,7 +133,8 @@ impl Shards {
     }
 
     /// Like [`serve`](Self::serve), but hands its shards over and returns once `stop` has completed. Each shard is released
-    /// only when its next owner is known. Without a quorum, this returns when the client's lease has run out.
+    /// only when its next owner is known. Without a quorum, this drops the work and returns after 1.5 seconds, or after
+    /// the [grace](Self::grace) if that is longer.
     ///
     /// # Errors
     ///
@@ -159,7 +161,8 @@ impl Shards {
         let owning = pin!(self.own_shards(&member, left.clone().map(drop), &work));
         let cut_off = pin!(async {
             left.await?;
-            self.client.session_lost().await;
+            let is_cut_off = disconnected_for(&self.client, self.grace.max(ENDING_PATIENCE));
+            select(pin!(self.client.session_lost()), pin!(is_cut_off)).await;
             Ok(())
         });
         let planning = pin!(self.plan(&member.address).map(|failed| failed.map(|never| match never {})));
