@@ -34,6 +34,9 @@ const MODULES: &[(&str, u8)] = &[
 /// The highest layer of the core. Core modules must be pure functions of their inputs.
 const LAST_PURE_LAYER: u8 = 5;
 
+/// The state machines in higher layers. They must be pure too.
+const PURE_FOLDERS: &[&str] = &["server/replicas/autopilot"];
+
 /// Text that must not appear in the core: clocks, entropy, threads, files, sockets, async, and the standard hash maps, whose
 /// order is random. (Maps of `hashbrown` are allowed for look-ups, with a comment at each use.)
 const IMPURE: &[&str] = &[
@@ -145,10 +148,8 @@ fn modules_import_only_from_lower_layers() {
 
 #[test]
 fn core_is_pure() {
-    for (module, layer) in MODULES {
-        if *layer > LAST_PURE_LAYER {
-            continue;
-        }
+    let core = MODULES.iter().filter(|(_, layer)| *layer <= LAST_PURE_LAYER).map(|(module, _)| module);
+    for module in core.chain(PURE_FOLDERS) {
         for path in sources(module) {
             if is_test(&path) {
                 continue;

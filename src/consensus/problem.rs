@@ -67,4 +67,41 @@ pub enum EnsembleProblem {
         /// The zxid at which that was first found.
         zxid: Zxid,
     },
+    /// The seeds of this replica lead to another ensemble, or those of another ensemble lead here. Both continue.
+    #[error(
+        "the `seeds` connect this replica with another ensemble, at {}. If both are of one service, every lock and shard can \
+         have two holders: decide once for all replicas which ensemble to keep, stop the replicas of the other one, move their \
+         directories away, and start them with `may_found(false)`. Otherwise correct the `seeds`",
+        .addresses.join(", ")
+    )]
+    #[non_exhaustive]
+    SecondEnsemble {
+        /// The addresses of members of the other ensemble.
+        addresses: Vec<String>,
+    },
+    /// Replicas were started with another number of voters than the ensemble has, and no call of `set_voters` explains that.
+    #[error(
+        "the ensemble is set to {voters} voters, but {} started with another number of `voters`. Start all replicas with the \
+         same number. If they all have it already, call `set_voters` with it",
+        Servers(.servers)
+    )]
+    #[non_exhaustive]
+    VotersDiffer {
+        /// The number of the ensemble.
+        voters: usize,
+        /// The replicas with another number.
+        servers: Vec<ServerId>,
+    },
+    /// Fewer replicas run than should vote, so the ensemble survives fewer failures.
+    #[error(
+        "only {present} replicas run, but {voters} should vote, so the ensemble survives fewer failures. Start more replicas, \
+         or lower the number with `voters` or `set_voters`"
+    )]
+    #[non_exhaustive]
+    TooFewReplicas {
+        /// How many should vote.
+        voters: usize,
+        /// How many members have a link to the leader, with the leader itself.
+        present: usize,
+    },
 }

@@ -72,7 +72,7 @@ pub(super) enum Command {
     /// Asks for the next part of a backup.
     ReadState(StateReader, oneshot::Sender<StateRead>),
     #[cfg(feature = "tokio")]
-    VersionedMembers(oneshot::Sender<(crate::types::Zxid, Arc<crate::peer::Ensemble>)>),
+    VersionedStatus(oneshot::Sender<(crate::types::Zxid, Status)>),
     #[cfg(feature = "tokio")]
     OfferMembers(crate::types::Zxid, crate::peer::Ensemble),
     FlipBit(MemoryFault),
@@ -342,7 +342,7 @@ impl Driver {
                         None => drop(answer.send(counts)),
                     }
                 }
-                Poll::Ready(Some(Command::Problems(answer))) => drop(answer.send(self.peer.problems(now))),
+                Poll::Ready(Some(Command::Problems(answer))) => drop(answer.send(self.current_problems(now))),
                 Poll::Ready(Some(Command::Machines(answer))) => drop(answer.send(self.peer.machines())),
                 Poll::Ready(Some(Command::Subscribe(sink))) => {
                     self.events.retain(|sink| !sink.is_closed());
@@ -351,8 +351,8 @@ impl Driver {
                 Poll::Ready(Some(Command::Backup(answer))) => drop(answer.send(self.stored_state(now))),
                 Poll::Ready(Some(Command::ReadState(reader, answer))) => self.read_state(now, reader, answer),
                 #[cfg(feature = "tokio")]
-                Poll::Ready(Some(Command::VersionedMembers(answer))) => {
-                    drop(answer.send(self.peer.versioned_members()))
+                Poll::Ready(Some(Command::VersionedStatus(answer))) => {
+                    drop(answer.send((self.peer.versioned_members().0, self.peer.status(now))))
                 }
                 #[cfg(feature = "tokio")]
                 Poll::Ready(Some(Command::OfferMembers(version, members))) => {

@@ -105,6 +105,10 @@ struct Shared {
     open_connections: AtomicUsize,
     is_recovering: AtomicBool,
     forbids_remote_member_changes: AtomicBool,
+    /// Whether this is a replica with seeds that has not been ready yet.
+    awaits_readiness: AtomicBool,
+    /// The problems that a replica with seeds has found outside its server.
+    problems: Mutex<Vec<EnsembleProblem>>,
     /// Counts and limits the unsent bytes, summed over all clients.
     unsent: Arc<Budget>,
     idle: Arc<IdleDriver>,
@@ -164,6 +168,8 @@ impl Node {
             open_connections: AtomicUsize::new(0),
             is_recovering: AtomicBool::new(true),
             forbids_remote_member_changes: AtomicBool::new(false),
+            awaits_readiness: AtomicBool::new(config.peer.list_is_only_initial),
+            problems: Mutex::default(),
             unsent: Budget::new(config.unsent_len),
             idle: Arc::default(),
             config,
@@ -227,6 +233,24 @@ impl Node {
         let (sender, receiver) = oneshot::channel();
         self.command(Command::Status(sender))?;
         receiver.await.map_err(|_| NodeStopped)
+    }
+
+    /// Returns whether an orchestrator may send requests to this server, and end the next one. Waits until the storage is
+    /// recovered.
+    ///
+    /// A server with a fixed list is ready while it [serves](Status::serving). A replica with seeds becomes ready once it serves,
+    /// and either it votes or all voters serve. From then on, it too is ready while it serves.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the server has stopped.
+    pub async fn is_ready(&self) -> Result<bool, NodeStopped> {
+        Ok(self.status().await?.serving && !self.shared.awaits_readiness.load(Ordering::Relaxed))
+    }
+
+    #[cfg(feature = "tokio")]
+    pub(crate) fn set_ready(&self) {
+        self.shared.awaits_readiness.store(false, Ordering::Relaxed);
     }
 
     /// Waits until the status of the server fulfils a condition, and returns that status.
@@ -298,22 +322,25 @@ impl Node {
         Ok(self.status().await?.members)
     }
 
-    /// Returns the members and their version.
+    /// Returns the version of the members, and the status. The future does not keep the server running.
     #[cfg(feature = "tokio")]
-    pub(crate) async fn versioned_members(&self) -> Result<(crate::types::Zxid, Arc<Ensemble>), NodeStopped> {
+    pub(crate) fn versioned_status(&self) -> oneshot::Receiver<(crate::types::Zxid, Status)> {
         let (sender, receiver) = oneshot::channel();
-        self.command(Command::VersionedMembers(sender))?;
-        receiver.await.map_err(|_| NodeStopped)
+        // If the server has stopped, the receiver reports that.
+        let _stopped = self.command(Command::VersionedStatus(sender));
+        receiver
     }
 
     /// Tells the server of a list of members. It uses the list to find a leader, if it has none and only an older list.
     #[cfg(feature = "tokio")]
-    pub(crate) fn offer_members(
-        &self,
-        version: crate::types::Zxid,
-        members: Ensemble,
-    ) -> Result<(), NodeStopped> {
-        self.command(Command::OfferMembers(version, members))
+    pub(crate) fn offer_members(&self, version: crate::types::Zxid, members: Ensemble) {
+        let _stopped = self.command(Command::OfferMembers(version, members));
+    }
+
+    /// Replaces the problems that [`problems`](Self::problems) adds to those of the peer.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn set_problems(&self, problems: Vec<EnsembleProblem>) {
+        *self.shared.problems.lock() = problems;
     }
 
     /// Flips a bit in the server's memory.

@@ -15,7 +15,7 @@ use crate::storage::Storage;
 use crate::transport::Transport;
 use crate::transport::links::{Security, TcpLimits};
 use crate::transport::streams::Streams;
-use crate::types::{ClusterId, ServerId};
+use crate::types::{ClusterId, Epoch, ServerId};
 
 /// The settings of a [`Server`](super::Server). [`start`](Self::start) checks them.
 ///
@@ -26,9 +26,12 @@ pub struct ServerBuilder {
     pub(super) dir: PathBuf,
     pub(super) address: Option<String>,
     pub(super) seeds: Option<Vec<String>>,
+    pub(super) name: Option<String>,
+    pub(super) zone: Option<String>,
     pub(super) voters: Option<usize>,
     pub(super) replace_after: Option<Duration>,
     pub(super) backup: Option<PathBuf>,
+    pub(super) min_epoch: Option<Epoch>,
     pub(super) members: Option<(ServerId, BTreeMap<ServerId, String>)>,
     pub(super) observers: BTreeSet<ServerId>,
     pub(super) cluster: Option<ClusterId>,
@@ -62,9 +65,12 @@ impl ServerBuilder {
             dir,
             address: None,
             seeds: None,
+            name: None,
+            zone: None,
             voters: None,
             replace_after: Some(Duration::from_secs(60)),
             backup: None,
+            min_epoch: None,
             members: None,
             observers: BTreeSet::new(),
             cluster: None,
@@ -105,14 +111,30 @@ impl ServerBuilder {
         Self { seeds: Some(seeds.into_iter().map(Into::into).collect()), ..self }
     }
 
-    /// Sets how many replicas found the ensemble and vote in it; 3 by default. Further replicas are observers. Once the ensemble
-    /// exists, only [`Server::set_voters`](super::Server::set_voters) changes the number.
+    /// Sets the name of the ensemble. A replica never joins an ensemble of another name, even if its seeds lead there and the
+    /// secret or the authority is the same. A replica without a name goes with any, so a rollout can add one.
+    pub fn name(self, name: impl Into<String>) -> Self {
+        Self { name: Some(name.into()), ..self }
+    }
+
+    /// Sets the zone of this replica: a rack, a data centre, or whatever else fails as a whole. The votes are spread evenly
+    /// over the zones.
+    pub fn zone(self, zone: impl Into<String>) -> Self {
+        Self { zone: Some(zone.into()), ..self }
+    }
+
+    /// Sets how many replicas found the ensemble and vote in it; 3 by default. Further replicas are observers. An existing
+    /// ensemble takes a new number once all its running replicas were started with it.
     pub fn voters(self, voters: usize) -> Self {
         Self { voters: Some(voters), ..self }
     }
 
-    /// Sets how long a member may be absent before it is removed; 60 seconds by default, and never with `None`. A voter is removed
-    /// only if an observer can take its place. If it returns, it becomes an observer. The leader's setting counts.
+    /// Sets how long a member may be absent before it is removed; 60 seconds by default. A removed replica may return. The
+    /// leader's setting counts.
+    ///
+    /// A voter loses its vote earlier: when it stops, or after five seconds of absence. It keeps its vote and its place as long
+    /// as no observer can take over. With `None`, no member is removed and no vote moves, except by `leave` and by a new number
+    /// of voters.
     pub fn replace_after(self, absence: impl Into<Option<Duration>>) -> Self {
         Self { replace_after: absence.into(), ..self }
     }
@@ -128,8 +150,17 @@ impl ServerBuilder {
 
     /// Founds the ensemble with the data of a [backup](crate::backup), instead of none. Give all replicas the same backup. This
     /// has no effect on a replica that has data, or that finds an ensemble.
+    ///
+    /// Clients of the old ensemble may still hold locks. So the founding waits until no replica of it has answered for
+    /// [`Timing::session_max`], which is 60 seconds by default.
     pub fn found_from(self, backup: impl Into<PathBuf>) -> Self {
         Self { backup: Some(backup.into()), ..self }
+    }
+
+    /// Sets the lowest epoch of an ensemble that is [founded from a backup](Self::found_from); see
+    /// [`FoundingOptions::min_epoch`](crate::backup::FoundingOptions::min_epoch).
+    pub fn min_epoch(self, epoch: Epoch) -> Self {
+        Self { min_epoch: Some(epoch), ..self }
     }
 }
 

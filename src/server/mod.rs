@@ -16,7 +16,7 @@ use std::sync::{Arc, Weak};
 
 use tokio::sync::watch;
 
-use self::replicas::Replica;
+use self::replicas::{Departure, Replica};
 use crate::client::{Client, ClientError, ClientOptions};
 use crate::node::Node;
 use crate::platform::Platform;
@@ -113,9 +113,20 @@ impl Server {
         dropped::reason(self.ended.clone()).await
     }
 
-    /// Stops the server, and waits until its directory can be opened again. It stays a member, as for a restart. Sessions
-    /// continue at the other servers.
-    pub async fn stop(mut self) {
+    /// Stops the server, and waits until its directory can be opened again. Call this at every SIGTERM, whether or not the
+    /// process will return. Sessions continue at the other servers.
+    ///
+    /// A replica with seeds first hands its vote to an observer, if there is one. It stays a member for
+    /// [`replace_after`](ServerBuilder::replace_after). This takes at most five seconds, also without a quorum.
+    pub async fn stop(self) {
+        if let Some(replica) = &self.replica {
+            // This fails only if the server has stopped already.
+            let _stopped = self.unless_stopped(replica.depart(Departure::Stop)).await;
+        }
+        self.shut_down().await;
+    }
+
+    async fn shut_down(mut self) {
         if let Some(mut accepting) = self.accepting.take() {
             accepting.0.abort();
             // Wait for the task to end, so that the port is free. The error only reports that the task was aborted.
@@ -125,7 +136,7 @@ impl Server {
         self.stopped().await;
     }
 
-    /// Leaves the ensemble, and stops. If this replica votes, an observer takes its place; without one, the ensemble has
+    /// Like [`stop`](Self::stop), but the replica is removed from the members at once. If this replica votes, an observer takes its place; without one, the ensemble has
     /// one voter fewer until a replica joins. If the replica is started again, it joins again.
     ///
     /// This waits while the other voters have no quorum. Dropping the future stops the server.
@@ -135,15 +146,16 @@ impl Server {
     /// Returns an error if the server was started without seeds, or is the only member. It stops all the same.
     pub async fn leave(self) -> Result<(), ReplicaError> {
         let left = match &self.replica {
-            Some(replica) => self.unless_stopped(replica.leave()).await,
+            Some(replica) => self.unless_stopped(replica.depart(Departure::Leave)).await,
             None => Err(ReplicaError::NoSeeds),
         };
-        self.stop().await;
+        self.shut_down().await;
         left
     }
 
     /// Sets how many replicas vote, for the whole ensemble and across restarts. Returns once the number is stored. Observers
-    /// become voters, or voters observers, as soon as that is possible.
+    /// become voters, or voters observers, as soon as that is possible. The number holds until the next call, or until all
+    /// replicas are started with a changed [setting](ServerBuilder::voters).
     ///
     /// # Errors
     ///

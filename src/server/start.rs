@@ -69,7 +69,10 @@ impl ServerBuilder {
             ("address", self.address.is_some()),
             ("seeds", self.seeds.is_some()),
             ("voters", self.voters.is_some()),
+            ("name", self.name.is_some()),
+            ("zone", self.zone.is_some()),
             ("found_from", self.backup.is_some()),
+            ("min_epoch", self.min_epoch.is_some()),
         ];
         let list = [
             ("members", self.members.is_some()),
@@ -246,7 +249,7 @@ impl Start {
     }
 
     async fn with_seeds(&self) -> Result<Parts, StartError> {
-        let settings = replicas::Settings::of(&self.settings)?;
+        let settings = replicas::settings_of(&self.settings)?;
         let config = |cluster, server, ensemble| {
             let mut peer = self.peer_config(cluster, server, ensemble)?;
             peer.list_is_only_initial = true;
@@ -258,10 +261,10 @@ impl Start {
         let malformed = replicas::malformed("address", &settings.address);
         let port = self.open_port(&settings.address, Names::Replicas, malformed)?;
         let files = self.directory()?;
-        let Joined { cluster, server, initial, transport, links, replica, keeper } =
-            replicas::join(settings, port, Arc::clone(&files), &*self.platform).await?;
+        let Joined { cluster, server, initial, transport, links, replica, running } =
+            replicas::join(&self.settings, settings, port, Arc::clone(&files), &*self.platform).await?;
         let storage = self.open_storage(files, self.platform.file_options(cluster, server))?;
-        let companion: Companion = Box::new(move |node| keeper.run(node).boxed());
+        let companion: Companion = Box::new(move |node| running.run(node).boxed());
         let config = config(cluster, server, initial)?;
         Ok(Parts { config, transport, links, storage, replica: Some((replica, companion)) })
     }

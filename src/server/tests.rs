@@ -3,15 +3,17 @@
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
+use std::time::Duration;
 
 use futures::future::try_join_all;
 use tokio_util::compat::TokioAsyncReadCompatExt as _;
 
 use super::*;
+use crate::backup::FoundingOptions;
 use crate::machine::MachineError;
 use crate::machine::tests::Sum;
 use crate::node::{EmbedError, NodeError};
-use crate::peer::Halt;
+use crate::peer::{Halt, Timing};
 use crate::remote::{ClientCertificates, ConnectError, ConnectOptions, RemoteClients};
 use crate::storage::fs::OsFileSystem;
 use crate::storage::{StorageError, skip_transaction};
@@ -95,6 +97,9 @@ async fn wrong_settings_are_named_and_leave_no_directory() {
         (replica().address("app-0.app:7100"), "set a secret"),
         (replica().seeds(["a:1,b:2"]), "the seed \"a:1,b:2\""),
         (replica().voters(0), "from 1 to 31"),
+        (replica().zone("x".repeat(257)), "the limit is 256"),
+        (replica().min_epoch(FoundingOptions::MAX_MIN_EPOCH), "needs `found_from`"),
+        (listed().name("app"), "`name` does not go with `members`"),
         (replica().secret("password\n"), "the secret has 8 bytes"),
         (
             replica().secret([7; 32]).security(Security::InsecureTrustedNetwork),
@@ -153,7 +158,7 @@ async fn edited_record_is_refused() {
 async fn replicas_with_certificates_found_an_ensemble_from_a_backup() {
     let (dir, addresses) = (Dir::new("backup"), [(); 3].map(|()| free_address()));
     let old = alone(&dir.0.join("old"), &addresses[0]).start().await.unwrap();
-    let token = old.client().unwrap().put("/a", "x").await.unwrap().mzxid;
+    old.client().unwrap().put("/a", "x").await.unwrap();
     let mut backup = old.node().backup().await.unwrap();
     let mut bytes = Vec::new();
     while let Some(chunk) = futures::StreamExt::next(&mut backup).await {
@@ -168,12 +173,15 @@ async fn replicas_with_certificates_found_an_ensemble_from_a_backup() {
     let start = |(number, address)| {
         let builder =
             Server::builder(dir.0.join(format!("{number}"))).address(address).seeds([&addresses[0]]);
+        // The founding waits for the longest session timeout.
+        let timing = Timing { session_max: Duration::from_secs(2), ..Timing::default() };
+        let builder = builder.timing(timing).min_epoch(FoundingOptions::MAX_MIN_EPOCH);
         builder.security(security.clone()).found_from(dir.0.join("backup")).start()
     };
     let servers = try_join_all(addresses.iter().enumerate().map(start)).await.unwrap();
     let client = servers[2].client().unwrap();
     assert_eq!(client.get("/a").await.unwrap().bytes(), "x");
-    assert!(client.put("/a", "y").await.unwrap().mzxid.epoch() > token.epoch());
+    assert!(client.put("/a", "y").await.unwrap().mzxid.epoch() >= FoundingOptions::MAX_MIN_EPOCH);
     servers.into_iter().next().unwrap().leave().await.unwrap();
 }
 

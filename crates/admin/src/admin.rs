@@ -40,8 +40,8 @@ pub(crate) struct Observed {
 pub(crate) enum Health {
     Starting,
     Silent,
-    /// The server runs, but serves no clients for this reason.
-    NotServing(String),
+    /// The server runs, but is not ready for this reason.
+    NotReady(String),
     Ready,
 }
 
@@ -59,7 +59,7 @@ impl AdminService {
         Arc::clone(&self.0) as _
     }
 
-    /// Returns whether the server serves clients, like `/health/ready`.
+    /// Returns whether the server [is ready](Node::is_ready), like `/health/ready`.
     pub async fn is_ready(&self) -> bool {
         self.health().await == Health::Ready
     }
@@ -132,11 +132,10 @@ impl AdminService {
         }
         let ask = async {
             let (node, _) = self.server()?;
-            let status = node.status().await?;
-            Ok::<_, NodeStopped>(if status.serving {
+            Ok::<_, NodeStopped>(if node.is_ready().await? {
                 Health::Ready
             } else {
-                Health::NotServing(reason(&status, &node.problems().await?))
+                Health::NotReady(reason(&node.status().await?, &node.problems().await?))
             })
         };
         timeout(STATUS_TIMEOUT, ask).await.ok().and_then(Result::ok).unwrap_or(Health::Silent)
@@ -157,9 +156,10 @@ impl AdminService {
     }
 }
 
-/// Returns why a server serves no clients.
+/// Returns why a server is not ready.
 fn reason(status: &Status, problems: &[EnsembleProblem]) -> String {
     match (problems.first(), &status.missing, status.leader) {
+        _ if status.serving => "this replica waits until it votes, or all voters serve".to_owned(),
         (Some(problem), ..) => problem.to_string(),
         (_, Some(missing), _) => missing.to_string(),
         (.., Some(leader)) if leader == status.server => {

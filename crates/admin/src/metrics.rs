@@ -53,6 +53,7 @@ fn gauges(facts: &Facts) -> Vec<Metric> {
     let voters = status.members.members().filter(|(_, member)| member.voting).count();
     let foreign = facts.problems.iter().map(|problem| match problem {
         EnsembleProblem::OtherEnsemble { servers, .. } => servers.len(),
+        EnsembleProblem::SecondEnsemble { addresses, .. } => addresses.len(),
         _ => 0,
     });
     vec![

@@ -85,7 +85,7 @@ fn health(health: Health) -> Response<String> {
     let text = match &health {
         Health::Ready => return respond(StatusCode::OK, TEXT, "ready\n"),
         Health::Starting => "the server waits for the other replicas\n",
-        Health::NotServing(reason) => &format!("{reason}\n"),
+        Health::NotReady(reason) => &format!("{reason}\n"),
         Health::Silent => "the server does not answer\n",
     };
     respond(StatusCode::SERVICE_UNAVAILABLE, TEXT, text)

@@ -19,14 +19,20 @@ pub(super) struct ProblemLog {
 }
 
 impl Driver {
+    pub(super) fn current_problems(&self, now: Now) -> Vec<EnsembleProblem> {
+        let mut problems = self.peer.problems(now);
+        problems.extend_from_slice(&self.shared.problems.lock());
+        problems
+    }
+
     pub(super) fn log_problems(&mut self, now: Now) {
-        let log = &mut self.problems;
-        if now.time < log.next_check {
+        if now.time < self.problems.next_check {
             return;
         }
+        let (problems, log) = (self.current_problems(now), &mut self.problems);
         log.next_check = now.time + CHECK_INTERVAL;
         let before = std::mem::take(&mut log.found);
-        for problem in self.peer.problems(now) {
+        for problem in problems {
             let due = match before.iter().find(|(known, _)| *known == problem) {
                 Some((_, due)) if *due <= now.time => {
                     tracing::error!(server = %self.server, "{problem}");

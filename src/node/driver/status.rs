@@ -49,7 +49,8 @@ impl Driver {
                 "the server is far behind the leader, and serves no clients until it has caught up; check its disk, processor and link"
             );
         }
-        if now.time < self.serving_check_at {
+        // A replica with seeds logs what it waits for by itself, with addresses and with advice of its own.
+        if now.time < self.serving_check_at || self.shared.config.peer.list_is_only_initial {
             return;
         }
         let Status { members, missing, .. } = self.peer.status(now);

@@ -124,6 +124,7 @@ impl Acceptor {
             // A probe has found the server that it looked for.
             None if error == LinkError::Refused(ConnectionRefusal::SameId) => {}
             Some(_) if self.last_problem == problem => {}
+            Some(_) if self.listener.answerer.get().is_some() && error.is_other_server() => {}
             Some(problem) => tracing::warn!(server, %address, "refused a connection: {problem}"),
             None => tracing::warn!(server, %address, %error, "refused a connection"),
         }

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use super::frames::{FrameReader, Stream};
 use super::greeting::{ANSWER_LEN, Greeting};
-use super::{ConnectionRefusal, Endpoint, LinkError};
+use super::{CallError, ConnectionRefusal, Endpoint, LinkError, describe};
 use crate::types::{ServerId, VersionRange};
 
 pub(super) const PROTOCOL: Greeting = Greeting { magic: *b"QRT-call", versions: VersionRange::new(1, 1) };
@@ -21,7 +21,7 @@ pub(super) type Answerer = Box<dyn Fn(Bytes) -> Option<Bytes> + Send + Sync>;
 
 impl Endpoint {
     /// Sends the frame `question` to a resolved address, and returns the answer.
-    pub(crate) async fn call(&self, resolved: &str, question: &[u8]) -> Result<Bytes, LinkError> {
+    pub(crate) async fn call(&self, resolved: &str, question: &[u8]) -> Result<Bytes, CallError> {
         self.check_address(resolved)?;
         let stream = timeout(self.limits.connect, self.network.connect(resolved))
             .await
@@ -30,19 +30,24 @@ impl Endpoint {
         let exchange = async {
             let mut stream = match &self.tls {
                 // The names of replicas do not depend on the id.
-                Some(tls) => tls.connect(stream, ServerId::new(0)).await?,
+                Some(tls) => tls.try_connect(stream, ServerId::new(0)).await?,
                 None => stream,
             };
             send(&mut stream, &PROTOCOL.encode(), question).await?;
             let mut answer = [0; ANSWER_LEN];
-            stream.read_exact(&mut answer).await.map_err(LinkError::in_handshake)?;
-            match PROTOCOL.decode_answer(&answer) {
+            // In TLS 1.3, the caller learns only here that its certificate was refused.
+            let read = stream.read_exact(&mut answer).await;
+            read.map_err(|error| CallError::of(&error, LinkError::Handshake(describe(&error))))?;
+            let answer = match PROTOCOL.decode_answer(&answer) {
                 Some((_, 0)) => self.receive(&mut stream).await,
                 Some(_) => Err(LinkError::Refused(ConnectionRefusal::Version)),
                 None => Err(LinkError::Handshake("it uses another protocol".to_owned())),
-            }
+            };
+            Ok(answer?)
         };
-        timeout(self.limits.handshake, exchange).await.unwrap_or(Err(LinkError::Timeout("the handshake")))
+        timeout(self.limits.handshake, exchange)
+            .await
+            .unwrap_or(Err(LinkError::Timeout("the handshake").into()))
     }
 
     /// Answers a caller that has sent its greeting with these `versions`.

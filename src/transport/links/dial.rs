@@ -20,7 +20,7 @@ use crate::types::{Lane, SeededRng, ServerId};
 const MAX_ADDRESSES: usize = 4;
 
 /// Timeout for resolving a name while no address of the peer is known.
-const FIRST_LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const FIRST_LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Keeps a connection to one peer open and sends the frames of one lane on it. Frames arrive on it only if this
 /// server is a guest of the peer.
@@ -92,7 +92,8 @@ impl Dialler {
 
     fn report(&self, error: &LinkError) {
         let (server, peer, lane) = (self.shared.server, self.peer, self.lane);
-        if self.outbox.set_failed(error) && !self.is_removed() {
+        let is_expected = self.is_removed() || self.shared.is_replica && error.is_other_server();
+        if self.outbox.set_failed(error) && !is_expected {
             tracing::warn!(%server, %peer, ?lane, %error, "no connection; trying again");
         } else {
             tracing::debug!(%server, %peer, ?lane, %error, "still no connection");

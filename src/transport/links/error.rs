@@ -121,6 +121,13 @@ impl LinkError {
     pub(crate) fn in_handshake(error: io::Error) -> Self {
         Self::Handshake(describe(&error))
     }
+
+    /// Returns whether the address belongs to another server than the caller has expected. Among replicas with seeds, that is
+    /// no mistake: addresses pass from one process to the next.
+    pub(super) const fn is_other_server(&self) -> bool {
+        use ConnectionRefusal::{Cluster, SameId, Unknown, WrongServer};
+        matches!(self, Self::Refused(Cluster | SameId | Unknown | WrongServer))
+    }
 }
 
 /// Describes the error of a stream. TLS reports a plain end as a fault, but frames have lengths, so it cannot hide a loss.
@@ -128,6 +135,30 @@ pub(crate) fn describe(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::UnexpectedEof => "the peer closed it".to_owned(),
         _ => error.to_string(),
+    }
+}
+
+/// Why a call to a replica has failed.
+pub(crate) struct CallError {
+    pub(crate) error: LinkError,
+    /// Whether the other side speaks TLS, and one side has refused the secret or the certificate of the other.
+    pub(crate) has_other_credential: bool,
+}
+
+impl CallError {
+    /// Returns `error`, which the failure `cause` of a stream has led to.
+    pub(super) fn of(cause: &io::Error, error: LinkError) -> Self {
+        use rustls::Error::{AlertReceived, InvalidCertificate, PeerIncompatible};
+        let of_tls = cause.get_ref().and_then(|inner| inner.downcast_ref());
+        let has_other_credential =
+            matches!(of_tls, Some(AlertReceived(_) | InvalidCertificate(_) | PeerIncompatible(_)));
+        Self { error, has_other_credential }
+    }
+}
+
+impl From<LinkError> for CallError {
+    fn from(error: LinkError) -> Self {
+        Self { error, has_other_credential: false }
     }
 }
 

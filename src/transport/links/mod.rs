@@ -44,8 +44,9 @@ use crate::types::{ClusterId, Lane, ServerId};
 
 pub use self::config::{Security, TcpLimits, TlsConfig};
 pub(crate) use self::crypto::crypto_provider;
+pub(crate) use self::dial::FIRST_LOOKUP_TIMEOUT;
 pub(crate) use self::endpoint::Endpoint;
-pub(crate) use self::error::describe;
+pub(crate) use self::error::{CallError, describe};
 pub use self::error::{ConnectionRefusal, LinkError, TransportError};
 pub(crate) use self::handshakes::HandshakeThreads;
 pub(crate) use self::ipv6::listen_as;
@@ -92,6 +93,8 @@ pub(super) struct Shared {
     pub(super) peers: Peers,
     inbox: Inbox,
     gone_peers: Arc<GonePeers>,
+    /// Whether this is a replica with seeds, which corrects the addresses of its peers by itself.
+    is_replica: bool,
 }
 
 /// A handle that aborts its task when dropped.
@@ -116,8 +119,17 @@ impl Links {
         let limits = endpoint.limits.clone();
         let inbox = Inbox::new(limits.urgent, limits.bulk);
         let (peers_state, gone_peers) = (Peers::default(), Arc::default());
-        let shared =
-            Arc::new(Shared { cluster, server, endpoint, limits, peers: peers_state, inbox, gone_peers });
+        let is_replica = port.listener.answerer.get().is_some();
+        let shared = Arc::new(Shared {
+            cluster,
+            server,
+            endpoint,
+            limits,
+            peers: peers_state,
+            inbox,
+            gone_peers,
+            is_replica,
+        });
         shared.peers.set(&shared, &port.runtime, peers);
         *port.listener.links.lock() = Arc::downgrade(&shared);
         Self { shared, port }

@@ -15,7 +15,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use super::frames::Stream;
 use super::names::{Addresses, Names};
 use super::trust::{Trust, explain_io, is_wrong_purpose, own_certificate};
-use super::{HandshakeThreads, LinkError, TlsConfig, TransportError, crypto_provider, secret};
+use super::{CallError, HandshakeThreads, LinkError, TlsConfig, TransportError, crypto_provider, secret};
 use crate::types::ServerId;
 
 /// TLS for all connections of a server. Certificates can be replaced while it is in use.
@@ -103,15 +103,27 @@ impl Tls {
         stream: Box<dyn Stream>,
         peer: ServerId,
     ) -> Result<Box<dyn Stream>, LinkError> {
+        self.try_connect(stream, peer).await.map_err(|failed| failed.error)
+    }
+
+    /// Like [`connect`](Self::connect), but also reports whether the other side has another credential.
+    pub(super) async fn try_connect(
+        &self,
+        stream: Box<dyn Stream>,
+        peer: ServerId,
+    ) -> Result<Box<dyn Stream>, CallError> {
         let name = server_name(self.names.unwrap_or(Names::Replicas).of(peer)).map_err(LinkError::Tls)?;
         let connector = self.current.read().connector.clone();
-        let stream =
-            connector.connect(name, stream).await.map_err(|error| LinkError::Tls(explain_io(&error)))?;
+        let stream = connector
+            .connect(name, stream)
+            .await
+            .map_err(|error| CallError::of(&error, LinkError::Tls(explain_io(&error))))?;
         if let Some(names) = self.names {
             let checked =
                 names.check(end_entity(stream.get_ref().1.peer_certificates()), peer, &self.addresses.read());
             checked.map_err(|reason| {
-                LinkError::Tls(format!("its certificate is not that of server {peer}: {reason}"))
+                let error = LinkError::Tls(format!("its certificate is not that of server {peer}: {reason}"));
+                CallError { error, has_other_credential: true }
             })?;
         }
         Ok(Box::new(stream))

@@ -8,14 +8,12 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::report::Report;
 use crate::transport::Transport;
 use crate::transport::links::Links;
-use crate::types::{ClusterId, Lane, ServerId};
+use crate::types::{Lane, ServerId};
 
-pub(super) struct Overlay {
+pub(super) struct Rerouted {
     links: Arc<Links>,
-    cluster: ClusterId,
     addresses: Mutex<Addresses>,
 }
 
@@ -25,17 +23,14 @@ struct Addresses {
     reported: BTreeMap<ServerId, String>,
 }
 
-impl Overlay {
-    pub(super) fn new(links: Arc<Links>, cluster: ClusterId, listed: BTreeMap<ServerId, String>) -> Self {
-        Self { links, cluster, addresses: Mutex::new(Addresses { listed, reported: BTreeMap::new() }) }
+impl Rerouted {
+    pub(super) fn new(links: Arc<Links>, listed: BTreeMap<ServerId, String>) -> Self {
+        Self { links, addresses: Mutex::new(Addresses { listed, reported: BTreeMap::new() }) }
     }
 
-    pub(super) fn learn(&self, report: &Report) {
-        let Some(member) = report.member_of(self.cluster).filter(|_| report.is_checked) else { return };
+    pub(super) fn reroute(&self, server: ServerId, address: String) {
         let mut addresses = self.addresses.lock();
-        if addresses.reported.insert(member.server, report.seat.address.clone()).as_ref()
-            != Some(&report.seat.address)
-        {
+        if addresses.reported.insert(server, address.clone()) != Some(address) {
             self.apply(&addresses);
         }
     }
@@ -47,7 +42,7 @@ impl Overlay {
 }
 
 #[async_trait]
-impl Transport for Overlay {
+impl Transport for Rerouted {
     fn send(&self, to: ServerId, lane: Lane, frame: Bytes) {
         self.links.send(to, lane, frame);
     }

@@ -1,15 +1,15 @@
-//! The file `replica`: who this replica is, and what it has promised. It is JSON, and is replaced atomically.
+//! The file `replica`. It is JSON, and is replaced atomically.
 
 use std::io;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::report::{Founding, List, Seat};
+use super::autopilot::Record;
 use crate::server::{ReplicaError, StartError};
 use crate::storage::fs::{DirLock, FileSystem};
 use crate::storage::{StorageError, has_data, io_error, lock_directory};
-use crate::types::{ClusterId, ServerId, VersionRange};
+use crate::types::VersionRange;
 
 const NAME: &str = "replica";
 const NEW_NAME: &str = "replica.new";
@@ -18,31 +18,6 @@ const FORMAT: u16 = 1;
 
 /// More than any record has, in bytes.
 const MAX_LEN: usize = 1 << 20;
-
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Record {
-    /// With the address of its last start.
-    pub(super) seat: Seat,
-    pub(super) state: State,
-}
-
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) enum State {
-    New,
-    Promised(Founding),
-    Member(Identity),
-}
-
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Identity {
-    pub(super) cluster: ClusterId,
-    pub(super) server: ServerId,
-    /// The list that its server starts with until it has the stored members.
-    pub(super) initial: List,
-    pub(super) founding: Option<Founding>,
-    /// Whether it is a founder whose server has never run. Only then may it vote without data.
-    pub(super) needs_format: bool,
-}
 
 #[derive(Serialize, Deserialize)]
 struct Stored<T> {

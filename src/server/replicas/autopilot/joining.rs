@@ -1,0 +1,257 @@
+//! A replica whose server has not started. It calls the others in rounds, and takes one step at the end of each.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::awaited::{Addresses, Awaited, Waiting};
+use super::contacts::Contact;
+use super::core::{Core, LOG_INTERVAL};
+use super::founding::{Round, Step};
+use super::io::Output;
+use super::record::{Identity, Record, State};
+use super::report::{Entry, Founding, ReplicaInfo, Report};
+use crate::server::ReplicaError;
+use crate::types::{ClusterId, SeededRng, Time};
+
+/// How long a founder waits for the others before it may start again without them. It also waits for a number of rounds,
+/// because a round can be slow.
+const PATIENCE: (Duration, u32) = (Duration::from_secs(5), 3);
+
+/// After this time, the log says what to do if the other founders are lost.
+const FOUNDERS_OVERDUE: Duration = Duration::from_secs(60);
+
+/// The time before the first log message. Most starts take less.
+const FIRST_LOG: Duration = Duration::from_secs(2);
+
+pub(super) struct Joining {
+    /// The durable record.
+    record: Record,
+    rng: SeededRng,
+    phase: Phase,
+    /// When the record last changed, and how many rounds have ended since.
+    unchanged: (Time, u32),
+    /// The addresses of the members of an ensemble that has served. It still exists when its members no longer answer.
+    seen: BTreeSet<String>,
+    /// The start, or the last time that such a member has answered.
+    quiet_since: Time,
+    has_checked_backup: bool,
+    waiting: Waiting,
+    next_log: Time,
+}
+
+enum Phase {
+    Pausing,
+    Calling,
+    Persisting(Record),
+    /// It has an id, and no reason to stop.
+    Done(Identity),
+}
+
+impl Joining {
+    pub(super) fn new(core: &Core, record: Record, rng: SeededRng) -> Self {
+        Self {
+            record,
+            rng,
+            phase: Phase::Pausing,
+            unchanged: (core.now, 0),
+            seen: BTreeSet::new(),
+            quiet_since: core.now,
+            has_checked_backup: false,
+            waiting: core.waiting(Awaited::Seeds),
+            next_log: core.now + FIRST_LOG,
+        }
+    }
+
+    /// Does what is due. Returns the identity once the server may start.
+    pub(super) fn advance(&mut self, core: &mut Core) -> Option<Identity> {
+        if matches!(self.phase, Phase::Calling)
+            && core.search.is_complete()
+            && let Err(reason) = self.end_round(core)
+        {
+            core.halt(reason);
+        }
+        match &self.phase {
+            Phase::Done(identity) => return Some(identity.clone()),
+            Phase::Pausing if core.search.next_round() <= core.now => {
+                core.begin_round();
+                self.phase = Phase::Calling;
+            }
+            _ => {}
+        }
+        if self.next_log <= core.now {
+            self.next_log = core.now + LOG_INTERVAL;
+            core.emit(Output::Log(self.waiting.clone()));
+        }
+        None
+    }
+
+    /// Reports the new record, which is durable now.
+    pub(super) fn handle_persisted(&mut self, core: &mut Core) {
+        let Phase::Persisting(record) = &self.phase else { return };
+        self.record = record.clone();
+        self.unchanged = (core.now, 0);
+        self.phase = match &self.record.state {
+            State::Member(identity) => Phase::Done(identity.clone()),
+            _ => Phase::Pausing,
+        };
+        (core.own.replica, core.own.standing) = (self.record.replica.clone(), self.record.standing());
+        core.own.is_checked = true;
+        core.remembered = self.record.addresses().collect();
+        core.search.hurry();
+    }
+
+    pub(super) fn poll_timeout(&self, core: &Core) -> Option<Time> {
+        let next_round = matches!(self.phase, Phase::Pausing).then(|| core.search.next_round());
+        Time::earliest([next_round, Some(self.next_log)])
+    }
+
+    fn end_round(&mut self, core: &mut Core) -> Result<(), ReplicaError> {
+        self.phase = Phase::Pausing;
+        self.unchanged.1 = self.unchanged.1.saturating_add(1);
+        core.search.pause(core.now);
+        // A copy of this replica is about to stop.
+        let is_other = |contact: &&Contact| contact.report.replica.disk != core.own.replica.disk;
+        let has_answered = |report: &&Report| core.search.has_answered(report.run);
+        let related = core.contacts.related_to(&core.own);
+        let others = || core.contacts.all().filter(is_other).filter(|it| related.contains(&it.report.run));
+        let answers: Vec<_> = others().map(|contact| &contact.report).filter(has_answered).collect();
+        if answers.iter().any(|other| other.replica.address == core.settings.address) {
+            return Err(ReplicaError::AddressInUse(core.settings.address.clone()));
+        }
+        if let State::Member(_) = &self.record.state {
+            // The address may be new.
+            self.persist(core, self.record.state.clone());
+            return Ok(());
+        }
+
+        self.remember_ensemble(core, &answers);
+        let (obstacle, hesitation) = (self.obstacle(core), self.hesitation(core));
+        let may_found = obstacle.is_none() && hesitation.is_none();
+        let own = Report { is_checked: true, may_found, ..core.own.clone() };
+        let recent = core.contacts.current().filter(is_other).filter(|it| related.contains(&it.report.run));
+        let recent =
+            recent.filter(|it| it.is_recent(core.now) && !has_answered(&&it.report)).map(|it| &it.report);
+        let recent = answers.iter().copied().chain(recent).collect();
+        let is_patient = core.now.since(self.unchanged.0) < PATIENCE.0 || self.unchanged.1 < PATIENCE.1;
+        let round = Round { own: &own, answers, recent, obstacle, hesitation, is_patient };
+        let step = round.decide()?;
+        let could_found = round.answers.len() + 1 >= own.voters;
+        let step = self.with_advice(core.now, step, &round);
+
+        let joins = if let Step::Wait(Awaited::Admission(cluster, _)) = step { Some(cluster) } else { None };
+        let own = Report { joins, is_withdrawing: step == Step::Withdraw, ..own };
+        if own.is_news_after(&core.own) {
+            core.search.hurry();
+        }
+        core.own = own;
+        self.take(core, step, could_found);
+        Ok(())
+    }
+
+    fn take(&mut self, core: &mut Core, step: Step, could_found: bool) {
+        let needs_backup = match &step {
+            Step::Wait(Awaited::Leases(_)) => {
+                could_found && !std::mem::replace(&mut self.has_checked_backup, true)
+            }
+            Step::Propose(_) | Step::Promise(_) => core.settings.old_leases.is_some(),
+            _ => false,
+        };
+        if needs_backup {
+            core.emit(Output::CheckBackup);
+        }
+        let state = match step {
+            Step::Wait(awaited) => {
+                self.waiting = core.waiting(awaited);
+                return;
+            }
+            Step::Withdraw => return,
+            Step::Propose(founders) => {
+                State::Promised(Founding { cluster: ClusterId::new(self.rng.next_u64()), founders })
+            }
+            Step::Promise(founding) => State::Promised(founding),
+            Step::Release => State::New,
+            Step::Found(founding, server) => {
+                let (cluster, initial) = (founding.cluster, founding.list());
+                State::Member(Identity {
+                    cluster,
+                    server,
+                    initial,
+                    founding: Some(founding),
+                    needs_format: true,
+                })
+            }
+            Step::Join(cluster, server, mut initial) => {
+                initial.insert(server, Entry { address: core.settings.address.clone(), votes: false });
+                State::Member(Identity { cluster, server, initial, founding: None, needs_format: false })
+            }
+        };
+        self.persist(core, state);
+    }
+
+    fn persist(&mut self, core: &mut Core, state: State) {
+        let attempt = self.record.replica.attempt + u64::from(state == State::New);
+        let record = Record { replica: ReplicaInfo { attempt, ..core.own.replica.clone() }, state };
+        self.phase = Phase::Persisting(record.clone());
+        if record == self.record {
+            return self.handle_persisted(core);
+        }
+        // Nobody may rely on the old standing any longer, or on the new one yet.
+        core.own.is_checked = false;
+        core.emit(Output::Persist(record));
+    }
+
+    /// Remembers the members of an ensemble, until a replica without data has answered at each of their addresses.
+    fn remember_ensemble(&mut self, core: &Core, answers: &[&Report]) {
+        for (report, list) in answers.iter().filter_map(|it| Some((it, it.membership()?.stored_list()?))) {
+            self.seen
+                .extend(list.values().map(|entry| &entry.address).chain([&report.replica.address]).cloned());
+            self.quiet_since = core.now;
+        }
+        let is_emptied = |address: &String| {
+            let mut present = answers.iter().copied().chain([&core.own]);
+            present.any(|report| report.replica.address == *address && report.membership().is_none())
+        };
+        if self.seen.iter().all(is_emptied) {
+            self.seen.clear();
+        }
+    }
+
+    /// Returns a sign that an ensemble exists, although no member answers.
+    fn obstacle(&self, core: &Core) -> Option<Awaited> {
+        let refusing =
+            core.search.failures().filter(|(target, failure)| target.is_seed && failure.has_other_credential);
+        let other_names = core.contacts.all().filter(|contact| {
+            contact.is_seed()
+                && core.search.has_answered(contact.report.run)
+                && contact.report.has_other_name(&core.own)
+        });
+        let other_names = other_names.map(|contact| &contact.report.replica.address);
+        let strangers: Addresses = refusing.map(|(target, _)| &target.address).chain(other_names).collect();
+        if !strangers.is_empty() {
+            return Some(Awaited::Strangers(strangers));
+        }
+        (!self.seen.is_empty()).then(|| Awaited::SeenEnsemble(self.seen.iter().collect()))
+    }
+
+    /// Returns why the settings keep this replica from beginning a founding now.
+    fn hesitation(&self, core: &Core) -> Option<Awaited> {
+        if !core.settings.may_found {
+            return Some(Awaited::Ensemble);
+        }
+        let left = (self.quiet_since + core.settings.old_leases?).since(core.now);
+        (!left.is_zero()).then_some(Awaited::Leases(left))
+    }
+
+    /// Replaces a long wait for founders that do not answer by one with advice.
+    fn with_advice(&self, now: Time, step: Step, round: &Round<'_>) -> Step {
+        let (Step::Wait(Awaited::Promises(_)), Some(founding)) = (&step, round.own.promise()) else {
+            return step;
+        };
+        let is_missing = |founder: &&ReplicaInfo| {
+            round.answers.iter().chain([&round.own]).all(|report| report.replica.disk != founder.disk)
+        };
+        let missing: Addresses = founding.founders.iter().filter(is_missing).map(|it| &it.address).collect();
+        let is_overdue = !missing.is_empty() && now.since(self.unchanged.0) >= FOUNDERS_OVERDUE;
+        if is_overdue { Step::Wait(Awaited::MissingFounders(missing)) } else { step }
+    }
+}

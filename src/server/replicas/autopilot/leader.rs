@@ -1,0 +1,307 @@
+//! The replica that leads. It gives new replicas their ids, and changes the members to follow the [plan](super::plan).
+//!
+//! It acts as a client. Each of its writes names the version that it has read, so a replica that no longer leads does no harm.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::core::Core;
+use super::io::{Output, Stored, View};
+use super::plan::{Situation, plan};
+use super::report::{LeaderReport, List, Membership, Report, voters, votes};
+use super::rules::Rules;
+use crate::types::{ClusterId, ServerId, Time, Zxid};
+
+/// How long a voter may be absent before an observer gets its vote.
+const VOTE_ABSENCE: Duration = Duration::from_secs(5);
+
+/// How long a stopping voter keeps its vote. Replicas often get their signals together, and a vote should go only to one that stays.
+const GRACE: Duration = Duration::from_millis(500);
+
+/// How long the same members must be synced before the votes return to the oldest ones.
+const CALM: Duration = Duration::from_secs(60);
+
+/// How long a condition must last to be a problem. Rollouts cause the same conditions for a while.
+const LASTING: Duration = Duration::from_secs(30);
+
+/// The longest time between two views that counts as an absence. While this process was paused, the others may have been present.
+const MAX_GAP: Duration = Duration::from_secs(1);
+
+pub(super) struct Leader {
+    cluster: ClusterId,
+    server: ServerId,
+    request: Option<Request>,
+    /// The ids of the new replicas that are waiting, by disk. They are in the stored rules.
+    admitted: BTreeMap<u64, ServerId>,
+    /// For how long this leader has missed each absent member.
+    absences: BTreeMap<ServerId, Duration>,
+    last_view: Time,
+    /// The servers that are synced, and since when they have been the same.
+    calm: (BTreeSet<ServerId>, Time),
+    voter_stops: Since,
+    settings_differ: Since,
+    too_few: Since,
+}
+
+/// A request to the server. There is one at a time.
+enum Request {
+    Read,
+    /// Writes rules that contain these ids.
+    Rules(BTreeMap<u64, ServerId>),
+    Change,
+    /// Cancels a change of the members.
+    Cancel,
+}
+
+/// Since when a condition holds.
+#[derive(Default)]
+struct Since(Option<Time>);
+
+/// The latest report of a server of this ensemble.
+struct Known<'a> {
+    report: &'a Report,
+    member: &'a Membership,
+    is_recent: bool,
+}
+
+impl Leader {
+    pub(super) fn new(now: Time, cluster: ClusterId, server: ServerId) -> Self {
+        Self {
+            cluster,
+            server,
+            request: None,
+            admitted: BTreeMap::new(),
+            absences: BTreeMap::new(),
+            last_view: now,
+            calm: (BTreeSet::new(), now),
+            voter_stops: Since::default(),
+            settings_differ: Since::default(),
+            too_few: Since::default(),
+        }
+    }
+
+    pub(super) fn end(core: &mut Core) {
+        publish(core, None);
+        core.emit(Output::AbandonRequest);
+    }
+
+    pub(super) fn handle_view(&mut self, core: &mut Core, view: &View) {
+        let elapsed = core.now.since(std::mem::replace(&mut self.last_view, core.now)).min(MAX_GAP);
+        let absence =
+            |server| (server, self.absences.get(&server).map_or(Duration::ZERO, |it| *it + elapsed));
+        self.absences =
+            view.members.keys().copied().filter(|it| !view.present.contains(it)).map(absence).collect();
+        if self.calm.0 != view.synced {
+            self.calm = (view.synced.clone(), core.now);
+        }
+        if matches!(self.request, Some(Request::Change)) && is_stuck(view) {
+            self.request = None;
+            core.emit(Output::AbandonRequest);
+        }
+        if self.request.is_none() {
+            core.has_news = false;
+            self.request = Some(Request::Read);
+            core.emit(Output::Read);
+        }
+    }
+
+    pub(super) fn handle_stored(&mut self, core: &mut Core, view: &View, stored: Option<Stored>) {
+        self.request = None;
+        let Some(stored) = stored.filter(|stored| stored.members == view.members) else { return };
+        let (members, version) = (&stored.members, stored.version);
+        let known = self.known(core);
+        let mut rules = self.updated_rules(core, view, &known, &stored);
+        let admitted = self.admit(core, &mut rules, version);
+        let situation = self.situation(core, view, &known, &rules);
+        let next = plan(&situation);
+        members
+            .keys()
+            .filter(|it| !next.contains_key(it))
+            .for_each(|server| rules.let_join(*server, version));
+        if stored.rules.as_ref() != Some(&rules) {
+            self.request = Some(Request::Rules(admitted));
+            return core.emit(Output::WriteRules(rules, stored.rules_version));
+        }
+
+        let present = || members.keys().filter(|server| view.present.contains(server));
+        let differs =
+            |server: &&ServerId| known.get(server).is_some_and(|it| !rules.explains(it.report.voters));
+        let (mut differing, count): (Vec<_>, _) =
+            (present().filter(differs).copied().collect(), present().count());
+        if self.settings_differ.update(core.now, !differing.is_empty()) < LASTING {
+            differing.clear();
+        }
+        let report = LeaderReport {
+            version,
+            members: members.keys().copied().collect(),
+            may_join: rules.may_join.keys().copied().collect(),
+            next_id: rules.next_id,
+            admitted: admitted.clone().into_iter().collect(),
+            voters: rules.voters,
+            released: self.released(core, view, &known, &next),
+            differing,
+            too_few: (self.too_few.update(core.now, count < rules.voters) >= LASTING).then_some(count),
+        };
+        self.admitted = admitted;
+        publish(core, Some(report));
+
+        // If this leader does not know of a change in progress, the request is merely refused.
+        let (request, list) = match view.next {
+            Some(_) if is_stuck(view) => (Request::Cancel, stored.members),
+            None if next != *members => (Request::Change, next),
+            _ => return,
+        };
+        self.request = Some(request);
+        core.emit(Output::ChangeMembers(list, version));
+    }
+
+    pub(super) fn handle_written(&mut self, core: &mut Core, is_done: bool) {
+        if let (Some(Request::Rules(admitted)), true) = (self.request.take(), is_done) {
+            self.admitted = admitted;
+        }
+        core.has_news |= is_done;
+    }
+
+    fn known<'a>(&self, core: &'a Core) -> BTreeMap<ServerId, Known<'a>> {
+        let others =
+            core.members(self.cluster).map(|(it, member)| (&it.report, member, it.is_recent(core.now)));
+        let mut known = BTreeMap::new();
+        for (report, member, is_recent) in
+            core.own.membership().map(|own| (&core.own, own, true)).into_iter().chain(others)
+        {
+            known.entry(member.server).or_insert(Known { report, member, is_recent });
+        }
+        known
+    }
+
+    fn updated_rules(
+        &self,
+        core: &Core,
+        view: &View,
+        known: &BTreeMap<ServerId, Known<'_>>,
+        stored: &Stored,
+    ) -> Rules {
+        let Stored { members, version, .. } = stored;
+        let mut rules =
+            stored.rules.clone().unwrap_or_else(|| Rules::new(self.cluster, voters(members).count()));
+        members.keys().for_each(|server| rules.reserve(*server));
+        rules.may_join.retain(|server, entered| !members.contains_key(server) || *entered >= *version);
+        if rules.setting.is_none() {
+            // An older release has written the rules. There, only a call could change the number.
+            let mut foundings = known.values().filter_map(|known| known.member.founding.as_ref());
+            rules.is_set_by_call |= foundings.any(|founding| founding.founders.len() != rules.voters);
+            rules.setting = Some(core.settings.voters);
+        }
+        let present = members.keys().filter(|server| view.present.contains(server));
+        rules.follow(present.map(|server| Some(known.get(server)?.report.voters)));
+        rules
+    }
+
+    /// Returns the ids of the replicas that wait for one. Enters new ids in `rules`.
+    fn admit(&self, core: &Core, rules: &mut Rules, version: Zxid) -> BTreeMap<u64, ServerId> {
+        let reports = core.contacts.current().map(|contact| &contact.report);
+        let waiting =
+            reports.filter(|report| report.awaits_id_of(self.cluster) && !report.has_other_name(&core.own));
+        let with_id =
+            |disk| (disk, self.admitted.get(&disk).copied().unwrap_or_else(|| rules.new_id(version)));
+        // A replica whose address has a lower number is often the older one, as in a StatefulSet.
+        let mut waiting: Vec<_> = waiting.map(|report| &report.replica).collect();
+        waiting.sort_by_key(|replica| (replica.address.len(), &replica.address));
+        waiting.into_iter().map(|replica| replica.disk).map(with_id).collect()
+    }
+
+    fn situation(
+        &mut self,
+        core: &Core,
+        view: &View,
+        known: &BTreeMap<ServerId, Known<'_>>,
+        rules: &Rules,
+    ) -> Situation {
+        let running = || known.iter().filter(|(_, known)| known.is_recent);
+        let those = |is: fn(&Membership) -> bool| -> BTreeSet<_> {
+            running().filter(|(_, known)| is(known.member)).map(|(server, _)| *server).collect()
+        };
+        let (stopping, leaving) = (those(|member| member.is_stopping), those(|member| member.is_leaving));
+        let may_stay = |server| view.members.contains_key(server) || rules.may_join.contains_key(server);
+        let staying = running().filter(|(server, known)| known.member.stays() && may_stay(*server));
+
+        let absent_for = |limit: Option<Duration>| -> BTreeSet<_> {
+            let is_long = |absence: Duration| limit.is_some_and(|limit| absence >= limit);
+            self.absences
+                .iter()
+                .filter(|(_, absence)| is_long(**absence))
+                .map(|(server, _)| *server)
+                .collect()
+        };
+        let replace_after = core.settings.replace_after;
+        let (overdue, mut yielding) =
+            (absent_for(replace_after), absent_for(replace_after.and(Some(VOTE_ABSENCE))));
+        let stops = replace_after.is_some() && stopping.iter().any(|server| votes(&view.members, *server));
+        if self.voter_stops.update(core.now, stops) >= GRACE {
+            yielding.extend(&stopping);
+        }
+        let is_calm = replace_after.is_some()
+            && core.now.since(self.calm.1) >= CALM
+            && view.synced.iter().all(|server| known.get(server).is_some_and(|known| known.member.stays()));
+        Situation {
+            members: view.members.clone(),
+            voters: rules.voters.max(1),
+            leader: self.server,
+            synced: view.synced.clone(),
+            zones: known.iter().filter_map(|(server, it)| Some((*server, it.report.zone.clone()?))).collect(),
+            staying: staying.map(|(server, known)| (*server, known.report.replica.address.clone())).collect(),
+            stopping,
+            leaving,
+            yielding,
+            overdue,
+            is_calm,
+        }
+    }
+
+    /// Returns the runs of the stopping replicas that have no vote and get none, or whose vote no replica can take.
+    fn released(
+        &self,
+        core: &Core,
+        view: &View,
+        known: &BTreeMap<ServerId, Known<'_>>,
+        next: &List,
+    ) -> BTreeSet<u64> {
+        let goes = |server| known.get(server).is_some_and(|known| known.is_recent && !known.member.stays());
+        let heard = known.iter().filter(|(_, known)| known.is_recent).map(|(server, _)| server);
+        let has_taker = view.present.iter().chain(heard).any(|it| !votes(&view.members, *it) && !goes(it))
+            || core
+                .contacts
+                .current()
+                .any(|it| it.is_recent(core.now) && it.report.awaits_id_of(self.cluster));
+        let is_changing = view.next.is_some() || !voters(next).eq(voters(&view.members));
+        let keeps_vote = !is_changing && !(has_taker && core.settings.replace_after.is_some());
+        let is_released = |server: ServerId| {
+            let mut lists = [&view.members, next].into_iter().chain(&view.next);
+            keeps_vote || !lists.any(|list| votes(list, server))
+        };
+        let stopping =
+            known.iter().filter(|(server, known)| known.member.is_stopping && is_released(**server));
+        stopping.map(|(_, known)| known.report.run).collect()
+    }
+}
+
+impl Since {
+    /// Returns for how long the condition has held.
+    fn update(&mut self, now: Time, holds: bool) -> Duration {
+        self.0 = holds.then(|| self.0.unwrap_or(now));
+        self.0.map_or(Duration::ZERO, |since| now.since(since))
+    }
+}
+
+fn publish(core: &mut Core, report: Option<LeaderReport>) {
+    if let Some(own) = core.own.membership_mut() {
+        own.leading = report;
+    }
+}
+
+/// Returns whether the change in progress gives a vote to an observer that has gone. The change would wait for it for seconds.
+fn is_stuck(view: &View) -> bool {
+    let has_gone =
+        |server| view.members.get(&server).is_some_and(|it| !it.votes) && !view.present.contains(&server);
+    view.next.as_ref().is_some_and(|next| voters(next).any(has_gone))
+}

@@ -1,0 +1,134 @@
+//! Everything that a replica decides, as one pure state machine.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `io` | the inputs and outputs |
+//! | `report`, `record`, `rules` | what replicas send each other, keep in their directories, and keep in the tree |
+//! | `search`, `contacts` | the calls to other replicas, and what is known from them |
+//! | `joining`, `founding` | a replica without an id, and the rule by which it gets one |
+//! | `member`, `ending` | a replica whose server runs, and its last seconds |
+//! | `leader`, `plan` | the leader's changes of the members |
+//! | `awaited` | what a replica waits for, and the advice for its operator |
+//!
+//! None of this decides who is elected or what is committed. That is left to ZAB and to the change of members. So once an ensemble
+//! exists, a wrong report or plan can cost time, but no write.
+
+mod awaited;
+mod contacts;
+mod core;
+mod ending;
+mod founding;
+mod io;
+mod joining;
+mod leader;
+mod member;
+mod plan;
+mod record;
+mod report;
+mod rules;
+mod search;
+#[cfg(test)]
+mod tests;
+
+use self::core::Core;
+use self::joining::Joining;
+use self::member::Member;
+use self::search::Step;
+use crate::types::{SeededRng, Time};
+
+pub(crate) use self::core::Settings;
+pub(crate) use self::io::Departure;
+pub(super) use self::io::{Failure, Input, Output, Stored, Target, View};
+pub(super) use self::record::{Identity, Record};
+pub(super) use self::report::{List, Report, host_port, to_ensemble, to_list};
+pub(super) use self::rules::Rules;
+
+/// Finds the other replicas, and keeps the members of the ensemble in step with the processes that run.
+pub(super) struct Autopilot {
+    core: Core,
+    stage: Stage,
+}
+
+enum Stage {
+    Joining(Box<Joining>),
+    Member(Box<Member>),
+}
+
+impl Autopilot {
+    /// Begins to look for the other replicas. `record` must be durable.
+    pub(super) fn new(now: Time, settings: Settings, record: Record, mut rng: SeededRng) -> Self {
+        let core = Core::new(now, settings, &record, rng.next_u64());
+        let stage = Stage::Joining(Box::new(Joining::new(&core, record, rng)));
+        Self { core, stage }
+    }
+
+    pub(super) fn handle_input(&mut self, now: Time, input: Input) {
+        let core = &mut self.core;
+        core.now = now;
+        match (input, &mut self.stage) {
+            (Input::Called(report), _) => core.handle_call(*report),
+            (Input::Resolved(name, found), _) => core.search.handle_resolved(&name, found),
+            (Input::Answered(target, answer), _) => core.handle_answer(&target, answer),
+            (Input::Persisted, Stage::Joining(joining)) => joining.handle_persisted(core),
+            (Input::Observed(view), Stage::Member(member)) => member.handle_view(core, *view),
+            (Input::Read(stored), Stage::Member(member)) => member.handle_stored(core, stored),
+            (Input::Written(is_done), Stage::Member(member)) => member.handle_written(core, is_done),
+            (Input::Depart(departure), Stage::Member(member)) => member.depart(core, departure),
+            // The other inputs answer outputs that this stage does not have.
+            _ => {}
+        }
+        self.advance();
+    }
+
+    /// Does what is due. It is harmless to call this early.
+    pub(super) fn handle_timeout(&mut self, now: Time) {
+        self.core.now = now;
+        self.advance();
+    }
+
+    /// Returns the next thing to do. Call it until it returns `None`.
+    #[must_use]
+    pub(super) fn poll_output(&mut self) -> Option<Output> {
+        let core = &mut self.core;
+        core.outputs.pop_front().or_else(|| {
+            Some(match core.search.poll()? {
+                Step::Resolve(name) => Output::Resolve(name),
+                Step::Call(target) => {
+                    let question = Box::new(core.report(target.is_seed));
+                    Output::Call(target, question)
+                }
+            })
+        })
+    }
+
+    /// Returns when to call [`handle_timeout`](Self::handle_timeout).
+    #[must_use]
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
+        let of_stage = match &self.stage {
+            Stage::Joining(joining) => joining.poll_timeout(&self.core),
+            Stage::Member(member) => member.poll_timeout(&self.core),
+        };
+        Time::earliest([of_stage, self.core.search.poll_timeout()]).filter(|_| !self.core.is_halted)
+    }
+
+    /// Returns the answer to an [`Input::Called`].
+    pub(super) fn answer(&mut self) -> Report {
+        self.core.report(false)
+    }
+
+    fn advance(&mut self) {
+        let core = &mut self.core;
+        if core.is_halted {
+            return;
+        }
+        if let Stage::Joining(joining) = &mut self.stage
+            && let Some(identity) = joining.advance(core)
+        {
+            self.stage = Stage::Member(Box::new(Member::start(core, identity)));
+        }
+        if let Stage::Member(member) = &mut self.stage {
+            member.advance(core);
+        }
+        core.search.handle_timeout(core.now);
+    }
+}

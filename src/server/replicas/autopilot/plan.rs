@@ -1,0 +1,297 @@
+//! Which members the ensemble should have. A function of what the leader knows.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::report::{Entry, List, voters, votes};
+use crate::types::ServerId;
+
+/// What the leader knows.
+#[derive(Clone, Debug)]
+pub(super) struct Situation {
+    pub(super) members: List,
+    /// How many members should vote.
+    pub(super) voters: usize,
+    pub(super) leader: ServerId,
+    /// The servers that have the leader's data, and the leader itself.
+    pub(super) synced: BTreeSet<ServerId>,
+    /// The servers that name no zone count as one zone.
+    pub(super) zones: BTreeMap<ServerId, String>,
+    /// The running servers that are members or may become ones, with the addresses that they report.
+    pub(super) staying: BTreeMap<ServerId, String>,
+    pub(super) stopping: BTreeSet<ServerId>,
+    pub(super) leaving: BTreeSet<ServerId>,
+    /// The members that should not vote if an observer can: they are absent, or about to be.
+    pub(super) yielding: BTreeSet<ServerId>,
+    /// The members that have been absent for so long that they should be removed.
+    pub(super) overdue: BTreeSet<ServerId>,
+    /// Whether no replica has come or gone for a while.
+    pub(super) is_calm: bool,
+}
+
+/// Returns the list that the members should change to. The next plan continues from there.
+pub(super) fn plan(situation: &Situation) -> List {
+    let next = situation.plan_without(&situation.leaving);
+    let (synced, absent): (Vec<_>, Vec<_>) =
+        voters(&next).partition(|server| situation.synced.contains(server));
+    if synced.len() <= absent.len() {
+        // Such a change would be refused. The leaving voters stay until others are ready to take over.
+        situation.plan_without(&BTreeSet::new())
+    } else if situation.is_calm && absent.is_empty() && next == situation.members {
+        situation.with_votes_at_home(next)
+    } else {
+        next
+    }
+}
+
+impl Situation {
+    fn plan_without(&self, gone: &BTreeSet<ServerId>) -> List {
+        let mut next = self.members.clone();
+        next.retain(|server, entry| !gone.contains(server) && !self.is_dispensable(*server, entry));
+        self.update_addresses(&mut next);
+        self.add_newcomers(&mut next);
+        self.demote_surplus(&mut next);
+        self.promote_observers(&mut next);
+        // If all voters leave at once, the leader stays until another member can take over.
+        if let Some(entry) = self.members.get(&self.leader).filter(|_| voters(&next).next().is_none()) {
+            next.insert(self.leader, entry.clone());
+        }
+        next
+    }
+
+    /// Returns whether an absent member is removed although no observer takes its place.
+    fn is_dispensable(&self, server: ServerId, entry: &Entry) -> bool {
+        let is_claimed =
+            self.staying.iter().any(|(other, address)| *other != server && *address == entry.address);
+        let is_away = self.yielding.contains(&server) && !self.staying.contains_key(&server);
+        if entry.votes {
+            self.is_dead(server) && is_claimed
+        } else {
+            self.is_dead(server) || is_away && is_claimed
+        }
+    }
+
+    fn is_dead(&self, server: ServerId) -> bool {
+        self.overdue.contains(&server) && !self.staying.contains_key(&server)
+    }
+
+    fn update_addresses(&self, next: &mut List) {
+        for (server, address) in &self.staying {
+            if let Some(entry) = next.get_mut(server) {
+                entry.address.clone_from(address);
+            }
+        }
+        // A member that has moved to the address of another one waits for that one's report. Meanwhile it is reached all the same.
+        while let Some((server, listed)) = next.iter().find_map(|(server, entry)| {
+            let is_shared = next.iter().any(|(other, its)| other != server && its.address == entry.address);
+            let listed =
+                self.members.get(server).filter(|listed| is_shared && listed.address != entry.address)?;
+            Some((*server, listed.clone()))
+        }) {
+            next.insert(server, listed);
+        }
+    }
+
+    /// Adds observers. A newcomer at the address of an absent member has taken its place, as after the loss of a disk.
+    fn add_newcomers(&self, next: &mut List) {
+        for (server, address) in self.staying.iter().filter(|(server, _)| !self.members.contains_key(server))
+        {
+            next.retain(|other, entry| {
+                entry.address != *address || self.synced.contains(other) || self.staying.contains_key(other)
+            });
+            if next.values().all(|entry| entry.address != *address) {
+                next.insert(*server, Entry { address: address.clone(), votes: false });
+            }
+        }
+    }
+
+    /// Takes the votes that are too many: first from absent members, and then from the newest.
+    fn demote_surplus(&self, next: &mut List) {
+        let surplus = voters(next).count().saturating_sub(self.voters);
+        let mut voting: Vec<_> =
+            next.iter_mut().rev().filter(|(it, entry)| entry.votes && **it != self.leader).collect();
+        voting.sort_by_key(|(server, _)| self.can_vote(**server));
+        voting.into_iter().take(surplus).for_each(|(_, entry)| entry.votes = false);
+    }
+
+    /// Gives the observers the votes that are missing, and then those of the members that yield.
+    fn promote_observers(&self, next: &mut List) {
+        let is_observer =
+            |server: &ServerId| self.members.contains_key(server) && !votes(&self.members, *server);
+        let mut takers: BTreeSet<_> =
+            next.keys().copied().filter(is_observer).filter(|it| self.can_vote(*it)).collect();
+        let yields = |server: &ServerId| self.yielding.contains(server) || self.is_dead(*server);
+        loop {
+            let kept: Vec<_> = voters(next).filter(|server| !yields(server)).collect();
+            let Some(taker) = self.best_of(&takers, &kept) else { return };
+            if voters(next).count() >= self.voters {
+                let Some(giver) = voters(next).filter(yields).min_by_key(|it| self.synced.contains(it))
+                else {
+                    return;
+                };
+                set_vote(next, giver, false);
+                next.retain(|server, _| *server != giver || !self.is_dead(giver));
+            }
+            takers.remove(&taker);
+            set_vote(next, taker, true);
+        }
+    }
+
+    /// Spreads the votes evenly over the zones, and gives them to the oldest members within a zone.
+    fn with_votes_at_home(&self, mut next: List) -> List {
+        let mut candidates: BTreeSet<_> =
+            next.keys().copied().filter(|server| self.can_vote(*server)).collect();
+        let mut chosen = Vec::new();
+        while let Some(best) = self.best_of(&candidates, &chosen).filter(|_| chosen.len() < self.voters) {
+            candidates.remove(&best);
+            chosen.push(best);
+        }
+        next.iter_mut().for_each(|(server, entry)| entry.votes = chosen.contains(server));
+        next
+    }
+
+    /// Returns the oldest candidate in the zones that have the fewest of these voters.
+    fn best_of(&self, candidates: &BTreeSet<ServerId>, voters: &[ServerId]) -> Option<ServerId> {
+        let in_zone_of =
+            |server| voters.iter().filter(|it| self.zones.get(it) == self.zones.get(&server)).count();
+        candidates.iter().copied().min_by_key(|server| (in_zone_of(*server), *server))
+    }
+
+    fn can_vote(&self, server: ServerId) -> bool {
+        self.synced.contains(&server) && !self.stopping.contains(&server) && !self.leaving.contains(&server)
+    }
+}
+
+fn set_vote(list: &mut List, server: ServerId, votes: bool) {
+    list.entry(server).and_modify(|entry| entry.votes = votes);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ids(ids: &[u64]) -> BTreeSet<ServerId> {
+        ids.iter().copied().map(ServerId::new).collect()
+    }
+
+    /// Parses members such as `1A 2B 3c`: an id, and a letter for the address that is a capital for a voter.
+    fn list(text: &str) -> List {
+        let entry = |word: &str| {
+            let (id, address) = word.split_at(1);
+            (
+                ServerId::new(id.parse().unwrap()),
+                Entry { address: address.to_lowercase(), votes: address < "a" },
+            )
+        };
+        text.split_whitespace().map(entry).collect()
+    }
+
+    /// Server 1 leads, and three should vote. `staying` has the notation of [`list`].
+    fn situation(members: &str, synced: &[u64], staying: &str) -> Situation {
+        let staying = list(staying).into_iter().map(|(server, entry)| (server, entry.address)).collect();
+        let (leader, none) = (ServerId::new(1), BTreeSet::new());
+        Situation {
+            members: list(members),
+            voters: 3,
+            leader,
+            synced: ids(synced),
+            zones: BTreeMap::new(),
+            staying,
+            stopping: none.clone(),
+            leaving: none.clone(),
+            yielding: none.clone(),
+            overdue: none,
+            is_calm: false,
+        }
+    }
+
+    #[test]
+    fn newcomer_observes_and_votes_only_once_it_is_synced_and_needed() {
+        assert_eq!(plan(&situation("1A 2B 3C", &[1, 2, 3, 4], "4d")), list("1A 2B 3C 4d"));
+        assert_eq!(plan(&situation("1A 2B 4d", &[1, 2], "")), list("1A 2B 4d"));
+        assert_eq!(plan(&situation("1A 2B 4d", &[1, 2, 4], "")), list("1A 2B 4D"));
+    }
+
+    #[test]
+    fn overdue_voter_goes_only_if_an_observer_takes_its_place() {
+        let overdue =
+            |members, synced| plan(&Situation { overdue: ids(&[3, 5]), ..situation(members, synced, "") });
+        assert_eq!(overdue("1A 2B 3C 4d 5e", &[1, 2]), list("1A 2B 3C 4d"));
+        assert_eq!(overdue("1A 2B 3C 4d", &[1, 2, 4]), list("1A 2B 4D"));
+    }
+
+    #[test]
+    fn newcomer_displaces_only_an_absent_member_from_its_address() {
+        assert_eq!(plan(&situation("1A 2B 3C", &[1, 2], "4c")), list("1A 2B 4c"));
+        assert_eq!(plan(&situation("1A 2B 3C", &[1, 2, 3], "4c")), list("1A 2B 3C"));
+    }
+
+    #[test]
+    fn members_swap_addresses_once_both_have_reported() {
+        assert_eq!(plan(&situation("1A 2B 3C", &[1, 2], "1b 2c")), list("1A 2B 3C"));
+        assert_eq!(plan(&situation("1A 2B 3C", &[1, 2], "1b 2c 3a")), list("1B 2C 3A"));
+    }
+
+    #[test]
+    fn leaving_voters_hand_over_and_the_last_one_stays() {
+        let leaving = |members, leaving| {
+            plan(&Situation { leaving: ids(leaving), ..situation(members, &[1, 2, 3, 4], "") })
+        };
+        assert_eq!(leaving("1A 2B 3C 4d", &[1]), list("2B 3C 4D"));
+        assert_eq!(leaving("1A 2B 3C", &[1, 2, 3]), list("1A"));
+    }
+
+    #[test]
+    fn voter_that_is_needed_for_a_quorum_leaves_once_its_successor_is_ready() {
+        let leaving = |members, staying| {
+            plan(&Situation { leaving: ids(&[2]), ..situation(members, &[1, 2, 4], staying) })
+        };
+        assert_eq!(leaving("1A 2B 3C", "4d"), list("1A 2B 3C 4d"));
+        assert_eq!(leaving("1A 2B 3C 4d", ""), list("1A 3C 4D"));
+    }
+
+    #[test]
+    fn overdue_voter_gives_up_the_address_that_another_member_has_now() {
+        let reused = Situation { overdue: ids(&[3]), ..situation("1A 2B 3C", &[1, 2, 4], "2c 4b") };
+        assert_eq!(plan(&reused), list("1A 2C 4b"));
+    }
+
+    #[test]
+    fn absent_voter_is_the_first_to_become_an_observer() {
+        assert_eq!(plan(&situation("1A 2B 3C 4D 5E", &[1, 3, 4, 5], "")), list("1A 2b 3C 4D 5e"));
+    }
+
+    /// Returns the zones of the servers from 1, one letter each.
+    fn zones(letters: &str) -> BTreeMap<ServerId, String> {
+        (1..).map(ServerId::new).zip(letters.chars().map(String::from)).collect()
+    }
+
+    #[test]
+    fn yielding_voter_stays_a_member_and_keeps_its_vote_without_a_taker() {
+        let absent =
+            |synced| plan(&Situation { yielding: ids(&[3]), ..situation("1A 2B 3C 4d", synced, "") });
+        assert_eq!(absent(&[1, 2, 4]), list("1A 2B 3c 4D"));
+        assert_eq!(absent(&[1, 2]), list("1A 2B 3C 4d"));
+    }
+
+    #[test]
+    fn votes_of_stopping_members_go_only_to_those_that_stay() {
+        let all = situation("1A 2B 3C 4d 5e 6f 7g", &[1, 2, 3, 4, 5, 6, 7], "");
+        let stopping = Situation { stopping: ids(&[1, 2, 3, 5]), yielding: ids(&[1, 2, 3, 5]), ..all };
+        assert_eq!(plan(&stopping), list("1a 2b 3c 4D 5e 6F 7G"));
+    }
+
+    #[test]
+    fn vote_goes_to_the_zone_with_the_fewest() {
+        let absent = Situation { yielding: ids(&[3]), ..situation("1A 2B 3C 4d 5e", &[1, 2, 4, 5], "") };
+        assert_eq!(plan(&Situation { zones: zones("xyzxz"), ..absent }), list("1A 2B 3c 4d 5E"));
+    }
+
+    #[test]
+    fn calm_brings_the_votes_to_the_oldest_members_of_each_zone() {
+        let moved = situation("1A 2b 3c 4D 5E 6f", &[1, 2, 3, 4, 5, 6], "");
+        assert_eq!(plan(&moved), moved.members);
+        let calm = Situation { is_calm: true, ..moved };
+        assert_eq!(plan(&calm), list("1A 2B 3C 4d 5e 6f"));
+        assert_eq!(plan(&Situation { zones: zones("xxxyyz"), ..calm }), list("1A 2b 3c 4D 5e 6F"));
+    }
+}

@@ -1,0 +1,311 @@
+//! What replicas send each other. A report travels as JSON, so a later release can add fields. The release 2cae4a54 lacks those
+//! that have a default.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::codec;
+use crate::peer::{Ensemble, Member};
+use crate::types::{ClusterId, HostPort, ServerId, ServerLine, Zxid};
+
+/// A replica's account of itself.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Report {
+    /// A random number of this process.
+    pub(super) run: u64,
+    /// Counts the reports of this process from 1, because they can overtake each other.
+    #[serde(default)]
+    pub(super) sequence: u64,
+    #[serde(rename = "seat")]
+    pub(super) replica: ReplicaInfo,
+    /// The name of its ensemble.
+    #[serde(default)]
+    pub(super) name: Option<String>,
+    #[serde(default)]
+    pub(super) zone: Option<String>,
+    /// The number of voters that it was started with.
+    pub(super) voters: usize,
+    pub(super) may_found: bool,
+    /// Whether it has looked for the others and found no reason to stop, and its standing is not just changing. Nobody acts
+    /// for a replica otherwise.
+    pub(super) is_checked: bool,
+    pub(super) standing: Standing,
+    /// Whether it wants to take its promise back.
+    #[serde(default)]
+    pub(super) is_withdrawing: bool,
+    /// The ensemble from whose leader it awaits an id.
+    #[serde(default)]
+    pub(super) joins: Option<ClusterId>,
+    /// `None` unless it has met a copy of itself.
+    #[serde(default)]
+    pub(super) rank: Option<Rank>,
+    /// The addresses of other replicas that it knows.
+    pub(super) knows: BTreeSet<String>,
+    /// Unless it is a member: the disks of the replicas that its seeds lead to, and of those whose seeds lead to it.
+    #[serde(default)]
+    pub(super) neighbours: BTreeSet<u64>,
+    /// In a call: whether the caller has the address from its seeds. An older caller might have, so that is the default.
+    #[serde(default = "yes")]
+    pub(super) is_led_by_seed: bool,
+}
+
+/// A replica's directory, and where it runs.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct ReplicaInfo {
+    /// A random number of its directory.
+    pub(super) disk: u64,
+    /// How many promises it has taken back. With each value, it promises itself to at most one founding.
+    pub(super) attempt: u64,
+    pub(super) address: String,
+}
+
+/// A proposal to found an ensemble. The first founder becomes server 1.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Founding {
+    /// A random number, which also identifies the proposal.
+    pub(super) cluster: ClusterId,
+    #[serde(rename = "seats")]
+    pub(super) founders: Vec<ReplicaInfo>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(super) enum Standing {
+    #[default]
+    New,
+    Promised(Founding),
+    Member(Box<Membership>),
+}
+
+/// The report of a replica that has an id.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Membership {
+    pub(super) cluster: ClusterId,
+    pub(super) server: ServerId,
+    /// `None` unless it is a founder.
+    pub(super) founding: Option<Founding>,
+    pub(super) is_leaving: bool,
+    #[serde(default)]
+    pub(super) is_stopping: bool,
+    /// An older replica counts as serving if it answers.
+    #[serde(default = "yes")]
+    pub(super) is_serving: bool,
+    /// The members as it knows them, and their version. `None` until its server runs.
+    pub(super) list: Option<(Zxid, List)>,
+    /// `None` unless it leads.
+    #[serde(rename = "door")]
+    pub(super) leading: Option<LeaderReport>,
+}
+
+/// What only the leader knows.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct LeaderReport {
+    /// The version of `members`.
+    pub(super) version: Zxid,
+    pub(super) members: BTreeSet<ServerId>,
+    /// The other servers that may become members.
+    #[serde(rename = "welcome")]
+    pub(super) may_join: BTreeSet<ServerId>,
+    /// The lowest id that was not given out.
+    pub(super) next_id: ServerId,
+    /// The ids for the new replicas that are waiting, by disk.
+    pub(super) admitted: Vec<(u64, ServerId)>,
+    /// How many members should vote.
+    #[serde(default)]
+    pub(super) voters: usize,
+    /// The runs of the stopping replicas that need not wait any longer.
+    #[serde(default)]
+    pub(super) released: BTreeSet<u64>,
+    /// The members that were started with another number of voters, if that has lasted.
+    #[serde(default)]
+    pub(super) differing: Vec<ServerId>,
+    /// How many members are present, if they have been fewer than `voters` for a while.
+    #[serde(default)]
+    pub(super) too_few: Option<usize>,
+}
+
+/// Decides which of two copies of a directory stays: the one with the larger rank.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Rank {
+    pub(super) has_started: bool,
+    /// The end of its history.
+    pub(super) tip: Zxid,
+    /// Whether the members include it at its current address.
+    pub(super) is_listed: bool,
+}
+
+/// The members of an ensemble.
+pub(crate) type List = BTreeMap<ServerId, Entry>;
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    pub(super) address: String,
+    pub(super) votes: bool,
+}
+
+impl Report {
+    pub(crate) fn encode(&self) -> Option<Bytes> {
+        codec::encode_frame(&serde_json::to_string(self).ok()?).ok()
+    }
+
+    pub(crate) fn decode(frame: &[u8]) -> Option<Box<Self>> {
+        let report: Box<Self> = serde_json::from_str(&codec::decode_frame::<String>(frame).ok()?).ok()?;
+        host_port(&report.replica.address).map(|_| report)
+    }
+
+    pub(super) fn membership_mut(&mut self) -> Option<&mut Membership> {
+        if let Standing::Member(membership) = &mut self.standing { Some(membership) } else { None }
+    }
+
+    pub(super) fn membership(&self) -> Option<&Membership> {
+        if let Standing::Member(membership) = &self.standing { Some(membership) } else { None }
+    }
+
+    pub(super) fn member_of(&self, cluster: ClusterId) -> Option<&Membership> {
+        self.membership().filter(|membership| membership.cluster == cluster)
+    }
+
+    pub(super) const fn promise(&self) -> Option<&Founding> {
+        if let Standing::Promised(founding) = &self.standing { Some(founding) } else { None }
+    }
+
+    /// Returns whether it comes from the release 2cae4a54.
+    pub(super) const fn is_older(&self) -> bool {
+        self.sequence == 0
+    }
+
+    /// Returns whether it waits for an id from the leader of `cluster`.
+    pub(super) fn awaits_id_of(&self, cluster: ClusterId) -> bool {
+        let is_founder = self.promise().is_some_and(|founding| founding.cluster == cluster);
+        let has_chosen = self.joins == Some(cluster) || self.is_older();
+        self.is_checked && self.membership().is_none() && !is_founder && has_chosen
+    }
+
+    /// Returns whether both have a name, and the names differ.
+    pub(super) fn has_other_name(&self, other: &Self) -> bool {
+        self.name.as_ref().zip(other.name.as_ref()).is_some_and(|(one, other)| one != other)
+    }
+
+    /// Returns whether another replica could act otherwise on this report than on the `earlier` one.
+    pub(super) fn is_news_after(&self, earlier: &Self) -> bool {
+        let flags =
+            |report: &Self| (report.may_found, report.is_checked, report.is_withdrawing, report.joins);
+        flags(self) != flags(earlier) || self.standing != earlier.standing
+    }
+}
+
+impl Membership {
+    /// Returns that of a replica whose server does not run yet.
+    pub(super) fn new(cluster: ClusterId, server: ServerId, founding: Option<Founding>) -> Box<Self> {
+        let (is_leaving, is_stopping, is_serving) = (false, false, false);
+        let (list, leading) = (None, None);
+        Box::new(Self { cluster, server, founding, is_leaving, is_stopping, is_serving, list, leading })
+    }
+
+    /// Returns whether it neither stops nor leaves.
+    pub(super) const fn stays(&self) -> bool {
+        !self.is_leaving && !self.is_stopping
+    }
+
+    /// Returns the members, if its ensemble has served. Only then are they stored.
+    pub(super) fn stored_list(&self) -> Option<&List> {
+        self.list.as_ref().filter(|(version, _)| *version > Zxid::ZERO).map(|(_, list)| list)
+    }
+}
+
+impl Founding {
+    /// Returns the id that `disk` has in this founding.
+    pub(super) fn id_of(&self, disk: u64) -> Option<ServerId> {
+        (1..).zip(&self.founders).find(|(_, founder)| founder.disk == disk).map(|(id, _)| ServerId::new(id))
+    }
+
+    pub(super) fn list(&self) -> List {
+        let entry = |(id, founder): (u64, &ReplicaInfo)| {
+            (ServerId::new(id), Entry { address: founder.address.clone(), votes: true })
+        };
+        (1..).zip(&self.founders).map(entry).collect()
+    }
+}
+
+impl LeaderReport {
+    /// Returns whether an operator has removed `server`.
+    pub(super) fn has_removed(&self, server: ServerId) -> bool {
+        server < self.next_id && !self.members.contains(&server) && !self.may_join.contains(&server)
+    }
+}
+
+const fn yes() -> bool {
+    true
+}
+
+/// Returns the members that vote.
+pub(super) fn voters(list: &List) -> impl Iterator<Item = ServerId> {
+    list.iter().filter(|(_, entry)| entry.votes).map(|(server, _)| *server)
+}
+
+/// Returns whether `server` is a member that votes.
+pub(super) fn votes(list: &List, server: ServerId) -> bool {
+    list.get(&server).is_some_and(|entry| entry.votes)
+}
+
+/// Parses an address that can stand in a list of members.
+pub(crate) fn host_port(address: &str) -> Option<HostPort> {
+    let line: ServerLine = format!("{address}:1").parse().ok()?;
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:".contains(c);
+    Some(line.quorum).filter(|parsed| {
+        parsed.host.len() <= 253 && parsed.host.chars().all(is_plain) && parsed.to_string() == address
+    })
+}
+
+/// Converts a list. A member whose address is invalid, or is that of a member with a higher id, gets none.
+pub(crate) fn to_ensemble(list: &List) -> Ensemble {
+    let mut taken = BTreeSet::new();
+    list.iter().rev().fold(Ensemble::default(), |ensemble, (server, Entry { address, votes })| {
+        let ensemble =
+            ensemble.with_members([*server], if *votes { Member::VOTER } else { Member::OBSERVER });
+        let Some(quorum) = host_port(address).filter(|_| taken.insert(address)) else { return ensemble };
+        let line = ServerLine {
+            election_port: quorum.port,
+            quorum,
+            observer: !votes,
+            client: None,
+            more_addresses: false,
+        };
+        ensemble.with_address(*server, line)
+    })
+}
+
+pub(crate) fn to_list(ensemble: &Ensemble) -> List {
+    let address = |server| ensemble.address(server).map(|line| line.quorum.to_string()).unwrap_or_default();
+    ensemble
+        .members()
+        .map(|(server, member)| (server, Entry { address: address(server), votes: member.voting }))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn address_cannot_smuggle_other_text_into_the_list() {
+        for address in ["app-0.app:7100", "10.0.0.1:1", "[::1]:7100"] {
+            assert_eq!(host_port(address).unwrap().to_string(), address);
+        }
+        for address in [
+            "",
+            "app",
+            "app:0",
+            "a:1:2",
+            "a:1;2",
+            "a\nserver.9=b:1",
+            "a,b:1",
+            "a=b:1",
+            "::1:7100",
+            "http://a:1",
+        ] {
+            assert_eq!(host_port(address), None, "{address}");
+        }
+    }
+}

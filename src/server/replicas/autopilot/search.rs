@@ -1,0 +1,149 @@
+//! Rounds of calls. A round calls the seeds, the addresses that this replica remembers, and those that the answers name.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use super::contacts::MAX_REPLICAS;
+use super::io::{Failure, Target};
+use crate::types::Time;
+
+/// The pause between two rounds grows from the first value to the second.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
+
+/// The pause is longer by this much for each answer, so that many replicas do not flood each other.
+const PAUSE_PER_ANSWER: Duration = Duration::from_millis(2);
+
+/// How long the remembered addresses wait for the seeds to resolve. Most are among those of the seeds, and need only one call.
+const HEAD_START: Duration = Duration::from_millis(100);
+
+#[derive(Default)]
+pub(super) struct Search {
+    lookups: Progress,
+    calls: Progress,
+    steps: VecDeque<Step>,
+    /// The remembered addresses of this round, and when they are called at the latest.
+    deferred: Option<(Time, BTreeSet<String>)>,
+    /// The runs that have answered in this round.
+    answered: BTreeSet<u64>,
+    failures: BTreeMap<Target, Failure>,
+    pause: Duration,
+    /// When the next round is due, with and without news.
+    earliest: Time,
+    next: Time,
+}
+
+pub(super) enum Step {
+    Resolve(Target),
+    Call(Target),
+}
+
+#[derive(Default)]
+struct Progress {
+    /// The targets of this round.
+    visited: BTreeSet<Target>,
+    /// The targets without a result. A round that begins before the last one has ended does not repeat them.
+    open: BTreeSet<Target>,
+}
+
+impl Search {
+    pub(super) fn begin(&mut self, now: Time, seeds: &[String], remembered: BTreeSet<String>) {
+        self.failures.retain(|target, _| self.lookups.includes(target) || self.calls.includes(target));
+        self.lookups.visited.clear();
+        self.calls.visited.clear();
+        self.answered.clear();
+        seeds.iter().for_each(|seed| self.resolve(seed.clone(), true));
+        self.deferred = Some((self.deferred.as_ref().map_or(now + HEAD_START, |(at, _)| *at), remembered));
+    }
+
+    /// Adds an address to the round.
+    pub(super) fn resolve(&mut self, address: String, is_seed: bool) {
+        let target = Target { address, is_seed };
+        if self.lookups.visit(&target) {
+            self.steps.push_back(Step::Resolve(target));
+        }
+    }
+
+    pub(super) fn handle_resolved(&mut self, name: &Target, found: Result<Vec<String>, Failure>) {
+        self.lookups.open.remove(name);
+        for address in self.note(name, found).unwrap_or_default() {
+            let target = Target { address, is_seed: name.is_seed };
+            if self.calls.visit(&target) {
+                self.steps.push_back(Step::Call(target));
+            }
+        }
+    }
+
+    /// Ends a call, which the process `run` has answered.
+    pub(super) fn handle_answer(&mut self, target: &Target, run: Result<u64, Failure>) {
+        self.calls.open.remove(target);
+        let run = self.note(target, run);
+        self.answered.extend(run);
+    }
+
+    pub(super) fn handle_timeout(&mut self, now: Time) {
+        let is_due =
+            |(at, _): &mut (Time, _)| *at <= now || self.lookups.open.iter().all(|name| !name.is_seed);
+        for address in self.deferred.take_if(is_due).map(|(_, addresses)| addresses).unwrap_or_default() {
+            self.resolve(address, false);
+        }
+    }
+
+    /// Sets when the next round is due. Each pause is longer than the last.
+    pub(super) fn pause(&mut self, now: Time) {
+        self.earliest = now + PAUSES.0 + PAUSE_PER_ANSWER * self.answered.len() as u32;
+        self.next = self.earliest + self.pause;
+        self.pause = (self.pause * 2).clamp(PAUSES.0, PAUSES.1);
+    }
+
+    /// Makes the pauses short again, because something has changed.
+    pub(super) const fn hurry(&mut self) {
+        (self.next, self.pause) = (self.earliest, Duration::ZERO);
+    }
+
+    pub(super) fn poll(&mut self) -> Option<Step> {
+        self.steps.pop_front()
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
+        self.deferred.as_ref().map(|(at, _)| *at)
+    }
+
+    pub(super) const fn next_round(&self) -> Time {
+        self.next
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.deferred.is_none() && self.lookups.open.is_empty() && self.calls.open.is_empty()
+    }
+
+    pub(super) fn has_answered(&self, run: u64) -> bool {
+        self.answered.contains(&run)
+    }
+
+    /// Returns the targets of this round whose latest result is a failure.
+    pub(super) fn failures(&self) -> impl Iterator<Item = (&Target, &Failure)> {
+        self.failures
+            .iter()
+            .filter(|(target, _)| self.lookups.includes(target) || self.calls.includes(target))
+    }
+
+    fn note<T>(&mut self, target: &Target, result: Result<T, Failure>) -> Option<T> {
+        self.failures.remove(target);
+        result.map_err(|failure| self.failures.insert(target.clone(), failure)).ok()
+    }
+}
+
+impl Progress {
+    /// Adds a target to the round. Returns whether there is something to do for it.
+    fn visit(&mut self, target: &Target) -> bool {
+        let as_seed = Target { address: target.address.clone(), is_seed: true };
+        self.visited.len() < MAX_REPLICAS
+            && !self.visited.contains(&as_seed)
+            && self.visited.insert(target.clone())
+            && self.open.insert(target.clone())
+    }
+
+    fn includes(&self, target: &Target) -> bool {
+        self.visited.contains(target) || self.open.contains(target)
+    }
+}

@@ -1,0 +1,119 @@
+//! Carries out the outputs of the autopilot while the server runs.
+
+use std::future::pending;
+use std::sync::Weak;
+
+use futures::FutureExt as _;
+use futures::future::{AbortHandle, abortable};
+use tokio::sync::watch;
+
+use super::autopilot::{Input, Output, View, to_ensemble, to_list};
+use super::driver::Driver;
+use super::requests;
+use super::rerouted::Rerouted;
+use crate::client::{Client, ClientError};
+use crate::node::{Node, NodeConnector};
+use crate::peer::LearnerLag;
+use crate::server::ReplicaError;
+use crate::types::Zxid;
+
+pub(in crate::server) struct Running {
+    driver: Driver,
+    transport: Weak<Rerouted>,
+    departed: watch::Sender<Option<Result<(), ReplicaError>>>,
+    /// The client of a leader, and its latest request.
+    client: Option<(Client, AbortHandle)>,
+}
+
+impl Running {
+    pub(super) const fn new(
+        driver: Driver,
+        transport: Weak<Rerouted>,
+        departed: watch::Sender<Option<Result<(), ReplicaError>>>,
+    ) -> Self {
+        Self { driver, transport, departed, client: None }
+    }
+
+    /// Returns only if the server must stop.
+    pub(in crate::server) async fn run(mut self, connector: NodeConnector) -> ReplicaError {
+        loop {
+            let output = self.driver.next().await;
+            // A server that has stopped has its own reason.
+            let Some(node) = connector.upgrade() else { return pending().await };
+            let cluster = node.cluster();
+            match output {
+                Output::Reroute(server, address) => {
+                    if let Some(transport) = self.transport.upgrade() {
+                        transport.reroute(server, address);
+                    }
+                }
+                Output::OfferMembers(list, version) => node.offer_members(version, to_ensemble(&list)),
+                Output::Observe => self.driver.spawn(observe(&node)),
+                Output::Read => self.request(
+                    &node,
+                    |stored| Input::Read(stored.flatten()),
+                    move |client| async move { requests::read(&client, cluster).await },
+                ),
+                Output::WriteRules(rules, version) => {
+                    self.request(&node, written, move |client| async move {
+                        requests::write_rules(&client, &rules, version).await
+                    })
+                }
+                Output::ChangeMembers(list, version) => {
+                    self.request(&node, written, move |client| async move {
+                        requests::change_members(&client, &list, version).await
+                    })
+                }
+                Output::AbandonRequest => drop(self.client.take().inspect(|(_, request)| request.abort())),
+                Output::Ready => node.set_ready(),
+                Output::Problems(problems) => node.set_problems(problems),
+                Output::Departed(result) => drop(self.departed.send_replace(Some(result))),
+                Output::Halt(reason) => return reason,
+                // The driver does the calls, and the other outputs precede the start.
+                _ => {}
+            }
+        }
+    }
+
+    /// Starts a request of the leader. `to_input` gets `None` if it fails.
+    fn request<T: 'static, F: Future<Output = Result<T, ClientError>> + Send + 'static>(
+        &mut self,
+        node: &Node,
+        to_input: fn(Option<T>) -> Input,
+        request: impl FnOnce(Client) -> F,
+    ) {
+        let usable = self.client.take().map(|(client, _)| client).filter(|client| !client.state().is_final());
+        let Some(client) = usable.or_else(|| requests::privileged_client(node).ok()) else {
+            return self.driver.shared.feed(to_input(None));
+        };
+        let log = |error: &ClientError| tracing::debug!(%error, "the members were not changed; trying again");
+        let (request, handle) = abortable(request(client.clone()));
+        self.driver.spawn(request.map(move |result| Some(to_input(result.ok()?.inspect_err(log).ok()))));
+        self.client = Some((client, handle));
+    }
+}
+
+const fn written(done: Option<()>) -> Input {
+    Input::Written(done.is_some())
+}
+
+/// Asks the server for its status. The future does not keep the server running.
+fn observe(node: &Node) -> impl Future<Output = Option<Input>> + use<> {
+    node.versioned_status().map(|answer| {
+        let (version, status) = answer.ok()?;
+        let learners = |is: fn(&LearnerLag) -> bool| {
+            let learners = status.learners.iter().filter(|learner| is(learner));
+            learners.map(|learner| learner.server).chain([status.server]).collect()
+        };
+        Some(Input::Observed(Box::new(View {
+            is_serving: status.serving,
+            leader: status.leader,
+            tip: status.logged.max(Zxid::new(status.epoch, 0)),
+            members: to_list(&status.members),
+            version,
+            next: status.next_members.as_deref().map(to_list),
+            present: learners(|_| true),
+            synced: learners(|learner| learner.synced),
+        })))
+    })
+}

@@ -1,0 +1,70 @@
+//! Checks the settings of the builder that concern replicas.
+
+use std::net::IpAddr;
+
+use super::autopilot::{Settings, host_port};
+use crate::backup::{BackupError, FoundingOptions};
+use crate::server::{MAX_VOTERS, ReplicaError, ServerBuilder, StartError};
+
+/// The longest name of an ensemble or a zone, in bytes.
+const MAX_NAME_LEN: usize = 256;
+
+pub(in crate::server) fn settings_of(builder: &ServerBuilder) -> Result<Settings, StartError> {
+    let (Some(address), Some(seeds)) = (&builder.address, &builder.seeds) else {
+        return Err(StartError::Settings("set `address` and `seeds`, or else `members`".to_owned()));
+    };
+    let address = address.trim();
+    let own = host_port(address).ok_or_else(|| malformed("address", address))?;
+    if own.host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) {
+        let problem =
+            format!("the others cannot reach this replica at {address}; pass that to `listen` instead");
+        return Err(StartError::Settings(problem));
+    }
+    // A list that was split at commas may end with an empty entry.
+    let seeds: Vec<_> =
+        seeds.iter().map(|seed| seed.trim().to_owned()).filter(|seed| !seed.is_empty()).collect();
+    if let Some(seed) = seeds.iter().find(|seed| host_port(seed).is_none()) {
+        return Err(malformed("seed", seed));
+    }
+    match builder.min_epoch {
+        Some(_) if builder.backup.is_none() => {
+            return Err(StartError::Settings(
+                "`min_epoch` needs `found_from`; set both, or neither".to_owned(),
+            ));
+        }
+        Some(epoch) if epoch > FoundingOptions::MAX_MIN_EPOCH => {
+            return Err(BackupError::MinEpoch(epoch).into());
+        }
+        _ => {}
+    }
+    Ok(Settings {
+        address: own.to_string(),
+        seeds,
+        name: checked_name("name", builder.name.as_deref())?,
+        zone: checked_name("zone", builder.zone.as_deref())?,
+        voters: checked_voters(builder.voters.unwrap_or(3))?,
+        may_found: builder.may_found,
+        replace_after: builder.replace_after,
+        old_leases: builder.backup.as_ref().map(|_| builder.timing.clone().unwrap_or_default().session_max),
+    })
+}
+
+pub(in crate::server) fn malformed(what: &str, address: &str) -> StartError {
+    StartError::Settings(format!("the {what} {address:?} is not of the form host:port"))
+}
+
+pub(super) fn checked_voters(voters: usize) -> Result<usize, ReplicaError> {
+    if (1..=MAX_VOTERS).contains(&voters) { Ok(voters) } else { Err(ReplicaError::VoterCount(voters)) }
+}
+
+/// Removes what editors and shells put around a name. An empty one, as from a variable that is not set, counts as none.
+fn checked_name(setting: &str, name: Option<&str>) -> Result<Option<String>, StartError> {
+    match name.unwrap_or_default().trim_start_matches('\u{feff}').trim() {
+        "" => Ok(None),
+        name if name.len() <= MAX_NAME_LEN => Ok(Some(name.to_owned())),
+        name => Err(StartError::Settings(format!(
+            "the `{setting}` has {} bytes; the limit is {MAX_NAME_LEN}",
+            name.len()
+        ))),
+    }
+}
