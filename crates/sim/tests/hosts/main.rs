@@ -2,8 +2,10 @@
 #![cfg(feature = "tokio")]
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "a test fails by panicking")]
 
+mod deployments;
 mod machines;
 mod mistakes;
+mod neighbours;
 mod replicas;
 mod support;
 mod surroundings;

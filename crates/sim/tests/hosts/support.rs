@@ -4,7 +4,7 @@ use std::time::Duration;
 use futures::channel::oneshot;
 use parking_lot::Mutex;
 use quorate::client::ClientOptions;
-use quorate::{Client, Identity, Server, ServerBuilder, StartError};
+use quorate::{Client, Identity, Node, Server, ServerBuilder, StartError};
 use quorate_sim::{Host, World, WorldConfig, check_with};
 
 pub fn check<F: Future<Output = ()>>(seeds: std::ops::Range<u64>, test: impl Fn(World) -> F) {
@@ -113,6 +113,34 @@ impl Replica {
             (Some(server), id)
         })
         .await
+    }
+
+    pub async fn node(&self) -> Node {
+        self.take(|server| async {
+            let node = server.node().clone();
+            (Some(server), node)
+        })
+        .await
+    }
+
+    /// Waits until the replica is ready, as an orchestrator does.
+    pub async fn ready(&self, world: &World) {
+        let node = self.node().await;
+        while !node.is_ready().await.unwrap() {
+            world.sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    /// Ends the process as at SIGTERM.
+    pub async fn stop(&self) {
+        self.take(|server| async { (None, server.stop().await) }).await;
+        self.host.exited().await;
+    }
+
+    /// Returns the ids of the voters, as this server knows them.
+    pub async fn voters(&self) -> Vec<u64> {
+        let members = self.node().await.members().await.unwrap();
+        members.members().filter(|(_, member)| member.voting).map(|(id, _)| id.number()).collect()
     }
 
     /// Waits until the server serves, and has these voters and observers.
