@@ -20,9 +20,18 @@ pub(super) struct ProblemLog {
 
 impl Driver {
     pub(super) fn current_problems(&self, now: Now) -> Vec<EnsembleProblem> {
-        let mut problems = self.peer.problems(now);
-        problems.extend_from_slice(&self.shared.problems.lock());
-        problems
+        let of_peer = self.peer.problems(now).into_iter().map(|problem| match problem {
+            // The advice of this problem is about lists of members, and a replica with seeds has none.
+            EnsembleProblem::OtherEnsemble { servers } if self.shared.config.peer.list_is_only_initial => {
+                let members = self.peer.status(now).members;
+                let address = |server| Some(members.address(server)?.quorum.to_string());
+                EnsembleProblem::SecondEnsemble {
+                    addresses: servers.into_iter().filter_map(address).collect(),
+                }
+            }
+            problem => problem,
+        });
+        of_peer.chain(self.shared.problems.lock().clone()).collect()
     }
 
     pub(super) fn log_problems(&mut self, now: Now) {
