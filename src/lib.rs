@@ -1,23 +1,24 @@
-//! A coordination quorum inside your own service: ZooKeeper's model, without a second cluster to operate.
+//! A ZooKeeper-style quorum inside your own service, without a second cluster to operate.
 //!
 //! Three or five of your processes each embed a server. Together they elect a leader and replicate one tree of znodes
 //! with ZAB. An acknowledged write survives the loss of any minority of these processes. Your code talks to the server in
 //! its own process through a [`Client`]. On top of the client, [`recipes`] offers shards, locks, leadership, membership and
-//! configuration. Other processes connect with `Client::connect`.
+//! configuration. A [`Machine`](machine::Machine) replicates a state of your own beside the tree.
 //!
-//! With the feature `tokio`, `Server::builder` starts such a server in one call, with files and encrypted links. Identical
-//! replicas find each other, and need no ids.
+//! The [`election`], [`zab`], the [`tree`], [sessions](session) and [watches](watch) are pure state machines. They take
+//! inputs and the time, and return outputs such as "persist this" or "send that". A *host* carries those out. So the same
+//! code runs on any executor, and in the crate `quorate-sim`, which tests your service under faults from a seed.
 //!
-//! # What you can bring
+//! # Where to begin
 //!
-//! Within a `Server` runs a [`Node`]. You can assemble one yourself, from these parts:
-//!
-//! * A network between the servers: [`Transport`](transport::Transport). TCP with mutual TLS comes with the feature
-//!   `tokio`. An in-memory [`Hub`](transport::Hub) for one process, and a conformance suite for your own transport,
-//!   are always included.
-//! * Durable storage: [`Storage`](storage::Storage). [`FileStorage`](storage::FileStorage) keeps the state in a
-//!   directory, [`MemoryStorage`](storage::MemoryStorage) in memory. A conformance suite checks your own storage.
-//! * Any executor. Each node and each client is a future that you spawn. The default features include no async runtime.
+//! 1. **`Server`** is the whole host for a tokio service, with files and encrypted links. Identical replicas find each
+//!    other, and need no ids. Other processes use `Client::connect`. Both need the feature `tokio`. Most users stop here.
+//! 2. **[`Node`]** is the host as one future, for any executor. Implement [`Transport`](transport::Transport) for your own
+//!    network, or [`Storage`](storage::Storage) for your own disk, and pass them to [`Node::start`]. Each has a conformance
+//!    suite. An in-memory [`Hub`](transport::Hub), [`FileStorage`](storage::FileStorage) and
+//!    [`MemoryStorage`](storage::MemoryStorage) are included.
+//! 3. **The pure parts** are for a host of your own. [`Peer`](peer::Peer) is a whole server as one state machine.
+//!    [`Consensus`](consensus::Consensus) is only the election and ZAB: one ordered log of bytes.
 //!
 //! # What we promise
 //!
@@ -31,7 +32,6 @@
 //!   after a reconnect where it left off, or reports that events were lost.
 //! * *Sessions* end when they are closed, or when the client is silent for the session timeout. Their ephemeral nodes
 //!   are deleted in the same transaction, or in several if there are very many.
-//! * *All decisions* are made by pure state machines, so that a run can be reproduced from its seed.
 //!
 //! # Quick start
 //!
