@@ -117,14 +117,13 @@ async fn resolve(endpoint: Arc<Endpoint>, name: Target) -> Input {
 
 async fn call(endpoint: Arc<Endpoint>, target: Target, question: Box<Report>) -> Input {
     let answer = match endpoint.call(&target.address, &question.encode().unwrap_or_default()).await {
-        Ok(answer) => Report::decode(&answer).ok_or_else(|| failure("its report is invalid".to_owned())),
-        Err(CallError { error, has_other_credential }) => {
-            Err(Failure { cause: error.to_string(), has_other_credential })
-        }
+        Ok(answer) => Report::decode(&answer)
+            .ok_or_else(|| Failure { cause: "its report is invalid".to_owned(), is_stranger: true }),
+        Err(CallError { error, is_stranger }) => Err(Failure { cause: error.to_string(), is_stranger }),
     };
     Input::Answered(target, answer)
 }
 
 const fn failure(cause: String) -> Failure {
-    Failure { cause, has_other_credential: false }
+    Failure { cause, is_stranger: false }
 }

@@ -196,9 +196,14 @@ impl Listener {
             }
             return self.endpoint.answer(stream, versions, answerer).await.map(|()| None);
         }
-        let versions = hello::PROTOCOL
-            .decode(&greeting)
-            .ok_or_else(|| LinkError::Handshake("it uses another protocol".to_owned()))?;
+        let Some(versions) = hello::PROTOCOL.decode(&greeting) else {
+            // A replica that expects TLS must learn that one runs here. Otherwise it would found a second ensemble.
+            if self.answerer.get().is_some() {
+                stream.write_all(&calls::PROTOCOL.encode()).await.map_err(LinkError::in_handshake)?;
+                close_after_refusal(stream).await?;
+            }
+            return Err(LinkError::Handshake("it uses another protocol".to_owned()));
+        };
         // The peer tries again.
         let Some(shared) = self.links() else { return Ok(None) };
         answer_hello(&shared, stream, identity, versions, problem).await.map(Some)
@@ -246,13 +251,18 @@ async fn answer_hello(
     match answer {
         Ok(Hello { from, lane, .. }) => Ok(PeerConnection { from, lane, stream, may_be_guest }),
         Err(refusal) => {
-            stream.shutdown().await.map_err(LinkError::in_handshake)?;
-            // Closing a connection with unread bytes resets it, and the peer might never receive the refusal.
-            let mut rest = stream.take(DRAIN_LEN);
-            tokio::io::copy(&mut rest, &mut tokio::io::sink()).await.map_err(LinkError::in_handshake)?;
+            close_after_refusal(stream).await?;
             Err(LinkError::Refused(refusal))
         }
     }
+}
+
+async fn close_after_refusal(mut stream: Box<dyn Stream>) -> Result<(), LinkError> {
+    stream.shutdown().await.map_err(LinkError::in_handshake)?;
+    // Closing a connection with unread bytes resets it, and the peer might never receive the refusal.
+    let mut rest = stream.take(DRAIN_LEN);
+    tokio::io::copy(&mut rest, &mut tokio::io::sink()).await.map_err(LinkError::in_handshake)?;
+    Ok(())
 }
 
 fn check_hello(shared: &Shared, hello: &Hello, may_be_guest: bool) -> Result<(), ConnectionRefusal> {

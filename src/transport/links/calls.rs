@@ -16,6 +16,9 @@ pub(super) const PROTOCOL: Greeting = Greeting { magic: *b"QRT-call", versions: 
 /// The longest question or answer, in bytes.
 const MAX_LEN: usize = 1 << 20;
 
+/// The first byte of a record with which TLS refuses a connection.
+const TLS_ALERT: u8 = 21;
+
 /// Answers a [call](Endpoint::call).
 pub(super) type Answerer = Box<dyn Fn(Bytes) -> Option<Bytes> + Send + Sync>;
 
@@ -36,14 +39,18 @@ impl Endpoint {
             send(&mut stream, &PROTOCOL.encode(), question).await?;
             let mut answer = [0; ANSWER_LEN];
             // In TLS 1.3, the caller learns only here that its certificate was refused.
-            let read = stream.read_exact(&mut answer).await;
-            read.map_err(|error| CallError::of(&error, LinkError::Handshake(describe(&error))))?;
-            let answer = match PROTOCOL.decode_answer(&answer) {
-                Some((_, 0)) => self.receive(&mut stream).await,
-                Some(_) => Err(LinkError::Refused(ConnectionRefusal::Version)),
-                None => Err(LinkError::Handshake("it uses another protocol".to_owned())),
-            };
-            Ok(answer?)
+            let broken = |error| CallError::of(&error, LinkError::Handshake(describe(&error)));
+            let (first, rest) = answer.split_at_mut(1);
+            stream.read_exact(first).await.map_err(broken)?;
+            if *first == [TLS_ALERT] {
+                return Err(CallError::stranger(LinkError::Handshake("it requires TLS".to_owned())));
+            }
+            stream.read_exact(rest).await.map_err(broken)?;
+            match PROTOCOL.decode_answer(&answer) {
+                Some((_, 0)) => Ok(self.receive(&mut stream).await?),
+                Some(_) => Err(CallError::stranger(LinkError::Refused(ConnectionRefusal::Version))),
+                None => Err(CallError::stranger(LinkError::Handshake("it uses another protocol".to_owned()))),
+            }
         };
         timeout(self.limits.handshake, exchange)
             .await

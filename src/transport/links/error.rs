@@ -141,24 +141,30 @@ pub(crate) fn describe(error: &io::Error) -> String {
 /// Why a call to a replica has failed.
 pub(crate) struct CallError {
     pub(crate) error: LinkError,
-    /// Whether the other side speaks TLS, and one side has refused the secret or the certificate of the other.
-    pub(crate) has_other_credential: bool,
+    /// Whether a process has answered, but with another secret, certificate or protocol.
+    pub(crate) is_stranger: bool,
 }
 
 impl CallError {
+    pub(super) const fn stranger(error: LinkError) -> Self {
+        Self { error, is_stranger: true }
+    }
+
     /// Returns `error`, which the failure `cause` of a stream has led to.
     pub(super) fn of(cause: &io::Error, error: LinkError) -> Self {
-        use rustls::Error::{AlertReceived, InvalidCertificate, PeerIncompatible};
+        use rustls::Error::{AlertReceived, InvalidCertificate, InvalidMessage, PeerIncompatible};
         let of_tls = cause.get_ref().and_then(|inner| inner.downcast_ref());
-        let has_other_credential =
-            matches!(of_tls, Some(AlertReceived(_) | InvalidCertificate(_) | PeerIncompatible(_)));
-        Self { error, has_other_credential }
+        let is_stranger = matches!(
+            of_tls,
+            Some(AlertReceived(_) | InvalidCertificate(_) | InvalidMessage(_) | PeerIncompatible(_))
+        );
+        Self { error, is_stranger }
     }
 }
 
 impl From<LinkError> for CallError {
     fn from(error: LinkError) -> Self {
-        Self { error, has_other_credential: false }
+        Self { error, is_stranger: false }
     }
 }
 

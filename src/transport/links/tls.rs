@@ -106,7 +106,7 @@ impl Tls {
         self.try_connect(stream, peer).await.map_err(|failed| failed.error)
     }
 
-    /// Like [`connect`](Self::connect), but also reports whether the other side has another credential.
+    /// Like [`connect`](Self::connect), but also reports whether the other side is a stranger.
     pub(super) async fn try_connect(
         &self,
         stream: Box<dyn Stream>,
@@ -122,8 +122,9 @@ impl Tls {
             let checked =
                 names.check(end_entity(stream.get_ref().1.peer_certificates()), peer, &self.addresses.read());
             checked.map_err(|reason| {
-                let error = LinkError::Tls(format!("its certificate is not that of server {peer}: {reason}"));
-                CallError { error, has_other_credential: true }
+                CallError::stranger(LinkError::Tls(format!(
+                    "its certificate is not that of server {peer}: {reason}"
+                )))
             })?;
         }
         Ok(Box::new(stream))

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use quorate::ServerBuilder;
 use quorate::peer::EnsembleProblem;
+use quorate::transport::tcp::Security;
+use quorate::{Server, ServerBuilder};
 use quorate_sim::World;
 
 use crate::support::{Replica, check, seconds};
@@ -56,14 +57,28 @@ fn replica_joins_no_ensemble_of_another_name_but_one_without_a_name() {
 }
 
 #[test]
-fn replicas_with_another_secret_found_nothing_beside_those_that_their_seeds_lead_to() {
-    check(0..1, async |world: World| {
-        let old = Replica::with(&world, "app-0.app", |builder| builder.voters(1));
-        old.ready(&world).await;
-        let new = Replica::with(&world, "app-1.app", |builder| builder.voters(1).secret([8; 32]));
-        world.sleep(seconds(8)).await;
-        assert_eq!(new.files(), ["replica"]);
-    });
+fn replica_with_another_secret_or_none_founds_nothing_beside_one_that_its_seeds_lead_to() {
+    for secrets in [[Some(7), Some(8)], [Some(7), None], [None, Some(7)]] {
+        check(0..1, async |world: World| {
+            let start = |number: usize| {
+                Replica::custom(&world, &format!("app-{number}.app"), move |ip| {
+                    let builder =
+                        Server::builder("data").address(format!("{ip}:7100")).seeds(["app:7100"]).voters(1);
+                    match secrets[number] {
+                        Some(byte) => builder.secret([byte; 32]),
+                        None => builder.security(Security::InsecureTrustedNetwork),
+                    }
+                })
+            };
+            let old = start(0);
+            old.ready(&world).await;
+            let new = start(1);
+            world.sleep(seconds(2)).await;
+            old.host.pause();
+            world.sleep(seconds(6)).await;
+            assert_eq!(new.files(), ["replica"], "{secrets:?}");
+        });
+    }
 }
 
 #[test]

@@ -61,8 +61,9 @@ impl Waiting {
 
 impl fmt::Display for Waiting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const IF_LOST: &str = "If most voters have lost their directories for good, delete nothing yet: save the data of a \
-                               remaining replica with `backup::rescue`, and use it with `found_from`";
+        const IF_LOST: &str = "If most voters have lost their directories for good, delete nothing yet. Call `backup::rescue` for \
+                               each remaining replica, and choose the newest file. Then stop all replicas, move their \
+                               directories away, and start all with `found_from` and that one file";
         f.write_str("this replica waits for ")?;
         match &self.awaited {
             Awaited::Seeds => f.write_str("its `seeds` to resolve and to answer"),
@@ -77,7 +78,8 @@ impl fmt::Display for Waiting {
             Awaited::Strangers(at) => write!(
                 f,
                 "an ensemble, and founds none, because its `seeds` lead to {at} with another `secret`, certificate or `name`. \
-                 Give all replicas the same ones, or correct the `seeds`"
+                 Give all replicas the same ones, or correct the `seeds`. If those processes \
+                 have ended for good, restart this replica"
             ),
             Awaited::Leases(left) => write!(
                 f,

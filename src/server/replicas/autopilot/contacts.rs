@@ -136,11 +136,6 @@ impl Contact {
         self.seed_at.is_some() || self.caller_at.is_some()
     }
 
-    /// Returns whether this replica's seeds lead to it.
-    pub(super) const fn is_seed(&self) -> bool {
-        self.seed_at.is_some()
-    }
-
     pub(super) fn is_recent(&self, now: Time) -> bool {
         now.since(self.heard_at) < RECENT
     }

@@ -83,7 +83,15 @@ impl Core {
     }
 
     pub(super) fn handle_answer(&mut self, target: &Target, answer: Result<Box<Report>, Failure>) {
-        self.search.handle_answer(target, answer.as_ref().map(|report| report.run).map_err(Failure::clone));
+        let run = match &answer {
+            // Members of one ensemble work together whatever their names are.
+            Ok(report) if report.has_other_name(&self.own) && self.own.membership().is_none() => {
+                Err(Failure { cause: "its ensemble has another `name`".to_owned(), is_stranger: true })
+            }
+            Ok(report) => Ok(report.run),
+            Err(failure) => Err(failure.clone()),
+        };
+        self.search.handle_answer(target, run);
         let Ok(report) = answer else { return };
         let run = report.run;
         self.hear(*report, if target.is_seed { Via::OwnSeed } else { Via::RememberedAddress });
@@ -182,9 +190,10 @@ impl Core {
 
     /// Decides whether this replica or its copy stays.
     ///
-    /// Each fixes its rank when it first hears of the other, and reports it. Both then compare the same two values, so exactly one
+    /// Each fixes its rank when it first hears of the other process, and reports it. Both then compare the same two values, so exactly one
     /// stops. An older copy reports no rank. It stays if it runs and the members do not know this replica.
     fn meet_copy(&mut self, copy: &Report) {
+        self.own.rank.take_if(|_| self.contacts.get(copy.run).is_none());
         let own = (*self.own.rank.get_or_insert(self.rank), self.own.run);
         let must_stop = match copy.rank {
             Some(rank) => (rank, copy.run) > own,

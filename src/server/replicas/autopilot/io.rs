@@ -80,8 +80,8 @@ pub(crate) struct Target {
 #[derive(Clone, Debug)]
 pub(crate) struct Failure {
     pub(crate) cause: String,
-    /// Whether a process has answered, but with another secret or certificate.
-    pub(crate) has_other_credential: bool,
+    /// Whether a process has answered, but with another secret, certificate, protocol or name.
+    pub(crate) is_stranger: bool,
 }
 
 /// How a replica ends.

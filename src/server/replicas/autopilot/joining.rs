@@ -32,7 +32,9 @@ pub(super) struct Joining {
     unchanged: (Time, u32),
     /// The addresses of the members of an ensemble that has served. It still exists when its members no longer answer.
     seen: BTreeSet<String>,
-    /// The start, or the last time that such a member has answered.
+    /// The addresses of seeds with another credential or name.
+    strangers: BTreeSet<String>,
+    /// The start, or the last time that a member of an ensemble has answered.
     quiet_since: Time,
     has_checked_backup: bool,
     waiting: Waiting,
@@ -55,6 +57,7 @@ impl Joining {
             phase: Phase::Pausing,
             unchanged: (core.now, 0),
             seen: BTreeSet::new(),
+            strangers: BTreeSet::new(),
             quiet_since: core.now,
             has_checked_backup: false,
             waiting: core.waiting(Awaited::Seeds),
@@ -125,7 +128,8 @@ impl Joining {
         }
 
         self.remember_ensemble(core, &answers);
-        let (obstacle, hesitation) = (self.obstacle(core), self.hesitation(core));
+        self.remember_strangers(core);
+        let (obstacle, hesitation) = (self.obstacle(), self.hesitation(core));
         let may_found = obstacle.is_none() && hesitation.is_none();
         let own = Report { is_checked: true, may_found, ..core.own.clone() };
         let recent = core.contacts.current().filter(is_other).filter(|it| related.contains(&it.report.run));
@@ -216,19 +220,19 @@ impl Joining {
         }
     }
 
+    /// Remembers the seeds with another credential or name, until they answer properly or are no longer seeds. They may have the
+    /// data of this service, and a lookup or a call that fails does not change that.
+    fn remember_strangers(&mut self, core: &Core) {
+        self.strangers
+            .retain(|address| !core.search.has_reached(address) && !core.search.is_no_seed(address));
+        let refusing = core.search.failures().filter(|(it, failure)| it.is_seed && failure.is_stranger);
+        self.strangers.extend(refusing.map(|(target, _)| target.address.clone()));
+    }
+
     /// Returns a sign that an ensemble exists, although no member answers.
-    fn obstacle(&self, core: &Core) -> Option<Awaited> {
-        let refusing =
-            core.search.failures().filter(|(target, failure)| target.is_seed && failure.has_other_credential);
-        let other_names = core.contacts.all().filter(|contact| {
-            contact.is_seed()
-                && core.search.has_answered(contact.report.run)
-                && contact.report.has_other_name(&core.own)
-        });
-        let other_names = other_names.map(|contact| &contact.report.replica.address);
-        let strangers: Addresses = refusing.map(|(target, _)| &target.address).chain(other_names).collect();
-        if !strangers.is_empty() {
-            return Some(Awaited::Strangers(strangers));
+    fn obstacle(&self) -> Option<Awaited> {
+        if !self.strangers.is_empty() {
+            return Some(Awaited::Strangers(self.strangers.iter().collect()));
         }
         (!self.seen.is_empty()).then(|| Awaited::SeenEnsemble(self.seen.iter().collect()))
     }

@@ -121,6 +121,8 @@ impl Autopilot {
         if core.is_halted {
             return;
         }
+        // This may complete the round.
+        core.search.handle_timeout(core.now);
         if let Stage::Joining(joining) = &mut self.stage
             && let Some(identity) = joining.advance(core)
         {

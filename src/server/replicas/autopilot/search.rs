@@ -120,6 +120,20 @@ impl Search {
         self.answered.contains(&run)
     }
 
+    /// Returns whether a seed at `address` has answered in this round.
+    pub(super) fn has_reached(&self, address: &str) -> bool {
+        let target = Target { address: address.to_owned(), is_seed: true };
+        self.calls.visited.contains(&target) && !self.failures.contains_key(&target)
+    }
+
+    /// Returns whether the seeds have resolved in this round, and none to `address`.
+    pub(super) fn is_no_seed(&self, address: &str) -> bool {
+        let is_unresolved =
+            |name: &Target| name.is_seed && !self.calls.includes(name) && self.failures.contains_key(name);
+        !self.calls.includes(&Target { address: address.to_owned(), is_seed: true })
+            && !self.lookups.visited.iter().any(is_unresolved)
+    }
+
     /// Returns the targets of this round whose latest result is a failure.
     pub(super) fn failures(&self) -> impl Iterator<Item = (&Target, &Failure)> {
         self.failures

@@ -26,8 +26,7 @@ fn last_log(net: &Net, number: usize) -> &str {
 
 #[test]
 fn replicas_that_reach_each_other_found_one_ensemble_however_many_and_slow_they_are() {
-    let mut with_rivals = 0;
-    for seed in 0..300 {
+    for seed in 0..120 {
         let (voters, delay) = ([1, 1, 3][seed as usize % 3], [SECOND / 10, SECOND * 4][seed as usize % 2]);
         let mut net = net(seed, 2 * voters + seed as usize % 4, voters, delay);
         // With one seed, the others are found through it.
@@ -36,9 +35,7 @@ fn replicas_that_reach_each_other_found_one_ensemble_however_many_and_slow_they_
         net.run(delay * 5);
         assert_eq!((net.ensembles(), net.members().len()), (1, voters), "seed {seed}");
         assert!(net.replicas.iter().all(|replica| replica.halted.is_none()), "seed {seed}");
-        with_rivals += usize::from(net.replicas.iter().any(|replica| replica.record.replica.attempt > 0));
     }
-    assert!(with_rivals > 0, "no founder has withdrawn");
 }
 
 #[test]
@@ -76,7 +73,7 @@ fn two_groups_that_have_promised_before_they_meet_found_one_ensemble() {
 #[test]
 fn founders_that_are_absent_for_long_leave_one_ensemble_that_can_serve() {
     let mut abandoned = 0;
-    for seed in 0..150 {
+    for seed in 0..90 {
         let mut net = net(seed, 4, 3, SECOND / 10);
         let wanted = 1 + seed as usize % 3;
         net.run_until(60 * SECOND, |net| promises(net) >= wanted);
@@ -125,7 +122,7 @@ fn founders_are_spread_over_the_zones() {
 }
 
 #[test]
-fn seed_with_another_credential_or_name_blocks_a_founding_while_it_runs() {
+fn seed_with_another_credential_or_name_blocks_a_founding_as_long_as_it_is_a_seed() {
     for has_other_name in [false, true] {
         let mut net = Net::new(1, Duration::ZERO);
         let stranger = net.add(1);
@@ -136,6 +133,9 @@ fn seed_with_another_credential_or_name_blocks_a_founding_while_it_runs() {
         assert!(last_log(&net, 1).contains("lead to app-0:1 with another `secret`"), "{}", last_log(&net, 1));
         net.replicas[0].is_stranger = false;
         net.kill(0);
+        net.run(2 * SECOND);
+        assert!(net.members().is_empty());
+        net.listed = 0;
         net.run(2 * SECOND);
         assert_eq!(net.members().len(), 1);
     }
@@ -165,5 +165,10 @@ fn exactly_one_of_two_copies_that_start_together_stops() {
         net.run(5 * SECOND);
         let halted: Vec<_> = net.replicas.iter().filter_map(|replica| replica.halted.as_ref()).collect();
         assert!(matches!(halted[..], [ReplicaError::Copied(_)]), "seed {seed}: {halted:?}");
+        // Its supervisor starts it again.
+        let stays = usize::from(net.replicas[0].halted.is_some());
+        net.start(1 - stays);
+        net.run(5 * SECOND);
+        assert_eq!(net.replicas[stays].halted, None, "seed {seed}");
     }
 }

@@ -138,10 +138,9 @@ impl Net {
             Event::Call(caller, target, question) => {
                 let callee =
                     self.replicas.iter().position(|it| it.settings.address == target.address).unwrap();
-                let has_other_credential =
-                    self.replicas[callee].is_stranger != self.replicas[caller.0].is_stranger;
-                let mut answer = Err(Failure { cause: "refused".to_owned(), has_other_credential });
-                if !has_other_credential {
+                let is_stranger = self.replicas[callee].is_stranger != self.replicas[caller.0].is_stranger;
+                let mut answer = Err(Failure { cause: "refused".to_owned(), is_stranger });
+                if !is_stranger {
                     self.step(callee, |autopilot| {
                         autopilot.handle_input(now, Input::Called(question));
                         answer = Ok(Box::new(autopilot.answer()));
