@@ -13,8 +13,8 @@ use crate::types::{ClusterId, Time, Zxid};
 /// How long a stop waits at most. The server needs a moment more, and orchestrators wait ten seconds or longer.
 const STOP_LIMIT: Duration = Duration::from_secs(4);
 
-/// How long a stop waits without a leader. An election takes less.
-const LEADERLESS_LIMIT: Duration = Duration::from_secs(1);
+/// How long a stopping replica without a leader looks for an observer that stays.
+const SEARCH_LIMIT: Duration = Duration::from_secs(1);
 
 /// How long the last member stays, so that those who leave at the same time learn that they have left.
 const LINGER: Duration = Duration::from_secs(3);
@@ -22,8 +22,8 @@ const LINGER: Duration = Duration::from_secs(3);
 pub(super) struct Ending {
     pub(super) departure: Departure,
     began: Time,
-    /// When the wait ends in any case.
-    deadline: Option<Time>,
+    /// Since when this replica is the only member.
+    alone_since: Option<Time>,
     /// The latest version of the members that includes this replica.
     listed_at: Option<Zxid>,
     is_over: bool,
@@ -31,54 +31,72 @@ pub(super) struct Ending {
 
 impl Ending {
     pub(super) fn new(core: &mut Core, departure: Departure) -> Self {
-        if let Some(own) = core.own.membership_mut() {
-            (own.is_stopping, own.is_leaving) = (departure == Departure::Stop, departure == Departure::Leave);
-        }
-        core.has_news = true;
-        core.search.hurry();
-        let deadline = (departure == Departure::Stop).then_some(core.now + STOP_LIMIT);
-        Self { departure, began: core.now, deadline, listed_at: None, is_over: false }
+        announce(core, departure);
+        Self { departure, began: core.now, alone_since: None, listed_at: None, is_over: false }
     }
 
     pub(super) fn advance(&mut self, core: &mut Core, view: &View, serving_changed_at: Time) {
         let Some(own) = core.own.membership().filter(|_| !self.is_over) else { return };
-        let is_late = self.deadline.is_some_and(|deadline| deadline <= core.now);
+        let has_left = own.is_leaving && self.has_left(core, own);
+        let is_late = self.poll_timeout().is_some_and(|deadline| deadline <= core.now);
         let result = match self.departure {
-            Departure::Stop => {
-                let is_leaderless =
-                    !view.is_serving && core.now.since(serving_changed_at) >= LEADERLESS_LIMIT;
-                (is_late
-                    || is_leaderless
-                    || !may_move_votes(core, own, view)
-                    || self.is_released(core, own, view))
-                .then_some(Ok(()))
+            Departure::Leave if has_left => Ok(()),
+            Departure::Leave if is_late => Err(ReplicaError::LastMember),
+            Departure::Leave => return,
+            Departure::Stop if has_left || is_late || self.may_stop(core, own, view, serving_changed_at) => {
+                Ok(())
             }
-            Departure::Leave if is_late => Some(Err(ReplicaError::LastMember)),
-            Departure::Leave => self.has_left(core, own).then_some(Ok(())),
+            Departure::Stop => {
+                // An older leader moves a vote only for a replica that leaves. That replica may return all the same.
+                if !own.is_leaving
+                    && self.leader(core, own, view).is_some_and(|(report, _)| report.is_older())
+                {
+                    announce(core, Departure::Leave);
+                }
+                return;
+            }
         };
-        if let Some(result) = result {
-            self.is_over = true;
-            core.emit(Output::Departed(result));
-        }
+        self.is_over = true;
+        core.emit(Output::Departed(result));
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Time> {
-        self.deadline.filter(|_| !self.is_over)
+        match self.departure {
+            _ if self.is_over => None,
+            Departure::Stop => Some(self.began + STOP_LIMIT),
+            Departure::Leave => self.alone_since.map(|since| since + LINGER),
+        }
     }
 
     pub(super) const fn is_waiting(&self) -> bool {
         !self.is_over
     }
 
-    /// Returns whether the leader lets this replica stop. An older leader moves no vote, so there is nothing to wait for.
-    fn is_released(&self, core: &Core, own: &Membership, view: &View) -> bool {
-        self.reports(core, own.cluster).any(|(report, member)| {
-            let is_named = member.leading.as_ref().is_some_and(|it| it.released.contains(&core.own.run));
-            Some(member.server) == view.leader && (is_named || report.is_older())
-        })
+    fn may_stop(&self, core: &Core, own: &Membership, view: &View, serving_changed_at: Time) -> bool {
+        let is_released = self.leader(core, own, view).is_some_and(|(report, leader)| {
+            let is_named = leader.leading.as_ref().is_some_and(|it| it.released.contains(&core.own.run));
+            is_named || report.is_older() && !votes(&view.members, own.server)
+        });
+        // An election can be slow. It is worth waiting for as long as an observer could take a vote afterwards.
+        let since = self.began.max(serving_changed_at);
+        let mut others = core.members(own.cluster).filter(|(contact, _)| contact.heard_at >= since);
+        let is_hopeless = !view.is_serving
+            && core.now.since(since) >= SEARCH_LIMIT
+            && !others.any(|(_, member)| member.stays() && !votes(&view.members, member.server));
+        is_released || is_hopeless || !may_move_votes(core, own, view)
     }
 
-    /// Returns whether the members no longer include this replica. If they include no other, sets the deadline.
+    /// Returns the leader's report, if it was heard since the announcement.
+    fn leader<'a>(
+        &self,
+        core: &'a Core,
+        own: &Membership,
+        view: &View,
+    ) -> Option<(&'a Report, &'a Membership)> {
+        self.reports(core, own.cluster).find(|(_, member)| Some(member.server) == view.leader)
+    }
+
+    /// Returns whether the members no longer include this replica.
     fn has_left(&mut self, core: &Core, own: &Membership) -> bool {
         let members: Vec<_> = self.reports(core, own.cluster).map(|(_, member)| member).collect();
         let lists = || members.iter().filter_map(|member| member.list.as_ref());
@@ -90,9 +108,9 @@ impl Ending {
         {
             Some(leader) if !leader.members.contains(&own.server) => return true,
             Some(leader) if leader.members.len() == 1 => {
-                self.deadline = self.deadline.or(Some(core.now + LINGER))
+                self.alone_since = self.alone_since.or(Some(core.now))
             }
-            _ => self.deadline = None,
+            _ => self.alone_since = None,
         }
         is_dropped
     }
@@ -109,6 +127,15 @@ impl Ending {
             .map(|(contact, member)| (&contact.report, member))
             .chain(core.own.membership().map(|own| (&core.own, own)))
     }
+}
+
+fn announce(core: &mut Core, departure: Departure) {
+    if let Some(own) = core.own.membership_mut() {
+        own.is_stopping |= departure == Departure::Stop;
+        own.is_leaving |= departure == Departure::Leave;
+    }
+    core.has_news = true;
+    core.search.hurry();
 }
 
 /// Returns whether a vote could move to this replica or away from it. That needs a replica without a vote.

@@ -18,6 +18,9 @@ const VOTE_ABSENCE: Duration = Duration::from_secs(5);
 /// How long a stopping voter keeps its vote. Replicas often get their signals together, and a vote should go only to one that stays.
 const GRACE: Duration = Duration::from_millis(500);
 
+/// How long an observer may need to find a new leader.
+const RECONNECTION: Duration = Duration::from_millis(1_500);
+
 /// How long the same members must be synced before the votes return to the oldest ones.
 const CALM: Duration = Duration::from_secs(60);
 
@@ -266,9 +269,16 @@ impl Leader {
         known: &BTreeMap<ServerId, Known<'_>>,
         next: &List,
     ) -> BTreeSet<u64> {
-        let goes = |server| known.get(server).is_some_and(|known| known.is_recent && !known.member.stays());
+        let goes = |server| known.get(server).is_some_and(|known| !known.member.stays());
         let heard = known.iter().filter(|(_, known)| known.is_recent).map(|(server, _)| server);
-        let has_taker = view.present.iter().chain(heard).any(|it| !votes(&view.members, *it) && !goes(it))
+        let expected =
+            self.absences.iter().filter(|(_, absence)| **absence < RECONNECTION).map(|(server, _)| server);
+        let has_taker = view
+            .present
+            .iter()
+            .chain(heard)
+            .chain(expected)
+            .any(|it| !votes(&view.members, *it) && !goes(it))
             || core
                 .contacts
                 .current()
