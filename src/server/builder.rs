@@ -111,7 +111,7 @@ impl ServerBuilder {
         Self { seeds: Some(seeds.into_iter().map(Into::into).collect()), ..self }
     }
 
-    /// Sets the name of the ensemble. A replica never joins an ensemble of another name, even if its seeds lead there and the
+    /// Sets the name of the ensemble. A new replica joins no replicas of another name, even if its seeds lead there and the
     /// secret or the authority is the same. A replica without a name goes with any, so a rollout can add one.
     pub fn name(self, name: impl Into<String>) -> Self {
         Self { name: Some(name.into()), ..self }
@@ -133,8 +133,8 @@ impl ServerBuilder {
     /// leader's setting counts.
     ///
     /// A voter loses its vote earlier: when it stops, or after five seconds of absence. It keeps its vote and its place as long
-    /// as no observer can take over. With `None`, no member is removed and no vote moves, except by `leave` and by a new number
-    /// of voters.
+    /// as no observer can take over. With `None`, an absent member keeps both in any case, unless a new replica has its
+    /// address.
     pub fn replace_after(self, absence: impl Into<Option<Duration>>) -> Self {
         Self { replace_after: absence.into(), ..self }
     }
