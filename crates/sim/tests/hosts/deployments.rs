@@ -161,6 +161,21 @@ fn votes_return_to_the_oldest_members_so_that_the_first_three_can_serve_alone() 
 }
 
 #[test]
+fn first_three_keep_the_votes_if_the_others_get_their_signals_a_little_later() {
+    check(0..2, async |world: World| {
+        let replicas = service(&world, 5, same).await;
+        let stop_later = async {
+            world.sleep(seconds(1)).await;
+            assert_ne!(replicas[3].voters().await, [1, 2, 3]);
+            join_all(replicas[3..].iter().map(Replica::stop)).await
+        };
+        futures::join!(join_all(replicas[..3].iter().map(Replica::stop)), stop_later);
+        replicas[..3].iter().for_each(|replica| replica.host.restart());
+        assert_serves(&world, &replicas[0]).await;
+    });
+}
+
+#[test]
 fn votes_spread_over_the_zones_so_that_one_zone_can_fail() {
     check(0..1, async |world: World| {
         let replicas =

@@ -6,12 +6,15 @@ use std::time::Duration;
 
 use super::core::Core;
 use super::io::{Departure, Output, View};
-use super::report::{Membership, Report, votes};
+use super::report::{List, Membership, Report, voters, votes};
 use crate::server::ReplicaError;
-use crate::types::{ClusterId, Time, Zxid};
+use crate::types::{ClusterId, ServerId, Time, Zxid};
 
 /// How long a stop waits at most. The server needs a moment more, and orchestrators wait ten seconds or longer.
-const STOP_LIMIT: Duration = Duration::from_secs(4);
+const STOP_LIMIT: Duration = Duration::from_millis(4_500);
+
+/// How long voters stay after most votes have moved. If the takers stop too in this time, the votes return.
+const RETURN_WINDOW: Duration = Duration::from_millis(2_500);
 
 /// How long a stopping replica without a leader looks for an observer that stays.
 const SEARCH_LIMIT: Duration = Duration::from_secs(1);
@@ -22,6 +25,8 @@ const LINGER: Duration = Duration::from_secs(3);
 pub(super) struct Ending {
     pub(super) departure: Departure,
     began: Time,
+    /// The voters at that time.
+    voters: Vec<ServerId>,
     /// Since when this replica is the only member.
     alone_since: Option<Time>,
     /// The latest version of the members that includes this replica.
@@ -30,9 +35,10 @@ pub(super) struct Ending {
 }
 
 impl Ending {
-    pub(super) fn new(core: &mut Core, departure: Departure) -> Self {
+    pub(super) fn new(core: &mut Core, view: &View, departure: Departure) -> Self {
         announce(core, departure);
-        Self { departure, began: core.now, alone_since: None, listed_at: None, is_over: false }
+        let voters = voters(&view.members).collect();
+        Self { departure, began: core.now, voters, alone_since: None, listed_at: None, is_over: false }
     }
 
     pub(super) fn advance(&mut self, core: &mut Core, view: &View, serving_changed_at: Time) {
@@ -75,7 +81,9 @@ impl Ending {
     fn may_stop(&self, core: &Core, own: &Membership, view: &View, serving_changed_at: Time) -> bool {
         let is_released = self.leader(core, own, view).is_some_and(|(report, leader)| {
             let is_named = leader.leading.as_ref().is_some_and(|it| it.released.contains(&core.own.run));
-            is_named || report.is_older() && !votes(&view.members, own.server)
+            let is_done =
+                is_named && !leader.stored_list().is_some_and(|list| self.awaits_return(core, own, list));
+            is_done || report.is_older() && !votes(&view.members, own.server)
         });
         // An election can be slow. It is worth waiting for as long as an observer could take a vote afterwards.
         let since = self.began.max(serving_changed_at);
@@ -84,6 +92,14 @@ impl Ending {
             && core.now.since(since) >= SEARCH_LIMIT
             && !others.any(|(_, member)| member.stays() && !votes(&view.members, member.server));
         is_released || is_hopeless || !may_move_votes(core, own, view)
+    }
+
+    /// Returns whether this replica was a voter, and most votes have moved but may still return.
+    fn awaits_return(&self, core: &Core, own: &Membership, members: &List) -> bool {
+        let moved = self.voters.iter().filter(|server| !votes(members, **server)).count();
+        self.voters.contains(&own.server)
+            && 2 * moved >= self.voters.len()
+            && core.now.since(self.began) < RETURN_WINDOW
     }
 
     /// Returns the leader's report, if it was heard since the announcement.

@@ -117,7 +117,7 @@ impl Member {
     }
 
     pub(super) fn depart(&mut self, core: &mut Core, departure: Departure) {
-        self.ending.get_or_insert_with(|| Ending::new(core, departure));
+        self.ending.get_or_insert_with(|| Ending::new(core, &self.view, departure));
     }
 
     pub(super) fn advance(&mut self, core: &mut Core) {

@@ -38,6 +38,8 @@ pub(super) fn plan(situation: &Situation) -> List {
         situation.plan_without(&BTreeSet::new())
     } else if situation.is_calm && absent.is_empty() && next == situation.members {
         situation.with_votes_at_home(next)
+    } else if situation.synced.is_subset(&situation.stopping) {
+        situation.with_votes_returned(next)
     } else {
         next
     }
@@ -136,17 +138,34 @@ impl Situation {
         }
     }
 
-    /// Spreads the votes evenly over the zones, and gives them to the oldest members within a zone.
     fn with_votes_at_home(&self, mut next: List) -> List {
-        let mut candidates: BTreeSet<_> =
-            next.keys().copied().filter(|server| self.can_vote(*server)).collect();
+        let home = self.home(next.keys().copied().filter(|server| self.can_vote(*server)).collect());
+        next.iter_mut().for_each(|(server, entry)| entry.votes = home.contains(server));
+        next
+    }
+
+    /// Returns the votes to those at home that still run. This is for the moment when all replicas stop: their signals come a little
+    /// apart, so the first have handed their votes to the last. But the oldest are the ones that will start again.
+    fn with_votes_returned(&self, mut next: List) -> List {
+        let home = self.home(next.keys().copied().collect());
+        let takers =
+            home.iter().copied().filter(|server| self.synced.contains(server) && !votes(&next, *server));
+        let swaps: Vec<_> = takers.zip(voters(&next).filter(|server| !home.contains(server))).collect();
+        for (taker, giver) in swaps {
+            set_vote(&mut next, taker, true);
+            set_vote(&mut next, giver, false);
+        }
+        next
+    }
+
+    /// Returns the candidates that should vote: evenly from all zones, and the oldest within a zone.
+    fn home(&self, mut candidates: BTreeSet<ServerId>) -> Vec<ServerId> {
         let mut chosen = Vec::new();
         while let Some(best) = self.best_of(&candidates, &chosen).filter(|_| chosen.len() < self.voters) {
             candidates.remove(&best);
             chosen.push(best);
         }
-        next.iter_mut().for_each(|(server, entry)| entry.votes = chosen.contains(server));
-        next
+        chosen
     }
 
     /// Returns the oldest candidate in the zones that have the fewest of these voters.
@@ -278,6 +297,16 @@ mod tests {
         let all = situation("1A 2B 3C 4d 5e 6f 7g", &[1, 2, 3, 4, 5, 6, 7], "");
         let stopping = Situation { stopping: ids(&[1, 2, 3, 5]), yielding: ids(&[1, 2, 3, 5]), ..all };
         assert_eq!(plan(&stopping), list("1a 2b 3c 4D 5e 6F 7G"));
+    }
+
+    #[test]
+    fn votes_return_to_the_oldest_that_still_run_once_all_stop() {
+        let stopping = |synced, stopping| {
+            plan(&Situation { stopping: ids(stopping), ..situation("1A 2b 3c 4D 5E", synced, "") })
+        };
+        assert_eq!(stopping(&[1, 2, 3, 4, 5], &[1, 2, 3, 4]), list("1A 2b 3c 4D 5E"));
+        assert_eq!(stopping(&[1, 2, 3, 4, 5], &[1, 2, 3, 4, 5]), list("1A 2B 3C 4d 5e"));
+        assert_eq!(stopping(&[1, 3, 4, 5], &[1, 3, 4, 5]), list("1A 2b 3C 4d 5E"));
     }
 
     #[test]
