@@ -106,7 +106,14 @@ impl Ensembles {
     }
 
     pub(super) fn output(&self, at: Time, server: ServerId, output: &Output) {
-        self.update_forks(|forks, cluster| forks.output(cluster, &self.reach, server, output));
+        let checked = self.update_forks(|forks, cluster| {
+            let checked = forks.check_quorum(cluster, server, output);
+            forks.output(cluster, &self.reach, server, output);
+            checked
+        });
+        if let Err(what) = checked {
+            self.checker.fail(Failure::Violated { at, invariant: "KnownImageHasNoVote", what });
+        }
         match output {
             Output::Connected(connected) => {
                 let session = self.ensemble_of(server).map(|ensemble| (connected.password, ensemble));

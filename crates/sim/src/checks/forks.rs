@@ -50,7 +50,8 @@ impl Forks {
         let Some((view, known)) = self.knowledge(cluster, server) else { return };
         match &message.body {
             Body::AckEpoch(ack) if ack.epoch == view.requested.accepted && ack.promise != Promise::Newer => {
-                known.learners.insert(*from, ack.lineage.tip());
+                let tip = known.learners.entry(*from).or_default();
+                *tip = ack.lineage.tip().max(*tip);
             }
             Body::Acknowledged(voters) if known.link == Some(message.link) => {
                 let Some(status) = view.status.as_ref().filter(|status| status.serving) else { return };
@@ -85,6 +86,34 @@ impl Forks {
         }
     }
 
+    /// Checks `KnownImageHasNoVote`: a leader begins its epoch only with a quorum of servers that it does not know to be
+    /// older images.
+    ///
+    /// # Errors
+    ///
+    /// Returns a description of the violation.
+    pub(super) fn check_quorum(
+        &mut self,
+        cluster: &Cluster,
+        server: ServerId,
+        output: &Output,
+    ) -> Result<(), String> {
+        let Some(epoch) = begun_epoch(output) else { return Ok(()) };
+        let Some((_, known)) = self.knowledge(cluster, server) else { return Ok(()) };
+        let (images, others): (Vec<_>, Vec<_>) =
+            known.learners.keys().copied().partition(|learner| known.is_known_image(cluster, *learner));
+        let has_quorum = || {
+            let quorum = cluster.quorum_of(server);
+            quorum.is_none_or(|quorum| quorum.is_reached(|voter| voter == server || others.contains(&voter)))
+        };
+        if known.elected == Some(epoch) || images.is_empty() || has_quorum() {
+            return Ok(());
+        }
+        Err(format!(
+            "S{server} begins epoch {epoch} with {images:?}, which lack entries that they have acknowledged"
+        ))
+    }
+
     /// Handles the end of a turn in which `server` leads or bids. Returns whether it serves an excused second history.
     pub(super) fn leads(&mut self, cluster: &Cluster, reach: &Reach, server: ServerId) -> bool {
         let Some((view, known)) = self.knowledge(cluster, server) else { return false };
@@ -115,17 +144,24 @@ impl Forks {
 }
 
 impl Knowledge {
+    /// Returns whether a learner is an older image that lacks an entry which this server has recorded as acknowledged.
+    fn is_known_image(&self, cluster: &Cluster, learner: ServerId) -> bool {
+        matches!(
+            cluster.servers.get(&learner).and_then(|view| view.replacement),
+            Some(Replacement::OlderImage)
+        ) && self.learners.get(&learner).is_some_and(|tip| self.acknowledged.get(&learner) > Some(tip))
+    }
+
     /// Returns whether the quorum of `leader` may start a second history. That is so if it contains one of these:
     ///
     /// * An emptied server, while the leader neither has nor reaches any data.
-    /// * An older image, while the leader does not reach the newest copy. The image has all entries of which the leader
-    ///   knows that the server has acknowledged them.
+    /// * An older image, while the leader does not reach the newest copy. The leader has no record that reveals it.
     /// * An emptied server whose earlier disk id the leader has never learned, while the leader does not reach the newest
     ///   copy. The leader cannot tell such a server from a new one.
     fn may_fork(&self, cluster: &Cluster, reach: &Reach, leader: ServerId) -> bool {
         let Some(own) = cluster.servers.get(&leader).map(|view| &view.requested) else { return false };
         let is_voter = |server| cluster.quorum_of(leader).is_none_or(|quorum| quorum.is_voter(server));
-        self.learners.iter().chain([(&leader, &Zxid::MAX)]).any(|(server, tip)| {
+        self.learners.keys().chain([&leader]).any(|server| {
             match cluster.servers.get(server).and_then(|view| view.replacement) {
                 Some(Replacement::Copy(_)) | None => false,
                 Some(_) if !is_voter(*server) => false,
@@ -133,7 +169,7 @@ impl Knowledge {
                     !reaches_data(cluster, reach, leader)
                 }
                 Some(Replacement::Emptied) if own.membership.disks.contains_key(server) => false,
-                Some(Replacement::OlderImage) if self.acknowledged.get(server) > Some(tip) => false,
+                Some(_) if self.is_known_image(cluster, *server) => false,
                 Some(_) => !reaches_newest_copy(cluster, reach, leader),
             }
         })
@@ -191,10 +227,32 @@ fn reaches_newest_copy(cluster: &Cluster, reach: &Reach, server: ServerId) -> bo
 
 #[cfg(test)]
 mod tests {
-    use quorate::types::SeededRng;
+    use quorate::types::{PersistId, SeededRng, VoterList, WriteBatch};
 
     use super::*;
     use crate::{Executor, KeptEvents, Network, Trace};
+
+    #[test]
+    fn leader_that_needs_the_promise_of_a_known_image_is_found() {
+        let ([leader, image, intact], epoch) = ([1, 2, 3].map(ServerId::new), Epoch::new(2));
+        let at = |counter| Zxid::new(Epoch::new(1), counter);
+        let mut cluster = Cluster::default();
+        cluster.servers.entry(leader).or_default().requested.membership.voters =
+            VoterList::equal([leader, image, intact]);
+        cluster.servers.entry(image).or_default().replacement = Some(Replacement::OlderImage);
+        let batch = WriteBatch { ops: vec![LogOp::CurrentEpoch(epoch)] };
+        let begins = Output::Persist { id: PersistId::FIRST, batch };
+        for (learners, is_right) in [
+            (vec![(image, at(4))], false),
+            (vec![(image, at(5))], true),
+            (vec![(image, at(4)), (intact, at(5))], true),
+        ] {
+            let (acknowledged, learners) = ([(image, at(5))].into(), learners.into_iter().collect());
+            let known = Knowledge { acknowledged, learners, ..Knowledge::default() };
+            let mut forks = Forks { servers: [(leader, known)].into(), excused_until: None };
+            assert_eq!(forks.check_quorum(&cluster, leader, &begins).is_ok(), is_right);
+        }
+    }
 
     #[test]
     fn epoch_that_only_replaced_disks_knew_may_be_led_again() {
