@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::backup::{self, BackupError, FoundingOptions};
 use crate::codec::CodecError;
 use crate::election::Election;
-use crate::node::Node;
+use crate::node::{Connection, Node, Requests};
 use crate::peer::{self, PeerConfig};
 use crate::storage::fs::FileSystem;
 use crate::storage::{self, FileStorageOptions};
@@ -29,6 +29,15 @@ pub use crate::tree::memory_faults::MemoryFault;
 /// Flips a bit in the server's memory, as a hardware fault could.
 pub fn flip_bit(node: &Node, fault: MemoryFault) {
     node.flip_bit(fault);
+}
+
+/// Lets the client of `relay` read directly from the server of `requests`. The relay must pass on all deliveries in order.
+#[must_use]
+pub fn relay_direct_reads(requests: &Requests, relay: Connection) -> Connection {
+    match requests.reader() {
+        Some(reader) => relay.with_reader(reader.clone()),
+        None => relay,
+    }
 }
 
 /// Makes a server behave like another release: it supports the feature levels `supported`, and as the leader it raises

@@ -138,7 +138,7 @@ impl Connection {
         self
     }
 
-    pub(super) fn with_reader(mut self, reader: DirectReader) -> Self {
+    pub(crate) fn with_reader(mut self, reader: DirectReader) -> Self {
         self.requests.reader = Some(reader);
         self
     }

@@ -98,6 +98,19 @@ points! {
     HolderOutlastsRestore = "a holder from before a restore meets a new one",
     HolderOutlastsSession = "a holder meets its successor just after a clock was wrong",
     ProgressNotDemanded = "operators may have lost acknowledged writes, so no progress is demanded",
+    ReadDirect = "a client answers a read on its own thread",
+    ConditionHolds = "a put or a write with a condition is executed",
+    ConditionFails = "a write is refused because of its condition",
+    EntriesContinued = "a page of entries is followed by another",
+    SubtreeRead = "a program reads all nodes of a subtree",
+    SubtreeChanged = "a program reads a change of a subtree",
+    SubtreeGap = "a program reads that changes of a subtree were missed",
+    ReadLockShared = "two clients hold a lock to read",
+    WriteLockDowngraded = "a writer becomes a reader",
+    PermitsShared = "two clients hold permits of a semaphore",
+    ShardOwned = "a client begins the work for a shard",
+    ShardMoves = "a client is asked to hand a shard over",
+    ShardsSettle = "the shards follow members that come and go",
 }
 
 impl CoveragePoint {

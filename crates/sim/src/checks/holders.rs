@@ -21,8 +21,8 @@ const LONGEST_LEASE: Duration = Duration::from_secs(4);
 
 /// Checks two invariants. A clone is another handle to the same state.
 ///
-/// * `OneHolder`: no two clients act as holders of one resource at the same time. This needs clocks that stay within
-///   [`CLOCK_RATES`], and do not jump.
+/// * `OneHolder`: no two clients act as holders of one resource at the same time, unless their [`Access`] allows it.
+///   This needs clocks that stay within [`CLOCK_RATES`], and do not jump.
 /// * `TokensGrow`: a fencing token is given once, and is larger than all that were given before it was requested. This
 ///   needs no clocks.
 #[derive(Clone)]
@@ -53,7 +53,19 @@ struct Grant {
     ensemble: Option<EnsembleId>,
     resource: String,
     token: Zxid,
+    access: Access,
     is_held: bool,
+}
+
+/// With whom a holder shares its resource.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Access {
+    /// With nobody.
+    Exclusive,
+    /// With any number of other readers.
+    Read,
+    /// With other holders of permits, of which there are this many.
+    Permit(usize),
 }
 
 /// The number of tokens that had been given when a client asked for a resource.
@@ -84,11 +96,33 @@ impl Holders {
         self.state.lock().ensembles.insert(process, ensemble);
     }
 
+    /// Returns the process that last began to hold a resource, among those that still do.
+    pub(crate) fn holder_of(&self, resource: &str) -> Option<u64> {
+        let state = self.state.lock();
+        state
+            .grants
+            .iter()
+            .rfind(|grant| grant.is_held && grant.resource == resource)
+            .map(|grant| grant.process)
+    }
+
     /// Checks a client that begins to act as a holder.
     pub(crate) fn enter(&self, process: u64, resource: &str, asked: Asked, token: Zxid) -> Holding {
+        self.enter_with(Access::Exclusive, process, resource, asked, token)
+    }
+
+    /// Like [`enter`](Self::enter), for a holder that may share its resource.
+    pub(crate) fn enter_with(
+        &self,
+        access: Access,
+        process: u64,
+        resource: &str,
+        asked: Asked,
+        token: Zxid,
+    ) -> Holding {
         let (at, mut state) = (self.executor.now(), self.state.lock());
         let ensemble = state.ensembles.get(&process).copied().flatten();
-        let new = Grant { process, ensemble, resource: resource.to_owned(), token, is_held: true };
+        let new = Grant { process, ensemble, resource: resource.to_owned(), token, access, is_held: true };
         let checked =
             state.check_token(&new, asked).and_then(|()| state.check_turn(at, &new, self.checker.coverage()));
         let grant = state.grants.len();
@@ -158,11 +192,28 @@ impl HoldersState {
         Ok(())
     }
 
-    /// Checks that the earlier holders of the resource have left, and had smaller tokens.
+    /// Checks that the resource has room for `new`, and that the holders which it excludes had smaller tokens.
     fn check_turn(&self, at: Time, new: &Grant, coverage: &Coverage) -> Result<(), Violation> {
         let earlier =
             self.grants.iter().filter(|old| old.resource == new.resource && self.can_know(old, new));
-        for old in earlier.filter(|old| old.is_held || new.token < old.token) {
+        let (sharers, excluded): (Vec<_>, Vec<_>) =
+            earlier.partition(|old| old.access == new.access && new.access != Access::Exclusive);
+        let sharers: Vec<_> = sharers.into_iter().filter(|old| old.is_held).collect();
+        let (room, point) = match new.access {
+            Access::Permit(permits) => (permits, CoveragePoint::PermitsShared),
+            Access::Read | Access::Exclusive => (usize::MAX, CoveragePoint::ReadLockShared),
+        };
+        if !sharers.is_empty() {
+            coverage.sometimes(point);
+        }
+        if sharers.len() >= room {
+            let exemptions: Vec<_> = sharers.iter().filter_map(|old| self.exemption(at, old, new)).collect();
+            if sharers.len() - exemptions.len() >= room {
+                return Err(("OneHolder", format!("while {} others hold its {room} permits", sharers.len())));
+            }
+            exemptions.into_iter().for_each(|exemption| coverage.sometimes(exemption));
+        }
+        for old in excluded.into_iter().filter(|old| old.is_held || new.token < old.token) {
             if let Some(exemption) = self.exemption(at, old, new) {
                 coverage.sometimes(exemption);
             } else if old.is_held {
@@ -181,6 +232,15 @@ impl HoldersState {
         }
         let is_clock_wrong = !self.wrong_clocks.is_empty() || at < self.wrong_leases_end;
         is_clock_wrong.then_some(CoveragePoint::HolderOutlastsSession)
+    }
+}
+
+impl Holding {
+    /// Records that the holder only reads from now on.
+    pub(crate) fn downgrade(&self) {
+        if let Some(grant) = self.holders.state.lock().grants.get_mut(self.grant) {
+            grant.access = Access::Read;
+        }
     }
 }
 
@@ -259,6 +319,26 @@ mod tests {
                 holders.uses_ensemble(0, Some(EnsembleId::new(first)));
                 holders.uses_ensemble(1, Some(EnsembleId::new(2)));
                 overlap(holders);
+            });
+            assert_eq!(found, expected);
+        }
+    }
+
+    #[test]
+    fn writer_beside_a_reader_or_one_permit_too_many_is_found() {
+        use Access::{Exclusive, Permit, Read};
+        for (accesses, expected) in [
+            (&[Read, Read, Read][..], None),
+            (&[Read, Exclusive], Some("OneHolder")),
+            (&[Exclusive, Read], Some("OneHolder")),
+            (&[Permit(2), Permit(2)], None),
+            (&[Permit(2), Permit(2), Permit(2)], Some("OneHolder")),
+        ] {
+            let found = violated(|holders| {
+                let enter = |(access, counter): (&Access, u32)| {
+                    holders.enter_with(*access, counter.into(), "lock", holders.ask(), token(1, counter))
+                };
+                drop(accesses.iter().zip(1..).map(enter).collect::<Vec<_>>());
             });
             assert_eq!(found, expected);
         }

@@ -12,6 +12,9 @@ use quorate::zab::{Body, ZabMessage};
 use crate::Failure;
 use crate::checks::Checker;
 
+/// The tag of a direct read. Such a read renews no session, and does not show that the server is awake.
+const DIRECT_READ: u64 = 0;
+
 /// Checks that the leader expires no session too early. The leader must wait for the session's timeout after it last
 /// heard from the client, through a connection that is still open or through another server, and also after its own
 /// term began. Time is measured with the leader's own clock. A stalled leader cannot receive anything, so its stalls
@@ -78,6 +81,9 @@ impl Leases {
     }
 
     pub(crate) fn input(&self, server: ServerId, now: Time, input: &Input) {
+        if matches!(input, Input::Request(request) if request.tag == DIRECT_READ) {
+            return;
+        }
         let mut state = self.state.lock();
         let leadership = state.servers.entry(server).or_default();
         let now = leadership.clock.at(now, self.stall_guard, self.max_excused);
@@ -96,6 +102,9 @@ impl Leases {
     }
 
     pub(crate) fn output(&self, at: Time, server: ServerId, now: Time, output: &Output, checker: &Checker) {
+        if matches!(output, Output::Reply(reply) if reply.tag == DIRECT_READ) {
+            return;
+        }
         let mut state = self.state.lock();
         let LeasesState { servers, timeouts } = &mut *state;
         let leadership = servers.entry(server).or_default();

@@ -21,6 +21,7 @@ mod reference;
 mod registers;
 mod sessions;
 mod stream_items;
+mod subtree_items;
 mod watch_oracle;
 
 use std::sync::Arc;
@@ -36,7 +37,7 @@ pub(crate) use cluster::{Cluster, CopyFacts, Ghost, Replacement, ServerEvent, Se
 pub(crate) use coverage::Coverage;
 pub use coverage::CoveragePoint;
 pub(crate) use ensembles::Ensembles;
-pub(crate) use holders::{Asked, CLOCK_RATES, Holders, Holding};
+pub(crate) use holders::{Access, Asked, CLOCK_RATES, Holders, Holding};
 pub(crate) use invariant::Invariant;
 #[cfg(test)]
 pub(crate) use invariant::all as invariants;
@@ -51,6 +52,7 @@ pub use registers::RegisterCounters;
 pub(crate) use registers::Registers;
 pub(crate) use sessions::SessionCheck;
 pub(crate) use stream_items::StreamItems;
+pub(crate) use subtree_items::SubtreeItems;
 
 use crate::Failure;
 

@@ -1,21 +1,24 @@
+mod writes;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use quorate::client::WatchItem;
+use quorate::client::{SubtreeItem, WatchItem};
 use quorate::peer::{Answer, Input, Limits, Output, ReadLevel, Reply, Request, Status, WatchRequest};
 use quorate::types::{
-    Caller, ClientId, Condition, Conditions, ErrorCode, ReadResult, ServerId, SessionId, Time, WatchEvent,
-    Write, WriteResult, Zxid,
+    Caller, ClientId, Condition, Conditions, ErrorCode, Query, ReadResult, ServerId, SessionId, Time,
+    WatchEvent, Write, Zxid,
 };
 
 use crate::Failure;
 use crate::checks::coverage::Coverage;
 use crate::checks::ownership::Ownership;
-use crate::checks::reference::{ReferenceHistory, just_before};
+use crate::checks::reference::ReferenceHistory;
 use crate::checks::watch_oracle::WatchOracle;
-use crate::checks::{Checker, Cluster, ServerEvent, StreamItems};
+use crate::checks::{Checker, Cluster, ServerEvent, StreamItems, SubtreeItems};
+use writes::check_write;
 
 /// A check of every reply and every watch event that clients receive. It replays the committed transactions in a tree
 /// that keeps every version, and compares each whole reply with the state at its zxid.
@@ -104,6 +107,21 @@ impl Oracle {
     /// Checks the next item that a program reads from a watch stream.
     pub(crate) fn stream_item(&self, stream: &mut StreamItems, item: &WatchItem) -> Result<(), String> {
         stream.check(item, &self.state.lock().reference)
+    }
+
+    /// Checks the next item that a program reads from a subtree, whose client has seen the state at `seen`.
+    pub(crate) fn subtree_item(
+        &self,
+        subtree: &mut SubtreeItems,
+        item: &SubtreeItem,
+        seen: Zxid,
+    ) -> Result<(), String> {
+        subtree.check(item, seen, &self.state.lock().reference)
+    }
+
+    /// Returns whether a subtree still owes an item up to `end`.
+    pub(crate) fn is_subtree_behind(&self, subtree: &SubtreeItems, end: Zxid) -> bool {
+        subtree.is_behind(end, &self.state.lock().reference)
     }
 
     pub(crate) fn input(&self, server: ServerId, input: &Input) {
@@ -381,6 +399,11 @@ impl Replica {
                     self.watches.read(reply.client, read, &found);
                 }
             }
+            Request::Query(query @ Query::Entries { .. }, _) if !is_server_refusal => {
+                self.advance(server, reply.zxid, reference, cluster)?;
+                reference.check_entries(&caller, query, reply)?;
+                counters.reads += 1;
+            }
             Request::Watch(watch) => {
                 self.advance(server, reply.zxid, reference, cluster)?;
                 if let Ok(answer) = &reply.result
@@ -468,110 +491,6 @@ const SERVER_REFUSALS: [ErrorCode; 7] = [
     ErrorCode::NotReadOnly,
     ErrorCode::Unimplemented,
 ];
-
-/// Checks that an acknowledged write is committed at its zxid, for this session, and with the result that the client
-/// received.
-fn check_write(
-    session: SessionId,
-    write: &Write,
-    reply: &Reply,
-    reference: &ReferenceHistory,
-) -> CheckResult {
-    let entry = reference.at(reply.zxid);
-    match (&reply.result, entry) {
-        (Ok(_), None) => {
-            let what = format!("{write:?} is acknowledged at {}, but nothing is committed there", reply.zxid);
-            Err(("AckedIsCommitted", what))
-        }
-        (Ok(Answer::Written(received)), Some(entry)) => {
-            let known = entry.outcome.as_ref();
-            let is_result = known.is_none_or(|outcome| outcome.as_ref() == Ok(received));
-            if entry.session == session
-                && is_result
-                && is_possible_answer(write, received, reply.zxid, 0, reference)
-            {
-                return Ok(());
-            }
-            let what = format!(
-                "{write:?} of session {session} is acknowledged at {} with {received:?}, but the transaction there is of session {} and has the result {known:?}",
-                reply.zxid, entry.session
-            );
-            Err(("WritesHistory", what))
-        }
-        (Err(received), _) if received.code == ErrorCode::AnswerForgotten => Err((
-            "AnswerKept",
-            format!(
-                "the answer to {write:?} of session {session} was forgotten before its client received it"
-            ),
-        )),
-        // A refusal that comes from the tree is the result of a transaction. A refusal by the server itself has no
-        // transaction.
-        (Err(received), Some(entry))
-            if entry.session == session && !SERVER_REFUSALS.contains(&received.code) =>
-        {
-            match &entry.outcome {
-                Some(Err(outcome)) if outcome != received => {
-                    let what = format!(
-                        "{write:?} is refused at {} with {received:?}, but the result was {outcome:?}",
-                        reply.zxid
-                    );
-                    Err(("WritesHistory", what))
-                }
-                _ => Ok(()),
-            }
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Returns whether `received` can be the answer to `write`. `of` is the number of writes in the multi that contains
-/// `write`, or 0 if there is no multi.
-fn is_possible_answer(
-    write: &Write,
-    received: &WriteResult,
-    zxid: Zxid,
-    of: usize,
-    reference: &ReferenceHistory,
-) -> bool {
-    match (write, received) {
-        (Write::Create { path, mode, .. }, WriteResult::Created { path: made, stat }) if mode.sequential => {
-            let number = made.as_str().strip_prefix(path.as_str());
-            // The answer to a resent write has the stat of its first execution. Look up the parent at that zxid,
-            // because it may have been deleted and created again since.
-            let bound = made
-                .parent_str()
-                .and_then(|parent| sequence_bound(parent, stat.czxid.min(zxid), of, reference));
-            number.is_some_and(|number| {
-                number.len() == 10 && number.parse::<u64>().is_ok_and(|n| bound.is_none_or(|all| n < all))
-            })
-        }
-        (Write::Create { path, .. }, WriteResult::Created { path: made, .. }) => {
-            path.as_str() == made.as_str()
-        }
-        (Write::Delete { .. }, WriteResult::Deleted)
-        | (Write::SetData { .. }, WriteResult::DataSet(_))
-        | (Write::SetAcl { .. }, WriteResult::AclSet(_))
-        | (Write::Check { .. }, WriteResult::Checked) => true,
-        (Write::DeleteTree { limit, .. }, WriteResult::TreeDeleted { count }) => count <= limit,
-        (Write::Multi(writes), WriteResult::Multi(received)) => {
-            let of = writes.len();
-            let mut pairs = writes.iter().zip(received);
-            of == received.len()
-                && pairs.all(|(write, received)| is_possible_answer(write, received, zxid, of, reference))
-        }
-        _ => false,
-    }
-}
-
-/// Returns an exclusive upper bound for the sequence number of a node that was created at `zxid`, if one is known. The
-/// bound is normally the parent's sequence counter after `zxid`. But a multi can reset that counter by
-/// deleting and recreating the parent. So for a multi, the bound is at least the counter before the multi
-/// plus `of`, the number of writes in the multi.
-fn sequence_bound(parent: &str, zxid: Zxid, of: usize, reference: &ReferenceHistory) -> Option<u64> {
-    let after = reference.created_below(parent, zxid)?;
-    let earlier = reference.created_below(parent, just_before(zxid));
-    Some(if of == 0 { after } else { after.max(earlier.unwrap_or(0) + of as u64) })
-}
 
 #[cfg(test)]
 #[path = "oracle_tests.rs"]

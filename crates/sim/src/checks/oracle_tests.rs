@@ -7,9 +7,10 @@ use quorate::peer::{ClientRequest, CloseReason, Connected, Role, SessionRequest}
 use quorate::types::{
     Acl, AclEntry, CreateMode, DiskState, Epoch, ErrorCode, Identity, LeadershipId, Lifetime, LogEntry,
     LogOp, LoggedTransaction, Origin, Password, Permissions, Read, ReadResult, Recovered, Stat, Transaction,
-    Txn, WallTime, WatchEventKind, WriteBatch,
+    Txn, WallTime, WatchEventKind, WriteBatch, WriteResult,
 };
 
+use super::writes::is_possible_answer;
 use super::*;
 
 const A: ServerId = ServerId::new(1);

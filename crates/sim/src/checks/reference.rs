@@ -1,12 +1,15 @@
 //! Replays the committed transactions in a simple reference implementation. Every reply and every watch event is compared
 //! with that implementation. Checks the invariants of the committed history itself, too.
 
+mod entries;
 mod outcome;
 mod permission;
 mod read;
 mod tree;
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
 
 use quorate::codec;
 use quorate::types::{
@@ -143,6 +146,11 @@ impl ReferenceHistory {
     /// Returns the stat and the ACL of a node in the state at `zxid`.
     pub(crate) fn lookup(&self, path: &str, zxid: Zxid) -> Option<(Stat, &Acl)> {
         self.tree.at(path, zxid).map(|node| (node.stat, &node.acl))
+    }
+
+    /// Returns the data and the `mzxid` of a node in the state at `zxid`. A node without data has empty data.
+    pub(crate) fn data(&self, path: &str, zxid: Zxid) -> Option<(Bytes, Zxid)> {
+        self.tree.at(path, zxid).map(|node| (node.data.clone().unwrap_or_default(), node.stat.mzxid))
     }
 
     /// Returns how many children were ever created below a node, in the state at `zxid`.

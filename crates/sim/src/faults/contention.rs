@@ -8,9 +8,18 @@ use quorate::types::{SeededRng, Time};
 
 use crate::checks::CLOCK_RATES;
 use crate::world::LONGEST_SESSION;
-use crate::{Case, Fault, Recipe, Topology};
+use crate::{Case, Fault, Plan, Recipe, Topology};
 
-/// Adds two or three clients that use the same recipe. They are cut off from time to time, and their clocks drift.
+/// Returns the processes that serve shards in `plan`.
+pub(crate) fn members_of_shards(plan: &Plan) -> Vec<u64> {
+    let member = |(_, fault): &(Time, Fault)| match fault {
+        Fault::Contend(process, Recipe::Shards, _) => Some(*process),
+        _ => None,
+    };
+    plan.faults.iter().filter_map(member).collect()
+}
+
+/// Adds two to four clients that use the same recipe. They are cut off from time to time, and their clocks drift.
 pub(crate) fn draw(rng: &mut SeededRng, topology: &Topology, case: &mut Case) {
     let index = usize::try_from(rng.below(Recipe::VARIANTS.len() as u64)).unwrap_or(0);
     let recipe = Recipe::VARIANTS.get(index).copied().unwrap_or(Recipe::Lock);
@@ -27,7 +36,9 @@ pub(crate) fn draw(rng: &mut SeededRng, topology: &Topology, case: &mut Case) {
     for server in topology.voters.iter().chain(&topology.observers) {
         faults.push((Time::ZERO, Fault::ClockRate(*server, rate(rng, fastest))));
     }
-    for process in topology.clients..topology.clients + 2 + rng.below(2) {
+    // Two clients would never wait for a permit.
+    let count = 2 + rng.below(2) + u64::from(recipe == Recipe::Semaphore);
+    for process in topology.clients..topology.clients + count {
         faults.push((Time::ZERO, Fault::Contend(process, recipe, case.work_until.since(Time::ZERO))));
         faults.push((Time::ZERO, Fault::ClientClockRate(process, rate(rng, slowest))));
         let mut at = Time::from_millis(rng.below(6_000));

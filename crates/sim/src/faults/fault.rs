@@ -140,6 +140,12 @@ pub enum Recipe {
     Leadership,
     /// A [`Queue`](quorate::recipes::Queue), as a producer and as a consumer.
     Queue,
+    /// A [`RwLock`](quorate::recipes::RwLock), as a reader and as a writer.
+    RwLock,
+    /// A [`Semaphore`](quorate::recipes::Semaphore) with two permits.
+    Semaphore,
+    /// Four [`Shards`](quorate::recipes::Shards), as a member that comes and goes.
+    Shards,
 }
 
 impl Fault {

@@ -8,6 +8,7 @@ use futures::future::{AbortHandle, Abortable, join};
 use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 
+use quorate::hooks::relay_direct_reads;
 use quorate::node::{Connection, Deliveries, Delivery, Inbound, Node, OpenError, Outbound, Requests};
 use quorate::peer::{Request, SessionRequest};
 use quorate::types::{SeededRng, ServerId, SessionId};
@@ -40,6 +41,8 @@ struct ClientLinksState {
     rng: SeededRng,
     latency: Latency,
     blocked: bool,
+    /// Whether the clients read directly, as they do in the process of a server.
+    reads_directly: bool,
     waiting: Vec<Waker>,
     nodes: BTreeMap<ServerId, Node>,
     connections: Vec<AbortHandle>,
@@ -53,6 +56,7 @@ impl ClientLinksState {
             rng,
             latency,
             blocked: false,
+            reads_directly: false,
             waiting: Vec::new(),
             nodes: BTreeMap::new(),
             connections: Vec::new(),
@@ -106,6 +110,12 @@ impl ClientLinks {
         }
     }
 
+    /// Lets the clients of later connections read directly. Such a read passes no link, so it also works while the links
+    /// are blocked. Remote clients never read directly.
+    pub(crate) fn set_direct_reads(&self, is_allowed: bool) {
+        self.state.lock().reads_directly = is_allowed;
+    }
+
     /// Breaks all connections. Both the client and the server see each connection close.
     pub(crate) fn disconnect(&self) {
         let connections = std::mem::take(&mut self.state.lock().connections);
@@ -153,6 +163,8 @@ impl ClientLinks {
         let (outer, end) = Connection::pair(inner.client(), WINDOW, WINDOW * 8);
         let (requests, deliveries) = inner.split();
         let limit = requests.limit();
+        let outer =
+            if self.state.lock().reads_directly { relay_direct_reads(&requests, outer) } else { outer };
         let up = self.clone().forward_requests(number, end.inbound, requests);
         let down = self.clone().forward_deliveries(server, number, deliveries, end.outbound);
         self.spawn_link(Actor::Client(self.client), join(up, down).map(drop));

@@ -266,6 +266,10 @@ impl Case {
         world.heal(&self.final_faults.core);
         world.demand_progress(&self.final_faults.core, self.recovery_limit).await?;
         world.check_queue(&self.final_faults.core).await;
+        let members = contention::members_of_shards(&self.plan);
+        if !members.is_empty() {
+            world.check_shards(&members, &self.final_faults.core, self.recovery_limit).await;
+        }
         if self.idle.is_zero() {
             return Ok(());
         }

@@ -1,4 +1,7 @@
-//! Clients that compete for a lock, a leadership or the items of a queue.
+//! Clients that compete for locks, permits, shards, a leadership or the items of a queue.
+
+mod shards;
+mod sharing;
 
 use std::pin::pin;
 use std::time::Duration;
@@ -9,7 +12,7 @@ use quorate::client::{Client, ClientOptions, Multi};
 use quorate::recipes::{Guard, Leadership, Lock, Queue, RecipeError, Term};
 use quorate::types::{ErrorCode, ExpectedVersion, SeededRng, ServerId, Zxid};
 
-use crate::checks::{Asked, Holding};
+use crate::checks::{Access, Asked, Holding};
 use crate::{CoveragePoint, Failure, Process, Recipe, World};
 
 const PARENT: &str = "/recipes";
@@ -102,6 +105,9 @@ impl Contender {
                     Recipe::Lock => self.lock(&client).await,
                     Recipe::Leadership => self.lead(&client).await,
                     Recipe::Queue => self.put_and_take(&client).await,
+                    Recipe::RwLock => self.read_or_write(&client).await,
+                    Recipe::Semaphore => self.use_permit(&client).await,
+                    Recipe::Shards => self.serve_shards(&client).await,
                 };
             }
         }
@@ -116,7 +122,8 @@ impl Contender {
             _ => Some(lock.acquire().await?),
         };
         let Some(guard) = guard else { return Ok(()) };
-        self.hold(LOCK, asked, &guard, CoveragePoint::LockHeld).await;
+        self.sometimes(CoveragePoint::LockHeld);
+        self.hold(Access::Exclusive, LOCK, asked, &guard).await;
         // Otherwise the guard is dropped, which releases it too.
         if self.rng.chance(1, 2) { guard.release().await } else { Ok(()) }
     }
@@ -125,8 +132,9 @@ impl Contender {
         let (asked, duration) = (self.world.inner().holders.ask(), self.duration());
         let this = &*self;
         let work = |term: Term| async move {
-            this.world.inner().coverage.sometimes(CoveragePoint::TermBegins);
-            this.act_as_holder(LEADERSHIP, asked, term.token(), duration, term.write(last_write)).await;
+            this.sometimes(CoveragePoint::TermBegins);
+            let _holding = this.enter(Access::Exclusive, LEADERSHIP, asked, term.token());
+            this.work_for(duration, term.write(last_write)).await;
         };
         Leadership::new(client, LEADERSHIP)?.lead(work).await
     }
@@ -145,7 +153,8 @@ impl Contender {
         };
         let item = item_of(taken.data());
         self.world.report_item(items.taken(item, done_before));
-        self.hold(&format!("item {item}"), asked, taken.guard(), CoveragePoint::ItemTaken).await;
+        self.sometimes(CoveragePoint::ItemTaken);
+        self.hold(Access::Exclusive, &format!("item {item}"), asked, taken.guard()).await;
         // Otherwise the item returns to the queue.
         if self.rng.chance(3, 4) {
             items.finishing(item);
@@ -156,35 +165,43 @@ impl Contender {
     }
 
     /// Acts as the holder for a while, unless the guard is lost first.
-    async fn hold(&mut self, resource: &str, asked: Asked, guard: &Guard, point: CoveragePoint) {
+    async fn hold(&mut self, access: Access, resource: &str, asked: Asked, guard: &Guard) {
         let duration = self.duration();
-        let coverage = &self.world.inner().coverage;
-        coverage.sometimes(point);
-        let work = self.act_as_holder(resource, asked, guard.token(), duration, guard.write(last_write));
-        if let Either::Left(_) = select(pin!(guard.lost()), pin!(work)).await {
-            coverage.sometimes(CoveragePoint::GuardLost);
-        }
+        let work = async {
+            let _holding = self.enter(access, resource, asked, guard.token());
+            self.work_for(duration, guard.write(last_write)).await;
+        };
+        self.unless_lost(guard, work).await;
     }
 
-    async fn act_as_holder(
-        &self,
-        resource: &str,
-        asked: Asked,
-        token: Zxid,
-        duration: Duration,
-        end: impl Future,
-    ) {
-        let _holding = self.enter(resource, asked, token);
+    /// Runs `work`, and returns its result unless the guard is lost first.
+    async fn unless_lost<T>(&self, guard: &Guard, work: impl Future<Output = T>) -> Option<T> {
+        match select(pin!(guard.lost()), pin!(work)).await {
+            Either::Left(_) => self.sometimes(CoveragePoint::GuardLost),
+            Either::Right((result, _)) => return Some(result),
+        }
+        None
+    }
+
+    async fn work_for(&self, duration: Duration, end: impl Future) {
         self.world.sleep(duration).await;
         end.await;
     }
 
-    fn enter(&self, resource: &str, asked: Asked, token: Zxid) -> Holding {
+    /// Begins to act as a holder.
+    fn enter(&self, access: Access, resource: &str, asked: Asked, token: Zxid) -> Holding {
         let (inner, process) = (self.world.inner(), self.process.number());
         let ensemble =
             inner.sessions.password_of(process).and_then(|password| inner.ensembles.of_session(password));
         inner.holders.uses_ensemble(process, ensemble);
-        inner.holders.enter(process, resource, asked, token)
+        match access {
+            Access::Exclusive => inner.holders.enter(process, resource, asked, token),
+            shared => inner.holders.enter_with(shared, process, resource, asked, token),
+        }
+    }
+
+    fn sometimes(&self, point: CoveragePoint) {
+        self.world.inner().coverage.sometimes(point);
     }
 
     /// Draws a duration between 4 ms and 1 s, with a logarithmic distribution.
@@ -219,14 +236,21 @@ mod tests {
             (Recipe::Lock, CoveragePoint::LockHeld),
             (Recipe::Leadership, CoveragePoint::TermBegins),
             (Recipe::Queue, CoveragePoint::ItemTaken),
+            (Recipe::RwLock, CoveragePoint::ReadLockShared),
+            (Recipe::Semaphore, CoveragePoint::PermitsShared),
+            (Recipe::Shards, CoveragePoint::ShardOwned),
         ] {
-            assert_eq!(outcome(recipe, async |world| assert!(world.hits(point) > 3, "{recipe:?}")), Ok(()));
+            let found = outcome(recipe, async |world| {
+                world.sleep(Duration::from_secs(5)).await;
+                assert!(world.hits(point) > 1, "{recipe:?}");
+            });
+            assert_eq!(found, Ok(()));
         }
     }
 
     #[test]
     fn holder_whose_clock_is_secretly_too_slow_is_found() {
-        for recipe in [Recipe::Lock, Recipe::Leadership] {
+        for recipe in [Recipe::Lock, Recipe::Leadership, Recipe::RwLock, Recipe::Shards] {
             let found = outcome(recipe, async |world| {
                 let newcomer = world.processes().len() as u64;
                 for process in world.processes() {

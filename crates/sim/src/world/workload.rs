@@ -1,29 +1,33 @@
+mod conditions;
+mod direct_reads;
+mod requests;
+mod subtrees;
+
 use std::collections::{BTreeMap, VecDeque};
-use std::future::IntoFuture as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use quorate::client::{Client, ClientError, OneShotWatch, WatchItem, WatchStream};
-use quorate::types::{
-    Acl, AclEntry, CreateMode, ErrorCode, ExpectedVersion, Identity, Lifetime, Permissions, Read,
-    RequestPath, SeededRng, Time, Ttl, WatchMode, Write, Zxid,
-};
+use quorate::types::{Acl, CreateMode, ErrorCode, Read, SeededRng, Time, WatchMode, Write, Zxid};
 
 use crate::checks::{Checker, Registers, StreamItems};
 use crate::text::duration;
 use crate::world::world::WeakWorld;
 use crate::{CoveragePoint, Failure, JoinHandle, Process, RegisterCounters, World};
+use conditions::OwnNode;
+use direct_reads::SharedNode;
 
-/// Random clients that use all operations on a few shared paths. The world's oracle compares their replies with the expected ones. The
-/// clients themselves check only three properties that the oracle cannot: that a conditional write is executed exactly
-/// once, that a linearizable read is at least as recent as everything that any client has seen before, and that a watch
-/// stream yields each event once and in order.
+/// Random clients that use all operations on a few shared paths. The world's oracle compares their replies with the
+/// expected ones. The clients themselves check what the oracle cannot see:
+///
+/// * A conditional write is executed exactly once, and only if its conditions hold.
+/// * A linearizable read is at least as recent as everything that any client has seen before.
+/// * A direct read overtakes neither a write of its client nor a watch event.
+/// * A watch stream and a subtree yield each change once and in order.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Workload {
@@ -138,6 +142,8 @@ struct ClientState {
     streams: VecDeque<(WatchStream, StreamItems)>,
     /// The version of the node that only this client writes.
     version: Option<i32>,
+    own_child: OwnNode,
+    shared: SharedNode,
 }
 
 impl Worker {
@@ -147,6 +153,9 @@ impl Worker {
             let pause = Duration::from_millis(self.rng.below(200));
             let mut options = world.client_options();
             options.session_timeout = self.options.session_timeout;
+            if let Some(links) = world.client_links(self.process.number()) {
+                links.set_direct_reads(self.rng.chance(1, 2));
+            }
             let client = self.process.client_with(options);
             let sleep = world.sleep(pause);
             let active_clients = world.inner().active_clients.clone();
@@ -183,16 +192,19 @@ impl Worker {
             }
             self.options.steps -= 1;
             self.step(client, &own, &mut state).await?;
-            let micros = u64::try_from(self.options.pause.as_micros()).unwrap_or(u64::MAX);
-            let pause = self.rng.below(micros.max(1)) >> self.rng.below(12);
-            let Some(sleep) = self.weak.upgrade().map(|world| world.sleep(Duration::from_micros(pause)))
-            else {
-                break;
-            };
-            sleep.await;
+            self.pause().await;
         }
         self.read_streams(&mut state);
         Ok(())
+    }
+
+    /// Waits for a random time. Short pauses are more likely than long ones.
+    async fn pause(&mut self) {
+        let micros = u64::try_from(self.options.pause.as_micros()).unwrap_or(u64::MAX);
+        let pause = self.rng.below(micros.max(1)) >> self.rng.below(12);
+        if let Some(sleep) = self.weak.upgrade().map(|world| world.sleep(Duration::from_micros(pause))) {
+            sleep.await;
+        }
     }
 
     async fn step(&mut self, client: &Client, own: &str, state: &mut ClientState) -> Result<(), ClientError> {
@@ -200,7 +212,7 @@ impl Worker {
             self.registers.operate(client, &mut self.rng).await?;
             return Ok(());
         }
-        match self.rng.below(12) {
+        match self.rng.below(16) {
             0 => self.conditional(client, own, state).await?,
             1 => self.linearizable(client).await?,
             2 => self.register_watch(client, state).await?,
@@ -217,6 +229,11 @@ impl Worker {
                     ignore_refusal(result)?;
                 }
             }
+            6 => ignore_refusal(self.write_with_condition(client).await)?,
+            7 => self.change_own_node(client, own, &mut state.own_child).await?,
+            8 => ignore_refusal(self.read_directly(client, &mut state.shared).await)?,
+            9 if self.rng.chance(1, 4) => self.follow_subtree(client).await?,
+            9 => ignore_refusal(self.list_entries(client).await)?,
             _ => ignore_refusal(self.call(client).await)?,
         }
         let mut seen = self.seen.lock();
@@ -340,145 +357,8 @@ impl Worker {
         }
     }
 
-    fn call(&mut self, client: &Client) -> BoxFuture<'static, Result<(), ClientError>> {
-        match self.rng.below(10) {
-            0..=5 => {
-                let write = self.write(0);
-                client.write(write).map(|result| result.map(drop)).boxed()
-            }
-            _ => {
-                let read = self.read(0);
-                let read = client.read(read);
-                let call = match self.rng.below(4) {
-                    0 => read.local(),
-                    1 => read.linearizable(),
-                    _ => read,
-                };
-                call.into_future().map(|result| result.map(drop)).boxed()
-            }
-        }
-    }
-
-    /// Returns a random change of a quota on one of the subtrees that clients use.
-    fn quota(&mut self) -> Write {
-        const LIMITS: [&str; 4] = ["count=5,bytes=-1", "countHardLimit=9", "byteHardLimit=900", "nonsense"];
-        let target = if self.rng.chance(1, 2) { "/a" } else { "/b" };
-        let limits = usize::try_from(self.rng.below(4)).ok().and_then(|index| LIMITS.get(index));
-        let data = limits.map(|limits| Bytes::from_static(limits.as_bytes()));
-        let of = format!("/zookeeper/quota{target}");
-        let at = format!("{of}/zookeeper_limits");
-        let path: RequestPath = at.as_str().into();
-        let (acl, mode) = (Acl::open(), CreateMode::PERSISTENT);
-        match self.rng.below(5) {
-            0 => Write::Create { path: of.as_str().into(), data: None, acl, mode },
-            1 => Write::Delete { path, expected: ExpectedVersion::Any },
-            2 => Write::SetData { path, data, expected: ExpectedVersion::Any },
-            _ => Write::Create { path, data, acl, mode },
-        }
-    }
-
-    fn write(&mut self, depth: u32) -> Write {
-        if self.options.quotas && self.rng.chance(1, 12) {
-            return self.quota();
-        }
-        let path = self.path();
-        match self.rng.below(if depth == 0 { 12 } else { 10 }) {
-            0..=4 => {
-                let lifetime = match self.rng.below(8) {
-                    0 | 1 => Lifetime::Ephemeral,
-                    2 => Lifetime::Container,
-                    3 => {
-                        let duration = Duration::from_millis(1 + self.rng.below(3_000));
-                        Ttl::new(duration).map_or(Lifetime::Persistent, Lifetime::Ttl)
-                    }
-                    _ => Lifetime::Persistent,
-                };
-                let mode = CreateMode { lifetime, sequential: self.rng.chance(1, 4) };
-                Write::Create { path, data: self.data(), acl: self.acl(), mode }
-            }
-            5 | 6 => Write::SetData { path, data: self.data(), expected: self.expected() },
-            7 => Write::Delete { path, expected: self.expected() },
-            8 => Write::Check { path, expected: self.expected() },
-            9 => match self.rng.below(4) {
-                0 => Write::DeleteTree { path, limit: u32::try_from(self.rng.below(20)).unwrap_or(1) },
-                // The ACL of the root must stay open. Otherwise all clients would soon be locked out.
-                _ if path.as_str() == "/" => Write::Check { path, expected: ExpectedVersion::Any },
-                _ => Write::SetAcl { path, acl: self.acl(), expected: ExpectedVersion::Any },
-            },
-            _ => {
-                let count = self.rng.below(5);
-                Write::Multi((0..count).map(|_| self.write(depth + 1)).collect())
-            }
-        }
-    }
-
-    fn read(&mut self, depth: u32) -> Read {
-        let path = self.path();
-        match self.rng.below(if depth == 0 { 9 } else { 8 }) {
-            0 | 1 => Read::Get { path },
-            2 => Read::Exists { path },
-            3 => Read::Children { path },
-            4 => Read::ChildrenPage {
-                path,
-                after: None,
-                limit: 1 + u32::try_from(self.rng.below(4)).unwrap_or(1),
-            },
-            5 => Read::Acl { path },
-            6 => Read::Ephemerals { prefix: path },
-            7 => Read::CountDescendants { path },
-            _ => {
-                let count = self.rng.below(4);
-                Read::Multi((0..count).map(|_| self.read(depth + 1)).collect())
-            }
-        }
-    }
-
-    /// Returns a random path from a small set or, occasionally, an invalid path.
-    fn path(&mut self) -> RequestPath {
-        const NAMES: [&str; 4] = ["a", "b", "c", "dd"];
-        if self.rng.chance(1, 200) {
-            return "not/a/path".into();
-        }
-        let depth = self.rng.below(4);
-        let mut path = String::new();
-        for _ in 0..depth {
-            path.push('/');
-            path.push_str(NAMES.get(usize::try_from(self.rng.below(4)).unwrap_or(0)).unwrap_or(&"a"));
-        }
-        if path.is_empty() { "/".into() } else { path.as_str().into() }
-    }
-
-    fn data(&mut self) -> Option<Bytes> {
-        if self.rng.chance(1, 10) {
-            return None;
-        }
-        if self.options.huge && self.rng.chance(1, 200) {
-            // Just below, at and just above the maximum size.
-            let length = (1 << 20) - 1 + usize::try_from(self.rng.below(3)).unwrap_or(0);
-            return Some(vec![7; length].into());
-        }
-        let length = self.rng.below(self.options.data_len.max(1)) >> self.rng.below(6);
-        let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
-        self.rng.fill(&mut bytes);
-        Some(bytes.into())
-    }
-
-    fn expected(&mut self) -> ExpectedVersion {
-        match self.rng.below(3) {
-            0 => ExpectedVersion::Exactly(i32::try_from(self.rng.below(3)).unwrap_or(0)),
-            _ => ExpectedVersion::Any,
-        }
-    }
-
-    fn acl(&mut self) -> Acl {
-        let anyone = |permissions| AclEntry { permissions, identity: Identity::anyone() };
-        match self.rng.below(12) {
-            0 => Acl::read_only(),
-            1 => Acl::creator_only(),
-            2 => Acl::new([anyone(Permissions::WRITE), anyone(Permissions::CREATE)]),
-            3 => Acl::new([]),
-            _ => Acl::open(),
-        }
+    fn sometimes(&self, point: CoveragePoint) {
+        self.checker.coverage().sometimes(point);
     }
 
     fn violated(&self, invariant: &'static str, what: String) {

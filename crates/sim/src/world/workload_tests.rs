@@ -77,3 +77,25 @@ fn stale_linearizable_read_is_reported() {
         expect_violation(outcome_after(Some(far)), "Linearizable");
     }
 }
+
+#[test]
+fn condition_with_an_unexpected_outcome_is_reported() {
+    let outcome = |is_meddled: bool| {
+        outcome_of(SeededRng::seed_from_u64(11), async |world, mut worker| {
+            let (client, mut node) = (worker.process.client(), OwnNode::default());
+            client.create("/own", "").await.unwrap();
+            for _ in 0..30 {
+                worker.change_own_node(&client, "/own", &mut node).await.unwrap();
+                if is_meddled {
+                    client.put("/own/child", "").await.unwrap();
+                }
+            }
+            assert!(
+                world.hits(CoveragePoint::ConditionFails) > 0
+                    && world.hits(CoveragePoint::ConditionHolds) > 0
+            );
+        })
+    };
+    assert_eq!(outcome(false), Ok(()));
+    expect_violation(outcome(true), "ConditionsHold");
+}
