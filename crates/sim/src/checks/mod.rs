@@ -138,6 +138,12 @@ impl Checker {
         Self { state: Arc::new(Mutex::new(state)), failed: Arc::default(), coverage: Coverage::new() }
     }
 
+    /// Returns a checker that counts its exemptions in `coverage`, for a world with several checkers.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn with_coverage(self, coverage: Coverage) -> Self {
+        Self { coverage, ..self }
+    }
+
     /// Returns the coverage points of the world. A check that applies an [exemption](CoveragePoint::is_exemption) records
     /// it there.
     pub(crate) fn coverage(&self) -> &Coverage {

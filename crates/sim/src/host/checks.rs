@@ -105,7 +105,8 @@ impl AllChecks {
 impl EnsembleChecks {
     fn new(world: &World, config: &PeerConfig) -> Self {
         let (inner, timing) = (world.inner(), &config.timing);
-        let checker = Checker::new(config.ensemble.members().map(|(server, member)| (server, member.voting)));
+        let checker = Checker::new(config.ensemble.members().map(|(server, member)| (server, member.voting)))
+            .with_coverage(inner.coverage.clone());
         let reach = Reach::new(inner.executor().clone(), inner.network.clone());
         let holders = Holders::new(checker.clone(), inner.executor().clone());
         Self {
