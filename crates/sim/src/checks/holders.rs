@@ -121,7 +121,9 @@ impl Holders {
         token: Zxid,
     ) -> Holding {
         let (at, mut state) = (self.executor.now(), self.state.lock());
-        let ensemble = state.ensembles.get(&process).copied().flatten();
+        // A revived waiter has its token from an earlier ensemble than the one that it uses now.
+        let ensemble =
+            state.ensembles.get(&process).copied().flatten().filter(|_| token > state.restored_after);
         let new = Grant { process, ensemble, resource: resource.to_owned(), token, access, is_held: true };
         let checked =
             state.check_token(&new, asked).and_then(|()| state.check_turn(at, &new, self.checker.coverage()));
@@ -342,6 +344,19 @@ mod tests {
             });
             assert_eq!(found, expected);
         }
+    }
+
+    #[test]
+    fn revived_waiter_may_have_its_token_from_an_ensemble_that_repeated_an_epoch() {
+        let found = violated(|holders| {
+            holders.uses_ensemble(0, Some(EnsembleId::new(1)));
+            drop(holders.enter(0, "lock", holders.ask(), token(5, 1)));
+            holders.tokens_are_unknown_to(EnsembleId::new(2));
+            holders.restored(Epoch::new(9));
+            holders.uses_ensemble(1, Some(EnsembleId::new(3)));
+            drop(holders.enter(1, "lock", holders.ask(), token(2, 1)));
+        });
+        assert_eq!(found, None);
     }
 
     #[test]
