@@ -82,7 +82,7 @@ impl Forks {
         {
             known.is_excused = true;
             // The leader may repeat an epoch, whose first history then remains a rival.
-            self.excused_until = self.excused_until.max(cluster.largest_led_epoch.next());
+            self.excused_until = self.excused_until.max(largest_epoch(cluster).next());
         }
     }
 
@@ -124,9 +124,9 @@ impl Forks {
             && view.status.as_ref().is_some_and(|status| status.serving)
             && !view.requested.covers(cluster.ghost.last());
         if may_fork {
-            self.excused_until = self.excused_until.max(Some(cluster.largest_led_epoch));
+            self.excused_until = self.excused_until.max(Some(largest_epoch(cluster)));
         }
-        self.excused_until.take_if(|epoch| is_settled(cluster, server, *epoch));
+        self.excused_until.take_if(|epoch| !has_lost && is_settled(cluster, server, *epoch));
         has_lost && self.is_excused()
     }
 
@@ -191,6 +191,11 @@ fn begun_epoch(output: &Output) -> Option<Epoch> {
     }
 }
 
+/// Returns the largest epoch that had a leader. A single voter leads without synchronising anyone.
+fn largest_epoch(cluster: &Cluster) -> Epoch {
+    cluster.established_epochs.last().copied().unwrap_or(Epoch::ZERO).max(cluster.largest_led_epoch)
+}
+
 /// Returns whether `leader` is established in `epoch` or later, and no other server leads or has a history of a later epoch.
 fn is_settled(cluster: &Cluster, leader: ServerId, epoch: Epoch) -> bool {
     let own = cluster.servers.get(&leader).and_then(|view| view.status.as_ref());
@@ -202,7 +207,7 @@ fn is_settled(cluster: &Cluster, leader: ServerId, epoch: Epoch) -> bool {
                 .as_ref()
                 .is_some_and(|status| status.role == Role::Leading && status.server != leader)
     };
-    own.epoch >= epoch.max(cluster.largest_led_epoch) && !cluster.servers.values().any(is_rival)
+    own.epoch >= epoch.max(largest_epoch(cluster)) && !cluster.servers.values().any(is_rival)
 }
 
 /// Returns whether `server` reaches another server that has data.

@@ -7,7 +7,7 @@ use quorate::peer::Status;
 use quorate::types::{ServerId, Zxid};
 
 use crate::checks::ServerEvent;
-use crate::{CoveragePoint, Failure, Fault, Recipe, SimServer, Swarm, World, WorldConfig, check};
+use crate::{CoveragePoint, Failure, Fault, Process, Recipe, SimServer, Swarm, World, WorldConfig, check};
 
 const SECOND: Duration = Duration::from_secs(1);
 const ALL: [ServerId; 3] = [ServerId::new(1), ServerId::new(2), ServerId::new(3)];
@@ -180,6 +180,18 @@ fn excuse_for_an_election_ends_if_it_has_lost_nothing() {
         followers[0].restart();
         world.sleep(5 * SECOND).await;
     }));
+}
+
+#[test]
+fn emptied_single_voter_forks_the_history_before_its_first_write() {
+    let world = World::with(1, WorldConfig { voters: 1, ..WorldConfig::default() });
+    let ran = world.run(async {
+        world.client().create("/kept", "").await.unwrap();
+        world.processes().iter().for_each(Process::kill);
+        restart_after(&world, [Fault::Format(ALL[0])]).await;
+    });
+    assert_eq!((ran, world.hits(CoveragePoint::HistoryForks)), (Ok(()), 1));
+    world.end();
 }
 
 #[test]
