@@ -123,6 +123,9 @@ impl CoveragePoint {
                 | Self::EphemeralsEndInParts
                 | Self::HolderOutlastsRestore
                 | Self::HolderOutlastsSession
+                // Only worlds of replicas reach these.
+                | Self::QuorumOfDisksLost
+                | Self::CopyRunsBesideOriginal
         )
     }
 
@@ -138,6 +141,8 @@ impl CoveragePoint {
                 | Self::HolderOutlastsRestore
                 | Self::HolderOutlastsSession
                 | Self::ProgressNotDemanded
+                | Self::QuorumOfDisksLost
+                | Self::CopyRunsBesideOriginal
         )
     }
 }

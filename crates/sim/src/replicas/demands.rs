@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use quorate::peer::EnsembleProblem;
 use quorate::types::ServerId;
 
 use super::Excused;
@@ -170,7 +171,8 @@ pub(super) async fn both_ensembles_report(service: &Service) {
                 service.with(index, |replica| replica.process.server.as_ref()?.1.upgrade())
             });
             let Some(node) = node else { return };
-            if !node.problems().await.is_ok_and(|problems| problems.is_empty()) {
+            let problems = node.problems().await.unwrap_or_default();
+            if problems.iter().any(|problem| matches!(problem, EnsembleProblem::SecondEnsemble { .. })) {
                 break;
             }
             if service.world.now() >= end {

@@ -60,7 +60,7 @@ impl Program {
         let (setup, is_restored) = (&self.service.setup, self.with(|replica| replica.is_restored));
         let host = if setup.uses_host_names { self.name() } else { ip.to_string() };
         let state = self.service.lock();
-        let builder = Server::builder(DIR)
+        let mut builder = Server::builder(DIR)
             .address(format!("{host}:7100"))
             .seeds([format!("{}:7100", setup.domain)])
             .voters(state.setting)
@@ -70,6 +70,12 @@ impl Program {
             .limits(setup.limits())
             .session_timeout(setup.session_timeout)
             .monitor(Arc::new(self.clone()));
+        if setup.is_named {
+            builder = builder.name(setup.domain);
+        }
+        if let Some(zone) = self.service.zone_of(self.index) {
+            builder = builder.zone(format!("zone-{zone}"));
+        }
         if setup.uses_tls {
             builder.secret([7; 32])
         } else {
@@ -123,7 +129,7 @@ impl Program {
         let (world, mut was_ready) = (&self.service.world, false);
         loop {
             let asked = world.now();
-            let Ok(is_ready) = server.node().status().await.map(|status| status.serving) else { return };
+            let Ok(is_ready) = server.node().is_ready().await else { return };
             let has_served =
                 self.with(|replica| replica.process.serving_since.is_some_and(|since| since < asked));
             if was_ready && has_served && !is_ready {

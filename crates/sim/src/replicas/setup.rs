@@ -27,6 +27,8 @@ pub(super) struct Setup {
     pub(super) has_disks: bool,
     /// Whether a replica's address is the name of its host, and not its IP address.
     pub(super) uses_host_names: bool,
+    /// Whether the ensemble has a name.
+    pub(super) is_named: bool,
     pub(super) uses_tls: bool,
     /// The number of zones, or 0 if the replicas name none.
     pub(super) zones: usize,
@@ -39,6 +41,7 @@ pub(super) struct Setup {
     /// The number of transactions between two snapshots, if it is not the default.
     snapshot_every: Option<u64>,
     pub(super) uses_recipes: bool,
+    pub(super) has_random_clients: bool,
     /// Whether no random faults happen.
     pub(super) is_calm: bool,
     /// The number of the operator's steps.
@@ -48,11 +51,17 @@ pub(super) struct Setup {
 impl WorldSetup {
     pub(super) fn draw(rng: &mut SeededRng) -> Self {
         let (has_neighbour, is_named, uses_tls) = (rng.chance(1, 7), rng.chance(1, 3), rng.chance(1, 16));
-        let mut services = vec![Setup { uses_tls, ..Setup::draw(rng) }];
+        let mut services = vec![Setup { is_named, uses_tls, ..Setup::draw(rng) }];
         if has_neighbour {
             let (replicas, voters) = pick(rng, [(2, 1), (3, 3)]);
-            let small = Setup { replicas, voters, uses_recipes: false, ..Setup::draw(rng) };
-            services.push(Setup { domain: "neighbour", uses_tls, ..small });
+            let small = Setup {
+                replicas,
+                voters,
+                uses_recipes: false,
+                has_random_clients: false,
+                ..Setup::draw(rng)
+            };
+            services.push(Setup { domain: "neighbour", is_named, uses_tls, ..small });
             services.iter_mut().for_each(|service| service.uses_host_names &= rng.chance(1, 4));
         }
         let addresses = pick(rng, [Addresses::New, Addresses::New, Addresses::Kept, Addresses::Reused]);
@@ -86,6 +95,7 @@ impl Setup {
             voters,
             has_disks,
             uses_host_names: rng.chance(1, 3),
+            is_named: false,
             uses_tls: false,
             zones: pick(rng, [0, 0, 0, 2, 3]),
             replace_after: Some(Duration::from_secs(pick(rng, [8, 20, 60])))
@@ -95,6 +105,7 @@ impl Setup {
             session_timeout: Duration::from_secs(pick(rng, [2, 4, 10])),
             snapshot_every: rng.chance(1, 3).then(|| 16 << rng.below(4)),
             uses_recipes: rng.chance(1, 3),
+            has_random_clients: rng.chance(1, 4),
             is_calm: rng.chance(1, 2),
             steps: 1 + rng.below(3),
         }
