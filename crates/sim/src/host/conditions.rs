@@ -17,7 +17,7 @@ pub(crate) struct Conditions {
 /// Which IP address a process gets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Addresses {
-    /// One that was never used.
+    /// The next one that was never used. In the other cases, new addresses come in no order.
     New,
     /// The one that its host had before.
     Kept,

@@ -152,7 +152,11 @@ impl State {
                 owners.filter(is_free).min_by_key(|_| rng.next_u64())
             }
         };
-        let new = Ipv4Addr::from_bits(FIRST_IP.to_bits() + self.owners.len() as u32);
+        // Multiplying by an odd number shuffles the addresses, and repeats none.
+        let step = if self.conditions.addresses == Addresses::New { 1 } else { 40_503 };
+        let new = Ipv4Addr::from_bits(
+            FIRST_IP.to_bits() + u32::from((self.owners.len() as u16).wrapping_mul(step)),
+        );
         used.map_or(new.into(), |process| process.ip)
     }
 

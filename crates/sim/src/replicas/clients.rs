@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::future::pending;
 use std::pin::pin;
+use std::sync::Arc;
 
-use futures::future::{join3, select};
+use futures::future::{join, join3, select};
 
 use quorate::Server;
 use quorate::client::{Client, ClientError};
@@ -13,8 +14,8 @@ use quorate::types::Zxid;
 
 use super::service::{SHARDS, Service};
 use super::setup::{millis, up_to};
-use crate::CoveragePoint;
 use crate::checks::Asked;
+use crate::{CoveragePoint, Workload};
 
 /// The parent of the nodes that must never be lost.
 const WRITES: &str = "/writes";
@@ -40,7 +41,7 @@ pub(super) async fn work(service: &Service, index: usize, server: &Server) {
             service.world.sleep(millis(100)).await;
         }
     };
-    select(pin!(service.rest()), pin!(sessions)).await;
+    select(pin!(service.rest()), pin!(join(sessions, clients.work_at_random(server)))).await;
 }
 
 /// Checks that the server has all writes that were acknowledged so far.
@@ -63,6 +64,15 @@ pub(super) async fn find_writes(service: &Service, index: usize, server: &Server
 }
 
 impl Clients<'_> {
+    /// Runs a random client in every second replica.
+    async fn work_at_random(self, server: &Server) {
+        let service = self.service;
+        if service.setup.has_random_clients && self.index.is_multiple_of(2) {
+            let workload = Workload { pause: millis(2_000), pipeline: 4, ..Workload::default() };
+            workload.work_in_host(&service.world, server, Arc::clone(&service.seen)).await;
+        }
+    }
+
     /// Creates nodes, and records each acknowledgement.
     async fn write(self, client: &Client) -> Result<(), ClientError> {
         let (service, mut rng) = (self.service, self.service.world.fork_rng());

@@ -55,7 +55,7 @@ impl<'a> Operator<'a> {
 
     async fn deploy(&mut self) -> Result<(), Excused> {
         let (service, setup) = (self.service, &self.service.setup);
-        let longest_gap = millis(pick(&mut self.rng, [0, 0, 20, 3_000]));
+        let longest_gap = millis(pick(&mut self.rng, [0, 2, 2, 50, 3_000]));
         for _ in 0..setup.replicas {
             add_replica(service);
             self.sleep_up_to(longest_gap).await;

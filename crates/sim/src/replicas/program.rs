@@ -49,7 +49,8 @@ pub(super) fn add_replica(service: &Service) -> usize {
 
 impl Program {
     fn name(&self) -> String {
-        format!("{0}-{1}.{0}", self.service.setup.domain, self.index)
+        let setup = &self.service.setup;
+        format!("{0}-{1}.{0}", setup.domain, (self.index + 1) * setup.name_step % 97)
     }
 
     fn with<T: Default>(&self, work: impl FnOnce(&mut Replica) -> T) -> T {
@@ -202,7 +203,9 @@ impl Monitor for Program {
             state.foundings.add(cluster, known);
         }
         drop(state);
-        service.note("member", || format!("{} is S{} of {cluster:?}", self.name(), node.server()));
+        service.note("member", || {
+            format!("replica {} ({}) is S{} of {cluster:?}", self.index, self.name(), node.server())
+        });
         self.with(|replica| {
             replica.member = Some((cluster, node.server()));
             (replica.process.server, replica.process.is_first_founder) =

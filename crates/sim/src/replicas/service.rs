@@ -10,7 +10,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 
 use quorate::peer::Ensemble;
-use quorate::types::{ClusterId, ServerId, Time};
+use quorate::types::{ClusterId, ServerId, Time, Zxid};
 
 use super::foundings::Foundings;
 use super::replica::{NEVER, Replica};
@@ -35,6 +35,8 @@ pub(super) struct Parts {
     pub(super) conditions: Conditions,
     /// The checks for each shard, and for the lock.
     pub(super) holders: Vec<Holders>,
+    /// The largest zxid that a random client has seen.
+    pub(super) seen: Arc<Mutex<Zxid>>,
     state: Mutex<State>,
 }
 
@@ -65,7 +67,14 @@ impl Service {
         let holders = (0..=SHARDS)
             .map(|_| Holders::new(world.inner().checker().clone(), world.inner().executor().clone()));
         let state = Mutex::new(State { setting: setup.voters, voters: setup.voters, ..State::default() });
-        Self(Arc::new(Parts { world: world.clone(), setup, conditions, holders: holders.collect(), state }))
+        Self(Arc::new(Parts {
+            world: world.clone(),
+            setup,
+            conditions,
+            holders: holders.collect(),
+            seen: Arc::default(),
+            state,
+        }))
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {

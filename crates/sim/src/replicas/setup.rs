@@ -27,6 +27,8 @@ pub(super) struct Setup {
     pub(super) has_disks: bool,
     /// Whether a replica's address is the name of its host, and not its IP address.
     pub(super) uses_host_names: bool,
+    /// The distance between the numbers in the names of two hosts that start one after the other, modulo 97.
+    pub(super) name_step: usize,
     /// Whether the ensemble has a name.
     pub(super) is_named: bool,
     pub(super) uses_tls: bool,
@@ -64,7 +66,7 @@ impl WorldSetup {
             services.push(Setup { domain: "neighbour", is_named, uses_tls, ..small });
             services.iter_mut().for_each(|service| service.uses_host_names &= rng.chance(1, 4));
         }
-        let addresses = pick(rng, [Addresses::New, Addresses::New, Addresses::Kept, Addresses::Reused]);
+        let addresses = pick(rng, [Addresses::New, Addresses::Kept, Addresses::Reused]);
         // An outdated record of a reused address makes a seed lead to the neighbour. Only names keep the two apart then.
         let may_lag = !has_neighbour || is_named;
         let conditions = Conditions {
@@ -95,6 +97,7 @@ impl Setup {
             voters,
             has_disks,
             uses_host_names: rng.chance(1, 3),
+            name_step: pick(rng, [1, 37, 96]),
             is_named: false,
             uses_tls: false,
             zones: pick(rng, [0, 0, 0, 2, 3]),

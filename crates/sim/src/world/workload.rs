@@ -1,5 +1,7 @@
 mod conditions;
 mod direct_reads;
+#[cfg(feature = "tokio")]
+mod in_host;
 mod requests;
 mod subtrees;
 
@@ -14,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use quorate::client::{Client, ClientError, OneShotWatch, WatchItem, WatchStream};
 use quorate::types::{Acl, CreateMode, ErrorCode, Read, SeededRng, Time, WatchMode, Write, Zxid};
 
-use crate::checks::{Checker, Registers, StreamItems};
+use crate::checks::{Checker, Oracle, Registers, StreamItems};
 use crate::text::duration;
 use crate::world::world::WeakWorld;
 use crate::{CoveragePoint, Failure, JoinHandle, Process, RegisterCounters, World};
@@ -81,6 +83,7 @@ impl Workload {
                 weak: world.weak(),
                 process: process.clone(),
                 checker: world.inner().checker().clone(),
+                oracle: world.inner().oracle.clone(),
                 registers: world.inner().registers.clone(),
                 rng: world.fork_rng(),
                 seen: Arc::clone(&seen),
@@ -128,6 +131,7 @@ struct Worker {
     weak: WeakWorld,
     process: Process,
     checker: Checker,
+    oracle: Oracle,
     registers: Registers,
     rng: SeededRng,
     /// The largest zxid that any client has seen.
@@ -350,7 +354,7 @@ impl Worker {
                     WatchItem::Event(_) => CoveragePoint::StreamEventRead,
                     WatchItem::Lost { .. } => CoveragePoint::StreamLossRead,
                 });
-                if let Err(what) = world.inner().oracle.stream_item(check, &item) {
+                if let Err(what) = self.oracle.stream_item(check, &item) {
                     self.violated("StreamItems", what);
                 }
             }

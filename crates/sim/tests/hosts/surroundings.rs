@@ -53,17 +53,17 @@ fn running_survivors_are_rescued_and_the_newer_one_founds_the_next_ensemble() {
         client.put("/early", "").await.unwrap();
         let observer = Replica::start(&world, 3);
         observer.client().await.put("/at-observer", "").await.unwrap();
-        observer.host.cut_off();
+        observer.host.isolate();
         client.put("/late", "x").await.unwrap();
-        a.host.wipe();
-        b.host.wipe();
+        a.host.wipe_disk();
+        b.host.wipe_disk();
         world.sleep(seconds(10)).await;
 
         let [older, newer] = [rescue(&observer).await, rescue(&voter).await];
         assert_eq!((older.damage, newer.damage), (None, None));
         assert!((older.facts.epoch, older.facts.zxid) < (newer.facts.epoch, newer.facts.zxid));
-        observer.host.kill();
-        voter.host.kill();
+        observer.host.crash();
+        voter.host.crash();
         for replica in found_from(&world, &voter, 3) {
             assert_eq!(replica.client().await.get("/late").await.unwrap().bytes(), "x");
         }

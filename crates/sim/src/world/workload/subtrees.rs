@@ -57,7 +57,7 @@ impl Worker {
         }
         // A stream that never catches up keeps the client from finishing, which liveness mode reports.
         let end = client.last_seen();
-        while self.weak.upgrade().is_some_and(|world| world.inner().oracle.is_subtree_behind(&check, end)) {
+        while self.oracle.is_subtree_behind(&check, end) {
             let Some(item) = subtree.next().await else { break };
             self.check_item(&mut check, &item?, client.last_seen());
         }
@@ -80,9 +80,7 @@ impl Worker {
             SubtreeItem::Changed(_) => CoveragePoint::SubtreeChanged,
             _ => CoveragePoint::SubtreeGap,
         });
-        if let Some(Err(what)) =
-            self.weak.upgrade().map(|world| world.inner().oracle.subtree_item(check, item, seen))
-        {
+        if let Err(what) = self.oracle.subtree_item(check, item, seen) {
             self.violated("SubtreeItems", what);
         }
     }
