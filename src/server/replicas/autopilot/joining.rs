@@ -98,7 +98,7 @@ impl Joining {
             _ => Phase::Pausing,
         };
         (core.own.replica, core.own.standing) = (self.record.replica.clone(), self.record.standing());
-        core.own.is_checked = true;
+        (core.own.is_checked, core.own.is_withdrawing) = (true, false);
         core.remembered = self.record.addresses().collect();
         core.search.hurry();
     }
@@ -143,7 +143,8 @@ impl Joining {
         let step = self.with_advice(core.now, step, &round);
 
         let joins = if let Step::Wait(Awaited::Admission(cluster, _)) = step { Some(cluster) } else { None };
-        let own = Report { joins, is_withdrawing: step == Step::Withdraw, ..own };
+        // The promise is reported until its release is durable. No other founder may count it meanwhile.
+        let own = Report { joins, is_withdrawing: matches!(step, Step::Withdraw | Step::Release), ..own };
         if own.is_news_after(&core.own) {
             core.search.hurry();
         }

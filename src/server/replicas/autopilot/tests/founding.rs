@@ -1,8 +1,10 @@
 use std::time::Duration;
 
 use super::super::record::State;
+use super::super::report::Founding;
 use super::net::Net;
 use crate::server::ReplicaError;
+use crate::types::ClusterId;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -68,6 +70,21 @@ fn two_groups_that_have_promised_before_they_meet_found_one_ensemble() {
         assert_eq!((net.ensembles(), net.members().len()), (1, 3), "seed {seed}");
         assert!(net.replicas.iter().all(|replica| replica.halted.is_none()), "seed {seed}");
     }
+}
+
+#[test]
+fn founder_announces_its_withdrawal_until_that_is_durable() {
+    let mut net = net(1, 2, 1, SECOND / 10);
+    for (cluster, replica) in (1..).map(ClusterId::new).zip(&mut net.replicas) {
+        let founders = vec![replica.record.replica.clone()];
+        replica.record.state = State::Promised(Founding { cluster, founders });
+    }
+    let withdraws = |net: &Net| net.replicas[1].report().is_some_and(|report| report.is_withdrawing);
+    net.run_until(10 * SECOND, withdraws);
+    assert!(withdraws(&net));
+    net.run_until(10 * SECOND, |net| !withdraws(net));
+    assert!(!withdraws(&net));
+    assert_eq!(net.replicas[1].report().unwrap().promise(), None);
 }
 
 #[test]

@@ -39,6 +39,13 @@ enum Event {
     Persist(Process, Record),
 }
 
+impl Replica {
+    /// Returns what it would answer to a call, if it runs.
+    pub(super) fn report(&self) -> Option<&Report> {
+        self.autopilot.as_ref().map(|autopilot| &autopilot.core.own)
+    }
+}
+
 impl Net {
     pub(super) fn new(seed: u64, delay: Duration) -> Self {
         let (rng, events) = (SeededRng::seed_from_u64(seed), BTreeMap::new());
