@@ -87,8 +87,6 @@ points! {
     ItemTaken = "a client takes an item from a queue",
     GuardLost = "a holder learns that it has lost its lock or its item",
     StandaloneRefused = "a server with the data of a larger ensemble refuses to run alone",
-    QuorumOfDisksLost = "a quorum of the replicas that vote loses its disks, so no progress is demanded",
-    CopyRunsBesideOriginal = "two servers on hosts run with one id, so only their clients are checked",
     BackupMade = "a backup is complete",
     RestoredEnsembleWrites = "a restored or recovered ensemble acknowledges a write",
     FoundedUnaware = "servers that reach no data found a second ensemble, which nothing can prevent",
@@ -111,6 +109,8 @@ points! {
     ShardOwned = "a client begins the work for a shard",
     ShardMoves = "a client is asked to hand a shard over",
     ShardsSettle = "the shards follow members that come and go",
+    QuorumOfDisksLost = "a quorum of the replicas that vote loses its disks, so no progress is demanded",
+    CopyRunsBesideOriginal = "two servers on hosts run with one id, so only their clients are checked",
 }
 
 impl CoveragePoint {

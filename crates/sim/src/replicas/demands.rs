@@ -32,12 +32,14 @@ pub(super) fn with_names(service: &Service, time: Duration) -> Duration {
     time + 6 * service.conditions.name_latency + 2 * service.conditions.name_lag
 }
 
-/// Heals the service. All replicas must then become ready, unless a quorum of the voters has lost its disks.
+/// Heals the service. All replicas must then become ready, and a write must succeed, unless a quorum of the voters has lost its disks.
 pub(super) async fn recovery(service: &Service) -> Result<(), Excused> {
-    let began = service.world.now();
+    let (began, earlier_writes) = (service.world.now(), service.lock().writes);
+    // A replica may not have noticed the last fault yet. Only a new write shows that there is a quorum.
+    let has_recovered = |state: &State| state.is_ready() && state.acknowledged.last() > Some(&earlier_writes);
     loop {
         service.heal_all();
-        if service.within(seconds(2), State::is_ready).await {
+        if service.within(seconds(2), has_recovered).await {
             return Ok(());
         }
         let waited = service.world.now().since(began);
