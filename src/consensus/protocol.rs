@@ -120,6 +120,11 @@ impl Protocol {
         self.members = members;
     }
 
+    /// Sets the voters of a newer list that another server has sent. This server asks them for the leader.
+    pub(crate) fn set_reported_voters(&mut self, voters: Vec<ServerId>) {
+        self.election.set_reported_voters(voters);
+    }
+
     /// Sets whether this server was removed from the ensemble. It then follows no successor of a leader.
     pub(crate) fn set_removed(&mut self, is_removed: bool) {
         self.is_removed = is_removed;

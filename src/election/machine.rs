@@ -29,6 +29,8 @@ pub struct Election {
     /// when it sends a notification again.
     gone: BTreeSet<ServerId>,
     restraint: Restraint,
+    /// The voters in a newer list than this server's own. They are asked too, but do not count.
+    reported_voters: Vec<ServerId>,
     events: VecDeque<ElectionOutput>,
     /// The peers to notify, and whether to ask each for an answer. The notification is built only in `poll_output`, so
     /// it is never outdated.
@@ -84,6 +86,7 @@ impl Election {
             looking: None,
             gone: BTreeSet::new(),
             restraint: Restraint::default(),
+            reported_voters: Vec::new(),
             events: VecDeque::new(),
             pending: BTreeMap::new(),
         }
@@ -100,6 +103,11 @@ impl Election {
         self.config.peers = members.into_iter().filter(|peer| *peer != self.config.server).collect();
         self.config.peers.sort_unstable();
         self.pending.retain(|peer, _| self.config.peers.binary_search(peer).is_ok());
+    }
+
+    /// Sets further servers to ask for the leader. All voters that this server knows may have gone.
+    pub(crate) fn set_reported_voters(&mut self, voters: Vec<ServerId>) {
+        self.reported_voters = voters;
     }
 
     /// Sets what keeps this server from leading, from the next input on.
@@ -432,8 +440,8 @@ impl Election {
         // a new voter that is unknown here. Second, a notification expires only after unanswered requests, so a server
         // that is never asked would never be forgotten.
         let voted_for = looking.voted_for().chain(self.vote.map(|vote| vote.sid));
-        let awaited = self.restraint.awaited.iter().copied();
-        let voters: BTreeSet<_> = self.config.quorum.voters().chain(voted_for).chain(awaited).collect();
+        let others = self.restraint.awaited.iter().chain(&self.reported_voters).copied();
+        let voters: BTreeSet<_> = self.config.quorum.voters().chain(voted_for).chain(others).collect();
         for voter in voters {
             looking.count_request(voter);
             if self.config.peers.binary_search(&voter).is_ok() {

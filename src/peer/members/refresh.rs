@@ -22,6 +22,11 @@ impl Core {
         let (before, guests_before) = (Arc::clone(&members.known), members.notes.guests.clone());
         members.read(&self.config, &self.state.tree, &self.protocol.zab);
         self.protocol.set_removed(members.is_removed(self.config.server));
+        // With a fixed list, the leader asks every listed server. With seeds, a server may return that no voter has ever listed.
+        let received = members.received.iter().filter(|_| self.config.list_is_only_initial);
+        let listed = received.flat_map(|(_, list)| list.members());
+        let voters = listed.filter(|(_, member)| member.voting).map(|(server, _)| server).collect();
+        self.protocol.set_reported_voters(voters);
         let leader = self.protocol.zab.leader().filter(|leader| members.known.member(*leader).is_none());
         if !is_serving || leader.is_some() {
             // Keep the servers that were known before, because the leader may be one of them. Either the znodes are

@@ -146,6 +146,23 @@ fn replica_returns_after_all_members_that_it_knows_have_left() {
 }
 
 #[test]
+fn voter_returns_although_no_member_has_ever_listed_it() {
+    check(SEEDS, async |world: World| {
+        let [a, b, c, d] = four(&world).await;
+        let away = a.id().await;
+        leave(&a).await.unwrap();
+        world.sleep(seconds(6)).await;
+        let new = [4, 5, 6].map(|number| Replica::start(&world, number));
+        d.until_members((1..=4).filter(|id| *id != away).collect(), vec![5, 6, 7]).await;
+        assert_eq!(join_all([&b, &c, &d].map(leave)).await, [Ok(()), Ok(()), Ok(())]);
+        new[0].until_members(vec![5, 6, 7], vec![]).await;
+        world.sleep(seconds(6)).await;
+        a.host.restart();
+        assert!(world.timeout(seconds(10), a.until_members(vec![5, 6, 7], vec![away])).await.is_some());
+    });
+}
+
+#[test]
 fn number_of_voters_changes_with_a_call_and_the_last_member_cannot_leave() {
     check(SEEDS, async |world: World| {
         let [a, b, c, d] = four(&world).await;
