@@ -113,6 +113,20 @@ pub(super) async fn votes_move(service: &Service) {
     }
 }
 
+/// Checks that no replica is a member that has left.
+pub(super) fn leavers_stay_out(service: &Service) {
+    let state = service.lock();
+    let leader = state.foundings.serving().and_then(|cluster| state.leader_of(cluster));
+    let mut left =
+        state.replicas.iter().filter(|replica| replica.process.has_left).filter_map(|replica| replica.member);
+    let listed =
+        left.find(|(_, server)| leader.is_some_and(|(_, members)| members.member(*server).is_some()));
+    drop(state);
+    if let Some((_, server)) = listed {
+        service.violated("LeaversStayOut", &format!("S{server} has left, but is a member again"));
+    }
+}
+
 /// Demands that the votes are spread evenly over the zones, and that the oldest members of each zone vote.
 pub(super) async fn votes_come_home(service: &Service) {
     let are_home = |state: &State| {

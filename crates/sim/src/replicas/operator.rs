@@ -80,6 +80,9 @@ impl<'a> Operator<'a> {
         if self.service.setup.replace_after.is_some() || self.service.setup.is_calm {
             demands::votes_move(self.service).await;
         }
+        if self.service.setup.is_calm {
+            demands::leavers_stay_out(self.service);
+        }
         Ok(())
     }
 

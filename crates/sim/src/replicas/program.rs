@@ -95,7 +95,10 @@ impl Program {
         };
         match self.serve(&server, orders).await {
             // The operator kills a replica that cannot leave, and the last member stays.
-            Ok(Order::Leave) => drop(server.leave().await),
+            Ok(Order::Leave) => {
+                let has_left = server.leave().await.is_ok();
+                self.with(|replica| replica.process.has_left = has_left);
+            }
             Ok(_) => self.stop(server).await,
             Err(StopReason::Replica(error)) => self.refused(&error),
             Err(reason) => self.stopped(&reason),

@@ -52,6 +52,8 @@ pub(super) struct Process {
     /// The epoch and the members, while its server leads and no change of members is in progress.
     pub(super) leads: Option<(Epoch, Arc<Ensemble>)>,
     pub(super) is_ready: bool,
+    /// Whether `leave` has succeeded.
+    pub(super) has_left: bool,
     /// Whether it has found all writes that were acknowledged before [`Order::FindWrites`].
     pub(super) has_found_writes: bool,
     /// What its clients hold, by the number of the resource.

@@ -209,6 +209,23 @@ fn fixed_list_needs_no_first_start_and_survives_a_lost_disk() {
 }
 
 #[test]
+fn leader_that_leaves_is_not_added_again() {
+    check(SEEDS, async |world: World| {
+        let replicas = four(&world).await;
+        world.sleep(seconds(1)).await;
+        let observer = replicas[3].node().await;
+        let leader = observer.status().await.unwrap().leader.unwrap();
+        for replica in &replicas[..3] {
+            if replica.id().await == leader.number() {
+                leave(replica).await.unwrap();
+            }
+        }
+        world.sleep(seconds(2)).await;
+        assert_eq!(observer.members().await.unwrap().member(leader), None);
+    });
+}
+
+#[test]
 fn all_replicas_can_leave_at_once() {
     check(0..4, async |world: World| {
         let replicas = four(&world).await;

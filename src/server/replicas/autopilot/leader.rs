@@ -39,6 +39,8 @@ pub(super) struct Leader {
     /// For how long this leader has missed each absent member.
     absences: BTreeMap<ServerId, Duration>,
     last_view: Time,
+    /// The members, and since when this leader has known them.
+    members: (List, Time),
     /// The servers that are synced, and since when they have been the same.
     calm: (BTreeSet<ServerId>, Time),
     voter_stops: Since,
@@ -65,6 +67,7 @@ struct Known<'a> {
     report: &'a Report,
     member: &'a Membership,
     is_recent: bool,
+    heard_at: Time,
 }
 
 impl Leader {
@@ -76,6 +79,7 @@ impl Leader {
             admitted: BTreeMap::new(),
             absences: BTreeMap::new(),
             last_view: now,
+            members: (List::new(), now),
             calm: (BTreeSet::new(), now),
             voter_stops: Since::default(),
             settings_differ: Since::default(),
@@ -94,6 +98,9 @@ impl Leader {
             |server| (server, self.absences.get(&server).map_or(Duration::ZERO, |it| *it + elapsed));
         self.absences =
             view.members.keys().copied().filter(|it| !view.present.contains(it)).map(absence).collect();
+        if self.members.0 != view.members {
+            self.members = (view.members.clone(), core.now);
+        }
         if self.calm.0 != view.synced {
             self.calm = (view.synced.clone(), core.now);
         }
@@ -166,13 +173,22 @@ impl Leader {
     }
 
     fn known<'a>(&self, core: &'a Core) -> BTreeMap<ServerId, Known<'a>> {
-        let others =
-            core.members(self.cluster).map(|(it, member)| (&it.report, member, it.is_recent(core.now)));
+        let heard_at = core.now;
+        let own = core.own.membership().map(|member| Known {
+            report: &core.own,
+            member,
+            is_recent: true,
+            heard_at,
+        });
+        let others = core.members(self.cluster).map(|(it, member)| Known {
+            report: &it.report,
+            member,
+            is_recent: it.is_recent(core.now),
+            heard_at: it.heard_at,
+        });
         let mut known = BTreeMap::new();
-        for (report, member, is_recent) in
-            core.own.membership().map(|own| (&core.own, own, true)).into_iter().chain(others)
-        {
-            known.entry(member.server).or_insert(Known { report, member, is_recent });
+        for server in own.into_iter().chain(others) {
+            known.entry(server.member.server).or_insert(server);
         }
         known
     }
@@ -225,8 +241,13 @@ impl Leader {
             running().filter(|(_, known)| is(known.member)).map(|(server, _)| *server).collect()
         };
         let (stopping, leaving) = (those(|member| member.is_stopping), those(|member| member.is_leaving));
-        let may_stay = |server| view.members.contains_key(server) || rules.may_join.contains_key(server);
-        let staying = running().filter(|(server, known)| known.member.stays() && may_stay(*server));
+        // The last report of a server that has left may be from before it asked to.
+        let is_outdated =
+            |known: &Known<'_>| known.member.stored_list().is_some() && known.heard_at < self.members.1;
+        let may_stay = |server, known| {
+            view.members.contains_key(server) || rules.may_join.contains_key(server) && !is_outdated(known)
+        };
+        let staying = running().filter(|(server, known)| known.member.stays() && may_stay(*server, *known));
 
         let absent_for = |limit: Option<Duration>| -> BTreeSet<_> {
             let is_long = |absence: Duration| limit.is_some_and(|limit| absence >= limit);
