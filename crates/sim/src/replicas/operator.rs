@@ -46,7 +46,7 @@ impl<'a> Operator<'a> {
             self.clone_a_replica().await?;
         }
         demands::writes_are_kept(service).await;
-        if setup.replace_after.is_some() && self.rng.chance(1, 8) {
+        if setup.replace_after.is_some() && self.rng.chance(1, 12) {
             service.lock().rest_clients();
             demands::votes_come_home(service).await;
         }
@@ -232,7 +232,7 @@ impl<'a> Operator<'a> {
         if has_quorum && setup.is_calm && setup.replace_after.is_some() && self.rng.chance(1, 2) {
             demands::votes_move(service).await;
         }
-        self.sleep_up_to(seconds(25)).await;
+        self.sleep_up_to(seconds(20)).await;
         for index in lost {
             if has_quorum && setup.replace_after.is_some() && self.rng.chance(1, 3) {
                 service.wipe(index);

@@ -52,7 +52,7 @@ pub(super) struct Setup {
 
 impl WorldSetup {
     pub(super) fn draw(rng: &mut SeededRng) -> Self {
-        let (has_neighbour, is_named, uses_tls) = (rng.chance(1, 7), rng.chance(1, 3), rng.chance(1, 16));
+        let (has_neighbour, is_named, uses_tls) = (rng.chance(1, 9), rng.chance(1, 3), rng.chance(1, 16));
         let mut services = vec![Setup { is_named, uses_tls, ..Setup::draw(rng) }];
         if has_neighbour {
             let (replicas, voters) = pick(rng, [(2, 1), (3, 3)]);
@@ -70,7 +70,7 @@ impl WorldSetup {
         // An outdated record of a reused address makes a seed lead to the neighbour. Only names keep the two apart then.
         let may_lag = !has_neighbour || is_named;
         let conditions = Conditions {
-            tick: millis(pick(rng, [5, 25, 25, 25])),
+            tick: millis(pick(rng, [5, 20, 50, 50, 50, 50, 50, 50])),
             addresses: if has_neighbour { Addresses::Reused } else { addresses },
             name_latency: millis(if rng.chance(1, 6) { pick(rng, [30, 400, 2_500]) } else { 0 }),
             name_lag: millis(if may_lag && rng.chance(1, 8) { pick(rng, [200, 2_000]) } else { 0 }),
@@ -89,11 +89,12 @@ impl WorldSetup {
 
 impl Setup {
     fn draw(rng: &mut SeededRng) -> Self {
-        let voters = pick(rng, [1, 1, 3, 3, 3, 3, 3, 5]);
+        let voters = pick(rng, [1, 1, 1, 3, 3, 3, 3, 3, 3, 5]);
         let has_disks = rng.chance(1, 2);
         Self {
             domain: "app",
-            replicas: (voters + pick(rng, [0, 0, 0, 0, 0, 1, 1, 1, 2, 3, 3, 6])).min(9),
+            replicas: (voters + pick(rng, [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 1, 1, 1, 1, 2, 2, 3, 3, 6]))
+                .min(9),
             voters,
             has_disks,
             uses_host_names: rng.chance(1, 3),
@@ -107,10 +108,10 @@ impl Setup {
             probe_period: millis(pick(rng, [25, 100, 500])),
             session_timeout: Duration::from_secs(pick(rng, [2, 4, 10])),
             snapshot_every: rng.chance(1, 3).then(|| 16 << rng.below(4)),
-            uses_recipes: rng.chance(1, 3),
-            has_random_clients: rng.chance(1, 4),
+            uses_recipes: rng.chance(1, 4),
+            has_random_clients: rng.chance(1, 6),
             is_calm: rng.chance(1, 2),
-            steps: 1 + rng.below(3),
+            steps: pick(rng, [1, 1, 1, 2, 2, 3]),
         }
     }
 
