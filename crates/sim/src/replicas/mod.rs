@@ -12,8 +12,6 @@ mod program;
 mod replica;
 mod service;
 mod setup;
-#[cfg(test)]
-mod tests;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;

@@ -6,6 +6,7 @@ mod deployments;
 mod machines;
 mod mistakes;
 mod neighbours;
+mod random_worlds;
 mod replicas;
 mod support;
 mod surroundings;
