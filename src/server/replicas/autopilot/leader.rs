@@ -241,9 +241,8 @@ impl Leader {
             running().filter(|(_, known)| is(known.member)).map(|(server, _)| *server).collect()
         };
         let (stopping, leaving) = (those(|member| member.is_stopping), those(|member| member.is_leaving));
-        // The last report of a server that has left may be from before it asked to.
-        let is_outdated =
-            |known: &Known<'_>| known.member.stored_list().is_some() && known.heard_at < self.members.1;
+        // The last report of a server that has left may be from before it asked to. One that wants to join keeps calling.
+        let is_outdated = |known: &Known<'_>| known.heard_at < self.members.1;
         let may_stay = |server, known| {
             view.members.contains_key(server) || rules.may_join.contains_key(server) && !is_outdated(known)
         };
