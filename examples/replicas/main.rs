@@ -8,7 +8,8 @@
 //! | `rescue DIR FILE` | saves the data of a replica whose ensemble has lost its majority |
 //! | `write SERVERS`, `written SERVERS`, `members SERVERS` | the clients in `probe.rs` |
 //!
-//! A replica needs `SECRET` in its environment. `BACKUP` names a file to found the ensemble from, and `LOG=info` turns on its log.
+//! A replica needs `SECRET` in its environment. `ZONE` names its zone, `BACKUP` a file to found the ensemble from, and `LOG=info`
+//! turns on its log.
 
 mod counter;
 mod demo;
@@ -51,6 +52,7 @@ async fn run_replica(dir: &str, address: &str, seeds: &str, clients: &str) -> Re
         seeds: seeds.split(',').map(String::from).collect(),
         secret: env::var("SECRET").map_err(|_| "set SECRET")?,
         clients: clients.into(),
+        zone: env::var("ZONE").ok(),
         backup: env::var_os("BACKUP").map(Into::into),
     };
     let (admin, terminated) = (AdminService::new(), terminated()?);

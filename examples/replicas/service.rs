@@ -17,7 +17,7 @@ pub const SHARDS: u32 = 12;
 /// How long a replica that stops tries to hand over its shards. Without a quorum, it cannot.
 const HANDOVER: Duration = Duration::from_secs(2);
 
-/// The settings of a replica. On separate machines, only `address` differs.
+/// The settings of a replica. On separate machines, only `address` and `zone` differ.
 pub struct Replica {
     pub dir: PathBuf,
     pub address: String,
@@ -25,6 +25,8 @@ pub struct Replica {
     pub secret: String,
     /// Where it accepts clients in other processes.
     pub clients: String,
+    /// The zone of its machine. The votes are spread over the zones.
+    pub zone: Option<String>,
     /// A backup from which a new ensemble is founded, after the old one has lost its majority.
     pub backup: Option<PathBuf>,
 }
@@ -60,8 +62,10 @@ pub async fn run(
         .secret(&replica.secret)
         .clients(&replica.clients)
         .session_timeout(Duration::from_secs(2))
-        .replace_after(Duration::from_secs(5))
         .monitor(admin.monitor());
+    if let Some(zone) = &replica.zone {
+        builder = builder.zone(zone);
+    }
     if let Some(backup) = &replica.backup {
         builder = builder.found_from(backup);
     }

@@ -114,7 +114,8 @@ impl Machine {
             *stop.lock().unwrap() = Some(sender);
             let address = format!("{}:7100", if uses_ip { ip.to_string() } else { name });
             let (seeds, secret, clients) = (vec!["app:7100".into()], "s".repeat(32), "0.0.0.0:2181".into());
-            let replica = Replica { dir: "data".into(), address, seeds, secret, clients, backup: None };
+            let replica =
+                Replica { dir: "data".into(), address, seeds, secret, clients, zone: None, backup: None };
             async move { service::run(&replica, &admin, &app, async { stopped.await.unwrap() }).await }
         });
         Self { host, admin, stop }
