@@ -76,6 +76,8 @@ class Replica:
             self.process = subprocess.Popen(
                 ["unshare", "--net", "sh", "-c", COMMAND, program],
                 cwd=home, env={**os.environ, "LOG": "info", **settings}, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True,
+                # Linux shares the processors among sessions, so each machine gets a share of its own.
+                start_new_session=True,
             )
         self.process.stdout.readline()
         sh(f"ip link add name {link} master lan up type veth peer name eth0 netns {self.process.pid}")
