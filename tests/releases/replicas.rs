@@ -14,7 +14,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use quorate::client::ClientOptions;
 use quorate::machine::{Context, Machine};
-use quorate::peer::{Limits, PeerEvent};
+use quorate::peer::{Limits, PeerEvent, Timing};
 use quorate::recipes::{Shard, Shards};
 use quorate::transport::streams::Streams;
 use quorate::{Client, Server, ServerBuilder, Zxid};
@@ -213,7 +213,11 @@ async fn voter_and_observer_are_rescued_with_their_machine_and_shards() {
         let backup = old.dir.join("backup");
         let rescued = quorate::backup::rescue(old.dir.join(name), &backup).await.unwrap();
         assert_eq!((rescued.damage, rescued.facts.feature_level), (None, 4));
-        let start = async |number| new.builder(number).found_from(&backup).start().await.unwrap();
+        // The founding waits for the longest session timeout.
+        let timing = Timing { session_max: Duration::from_secs(10), ..Timing::default() };
+        let start = async |number| {
+            new.builder(number).timing(timing.clone()).found_from(&backup).start().await.unwrap()
+        };
         assert_continues(join_all([1, 2, 3].map(start)).await).await;
     };
     for fixture in fixtures() {
