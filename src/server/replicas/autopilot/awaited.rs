@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::io::{Failure, Target};
+use super::search::{Failure, Target};
 use crate::types::ClusterId;
 
 /// How many addresses a message names in one place.

@@ -6,10 +6,10 @@ use std::time::Duration;
 use super::awaited::{Awaited, Waiting};
 use super::contacts::{Contact, Contacts, Via};
 use super::founding;
-use super::io::{Failure, Output, Target};
+use super::io::Output;
 use super::record::Record;
 use super::report::{Membership, Rank, ReplicaInfo, Report};
-use super::search::Search;
+use super::search::{Failure, Search, Target};
 use crate::server::ReplicaError;
 use crate::types::{ClusterId, Time};
 

@@ -6,6 +6,7 @@ use super::awaited::Waiting;
 use super::record::{Identity, Record};
 use super::report::{List, Report};
 use super::rules::Rules;
+use super::search::{Failure, Target};
 use crate::peer::EnsembleProblem;
 use crate::server::ReplicaError;
 use crate::types::{ServerId, Zxid};
@@ -66,22 +67,6 @@ pub(crate) enum Output {
     Departed(Result<(), ReplicaError>),
     /// The replica must not take part. Stop it.
     Halt(ReplicaError),
-}
-
-/// A name to resolve, or an address to call.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Target {
-    pub(crate) address: String,
-    /// Whether it is a seed, or a seed has just resolved to it. Any other address may have passed to another service.
-    pub(crate) is_seed: bool,
-}
-
-/// Why a name was not resolved, or a call was not answered.
-#[derive(Clone, Debug)]
-pub(crate) struct Failure {
-    pub(crate) cause: String,
-    /// Whether a process has answered, but with another secret, certificate, protocol or name.
-    pub(crate) is_stranger: bool,
 }
 
 /// How a replica ends.

@@ -304,7 +304,8 @@ impl Leader {
                 .current()
                 .any(|it| it.is_recent(core.now) && it.report.awaits_id_of(self.cluster));
         let is_changing = view.next.is_some() || !voters(next).eq(voters(&view.members));
-        let keeps_vote = !is_changing && !(has_taker && core.settings.replace_after.is_some());
+        let can_hand_over = has_taker && core.settings.replace_after.is_some();
+        let keeps_vote = !is_changing && !can_hand_over;
         let is_released = |server: ServerId| {
             let mut lists = [&view.members, next].into_iter().chain(&view.next);
             keeps_vote || !lists.any(|list| votes(list, server))

@@ -38,10 +38,11 @@ use crate::types::{SeededRng, Time};
 
 pub(crate) use self::core::Settings;
 pub(crate) use self::io::Departure;
-pub(super) use self::io::{Failure, Input, Output, Stored, Target, View};
+pub(super) use self::io::{Input, Output, Stored, View};
 pub(super) use self::record::{Identity, Record};
 pub(super) use self::report::{List, Report, host_port, to_ensemble, to_list};
 pub(super) use self::rules::Rules;
+pub(super) use self::search::{Failure, Target};
 
 /// Finds the other replicas, and keeps the members of the ensemble in step with the processes that run.
 pub(super) struct Autopilot {

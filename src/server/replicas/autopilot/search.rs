@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::contacts::MAX_REPLICAS;
-use super::io::{Failure, Target};
 use crate::types::Time;
 
 /// The pause between two rounds grows from the first value to the second.
@@ -35,6 +34,22 @@ pub(super) struct Search {
 pub(super) enum Step {
     Resolve(Target),
     Call(Target),
+}
+
+/// A name to resolve, or an address to call.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct Target {
+    pub(crate) address: String,
+    /// Whether it is a seed, or a seed has just resolved to it. Any other address may have passed to another service.
+    pub(crate) is_seed: bool,
+}
+
+/// Why a name was not resolved, or a call was not answered.
+#[derive(Clone, Debug)]
+pub(crate) struct Failure {
+    pub(crate) cause: String,
+    /// Whether a process has answered, but with another secret, certificate, protocol or name.
+    pub(crate) is_stranger: bool,
 }
 
 #[derive(Default)]
