@@ -22,12 +22,11 @@ pub(crate) struct SubtreeItems {
 }
 
 /// A place between two changes.
-#[derive(Clone, Copy)]
 struct Position {
     /// The changes up to this zxid were read.
     after: Zxid,
-    /// How many later changes were read, all of one transaction.
-    read: usize,
+    /// The indices of the later changes that were read, all of one transaction.
+    read: Vec<usize>,
 }
 
 impl SubtreeItems {
@@ -60,18 +59,19 @@ impl SubtreeItems {
                 let later = history.between(self.earliest, seen).iter().map(|entry| entry.zxid);
                 let moments = [self.earliest].into_iter().chain(later);
                 let matching = moments.filter(|zxid| self.shows_moment(&nodes, *zxid, history));
-                matching.map(|after| Position { after, read: 0 }).collect()
+                matching.map(|after| Position { after, read: Vec::new() }).collect()
             }
             SubtreeItem::Changed(change) => {
                 self.earliest = change.zxid;
-                positions.iter().filter_map(|position| self.advance(*position, change, history)).collect()
+                positions.iter().filter_map(|position| self.advance(position, change, history)).collect()
             }
             SubtreeItem::Gap => return Ok(()),
             _ => Vec::new(),
         };
         if self.positions.is_empty() {
-            let due =
-                positions.last().and_then(|last| self.changes(last.after, seen, history).nth(last.read));
+            let due = positions
+                .last()
+                .and_then(|last| self.changes(last.after, seen, history).nth(last.read.len()));
             return Err(format!(
                 "the subtree {} yields {item:?} at {seen}; the change that is due is {due:?}",
                 self.root
@@ -82,7 +82,7 @@ impl SubtreeItems {
 
     /// Returns whether the stream still owes its nodes, or a change up to `end`.
     pub(super) fn is_behind(&self, end: Zxid, history: &ReferenceHistory) -> bool {
-        self.positions.iter().all(|at| self.changes(at.after, end, history).nth(at.read).is_some())
+        self.positions.iter().all(|at| self.changes(at.after, end, history).nth(at.read.len()).is_some())
     }
 
     /// Returns whether all `nodes` are as at `zxid`, and include each node that the client can find from the root.
@@ -109,24 +109,28 @@ impl SubtreeItems {
         true
     }
 
-    /// Returns the position after `shown`, if that is the change that is due at `position`.
+    /// Returns the position after `shown`, if that change is due at `position`. Within a transaction, only the changes of
+    /// one node have an order: a subtree is deleted in any order.
     fn advance(
         &self,
-        position: Position,
+        position: &Position,
         shown: &NodeChange,
         history: &ReferenceHistory,
     ) -> Option<Position> {
-        let mut rest = self.changes(position.after, shown.zxid, history).skip(position.read);
-        let due = rest.next().filter(|due| (due.zxid, &due.path) == (shown.zxid, &shown.path))?;
+        let changes: Vec<_> = self.changes(position.after, shown.zxid, history).collect();
+        changes.first().filter(|first| first.zxid == shown.zxid)?;
+        let mut unread = changes.iter().enumerate().filter(|(index, _)| !position.read.contains(index));
+        let (index, due) = unread.find(|(_, change)| change.path == shown.path)?;
         let is_right = match &shown.data {
             _ if matches!(due.kind, ChangeKind::Deleted { .. }) => shown.data.is_none(),
             // The history keeps only the last data that a transaction writes to a node.
             data if changes_again(due, history) => data.is_some(),
             data => *data == history.data(due.path.as_str(), due.zxid).map(|(data, _)| data),
         };
-        let next = match rest.next() {
-            None => Position { after: due.zxid, read: 0 },
-            Some(_) => Position { read: position.read + 1, ..position },
+        let read = [position.read.as_slice(), &[index]].concat();
+        let next = match read.len() == changes.len() {
+            true => Position { after: due.zxid, read: Vec::new() },
+            false => Position { after: position.after, read },
         };
         is_right.then_some(next)
     }
