@@ -113,6 +113,24 @@ pub(super) async fn votes_move(service: &Service) {
     }
 }
 
+/// Checks a replica that has just become ready in a calm world: it votes, or all voters run.
+pub(super) fn next_may_go(service: &Service, index: usize) {
+    let state = service.lock();
+    let (present, leader) =
+        (state.present(), state.foundings.serving().and_then(|cluster| state.leader_of(cluster)));
+    let voters =
+        leader.map_or(0, |(_, members)| members.members().filter(|(_, member)| member.voting).count());
+    drop(state);
+    let is_observer = present.iter().any(|(own, _, votes)| *own == index && !votes);
+    let missing = voters - present.iter().filter(|(.., votes)| *votes).count().min(voters);
+    if service.setup.is_calm && service.setup.replace_after.is_some() && is_observer && missing > 0 {
+        service.violated(
+            "NextMayGo",
+            &format!("replica {index} is ready as an observer, while {missing} voters are down"),
+        );
+    }
+}
+
 /// Checks that no replica is a member that has left.
 pub(super) fn leavers_stay_out(service: &Service) {
     let state = service.lock();

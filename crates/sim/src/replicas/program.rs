@@ -19,7 +19,7 @@ use quorate::{ReplicaError, Server, ServerBuilder, StartError, StopReason};
 
 use super::replica::{Order, Replica};
 use super::service::{DIR, Service};
-use super::{clients, foundings};
+use super::{clients, demands, foundings};
 use crate::CoveragePoint;
 
 /// How long `stop` may take.
@@ -143,6 +143,7 @@ impl Program {
             if is_ready && !was_ready {
                 self.service.note("ready", || self.name());
                 self.with(|replica| replica.process.is_ready = true);
+                demands::next_may_go(&self.service, self.index);
             }
             was_ready |= is_ready;
             world.sleep(if was_ready { SLOW_PROBE_PERIOD } else { self.service.setup.probe_period }).await;
