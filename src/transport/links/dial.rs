@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::frames::Stream;
 use super::greeting::ANSWER_LEN;
 use super::hello::{self, Hello};
+use super::lookup::Lookup;
 use super::outbox::Outbox;
 use super::tls::Tls;
 use super::traffic::exchange_frames;
@@ -34,6 +35,7 @@ pub(super) struct Dialler {
     address: watch::Receiver<String>,
     /// The configured address and the resolved address of the last successful connection.
     last_address: Option<(String, String)>,
+    lookup: Lookup,
 }
 
 impl Dialler {
@@ -44,7 +46,7 @@ impl Dialler {
         lane: Lane,
         address: watch::Receiver<String>,
     ) -> Self {
-        Self { shared, outbox, peer, lane, address, last_address: None }
+        Self { shared, outbox, peer, lane, address, last_address: None, lookup: Lookup::default() }
     }
 
     /// Runs until the peer is removed, or the future is dropped.
@@ -177,7 +179,9 @@ impl Dialler {
     async fn connect(&mut self) -> Result<Box<dyn Stream>, LinkError> {
         let limits = &self.shared.limits;
         let name = self.address.borrow_and_update().clone();
-        let lookup = self.shared.endpoint.network.resolve(&name);
+        let (network, wanted) = (Arc::clone(&self.shared.endpoint.network), name.clone());
+        let lookup =
+            self.lookup.resume_or(&name, FIRST_LOOKUP_TIMEOUT, async move { network.resolve(&wanted).await });
         let known = self.last_address.clone().filter(|(of, _)| *of == name).map(|(_, address)| address);
         let mut addresses =
             resolve(lookup, known, limits.connect).await.map_err(|error| cannot_connect(&name, &error))?;
@@ -190,7 +194,7 @@ impl Dialler {
         let stream = timeout(limits.handshake, introduce(self.shared.endpoint.tls.as_ref(), stream, hello))
             .await
             .unwrap_or(Err(LinkError::Timeout("the handshake")))?;
-        self.last_address = Some((name, address));
+        (self.last_address, self.lookup) = (Some((name, address)), Lookup::default());
         Ok(stream)
     }
 

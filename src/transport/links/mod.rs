@@ -17,6 +17,7 @@ mod guests;
 mod handshakes;
 pub(super) mod hello;
 mod ipv6;
+mod lookup;
 mod names;
 mod network;
 mod outbox;
