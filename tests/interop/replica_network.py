@@ -52,6 +52,8 @@ def isolate():
         else:
             print(f"The logs and the data are in {folder}", file=sys.stderr)
         sys.exit(status)
+    # The first process of a namespace ignores signals that it does not handle.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     home = Path(os.environ["FOLDER"])
     for name, text in [("hosts", ""), ("host.conf", "multi on\n"), ("nsswitch.conf", "hosts: files\n")]:
         if Path("/etc", name).exists():
@@ -120,7 +122,8 @@ class Writer(threading.Thread):
 
     def await_writes(self, count=20):
         goal = len(self.written) + count
-        until("writes are acknowledged", lambda: len(self.written) >= goal)
+        until("writes are acknowledged", lambda: len(self.written) >= goal or not self.is_alive())
+        assert self.is_alive(), f"the writer exits with {self.process.wait()}"
 
 
 class Network:
