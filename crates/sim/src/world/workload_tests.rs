@@ -9,6 +9,7 @@ fn worker(world: &World, rng: SeededRng) -> Worker {
         weak: world.weak(),
         process: world.process(),
         checker: world.inner().checker().clone(),
+        oracle: world.inner().oracle.clone(),
         registers: Registers::default(),
         rng,
         seen: Arc::default(),
