@@ -31,6 +31,8 @@ pub(super) struct Ending {
     alone_since: Option<Time>,
     /// The latest version of the members that includes this replica.
     listed_at: Option<Zxid>,
+    /// Whether the server was observed since the announcement. An earlier view may lack a change of the members.
+    has_fresh_view: bool,
     is_over: bool,
 }
 
@@ -38,7 +40,19 @@ impl Ending {
     pub(super) fn new(core: &mut Core, view: &View, departure: Departure) -> Self {
         announce(core, departure);
         let voters = voters(&view.members).collect();
-        Self { departure, began: core.now, voters, alone_since: None, listed_at: None, is_over: false }
+        Self {
+            departure,
+            began: core.now,
+            voters,
+            alone_since: None,
+            listed_at: None,
+            has_fresh_view: false,
+            is_over: false,
+        }
+    }
+
+    pub(super) const fn handle_view(&mut self) {
+        self.has_fresh_view = true;
     }
 
     pub(super) fn advance(&mut self, core: &mut Core, view: &View, serving_changed_at: Time) {
@@ -91,7 +105,7 @@ impl Ending {
         let is_hopeless = !view.is_serving
             && core.now.since(since) >= SEARCH_LIMIT
             && !others.any(|(_, member)| member.stays() && !votes(&view.members, member.server));
-        is_released || is_hopeless || !may_move_votes(core, own, view)
+        is_released || is_hopeless || self.has_fresh_view && !may_move_votes(core, own, view)
     }
 
     /// Returns whether this replica was a voter, and most votes have moved but may still return.
@@ -162,6 +176,41 @@ fn may_move_votes(core: &Core, own: &Membership, view: &View) -> bool {
     };
     let mut recent = core.contacts.all().filter(|contact| contact.is_recent(core.now));
     core.settings.replace_after.is_some()
-        && (view.members.values().any(|entry| !entry.votes)
+        && (view.members.values().chain(view.next.iter().flat_map(List::values)).any(|entry| !entry.votes)
             || recent.any(|contact| is_newcomer(&contact.report)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Settings;
+    use super::super::record::{Identity, Record, State};
+    use super::super::report::Entry;
+    use super::*;
+
+    #[test]
+    fn voter_stops_without_a_handover_only_on_a_view_from_after_the_signal() {
+        let (server, address) = (ServerId::new(1), "app-0:1".to_owned());
+        let members = List::from([(server, Entry { address: address.clone(), votes: true })]);
+        let (cluster, initial) = (ClusterId::new(1), members.clone());
+        let state = State::Member(Identity { cluster, server, initial, founding: None, needs_format: false });
+        let record = Record { state, ..Record::new(1, address.clone()) };
+        let settings = Settings {
+            address,
+            seeds: Vec::new(),
+            name: None,
+            zone: None,
+            voters: 1,
+            may_found: true,
+            replace_after: Some(Duration::from_secs(60)),
+            old_leases: None,
+        };
+        let mut core = Core::new(Time::ZERO, settings, &record, 1);
+        let view = View { is_serving: true, members, ..View::default() };
+        let mut ending = Ending::new(&mut core, &view, Departure::Stop);
+        ending.advance(&mut core, &view, Time::ZERO);
+        assert!(ending.is_waiting());
+        ending.handle_view();
+        ending.advance(&mut core, &view, Time::ZERO);
+        assert!(!ending.is_waiting());
+    }
 }

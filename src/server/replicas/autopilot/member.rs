@@ -99,6 +99,7 @@ impl Member {
         if let Some(leader) = &mut self.leader {
             leader.handle_view(core, view);
         }
+        self.ending.iter_mut().for_each(Ending::handle_view);
         self.offer_members(core);
         self.report_problems(core);
         self.log(core);
