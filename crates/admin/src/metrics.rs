@@ -77,7 +77,7 @@ fn gauges(facts: &Facts) -> Vec<Metric> {
         ),
         gauge(
             "other_ensemble_servers",
-            "Listed servers with the data of another ensemble",
+            "Listed servers or seeds with the data of another ensemble",
             foreign.sum::<usize>() as f64,
         ),
         gauge("quorum_size", "Voters of the ensemble, connected or not", voters as f64),
