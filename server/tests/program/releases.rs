@@ -96,6 +96,8 @@ async fn dump_is_loaded() {
         quorate_server::dump::load_from(&client, dump.as_bytes()).await.unwrap();
         let mut again = Vec::new();
         quorate_server::dump::dump_to(&client, &quorate::ZnodePath::root(), false, &mut again).await.unwrap();
+        // Only the command marks the first and the last line.
+        let dump = dump.replace(",\"first\":true", "").replace(",\"last\":true", "");
         let expected: Vec<_> = dump.lines().filter(|line| !line.contains("/ephemeral\"")).collect();
         assert_eq!(str::from_utf8(&again).unwrap().lines().collect::<Vec<_>>(), expected);
     }
