@@ -55,7 +55,13 @@ fn errors_panics_and_threads_fail_the_world() {
         pending().await
     };
     assert!(matches!(failure(panics), Failure::Panicked { what, .. } if what.contains("nobody awaits")));
-    let has_thread = || async { tokio::task::spawn_blocking(|| Ok(())).await.unwrap() };
+    let has_thread = || async {
+        // On a busy machine, the world could end before the thread has started.
+        let (started, has_started) = std::sync::mpsc::channel();
+        tokio::task::spawn_blocking(move || started.send(()));
+        has_started.recv().unwrap();
+        pending().await
+    };
     assert_eq!(failure(has_thread), Failure::ForeignWake);
 }
 
