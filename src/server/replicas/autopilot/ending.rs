@@ -168,7 +168,8 @@ fn announce(core: &mut Core, departure: Departure) {
     core.search.hurry();
 }
 
-/// Returns whether a vote could move to this replica or away from it. That needs a replica without a vote.
+/// Returns whether a vote could move to this replica or away from it. That needs a replica without a vote, or an even number of
+/// voters.
 fn may_move_votes(core: &Core, own: &Membership, view: &View) -> bool {
     let is_newcomer = |report: &Report| match report.member_of(own.cluster) {
         Some(member) => !votes(&view.members, member.server),
@@ -177,6 +178,7 @@ fn may_move_votes(core: &Core, own: &Membership, view: &View) -> bool {
     let mut recent = core.contacts.all().filter(|contact| contact.is_recent(core.now));
     core.settings.replace_after.is_some()
         && (view.members.values().chain(view.next.iter().flat_map(List::values)).any(|entry| !entry.votes)
+            || voters(&view.members).count().is_multiple_of(2)
             || recent.any(|contact| is_newcomer(&contact.report)))
 }
 

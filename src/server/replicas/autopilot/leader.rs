@@ -148,7 +148,7 @@ impl Leader {
             next_id: rules.next_id,
             admitted: admitted.clone().into_iter().collect(),
             voters: rules.voters,
-            released: self.released(core, view, &known, &next),
+            released: self.released(core, view, &known, &next, situation.is_tied(&next)),
             differing,
             too_few: (self.too_few.update(core.now, count < rules.voters) >= LASTING).then_some(count),
         };
@@ -281,13 +281,14 @@ impl Leader {
         }
     }
 
-    /// Returns the runs of the stopping replicas that have no vote and get none, or whose vote no replica can take.
+    /// Returns the runs of the stopping replicas that have no vote and get none, or that keep their vote.
     fn released(
         &self,
         core: &Core,
         view: &View,
         known: &BTreeMap<ServerId, Known<'_>>,
         next: &List,
+        is_tied: bool,
     ) -> BTreeSet<u64> {
         let goes = |server| known.get(server).is_some_and(|known| !known.member.stays());
         let heard = known.iter().filter(|(_, known)| known.is_recent).map(|(server, _)| server);
@@ -304,7 +305,7 @@ impl Leader {
                 .current()
                 .any(|it| it.is_recent(core.now) && it.report.awaits_id_of(self.cluster));
         let is_changing = view.next.is_some() || !voters(next).eq(voters(&view.members));
-        let can_hand_over = has_taker && core.settings.replace_after.is_some();
+        let can_hand_over = (has_taker || is_tied) && core.settings.replace_after.is_some();
         let keeps_vote = !is_changing && !can_hand_over;
         let is_released = |server: ServerId| {
             let mut lists = [&view.members, next].into_iter().chain(&view.next);

@@ -53,6 +53,7 @@ impl Situation {
         self.add_newcomers(&mut next);
         self.demote_surplus(&mut next);
         self.promote_observers(&mut next);
+        self.break_tie(&mut next);
         // If all voters leave at once, the leader stays until another member can take over.
         if let Some(entry) = self.members.get(&self.leader).filter(|_| voters(&next).next().is_none()) {
             next.insert(self.leader, entry.clone());
@@ -65,8 +66,10 @@ impl Situation {
         let is_claimed =
             self.staying.iter().any(|(other, address)| *other != server && *address == entry.address);
         let is_away = self.yielding.contains(&server) && !self.staying.contains_key(&server);
+        // A newcomer may be waiting for the address that the claimant has left.
+        let has_newcomer = self.staying.keys().any(|other| !self.members.contains_key(other));
         if entry.votes {
-            self.is_dead(server) && is_claimed
+            is_claimed && (self.is_dead(server) || is_away && has_newcomer)
         } else {
             self.is_dead(server) || is_away && is_claimed
         }
@@ -136,6 +139,20 @@ impl Situation {
             takers.remove(&taker);
             set_vote(next, taker, true);
         }
+    }
+
+    /// Takes the vote of a stopping voter although no observer gets it, if the others are a quorum only then.
+    fn break_tie(&self, next: &mut List) {
+        let stops = |server: &ServerId| self.stopping.contains(server) && self.yielding.contains(server);
+        let giver = voters(next).find(stops);
+        if let Some(giver) = giver.filter(|_| self.is_tied(next)) {
+            set_vote(next, giver, false);
+        }
+    }
+
+    /// Returns whether exactly half of the voters stay.
+    pub(super) fn is_tied(&self, list: &List) -> bool {
+        2 * voters(list).filter(|server| self.can_vote(*server)).count() == voters(list).count()
     }
 
     fn with_votes_at_home(&self, mut next: List) -> List {
@@ -272,6 +289,26 @@ mod tests {
     fn overdue_voter_gives_up_the_address_that_another_member_has_now() {
         let reused = Situation { overdue: ids(&[3]), ..situation("1A 2B 3C", &[1, 2, 4], "2c 4b") };
         assert_eq!(plan(&reused), list("1A 2C 4b"));
+    }
+
+    #[test]
+    fn absent_voter_gives_up_its_address_early_if_that_admits_a_newcomer() {
+        let absent =
+            |staying| plan(&Situation { yielding: ids(&[3]), ..situation("1A 2B 3C", &[1, 2, 4], staying) });
+        assert_eq!(absent("2c"), list("1A 2B 3C"));
+        assert_eq!(absent("2c 4b"), list("1A 2C 4b"));
+    }
+
+    #[test]
+    fn stopping_voter_gives_up_its_vote_if_the_others_are_a_quorum_only_then() {
+        let stopping = |members, stopping| {
+            let all = situation(members, &[1, 2, 3], "");
+            plan(&Situation { stopping: ids(stopping), yielding: ids(stopping), ..all })
+        };
+        assert_eq!(stopping("1A 2B", &[1]), list("1a 2B"));
+        assert_eq!(stopping("1A 2B", &[1, 2]), list("1A 2B"));
+        assert_eq!(stopping("1A 2B 3C", &[1]), list("1A 2B 3C"));
+        assert_eq!(stopping("1A 2B 3C", &[1, 2]), list("1A 2B 3C"));
     }
 
     #[test]
