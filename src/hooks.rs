@@ -6,12 +6,13 @@ use bytes::Bytes;
 
 use crate::backup::{self, BackupError, FoundingOptions};
 use crate::codec::CodecError;
+use crate::consensus::{Consensus, ConsensusMessage, Content};
 use crate::election::Election;
 use crate::node::{Connection, Node, Requests};
-use crate::peer::{self, PeerConfig};
+use crate::peer::{self, Message, PeerConfig};
 use crate::storage::fs::FileSystem;
 use crate::storage::{self, FileStorageOptions};
-use crate::types::{SessionId, Time, VersionRange};
+use crate::types::{SessionId, Time, VersionRange, Zxid};
 use crate::zab::Zab;
 
 pub use crate::load::Pacer;
@@ -50,6 +51,23 @@ pub fn set_feature_levels(config: &mut PeerConfig, supported: VersionRange, intr
 /// Makes a server audit each call of its machines, and run their tasks on its own thread.
 pub fn simulate_machines(config: &mut PeerConfig) {
     config.machines.is_simulated = true;
+}
+
+/// Returns the ZAB of a `Consensus` that has read its storage.
+#[must_use]
+pub fn zab_of(consensus: &Consensus) -> Option<&Zab> {
+    consensus.zab()
+}
+
+/// Returns the message that a peer would send in the place of this one.
+#[must_use]
+pub fn as_peer_message(message: ConsensusMessage) -> Message {
+    match message.0 {
+        Content::Vote { ensemble, notification } => {
+            Message::Election { ensemble, members: Zxid::ZERO, notification }
+        }
+        Content::Zab(message) => Message::Zab(message),
+    }
 }
 
 /// Like [`restore_with`](backup::restore_with), for a backup in memory.

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use super::queued_call::{CallOutcome, Operation};
 use super::{Call, Client, ClientError, Watched};
 
-use crate::machine::{Machine, encoding, node_of};
+use crate::machine::{Machine, encoding, node_of, request_for};
 use crate::peer::{Answer, ReadLevel, Request};
 use crate::types::{
     Condition, Conditions, ErrorCode, ExpectedVersion, Query, RequestPath, Write, WriteResult, Zxid,
@@ -60,6 +60,25 @@ impl<M: Machine> MachineClient<M> {
     /// Sends a query to the client's server, and returns its answer. Needs READ permission for the machine's [node](Self::node).
     pub fn query(&self, query: M::Query) -> SendQuery<M> {
         SendQuery { machine: self.clone(), query: encode(&query), level: ReadLevel::Session }
+    }
+
+    /// Asks for this type's [version](Machine::VERSION) of a machine that the servers [hold](crate::machine::Machines::holding), and
+    /// waits until it is in effect. That needs all members to have it. Needs CREATE permission for the machine's
+    /// [node](Self::node), where the request stays as a child with the version as its name.
+    pub fn upgrade(&self) -> Call<()> {
+        let node = self.node.clone();
+        Call::composed(&self.client, move |client| async move {
+            match client.create(request_for(node.as_str(), M::VERSION), "").await {
+                Err(error) if !error.is(ErrorCode::NodeExists) => return Err(error),
+                _ => {}
+            }
+            // A watch would fire for every command.
+            while client.exists(node.clone()).await?.ok_or(ErrorCode::NoMachine)?.version < M::VERSION.into()
+            {
+                pause(&client).await;
+            }
+            Ok(())
+        })
     }
 
     /// Returns the path of the machine's node. Its ACL protects the machine, its data version is the machine's
@@ -161,8 +180,12 @@ impl<M: Machine> IntoFuture for SendQuery<M> {
     }
 }
 
-fn encode(value: &impl Serialize) -> Result<Bytes, ClientError> {
-    encoding::encode_checked(value).map(Bytes::from).map_err(ClientError::Unencodable)
+fn encode(value: &(impl Serialize + DeserializeOwned)) -> Result<Bytes, ClientError> {
+    encoding::encode_request(value).map(Bytes::from).map_err(ClientError::Unencodable)
+}
+
+async fn pause(client: &Client) {
+    client.clock().sleep_until(client.clock().now().time + RETRY_DELAY).await;
 }
 
 /// Sends a command or a query, and again once the machine is in effect if it is not yet. Returns the decoded result.
@@ -184,9 +207,7 @@ async fn call_when_ready<T: DeserializeOwned>(
             Err(error) if error.is(ErrorCode::MachineNotReady) => {
                 match client.exists(node.clone()).watch().await? {
                     Watched { value: None, watch } => drop(watch.await?),
-                    Watched { value: Some(_), .. } => {
-                        client.clock().sleep_until(client.clock().now().time + RETRY_DELAY).await
-                    }
+                    Watched { value: Some(_), .. } => pause(client).await,
                 }
             }
             Err(error) => return Err(error),

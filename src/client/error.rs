@@ -66,11 +66,14 @@ pub enum ClientError {
     /// The server's answer does not fit the request. If the request was a write, it was executed.
     #[error("the server's answer does not fit the request; client and server must have the same version")]
     UnexpectedAnswer,
-    /// The `Serialize` of a command or query has failed. Nothing was sent.
+    /// A command or query would not arrive as the same value. Nothing was sent.
     #[error("the request cannot be encoded: {0}")]
     Unencodable(String),
-    /// The reply or answer of a machine does not have the caller's type. If the request was a command, it was executed.
-    #[error("the machine's result cannot be decoded ({0}); use the types of the version that is in effect")]
+    /// The reply or answer of a machine does not have the caller's type, or would not arrive as the same value. If the request was a
+    /// command, it was executed.
+    #[error(
+        "the machine's result cannot be decoded ({0}); use the server's types, and check that serde can read them"
+    )]
     UndecodableReply(String),
 }
 

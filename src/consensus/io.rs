@@ -98,10 +98,10 @@ pub enum ConsensusOutput {
 
 /// A message between the servers. Encode it with serde, for example by [`codec::encode_frame`](crate::codec::encode_frame).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct ConsensusMessage(pub(super) Content);
+pub struct ConsensusMessage(pub(crate) Content);
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) enum Content {
+pub(crate) enum Content {
     Vote { ensemble: Option<EnsembleId>, notification: Notification },
     Zab(ZabMessage),
 }

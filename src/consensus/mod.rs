@@ -32,12 +32,13 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use crate::types::{Now, Recovered, ServerId, Time, VoterList};
-use crate::zab::MAX_PAYLOAD_LEN;
+use crate::zab::{MAX_PAYLOAD_LEN, Zab};
 
 use loading::Loading;
 use running::Running;
 
 pub(crate) use founding::other_voters;
+pub(crate) use io::Content;
 pub(crate) use protocol::{Fatal, Notice, Protocol, ProtocolConfig};
 
 pub use config::ConsensusConfig;
@@ -180,6 +181,10 @@ impl Consensus {
     #[must_use]
     pub fn problems(&self, now: Now) -> Vec<EnsembleProblem> {
         self.running().and_then(|running| running.protocol.founding_problem(now.time)).into_iter().collect()
+    }
+
+    pub(crate) fn zab(&self) -> Option<&Zab> {
+        Some(&self.running()?.protocol.zab)
     }
 
     fn running(&self) -> Option<&Running> {

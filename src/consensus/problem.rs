@@ -3,7 +3,7 @@ use thiserror::Error;
 use crate::election::Servers;
 use crate::types::{ServerId, Zxid};
 
-/// A lasting condition that only an operator can end. Nothing was changed because of it.
+/// A condition that an operator should look at, and usually has to end. Nothing was changed because of it.
 ///
 /// The text says what to do. Each advice is safe even if it is followed on all servers at once.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
@@ -103,5 +103,56 @@ pub enum EnsembleProblem {
         voters: usize,
         /// How many members have a link to the leader, with the leader itself.
         present: usize,
+    },
+    /// The state of a machine cannot be cloned, encoded or read back. The server continues without snapshots.
+    #[error(
+        "the state of the machine {name:?} cannot be saved: {cause:?}. The server continues, but takes no snapshots, so its log \
+         grows{}. Correct the program and roll it out; the next snapshot then follows by itself",
+        .free_bytes.map(|bytes| format!(" ({} MiB of the disk are free)", bytes >> 20)).unwrap_or_default()
+    )]
+    #[non_exhaustive]
+    MachineNotSaved {
+        /// The name of the machine.
+        name: String,
+        /// The error of serde, or the message of the panic.
+        cause: String,
+        /// The free space of the storage in bytes, if it is known.
+        free_bytes: Option<u64>,
+    },
+    /// The `Default` of a new machine has panicked, or the conversion to its next type. Only the leader reports this.
+    #[error(
+        "version {version} of the machine {name:?} does not take effect, because its state cannot be created or converted: \
+         {cause:?}. Nothing was changed. Roll out a corrected program, or the one before"
+    )]
+    #[non_exhaustive]
+    VersionFails {
+        /// The name of the machine.
+        name: String,
+        /// The version that does not take effect.
+        version: u16,
+        /// The message of the panic.
+        cause: String,
+    },
+    /// Within the last minute, this server has found that its replies differ from those of the others.
+    #[error(
+        "replies of the machines {names:?} differ between this server and others. That is harmless in the rollout of a changed \
+         text, and the servers compare their states to make sure. If it lasts, sort the collections in the replies, and check \
+         that `apply` is deterministic"
+    )]
+    #[non_exhaustive]
+    RepliesDiffer {
+        /// The names of the machines.
+        names: Vec<String>,
+    },
+    /// This server's machines differ from those of a quorum with another release. It continues without snapshots.
+    #[error(
+        "since {zxid}, the machines of this server differ from those of a quorum that runs another release. It continues, but \
+         takes no snapshots. If the new release has changed `apply` without a branch on the version, go back to the one \
+         before. If it has only changed replies or the fields of the state, complete the rollout"
+    )]
+    #[non_exhaustive]
+    MachinesDiffer {
+        /// The zxid at which that was first found.
+        zxid: Zxid,
     },
 }

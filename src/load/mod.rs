@@ -88,6 +88,10 @@ impl<T> Window<T> {
         Some(popped)
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
+        self.items.iter().map(|(item, _)| item)
+    }
+
     pub(crate) fn first(&self) -> Option<&T> {
         self.items.front().map(|(item, _)| item)
     }

@@ -20,8 +20,11 @@ pub enum MachineError {
     },
     /// The machine panicked while it handled a transaction. That repeats at every start.
     #[error(
-        "the machine {name:?} panicked at {zxid} on {input}: {message:?}. Start a corrected program, or stop all servers and \
-         run `quorate skip DIRECTORY {zxid}` for each"
+        "the machine {name:?} panicked at {zxid} on {input}: {message:?}. Start a corrected program. If all servers have \
+         stopped here, you can instead start all with `skip_commands(Zxid::from_u64({:#x})..=Zxid::from_u64({:#x}))`; use the \
+         largest end that any of them names",
+        .zxid.as_u64(),
+        .last.as_u64()
     )]
     #[non_exhaustive]
     Panicked {
@@ -33,8 +36,11 @@ pub enum MachineError {
         input: String,
         /// The message of the panic.
         message: String,
+        /// The end of this server's log.
+        last: Zxid,
     },
-    /// The state cannot be copied, encoded, decoded again, or converted to its next version.
+    /// The program cannot decode a saved state, or make a conversion that has worked for the leader. In the simulator, also a state
+    /// that cannot be saved.
     #[error(
         "the state of the machine {name:?} at {zxid} cannot be {action}: {cause:?}. Start a corrected program"
     )]
@@ -52,8 +58,9 @@ pub enum MachineError {
     /// This server's state differs from that of a quorum, and the ensemble has these machines.
     #[error(
         "the state of this server at {zxid} differs from that of a quorum. Check that the machines {names:?} use no clock, no \
-         random numbers and no order of a HashMap, that they serialize all fields, and that all servers run the same code for \
-         them. Then move this server's data away: it gets the quorum's"
+         random numbers and no order of a HashMap, that they serialize all fields, and that a changed `apply` branches on the \
+         version in its `Context`. If a new program is at fault, start the one before. Otherwise move this server's data away: it \
+         gets the quorum's"
     )]
     #[non_exhaustive]
     Diverged {
@@ -75,4 +82,23 @@ pub enum MachineError {
         /// What the copies had in common.
         cause: &'static str,
     },
+    /// The program cannot decode all of a committed command.
+    #[error(
+        "this program is too old for the machine {name:?}: it does not understand {input} at {zxid}. Nothing was changed. \
+         Start the program that the other servers run. If this one is newer, give its command back the variant or field that \
+         it has lost"
+    )]
+    #[non_exhaustive]
+    NotUnderstood {
+        /// The name of the machine.
+        name: String,
+        /// The transaction.
+        zxid: Zxid,
+        /// The bytes of the command.
+        input: String,
+    },
+}
+
+pub(super) fn failed(name: &str, zxid: Zxid, action: &'static str) -> impl Fn(String) -> MachineError {
+    move |cause| MachineError::State { name: name.to_owned(), zxid, action, cause }
 }

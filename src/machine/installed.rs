@@ -1,23 +1,24 @@
 //! The machines that are in effect.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fmt;
-use std::panic::AssertUnwindSafe;
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
-use crate::load::limits::{CALL_COST, REPLY_PER_UNIT, SLOW_REQUEST, WORK_PER_MICROSECOND};
-use crate::types::{Encoded, ErrorCode, SessionId, WallTime, Zxid, pop_front_if};
+use serde::{Deserialize, Serialize};
 
-use super::audit::audit;
+use crate::types::{ErrorCode, SessionId, WallTime, Zxid};
+
+use super::encoding::on_large_stack;
+use super::error::failed;
 use super::fingerprint::{chain, fingerprint};
-use super::instance::{Call, Decoded, Failure, Instance, Outcome};
+use super::instance::{Call, Decoded, Outcome, Rules};
+use super::program::Step;
+use super::slot::{Caller, Slot};
 use super::{Context, MachineError, MachineStatus, Machines};
 
 /// The machines that are in effect, as part of the replicated state.
 #[derive(Debug, Default)]
 pub(crate) struct Installed {
-    pub(super) program: Machines,
+    pub(super) registry: Machines,
     pub(super) slots: BTreeMap<Box<str>, Slot>,
     /// The size of the machines in the last snapshot, in bytes.
     pub(super) saved_len: u64,
@@ -25,49 +26,62 @@ pub(crate) struct Installed {
     work_done: u64,
 }
 
-/// A state that a task may be cloning. A change at that time clones it too.
-pub(super) type SharedState = Arc<AssertUnwindSafe<Box<dyn Instance>>>;
-
-/// A machine in effect.
-pub(super) struct Slot {
-    pub(super) version: u16,
-    /// A server stops after a panic, so it never uses a state that the panic has left broken.
-    pub(super) state: SharedState,
-    /// A running hash of the versions and replies.
-    pub(super) history: u64,
-    /// The open sessions that have sent a command.
-    pub(super) sessions: BTreeSet<SessionId>,
-    pub(super) status: MachineStatus,
-    /// Whether there was a query, and the last one was quick.
-    has_quick_queries: bool,
-    /// The commands that this server has proposed, as it decoded them for the check.
-    decoded: VecDeque<(Zxid, Decoded)>,
+/// What servers compare of one machine.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct MachineDigest {
+    pub(crate) name: Box<str>,
+    /// The hash of its versions and replies.
+    pub(crate) replies: u64,
+    /// The hash of its state, without any order. `None` if it was not asked for, or the state cannot be hashed.
+    pub(crate) state: Option<u64>,
+    /// The highest version that the server's program has.
+    pub(crate) newest_version: u16,
 }
 
 impl Installed {
     pub(crate) fn new(program: &Machines) -> Self {
-        Self { program: program.clone(), ..Self::default() }
+        Self { registry: program.clone(), ..Self::default() }
     }
 
-    /// Puts a version of a machine into effect.
-    pub(crate) fn install(&mut self, name: &str, version: u16, zxid: Zxid) -> Result<(), MachineError> {
+    /// Puts a version of a machine into effect. `keeps_type` is whether the leader has found that to be a [`Step::Continue`].
+    pub(crate) fn install(
+        &mut self,
+        name: &str,
+        version: u16,
+        keeps_type: bool,
+        zxid: Zxid,
+    ) -> Result<(), MachineError> {
         let before = self.version(name);
-        let definition =
-            self.program.find(name, version).filter(|new| before.is_none() || new.offer.upgrades == before);
-        let definition =
-            definition.ok_or_else(|| MachineError::Missing { name: name.to_owned(), version })?;
-        let (state, history, sessions, status) = match self.slots.remove(name) {
-            Some(Slot { state, history, sessions, status, .. }) => {
-                let state = Arc::try_unwrap(state).map_or_else(|shared| shared.copy(), |state| Ok(state.0));
-                (Some(state.map_err(failed(name, zxid, "cloned"))?), history, sessions, status)
-            }
-            None => (None, fingerprint(name).unwrap_or_default(), BTreeSet::new(), MachineStatus::default()),
+        let missing = |version| MachineError::Missing { name: name.to_owned(), version };
+        let step = self.registry.program.step(name, before, version);
+        let (Some(step), Some(definition)) = (step, self.registry.find(name, version)) else {
+            return Err(missing(version));
         };
-        let state = (definition.begin)(state).map_err(failed(name, zxid, "created or upgraded"))?;
-        let history = chain(history, version.into());
-        let slot = Slot::new(version, Arc::new(AssertUnwindSafe(state)), history, sessions);
-        self.slots.insert(name.into(), Slot { status, ..slot });
+        if keeps_type != (step == Step::Continue) {
+            return Err(missing(before.filter(|_| !keeps_type).unwrap_or(version)));
+        }
+        let begin = |old| {
+            on_large_stack(|| (definition.begin)(old)).map_err(failed(name, zxid, "created or upgraded"))
+        };
+        let mut slot = match self.slots.remove(name) {
+            Some(slot) if keeps_type => Slot { version, ..slot },
+            Some(Slot { state, history, sessions, status, .. }) => {
+                let state = Arc::try_unwrap(state)
+                    .map_or_else(|shared| on_large_stack(|| shared.copy()), |state| Ok(state.0));
+                let state = begin(Some(state.map_err(failed(name, zxid, "cloned"))?))?;
+                Slot { history, sessions, status, ..Slot::new(version, state, 0, &self.registry) }
+            }
+            None => Slot::new(version, begin(None)?, fingerprint(name).unwrap_or_default(), &self.registry),
+        };
+        slot.history.add(version.into());
+        self.slots.insert(name.into(), slot);
         Ok(())
+    }
+
+    pub(crate) fn remove(&mut self, name: &str) {
+        let slot = self.slots.remove(name);
+        on_large_stack(|| drop(slot));
+        self.saved_len *= u64::from(!self.is_empty());
     }
 
     /// Keeps the command that is proposed at `zxid`, so that it need not be decoded again.
@@ -87,12 +101,14 @@ impl Installed {
         &mut self,
         name: &str,
         command: &[u8],
+        rules: Rules,
         at: &Context,
     ) -> Result<Outcome, MachineError> {
         let Some(slot) = self.slots.get_mut(name) else { return Ok(Err(ErrorCode::NoMachine)) };
         slot.sessions.insert(at.session);
         slot.status.commands += 1;
-        slot.change(name, Call::Command(command), at, &self.program, &mut self.work_done)
+        let caller = Caller { name, program: &self.registry, work_done: &mut self.work_done };
+        slot.change(caller, Call::Command(command, rules), at)
     }
 
     /// Passes the end of a session to the machines to which it has sent a command. Returns their names and versions.
@@ -100,8 +116,8 @@ impl Installed {
         let mut called = Vec::new();
         for (name, slot) in &mut self.slots {
             if slot.sessions.remove(&at.session) {
-                let _no_reply =
-                    slot.change(name, Call::SessionEnded, at, &self.program, &mut self.work_done)?;
+                let caller = Caller { name, program: &self.registry, work_done: &mut self.work_done };
+                let _no_reply = slot.change(caller, Call::SessionEnded, at)?;
                 called.push((name.clone(), slot.version));
             }
         }
@@ -111,12 +127,8 @@ impl Installed {
     /// Answers a query. `zxid` is that of the state.
     pub(crate) fn query(&mut self, name: &str, query: &[u8], zxid: Zxid) -> Result<Outcome, MachineError> {
         let Some(slot) = self.slots.get_mut(name) else { return Ok(Err(self.absence(name))) };
-        let at = Context::new(zxid, SessionId::NONE, WallTime::default());
-        let (outcome, took) = slot.call(name, Call::Query(query), &at, &self.program, &mut self.work_done)?;
-        slot.has_quick_queries = took < SLOW_REQUEST;
-        slot.status.queries += 1;
-        slot.status.longest_query = slot.status.longest_query.max(took);
-        Ok(outcome.unwrap_or(Err(ErrorCode::QueryPanicked)))
+        let caller = Caller { name, program: &self.registry, work_done: &mut self.work_done };
+        slot.query(caller, query, &Context::new(zxid, SessionId::NONE, WallTime::default()))
     }
 
     /// Returns whether the next query of this machine is likely to be quick.
@@ -126,30 +138,46 @@ impl Installed {
 
     /// Returns the refusal for a machine that is not in effect.
     pub(crate) fn absence(&self, name: &str) -> ErrorCode {
-        let is_known = self.program.offers().any(|offer| *offer.name == *name);
-        if is_known { ErrorCode::MachineNotReady } else { ErrorCode::NoMachine }
+        let is_awaited = self.newest_version(name).is_some() && !self.registry.program.removes(name);
+        if is_awaited { ErrorCode::MachineNotReady } else { ErrorCode::NoMachine }
     }
 
     pub(crate) fn version(&self, name: &str) -> Option<u16> {
         self.slots.get(name).map(|slot| slot.version)
     }
 
-    pub(crate) fn names(&self) -> Vec<String> {
-        self.slots.keys().map(ToString::to_string).collect()
-    }
-
     pub(crate) fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }
 
-    /// Returns whether the machines did not get the transaction at `zxid`.
+    /// Returns whether the machines may not have got the transaction at `zxid`.
     pub(crate) fn skips(&self, zxid: Zxid) -> bool {
-        self.program.skips(zxid)
+        self.registry.may_skip(zxid)
     }
 
     /// Returns a digest of the versions and replies; 0 without machines.
     pub(crate) fn digest(&self) -> u64 {
-        self.slots.values().fold(0, |sum, slot| sum.wrapping_add(slot.history))
+        self.slots.values().fold(0, |sum, slot| sum.wrapping_add(slot.history.hash()))
+    }
+
+    /// Returns a digest of the states if they are simulated, and there are any.
+    pub(crate) fn simulated_digest(&self) -> Option<u64> {
+        let contents = self.slots.values().map(|slot| slot.content);
+        (self.registry.is_simulated && !self.is_empty()).then(|| contents.fold(0, chain))
+    }
+
+    /// Returns the digest of each machine without its state, in the order of the names.
+    pub(crate) fn digests(&self) -> Vec<MachineDigest> {
+        let digest = |name: &str, slot: &Slot| {
+            let newest_version = self.newest_version(name).unwrap_or(slot.version);
+            MachineDigest { name: name.into(), replies: slot.history.hash(), state: None, newest_version }
+        };
+        self.slots.iter().map(|(name, slot)| digest(name, slot)).collect()
+    }
+
+    /// Continues with the hash of replies that a quorum had for this machine at `zxid`, where it was [frozen](Self::freeze).
+    pub(crate) fn adopt_replies(&mut self, name: &str, zxid: Zxid, replies: u64) {
+        self.slots.get_mut(name).into_iter().for_each(|slot| slot.history.adopt(zxid, replies));
     }
 
     pub(crate) fn saved_len(&self) -> u64 {
@@ -160,109 +188,31 @@ impl Installed {
         self.work_done
     }
 
-    /// Returns the status of each machine that the program has.
-    pub(crate) fn statuses(&self) -> Vec<MachineStatus> {
-        let mut newest = BTreeMap::new();
-        for offer in self.program.offers() {
-            let version = newest.entry(&offer.name).or_insert(offer.version);
-            *version = offer.version.max(*version);
-        }
+    /// Returns the status of each machine that the program has. `has_older_entries` is whether the log begins before the last
+    /// change of a version.
+    pub(crate) fn statuses(&self, has_older_entries: bool) -> Vec<MachineStatus> {
+        let names = self.registry.program.offers.iter().map(|offer| &*offer.name);
+        let newest: BTreeMap<_, _> =
+            names.filter_map(|name| Some((name, self.newest_version(name)?))).collect();
         let status = |name: &str, newest_version| {
             let counts = self.slots.get(name).map(|slot| slot.status.clone()).unwrap_or_default();
-            MachineStatus { name: name.to_string(), version: self.version(name), newest_version, ..counts }
+            let version = self.version(name);
+            let lowest = self.registry.program.offers_of(name).map(|offer| offer.version).fold(1, u16::min);
+            let oldest_version = if has_older_entries { Some(lowest) } else { version };
+            let is_removed = version.is_none() && self.registry.program.removes(name);
+            MachineStatus {
+                name: name.to_owned(),
+                version,
+                newest_version,
+                oldest_version,
+                is_removed,
+                ..counts
+            }
         };
         newest.into_iter().map(|(name, version)| status(name, version)).collect()
     }
-}
 
-impl Slot {
-    pub(super) fn new(version: u16, state: SharedState, history: u64, sessions: BTreeSet<SessionId>) -> Self {
-        let (status, decoded) = Default::default();
-        Self { version, state, history, sessions, status, has_quick_queries: false, decoded }
+    fn newest_version(&self, name: &str) -> Option<u16> {
+        self.registry.program.offers_of(name).map(|offer| offer.version).max()
     }
-
-    /// Removes and returns the decoded command at `zxid`. Drops earlier ones, which were skipped.
-    fn take_decoded(&mut self, zxid: Zxid) -> Option<Decoded> {
-        let mut due = std::iter::from_fn(|| pop_front_if(&mut self.decoded, |(at, _)| *at <= zxid));
-        due.find_map(|(at, command)| (at == zxid).then_some(command))
-    }
-
-    /// Runs a call that may change the state, and adds its reply to the history.
-    fn change(
-        &mut self,
-        name: &str,
-        call: Call<'_>,
-        at: &Context,
-        program: &Machines,
-        work_done: &mut u64,
-    ) -> Result<Outcome, MachineError> {
-        let (outcome, took) = if program.skips(at.zxid) {
-            (Ok(Err(ErrorCode::CommandSkipped)), Duration::ZERO)
-        } else {
-            self.call(name, call, at, program, work_done)?
-        };
-        self.status.longest_apply = self.status.longest_apply.max(took);
-        let outcome = outcome.map_err(|message| {
-            let input = self.state.describe(call, at);
-            MachineError::Panicked { name: name.to_owned(), zxid: at.zxid, input, message }
-        })?;
-        let hash = outcome.as_ref().map_or_else(|code| *code as u64, |Encoded { hash, .. }| *hash);
-        self.history = chain(self.history, hash);
-        if program.is_simulated {
-            // So the simulator compares the whole states after each command.
-            let state = self.state.fingerprint().map_err(failed(name, at.zxid, "encoded"))?;
-            self.history = chain(self.history, state);
-        }
-        Ok(outcome)
-    }
-
-    /// Runs a call. Returns its outcome or its panic, and how long it took.
-    fn call(
-        &mut self,
-        name: &str,
-        call: Call<'_>,
-        at: &Context,
-        program: &Machines,
-        work_done: &mut u64,
-    ) -> Result<(Result<Outcome, Failure>, Duration), MachineError> {
-        if program.is_simulated
-            && let Some(cause) =
-                audit(&***self.state, call, at).map_err(failed(name, at.zxid, "encoded and decoded"))?
-        {
-            let input = self.state.describe(call, at);
-            return Err(MachineError::NotDeterministic {
-                name: name.to_owned(),
-                zxid: at.zxid,
-                input,
-                cause,
-            });
-        }
-        let decoded = self.take_decoded(at.zxid);
-        let (outcome, took) = program.timed(|| match (call, Arc::get_mut(&mut self.state)) {
-            (Call::Query(query), _) => self.state.answer(query),
-            (_, Some(state)) => state.call(call, decoded, at),
-            (_, None) => {
-                let mut copy = self.state.copy()?;
-                let outcome = copy.call(call, decoded, at);
-                self.state = Arc::new(AssertUnwindSafe(copy));
-                outcome
-            }
-        });
-        self.status.slow_calls += u64::from(took >= MachineStatus::SLOW);
-        let len = if let Ok(Ok(reply)) = &outcome { reply.bytes.len() } else { 0 };
-        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        *work_done +=
-            (CALL_COST + len as u64 / REPLY_PER_UNIT).max(micros.saturating_mul(WORK_PER_MICROSECOND));
-        Ok((outcome, took))
-    }
-}
-
-impl fmt::Debug for Slot {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Slot").field("version", &self.version).finish_non_exhaustive()
-    }
-}
-
-pub(super) fn failed(name: &str, zxid: Zxid, action: &'static str) -> impl Fn(Failure) -> MachineError {
-    move |cause| MachineError::State { name: name.to_owned(), zxid, action, cause }
 }

@@ -4,18 +4,49 @@ use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use crate::types::{Encoded, ErrorCode};
 
+use super::encoding::{self, Inspected};
 use super::fingerprint::fingerprint;
-use super::{Context, MAX_REPLY_LEN, Machine, encoding};
+use super::{Context, MAX_REPLY_LEN, Machine};
 
 /// What a machine is called with.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Call<'a> {
-    Command(&'a [u8]),
+    Command(&'a [u8], Rules),
     SessionEnded,
     Query(&'a [u8]),
+}
+
+/// How a logged command is executed. Its leader decides that, so the command has the same effect in every later release.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Rules {
+    /// As in the release 2cae4a54: unknown fields are dropped, and a command that cannot be decoded has no effect.
+    Lenient,
+    /// A server that cannot decode all of the command stops.
+    Whole,
+    /// Like `Whole`, and a reply may be one that the release 2cae4a54 refuses, and so leaves out of its digest.
+    AnyReply,
+}
+
+impl Rules {
+    /// Returns the version in the command's transaction. The release 2cae4a54 has a positive one there, and does not read it.
+    pub(crate) const fn to_version(self) -> i32 {
+        match self {
+            Self::Lenient => 1,
+            Self::Whole => -2,
+            Self::AnyReply => -3,
+        }
+    }
+
+    pub(crate) fn from_version(version: i32) -> Self {
+        [Self::Whole, Self::AnyReply]
+            .into_iter()
+            .find(|it| it.to_version() == version)
+            .unwrap_or(Self::Lenient)
+    }
 }
 
 /// The reply or answer of a call, or why there is none.
@@ -27,6 +58,15 @@ pub(super) type Failure = String;
 /// A command that is decoded already.
 pub(crate) struct Decoded(AssertUnwindSafe<Box<dyn Any + Send>>);
 
+/// The hashes of a value.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Hashes {
+    /// Ignores the order of all collections.
+    pub(super) content: u64,
+    /// Ignores only the order of maps and of std's sets. Nested options have none.
+    pub(super) fingerprint: Option<u64>,
+}
+
 pub(super) trait Instance: Any + Send + Sync {
     /// Runs a call. A command is decoded, unless `decoded` has it.
     fn call(&mut self, call: Call<'_>, decoded: Option<Decoded>, at: &Context) -> Result<Outcome, Failure>;
@@ -35,12 +75,19 @@ pub(super) trait Instance: Any + Send + Sync {
 
     fn copy(&self) -> Result<Box<dyn Instance>, Failure>;
 
-    fn encode(&self) -> Result<Vec<u8>, Failure>;
+    /// Returns the hashes of the state, and bytes from which it comes back.
+    fn encode(&self) -> Result<(Hashes, Result<Vec<u8>, Failure>), Failure>;
 
     /// Decodes another state of this type.
     fn decode(&self, bytes: &[u8]) -> Result<Box<dyn Instance>, Failure>;
 
-    fn fingerprint(&self) -> Result<u64, Failure>;
+    fn hashes(&self) -> Result<Hashes, Failure>;
+
+    /// Decodes a reply, and returns its hashes.
+    fn hashes_of_reply(&self, bytes: &[u8]) -> Option<Hashes>;
+
+    /// Returns whether recursion over the state needs a large stack.
+    fn is_deep(&self) -> bool;
 
     /// Describes a call, for a message.
     fn describe(&self, call: Call<'_>, at: &Context) -> String;
@@ -58,31 +105,52 @@ pub(super) fn decode_state<M: Machine>(bytes: &[u8]) -> Result<Box<dyn Instance>
     Ok(Box::new(guarded(|| encoding::decode::<M>(bytes))??))
 }
 
-/// Decodes a client's command. Returns `None` if it is not one of this machine.
+/// Decodes a client's command. Returns `None` if it is not wholly one of this machine.
 pub(super) fn decode_command<M: Machine>(bytes: &[u8]) -> Option<Decoded> {
-    let command = guarded(|| encoding::decode_untrusted::<M::Command>(bytes)).ok()??;
+    let command = guarded(|| encoding::decode_whole::<M::Command>(bytes)).ok()??;
     Some(Decoded(AssertUnwindSafe(Box::new(command))))
 }
 
-fn encode_reply(reply: &impl Serialize) -> Outcome {
-    let bytes = encoding::encode(reply).ok().filter(|bytes| bytes.len() <= MAX_REPLY_LEN);
-    let (bytes, hash) = bytes.zip(fingerprint(reply).ok()).ok_or(ErrorCode::ReplyTooLarge)?;
+fn hashes<T: Serialize + DeserializeOwned>(value: &T, inspected: &Inspected<'_, T>) -> Hashes {
+    Hashes { content: inspected.content(), fingerprint: fingerprint(value).ok() }
+}
+
+/// Encodes the result of a call. If it would not come back, the caller gets the reason. `hash` returns its hash from that of its
+/// content, or `None` if it is refused.
+fn encode_result<T>(result: &T, hash: impl Fn(u64) -> Option<u64>) -> Outcome
+where
+    T: Serialize + DeserializeOwned,
+{
+    // The command was executed, so a panic of `Deserialize` is only the caller's concern.
+    let encode = |result: Inspected<'_, T>| (hash(result.content()), guarded(|| result.encode()).flatten());
+    let (hash, bytes) = encoding::inspect(result, encode).unwrap_or_else(|error| (hash(0), Err(error)));
+    let bytes =
+        bytes.unwrap_or_else(|error| encoding::failure(&format!("the server cannot encode it: {error}")));
+    let hash = hash.filter(|_| bytes.len() <= MAX_REPLY_LEN).ok_or(ErrorCode::ReplyTooLarge)?;
     Ok(Encoded { bytes: bytes.into(), hash })
 }
 
+fn execute<M: Machine>(machine: &mut M, command: M::Command, rules: Rules, at: &Context) -> Outcome {
+    let reply = machine.apply(command, at);
+    encode_result(&reply, |content| {
+        fingerprint(&reply).ok().or((rules == Rules::AnyReply).then_some(content))
+    })
+}
+
 fn answer(machine: &impl Machine, query: &[u8]) -> Outcome {
-    encode_reply(&machine.query(encoding::decode_untrusted(query).ok_or(ErrorCode::OtherTypes)?))
+    encode_result(&machine.query(encoding::decode_whole(query).ok_or(ErrorCode::OtherTypes)?), Some)
 }
 
 impl<M: Machine> Instance for M {
     fn call(&mut self, call: Call<'_>, decoded: Option<Decoded>, at: &Context) -> Result<Outcome, Failure> {
         guarded(|| match call {
-            Call::Command(bytes) => {
+            Call::Command(bytes, rules) => {
                 let command = match decoded.map(|Decoded(command)| command.0.downcast::<M::Command>()) {
-                    Some(Ok(command)) => *command,
-                    _ => encoding::decode(bytes).map_err(|_| ErrorCode::OtherTypes)?,
+                    Some(Ok(command)) => Some(*command),
+                    _ if rules == Rules::Lenient => encoding::decode(bytes).ok(),
+                    _ => encoding::decode_whole(bytes),
                 };
-                encode_reply(&self.apply(command, at))
+                execute(self, command.ok_or(ErrorCode::OtherTypes)?, rules, at)
             }
             Call::SessionEnded => {
                 self.session_ended(at);
@@ -100,21 +168,32 @@ impl<M: Machine> Instance for M {
         Ok(Box::new(guarded(|| self.clone())?))
     }
 
-    fn encode(&self) -> Result<Vec<u8>, Failure> {
-        guarded(|| encoding::encode(self))?
+    fn encode(&self) -> Result<(Hashes, Result<Vec<u8>, Failure>), Failure> {
+        guarded(|| {
+            encoding::inspect(self, |state| (hashes(self, &state), guarded(|| state.encode()).flatten()))
+        })?
     }
 
     fn decode(&self, bytes: &[u8]) -> Result<Box<dyn Instance>, Failure> {
         decode_state::<M>(bytes)
     }
 
-    fn fingerprint(&self) -> Result<u64, Failure> {
-        guarded(|| fingerprint(self))?.map_err(|error| error.to_string())
+    fn hashes(&self) -> Result<Hashes, Failure> {
+        guarded(|| encoding::inspect(self, |state| hashes(self, &state)))?
+    }
+
+    fn hashes_of_reply(&self, bytes: &[u8]) -> Option<Hashes> {
+        let hashes = |reply: M::Reply| encoding::inspect(&reply, |inspected| hashes(&reply, &inspected));
+        guarded(|| encoding::decode(bytes).and_then(hashes)).flatten().ok()
+    }
+
+    fn is_deep(&self) -> bool {
+        guarded(|| encoding::is_deep(self)).unwrap_or_default()
     }
 
     fn describe(&self, call: Call<'_>, at: &Context) -> String {
         let text = guarded(|| match call {
-            Call::Command(bytes) => format!("the command {}", encoding::describe::<M::Command>(bytes)),
+            Call::Command(bytes, _) => format!("the command {}", encoding::describe::<M::Command>(bytes)),
             Call::SessionEnded => format!("the end of session {}", at.session),
             Call::Query(bytes) => format!("the query {}", encoding::describe::<M::Query>(bytes)),
         });

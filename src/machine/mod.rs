@@ -7,22 +7,27 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `registry` | the machines that a server's program has |
-//! | `installed` | the machines that are in effect, as part of the replicated state |
+//! | `registry`, `program` | the machines that a server's program has, and what it states about them to its leader |
+//! | `installed`, `slot` | the machines that are in effect, as part of the replicated state |
 //! | `instance` | a machine without its type: bytes in, bytes out |
-//! | `encoding`, `fingerprint` | values as bytes, and as hashes that ignore the order of maps and sets |
-//! | `snapshot` | copies that are encoded outside the step, and their restoration |
+//! | `encoding` | values as bytes that come back as the same values |
+//! | `fingerprint`, `history` | hashes of values, and of all replies |
+//! | `task`, `snapshot` | copies that are encoded or converted outside the step, and their place in a snapshot |
 //! | `audit` | the simulator's search for what is not deterministic |
 
 mod audit;
 pub(crate) mod encoding;
 mod error;
 mod fingerprint;
+mod history;
 mod installed;
 mod instance;
+mod program;
 mod registry;
+mod slot;
 mod snapshot;
 mod status;
+mod task;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -31,15 +36,16 @@ use serde::de::DeserializeOwned;
 
 use crate::types::{SessionId, WallTime, Zxid};
 
-pub(crate) use installed::Installed;
-pub(crate) use instance::Decoded;
-pub(crate) use registry::Offer;
-pub(crate) use snapshot::{Restoring, TaskResult, Unrestorable, empty_section};
+pub(crate) use installed::{Installed, MachineDigest};
+pub(crate) use instance::{Decoded, Rules};
+pub(crate) use program::{Offer, Program, Step};
+pub(crate) use snapshot::{Restoring, Unrestorable, empty_section};
+pub(crate) use task::{EncodedStates, TaskResult, Unsaved};
 
 pub use error::MachineError;
 pub use registry::Machines;
-pub use snapshot::{MachineTask, MachineTaskDone};
 pub use status::MachineStatus;
+pub use task::{MachineTask, MachineTaskDone};
 
 /// The parent of the machines' nodes.
 pub(crate) const NODES: &str = "/zookeeper/machines";
@@ -73,17 +79,17 @@ pub const MAX_REPLY_LEN: usize = 4 << 20;
 /// }
 /// ```
 ///
-/// Every implementation MUST follow these rules. The simulator checks the first three, and running servers notice when the first
-/// two are broken.
+/// Every implementation MUST follow these rules. The simulator checks the first four, and running servers notice when the first
+/// three are broken.
 ///
-/// 1. `apply` and `session_ended` depend only on the state and their arguments: not on a clock, random numbers, or the order in
+/// 1. A change of what a command does takes a higher [`VERSION`](Self::VERSION), and a branch on [`Context::version`]. Servers
+///    replay their logs with the new code, and nothing else protects the past.
+/// 2. `apply` and `session_ended` depend only on the state and their arguments: not on a clock, random numbers, or the order in
 ///    which a `HashMap` or `HashSet` is iterated. The state may contain these two.
-/// 2. `Serialize` writes all of the state that has any effect, and `Deserialize` reads it back. No value of any of
-///    the five types is or contains `Some(None)` or `Some(())`, which cannot be encoded.
-/// 3. `apply` does not panic, whatever the command. A panic stops every server.
-/// 4. `apply` and `query` are quick, because the server does nothing else meanwhile. For each snapshot, another thread clones the
+/// 3. `Serialize` writes all of the state that has any effect, and `Deserialize` reads it back.
+/// 4. `apply` does not panic, whatever the command. A panic stops every server.
+/// 5. `apply` and `query` are quick, because the server does nothing else meanwhile. For each snapshot, another thread clones the
 ///    state and encodes the clone. All writes wait for `clone`.
-/// 5. A change of the state's fields, or of what a command does, is a new type with a higher [`VERSION`](Self::VERSION).
 pub trait Machine: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// A request to change the state.
     type Command: Serialize + DeserializeOwned + Send + 'static;
@@ -94,7 +100,8 @@ pub trait Machine: Clone + Default + Serialize + DeserializeOwned + Send + Sync 
     /// The result of a query.
     type Answer: Serialize + DeserializeOwned + Send + 'static;
 
-    /// The version of the state and its behaviour; see [`Machines::with_upgrade`].
+    /// The version of the machine's behaviour. It takes effect once all members have it. Until then, and for older commands in the
+    /// log, this type also runs the lower versions, unless they have [a type of their own](Machines::with_upgrade).
     const VERSION: u16 = 1;
 
     /// Executes a command. Every server does this, in the order of the log, and again when it replays its log.
@@ -118,13 +125,15 @@ pub struct Context {
     pub session: SessionId,
     /// The leader's clock. It goes back if that clock does, or if the next leader's clock is behind.
     pub time: WallTime,
+    /// The [version](Machine::VERSION) that is in effect at this point of the log.
+    pub version: u16,
 }
 
 impl Context {
-    /// Creates a context, for example to call a machine in a unit test.
+    /// Creates a context, for example to call a machine in a unit test. Its version is the highest possible one.
     #[must_use]
     pub const fn new(zxid: Zxid, session: SessionId, time: WallTime) -> Self {
-        Self { zxid, session, time }
+        Self { zxid, session, time, version: u16::MAX }
     }
 }
 
@@ -136,4 +145,16 @@ pub(crate) fn node_of(name: &str) -> String {
 /// Returns the rest of a path below [`NODES`].
 pub(crate) fn name_in(path: &str) -> Option<&str> {
     path.strip_prefix(NODES)?.strip_prefix('/')
+}
+
+/// Returns the path of the node by which a client asks for a version of a [held](Machines::holding) machine.
+pub(crate) fn request_for(node: &str, version: u16) -> String {
+    format!("{node}/{version}")
+}
+
+/// Returns whether a path is one that [`request_for`] returns.
+pub(crate) fn is_request(path: &str) -> bool {
+    name_in(path)
+        .and_then(|rest| rest.split_once('/'))
+        .is_some_and(|(_, version)| version.parse::<u16>().is_ok())
 }

@@ -1,14 +1,16 @@
-use std::any::Any;
+use std::any::{Any, TypeId};
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::types::{Time, ZnodePath, Zxid};
 
-use super::instance::{Decoded, Failure, Instance, decode_command, decode_state, guarded};
+use super::instance::{Call, Decoded, Failure, Instance, decode_command, decode_state, guarded};
+use super::program::{Offer, Program};
 use super::{Machine, node_of};
 
 /// The longest name of a machine, in bytes.
@@ -17,8 +19,10 @@ const MAX_NAME_LEN: usize = 255;
 /// The machines that a server's program has, by name. A machine takes effect once all members have it.
 #[derive(Clone, Default)]
 pub struct Machines {
+    pub(crate) program: Program,
+    /// One for each offer of `program`.
     definitions: Vec<Definition>,
-    skipped: Vec<Zxid>,
+    skipped: Vec<RangeInclusive<Zxid>>,
     /// Times the calls of the machines. Without it, they seem to take no time.
     stopwatch: Option<Stopwatch>,
     /// Whether each call is [audited](super::audit), and tasks must not run on other threads.
@@ -28,22 +32,15 @@ pub struct Machines {
 #[derive(Clone)]
 struct Stopwatch(Arc<AssertUnwindSafe<Box<dyn Fn() -> Time + Send + Sync>>>);
 
-/// A version of a machine that a server has.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Offer {
-    pub(crate) name: Box<str>,
-    pub(crate) version: u16,
-    /// The version whose state it can take over.
-    pub(crate) upgrades: Option<u16>,
-}
-
 type Made = Result<Box<dyn Instance>, Failure>;
+
+/// Returns the first state of a type, from that of the type that it upgrades, if there is one.
+pub(super) type Begin = fn(Option<Box<dyn Instance>>) -> Made;
 
 #[derive(Clone)]
 pub(super) struct Definition {
-    pub(super) offer: Offer,
-    /// Returns the first state, from that of the version that it upgrades, if there is one.
-    pub(super) begin: fn(Option<Box<dyn Instance>>) -> Made,
+    id: TypeId,
+    pub(super) begin: Begin,
     pub(super) decode: fn(&[u8]) -> Made,
     decode_command: fn(&[u8]) -> Option<Decoded>,
 }
@@ -61,10 +58,11 @@ impl Machines {
         self.add::<M>(name, None, |_| Ok(Box::new(guarded(M::default)?)))
     }
 
-    /// Adds the version `New` of a machine, which takes over from `Old`. Add `Old` as well.
+    /// Adds the type `New` of a machine, which takes over from `Old`. Add `Old` as well.
     ///
-    /// `Old` stays in effect until all members have both. Then one transaction converts the state on all servers. A new ensemble
-    /// begins with `New`. Keep `Old` in the program for as long as a log, a snapshot or a backup from before may be read.
+    /// `Old` stays in effect until all members have both. The leader then tries the conversion on a clone. If that works, one
+    /// transaction converts the state on all servers. A new ensemble begins with `New`. Keep `Old` in the program until the
+    /// [status](super::MachineStatus::oldest_version) of every server allows to drop it.
     #[must_use]
     pub fn with_upgrade<Old: Machine, New: Machine + From<Old>>(self, name: &str) -> Self {
         self.add::<New>(name, Some(Old::VERSION), |old| {
@@ -74,11 +72,33 @@ impl Machines {
         })
     }
 
+    /// Keeps the version in effect until a client [asks](crate::client::MachineClient::upgrade) for a higher one. Until then, the
+    /// servers can go back to the program before.
+    #[must_use]
+    pub fn holding(mut self, name: &str) -> Self {
+        self.program.held.push(name.into());
+        self
+    }
+
+    /// Deletes a machine's state and node once all members ask for that. Keep its type in the program until the
+    /// [status](super::MachineStatus::oldest_version) of every server allows to drop it.
+    #[must_use]
+    pub fn removing(mut self, name: &str) -> Self {
+        self.program.removed.push(name.into());
+        self
+    }
+
     /// Keeps the transaction at `zxid` from the machines, because one panics on it. All servers must skip the same ones. A
     /// [`Node`](crate::Node) also skips those that its [storage](crate::storage::Storage::skipped) lists.
     #[must_use]
-    pub fn skipping(mut self, zxid: Zxid) -> Self {
-        self.skipped.push(zxid);
+    pub fn skipping(self, zxid: Zxid) -> Self {
+        self.skipping_range(zxid..=zxid)
+    }
+
+    /// Like [`skipping`](Self::skipping) for the first transaction of a range, and for all commands in the rest of it.
+    #[must_use]
+    pub fn skipping_range(mut self, zxids: RangeInclusive<Zxid>) -> Self {
+        self.skipped.push(zxids);
         self
     }
 
@@ -88,14 +108,11 @@ impl Machines {
         self.definitions.is_empty()
     }
 
-    fn add<M: Machine>(
-        mut self,
-        name: &str,
-        upgrades: Option<u16>,
-        begin: fn(Option<Box<dyn Instance>>) -> Made,
-    ) -> Self {
+    fn add<M: Machine>(mut self, name: &str, upgrades: Option<u16>, begin: Begin) -> Self {
+        self.program.offers.push(Offer { name: name.into(), version: M::VERSION, upgrades });
+        let id = TypeId::of::<M>();
         self.definitions.push(Definition {
-            offer: Offer { name: name.into(), version: M::VERSION, upgrades },
+            id,
             begin,
             decode: decode_state::<M>,
             decode_command: decode_command::<M>,
@@ -107,12 +124,25 @@ impl Machines {
         self.stopwatch = Some(Stopwatch(Arc::new(AssertUnwindSafe(Box::new(now)))));
     }
 
+    /// Sets the identity of the program from a hash of its executable. Servers in one process can differ in their types.
+    pub(crate) fn identify(&mut self, executable: u64) {
+        let types: Vec<_> = self.definitions.iter().map(|definition| definition.id).collect();
+        self.program.identity = Some(xxh3_64_with_seed(format!("{types:?}").as_bytes(), executable));
+    }
+
     /// Returns the name of a machine that cannot be used, and the reason.
     pub(crate) fn find_invalid(&self) -> Option<(String, &'static str)> {
-        self.offers().find_map(|Offer { name, version, upgrades }| {
-            let count = |version| {
-                self.offers().filter(|other| (&other.name, other.version) == (name, version)).count()
-            };
+        let Program { offers, held, removed, .. } = &self.program;
+        if let Some(name) = held.iter().chain(removed).find(|name| self.program.offers_of(name).count() == 0)
+        {
+            return Some((
+                name.to_string(),
+                "to hold or remove it, the program must have it; add it, or correct the name",
+            ));
+        }
+        offers.iter().find_map(|Offer { name, version, upgrades }| {
+            let count =
+                |version| self.program.offers_of(name).filter(|other| other.version == version).count();
             let is_name = name.len() <= MAX_NAME_LEN
                 && ZnodePath::parse(node_of(name)).is_ok_and(|node| node.name() == &**name);
             let problem = match *upgrades {
@@ -126,25 +156,46 @@ impl Machines {
         })
     }
 
-    pub(crate) fn offers(&self) -> impl Iterator<Item = &Offer> {
-        self.definitions.iter().map(|definition| &definition.offer)
-    }
-
     /// Decodes a command of this version of a machine, or returns `None` if `bytes` are none.
     pub(crate) fn decode_command(&self, name: &str, version: u16, bytes: &[u8]) -> Option<Decoded> {
         (self.find(name, version)?.decode_command)(bytes)
     }
 
-    pub(crate) fn has(&self, name: &str, version: u16) -> bool {
-        self.find(name, version).is_some()
+    /// Returns the versions from `from` on in which this program would not understand a command.
+    pub(crate) fn versions_without(&self, name: &str, from: u16, command: &[u8]) -> Vec<RangeInclusive<u16>> {
+        let (mut versions, mut next) = (Vec::new(), Some(from));
+        while let Some((first, offer)) = next.and_then(|it| Some((it, self.program.offer_for(name, it)?))) {
+            if self.decode_command(name, first, command).is_none() {
+                versions.push(first..=offer.version);
+            }
+            next = offer.version.checked_add(1);
+        }
+        versions
+    }
+
+    /// Creates and drops the first state of a new machine.
+    pub(crate) fn try_default(&self, name: &str, version: u16) -> Result<(), Failure> {
+        self.find(name, version).map_or(Ok(()), |definition| (definition.begin)(None).map(drop))
     }
 
     pub(super) fn find(&self, name: &str, version: u16) -> Option<&Definition> {
-        self.definitions.iter().find(|known| (&*known.offer.name, known.offer.version) == (name, version))
+        let offer = self.program.offer_for(name, version)?;
+        self.program
+            .offers
+            .iter()
+            .zip(&self.definitions)
+            .find(|(it, _)| std::ptr::eq(*it, offer))
+            .map(|(_, it)| it)
     }
 
-    pub(super) fn skips(&self, zxid: Zxid) -> bool {
-        self.skipped.contains(&zxid)
+    pub(super) fn may_skip(&self, zxid: Zxid) -> bool {
+        self.skipped.iter().any(|range| range.contains(&zxid))
+    }
+
+    /// Returns whether a call is skipped. Sessions that end in a range must still free what they hold.
+    pub(super) fn skips(&self, call: Call<'_>, zxid: Zxid) -> bool {
+        self.may_skip(zxid)
+            && (matches!(call, Call::Command(..)) || self.skipped.iter().any(|range| *range.start() == zxid))
     }
 
     pub(super) fn timed<T>(&self, run: impl FnOnce() -> T) -> (T, Duration) {
@@ -154,10 +205,10 @@ impl Machines {
     }
 }
 
-/// Compares the names and versions.
+/// Compares the names and versions, and the settings.
 impl PartialEq for Machines {
     fn eq(&self, other: &Self) -> bool {
-        self.offers().eq(other.offers()) && self.skipped == other.skipped
+        self.program == other.program && self.skipped == other.skipped
     }
 }
 
@@ -165,6 +216,6 @@ impl Eq for Machines {}
 
 impl fmt::Debug for Machines {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.offers().map(|offer| (&offer.name, offer.version))).finish()
+        f.debug_list().entries(self.program.offers.iter().map(|offer| (&offer.name, offer.version))).finish()
     }
 }

@@ -10,6 +10,11 @@ pub struct MachineStatus {
     pub version: Option<u16>,
     /// The highest version that this server's program has.
     pub newest_version: u16,
+    /// The lowest version that this server's log and snapshots may still need, or `None` if they need none. Once that is so on all
+    /// servers, the program may drop the types and branches of lower versions. Older backups still need them.
+    pub oldest_version: Option<u16>,
+    /// Whether the program [removes](super::Machines::removing) the machine, and it is gone.
+    pub is_removed: bool,
     /// How many commands were applied.
     pub commands: u64,
     /// How many queries were answered.

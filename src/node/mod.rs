@@ -17,6 +17,7 @@ mod embed;
 mod entropy;
 mod error;
 mod events;
+mod executable;
 mod idle;
 #[cfg(test)]
 pub(crate) mod manual_clock;

@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use futures::future::join;
 
-use super::{Clock, NodeConfig, NodeError};
+use super::{Clock, NodeConfig, NodeError, executable};
 
 use crate::machine::Machines;
 use crate::peer::{
@@ -56,6 +56,8 @@ pub(super) async fn recover(
     let mut config = config.peer.clone();
     if !config.machines.is_empty() {
         config.machines = storage.skipped().await?.into_iter().fold(config.machines, Machines::skipping);
+        let executable = if config.machines.is_simulated { Some(0) } else { executable::hash() };
+        executable.into_iter().for_each(|hash| config.machines.identify(hash));
         let clock = Arc::clone(clock);
         config.machines.set_stopwatch(move || clock.now().time);
     }

@@ -1,4 +1,4 @@
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::codec::Encoder;
@@ -23,6 +23,8 @@ pub(super) struct Core {
     pub(super) members: Members,
     /// The highest feature level that both this server and its leader support, or 0 if the leader has not named one.
     pub(super) leader_level: u16,
+    /// The servers that may run another program than this one, or `None` until a leader has named them.
+    pub(super) other_programs: Option<BTreeSet<ServerId>>,
     pub(super) rng: SeededRng,
     /// Encodes messages, which are short-lived. Log entries use a separate encoder. Otherwise a long-lived entry would
     /// share a buffer with messages, and keep that whole buffer allocated.
@@ -51,6 +53,7 @@ impl Core {
             state: state.unwrap_or_else(|| ReplicatedState::new(&config)),
             members: Members::new(&config.ensemble),
             leader_level: 0,
+            other_programs: None,
             config,
             now,
             rng,
@@ -85,6 +88,16 @@ impl Core {
     pub(super) fn is_synced(&self, server: ServerId) -> bool {
         let mut learners = self.protocol.zab.learners();
         server == self.config.server || learners.any(|learner| learner.server == server && learner.synced)
+    }
+
+    /// Returns the highest feature level that both this leader and `server` support, or 0 if `server` is not connected.
+    pub(super) fn level_shared_with(&self, server: ServerId) -> u16 {
+        let own = self.config.levels.highest;
+        if server == self.config.server {
+            own
+        } else {
+            self.protocol.zab.highest_level_of(server).unwrap_or(0).min(own)
+        }
     }
 
     /// Returns whether `peer` may be reported again, and starts the next interval if so.

@@ -138,7 +138,7 @@ impl Peer {
             Ok(outcome) => outcome,
             Err(error) => return self.halt(error.into()),
         };
-        if kind == EntryKind::Install {
+        if matches!(kind, EntryKind::Install | EntryKind::Continue) {
             // So a program without this machine notices that when it starts.
             self.core.protocol.zab.persist_committed();
         }

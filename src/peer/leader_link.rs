@@ -4,11 +4,9 @@ use crate::types::{ClientId, ErrorCode, Origin, ServerId, pop_front_if};
 use crate::zab::Confirmation;
 
 use super::leader::ConfirmedReply;
-use super::leader::messages::{
-    DeferredReply, HeartbeatAck, LeaderReply, LeaderRequest, MACHINES_LEVEL, UrgentReply,
-};
+use super::leader::messages::{DeferredReply, HeartbeatAck, LeaderReply, LeaderRequest, UrgentReply};
 use super::members::may_change_members;
-use super::{CloseReason, Connected, Halt, Peer};
+use super::{CloseReason, Connected, Peer};
 
 impl Peer {
     /// Sends a request of a client to the leader. If there is no leader, closes the client.
@@ -106,16 +104,16 @@ impl Peer {
     /// its link is lost.
     pub(super) fn handle_leader_request(&mut self, from: ServerId, request: LeaderRequest) {
         let Some(leader) = &mut self.leader else { return };
-        if let Some(request) = leader.admit(&self.core, from, request) {
+        if let Some(request) = leader.admit(&mut self.core, from, request) {
             self.handle_admitted(from, request);
         }
     }
 
-    /// Handles the next request in the leader's queue of expensive writes if there is capacity for it. Returns whether
-    /// it handled one.
-    pub(super) fn handle_next_expensive(&mut self) -> bool {
-        let next = self.leader.as_mut().and_then(|leader| leader.next_expensive(&self.core));
-        let Some((from, request)) = next else { return false };
+    /// Handles the next request that waits at the leader, if its time has come. Returns whether it handled one.
+    pub(super) fn handle_next_waiting(&mut self) -> bool {
+        let Some(leader) = &mut self.leader else { return false };
+        leader.continue_trial(&mut self.core);
+        let Some((from, request)) = leader.next_waiting(&self.core) else { return false };
         self.handle_admitted(from, request);
         true
     }
@@ -136,9 +134,9 @@ impl Peer {
             }
             LeaderRequest::ConfiguredMembers(list) => {
                 // This is the first request of a server that begins to serve.
-                leader.announce_level(core, from);
+                leader.handle_serving(core, from);
                 self.member_changes.record_list(from, &list);
-                leader.install_machines(core);
+                leader.change_machines(core);
             }
             request => leader.handle_request(core, from, request),
         }
@@ -148,7 +146,8 @@ impl Peer {
     /// Compares the states of the servers if this server leads.
     pub(super) fn compare_states(&mut self) {
         if let Some(leader) = &mut self.leader {
-            leader.compare_states(&self.core, self.replica.wants_full_digests(&self.core));
+            let (core, replica) = (&self.core, &self.replica);
+            leader.compare_states(core, replica.can_hash_machines(core), replica.wants_snapshot(core));
             self.send_replies();
         }
     }
@@ -156,15 +155,24 @@ impl Peer {
     /// Sends the digest of the current state if the leader asked for it.
     pub(super) fn reach_checkpoint(&mut self) {
         while let Some(digest) = self.replica.reach_checkpoint(&mut self.core) {
-            self.send_digest(Ok(digest));
+            self.send_digest(digest);
         }
     }
 
-    pub(super) fn send_digest(&mut self, digest: Result<LeaderRequest, Halt>) {
+    pub(super) fn send_digest(&mut self, digest: LeaderRequest) {
         // A failure to send can be ignored: losing the link to the leader also ends this server's comparison of states.
-        let result = digest.map(|digest| self.send_to_leader(digest));
-        let result = result.and_then(|_lost_with_the_link| self.replica.check_state(&self.core));
-        self.halt_on_error(result);
+        let _lost_with_the_link = self.send_to_leader(digest);
+        self.check_state();
+    }
+
+    fn check_state(&mut self) {
+        match self.replica.check_state(&mut self.core) {
+            Ok(true) => {
+                let _lost_with_the_link = self.send_to_leader(LeaderRequest::CompareMachines);
+            }
+            Ok(_) => {}
+            Err(why) => self.halt(why),
+        }
     }
 
     /// Sends the replies that waited for this confirmation: a quorum has confirmed that this server still led when it
@@ -249,12 +257,10 @@ impl Peer {
             }
             LeaderReply::Supports { level } => {
                 core.leader_level = level.min(core.config.levels.highest);
-                if core.leader_level >= MACHINES_LEVEL && !core.config.machines.is_empty() {
-                    let offers = core.config.machines.offers().cloned().collect();
-                    // If the link is lost, the machines are reported to the next leader.
-                    let _lost_with_the_link = self.send_to_leader(LeaderRequest::Machines(offers));
-                }
+                self.state_program();
             }
+            LeaderReply::Programs(identities) => self.record_programs(identities),
+            LeaderReply::Decode(question) => self.answer_question(question),
             LeaderReply::SendDigest { zxid } | LeaderReply::SendFullDigest { zxid } => {
                 if self.replica.open_checkpoint(
                     core,
@@ -265,8 +271,12 @@ impl Peer {
                 }
             }
             LeaderReply::QuorumDigest { zxid, digest } => {
-                let result = self.replica.handle_quorum_digest(core, zxid, digest);
-                self.halt_on_error(result);
+                self.replica.record_quorum_summary(zxid, digest.into());
+                self.check_state();
+            }
+            LeaderReply::QuorumSummary { zxid, summary } => {
+                self.replica.record_quorum_summary(zxid, summary);
+                self.check_state();
             }
             LeaderReply::ReadIndex { token } => {
                 for (client, number) in self.clients.take_confirmed(token) {

@@ -22,9 +22,11 @@
 //! | `serving` | what a server does while it has a leader; which requests it has capacity for |
 //! | `lag` | whether a learner is too far behind to serve |
 //! | `leader_link` | requests to the leader, and its replies |
+//! | `answers` | what a learner states about its machines, and which commands it understands |
 //! | `deliver` | committed transactions |
 //! | `inspect` | details for operators, beyond the status |
 
+mod answers;
 mod clients;
 mod config;
 mod core;
@@ -52,11 +54,12 @@ use thiserror::Error;
 
 use crate::consensus::other_voters;
 use crate::election::Servers;
-use crate::machine::{MachineError, MachineStatus, MachineTask, MachineTaskDone};
+use crate::machine::{MachineError, MachineStatus, MachineTask, MachineTaskDone, NODES, TaskResult};
 use crate::tree::MemoryFault;
 use crate::types::{ClientId, EnsembleId, LogEntry, LogOp, Now, Recovered, ServerId, Time, WriteBatch, Zxid};
 
 use self::core::Core;
+use answers::OpenAnswers;
 use clients::Clients;
 use lag::Lag;
 use leader::Leader;
@@ -113,6 +116,7 @@ pub struct Peer {
     member_changes: MemberChanges,
     /// Replies of the leader that take effect once their zxid is applied.
     leader_replies: VecDeque<DeferredReply>,
+    answers: OpenAnswers,
 }
 
 /// Why a peer could not be created. Nothing was started.
@@ -176,6 +180,7 @@ impl Peer {
             leader: None,
             member_changes: MemberChanges::default(),
             leader_replies: VecDeque::new(),
+            answers: OpenAnswers::default(),
             core,
         };
         peer.core.refresh_members();
@@ -207,6 +212,7 @@ impl Peer {
             Input::Message { from, message } => self.handle_message(from, message),
             Input::PeerGone(peer) => {
                 self.core.protocol.handle_peer_gone(now.time, peer);
+                self.forget_program(peer);
                 // Otherwise read-only mode could begin only after the init timeout. Without that mode the server keeps
                 // waiting, because the voters may return.
                 if self.core.config.timing.read_only_after.is_some() {
@@ -292,17 +298,29 @@ impl Peer {
     /// Returns the next task of the host's [machines](PeerConfig::set_machines). Call it after the outputs are drained. Run each
     /// task, on any thread, and pass its result to [`handle_machine_task`](Self::handle_machine_task).
     pub fn poll_machine_task(&mut self) -> Option<MachineTask> {
-        self.replica.poll_machine_task()
+        self.replica.poll_machine_task().or_else(|| self.leader.as_mut()?.take_trial_task())
     }
 
     /// Handles the result of a task, like an input.
     pub fn handle_machine_task(&mut self, now: Now, done: MachineTaskDone) {
         self.core.now = now;
         self.replica.apply_queue.begin_step();
-        if !self.halted
-            && let Some(digest) = self.replica.handle_machine_task(&mut self.core, done).transpose()
-        {
-            self.send_digest(digest);
+        match done.result {
+            _ if self.halted => {}
+            TaskResult::Cloned(next, times) => {
+                self.core.state.machines.record_clones(&times);
+                self.replica.end_cloning(next);
+            }
+            TaskResult::Encoded(states) => {
+                if let Some(digest) = self.replica.handle_encoded(&mut self.core, done.zxid, states) {
+                    self.send_digest(digest);
+                }
+            }
+            TaskResult::Converted(target, result) => {
+                if let Some(leader) = &mut self.leader {
+                    leader.end_trial(now.time, done.zxid, target, result);
+                }
+            }
         }
     }
 
@@ -345,7 +363,7 @@ impl Peer {
             committed: self.core.protocol.zab.committed(),
             applied: self.core.state.applied,
             has_pending_events: self.clients.has_pending_events(),
-            digest: self.core.state.digest(),
+            digest: self.core.state.digest_for_status(),
             feature_level: self.core.state.feature_level,
             znodes: self.core.state.tree.len() as u64,
             sessions: self.core.state.sessions.live_count() as u64,
@@ -358,18 +376,20 @@ impl Peer {
     /// Returns the conditions that an operator has to end. Usually there are none.
     #[must_use]
     pub fn problems(&self, now: Now) -> Vec<EnsembleProblem> {
-        let differing = self
-            .leader
-            .as_ref()
-            .and_then(Leader::disagreement)
-            .map(|zxid| EnsembleProblem::StatesDiffer { zxid });
-        self.core.protocol.founding_problem(now.time).into_iter().chain(differing).collect()
+        let mut problems = Vec::from_iter(self.core.protocol.founding_problem(now.time));
+        if let Some(leader) = &self.leader {
+            problems.extend(leader.disagreement().map(|zxid| EnsembleProblem::StatesDiffer { zxid }));
+            problems.extend(leader.failed_versions(now.time));
+        }
+        problems.extend(self.replica.problems(&self.core, now.time));
+        problems
     }
 
     /// Returns the status of each of the host's machines.
     #[must_use]
     pub fn machines(&self) -> Vec<MachineStatus> {
-        self.core.state.machines.statuses()
+        let last_change = self.core.state.tree.lookup(NODES).map(|(stat, _)| stat.mzxid);
+        self.core.state.machines.statuses(last_change > Some(self.core.protocol.zab.history_start()))
     }
 
     /// Returns why the peer has halted, if a machine has failed during the [replay](Self::replay).

@@ -38,7 +38,7 @@ impl Peer {
             if self.clients.heartbeats_due().is_some_and(|due| due <= self.core.now.time) {
                 self.report_heartbeats();
             }
-            let mut idle = !self.handle_next_expensive();
+            let mut idle = !self.handle_next_waiting();
             if let Some(leader) = &mut self.leader {
                 idle &= !self.member_changes.advance(leader, &mut self.core);
                 self.send_replies();
@@ -53,6 +53,7 @@ impl Peer {
                 idle = false;
                 self.handle_zab_output(output);
             }
+            idle &= !self.send_answers(false);
             // Held transactions are applied last, because the other servers do not wait for them.
             idle &= !self.apply_some_held();
             idle &= !self.core.protocol.begin_election(self.core.now.time);
@@ -225,10 +226,7 @@ impl Peer {
         match event {
             ZabEvent::LearnerSync { learner, mode } => {
                 if let Some(leader) = &mut self.leader {
-                    // The learner reports again if its disk is still full.
-                    leader.record_disk_full(learner, false);
-                    leader.forget_offers(learner);
-                    leader.forget_comparison(learner);
+                    leader.forget_learner(&self.core, learner);
                 }
                 self.core.event(PeerEvent::LearnerSync { learner, mode });
             }

@@ -49,7 +49,7 @@ impl Peer {
             self.core.event(PeerEvent::NotServing);
         }
         self.lag = Lag::default();
-        (self.leader, self.member_changes) = Default::default();
+        (self.leader, self.member_changes, self.answers) = Default::default();
         self.core.leader_level = 0;
         self.leader_replies.clear();
         self.replica.handle_leader_lost(&mut self.core);
@@ -75,12 +75,14 @@ impl Peer {
             self.send_urgently_to_leader(LeaderRequest::Touch(sessions.to_vec()));
         }
         self.report_heartbeats();
+        self.send_answers(true);
         self.check_lag();
         self.compare_states();
         if let Some(leader) = &mut self.leader {
-            leader.reap(&mut self.core);
-            leader.raise_feature_level(&mut self.core);
-            leader.install_machines(&mut self.core);
+            leader.tick(&mut self.core);
+            if self.replica.needs_extended_values(&self.core) {
+                leader.allow_extended_values(&mut self.core);
+            }
             self.member_changes.adopt_list(leader, &mut self.core);
         }
         self.core.protocol.update_role(self.core.now.time);

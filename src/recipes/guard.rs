@@ -1,4 +1,5 @@
 use std::future::IntoFuture as _;
+use std::ops::Deref;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -131,10 +132,34 @@ impl Guard {
     }
 }
 
+/// A [`Guard`], a [`Term`](super::Term) or a [`Shard`](super::Shard), or something that dereferences to one.
+pub trait Held: HasNode {}
+
+/// Seals [`Held`].
+pub trait HasNode {
+    /// Returns the node that exists for as long as this is held.
+    fn held_node(&self) -> &Created;
+}
+
+impl<T: HasNode + ?Sized> Held for T {}
+
+impl<T: Deref<Target: HasNode>> HasNode for T {
+    fn held_node(&self) -> &Created {
+        (**self).held_node()
+    }
+}
+
+impl HasNode for Guard {
+    fn held_node(&self) -> &Created {
+        self.node()
+    }
+}
+
 impl<M> SendCommand<M> {
-    /// Executes the command only if the guard is still held. Otherwise it is refused with [`NoNode`](ErrorCode::NoNode).
-    pub fn guarded_by(self, guard: &Guard) -> Self {
-        self.check_created_at(guard.path(), guard.node().stat.czxid)
+    /// Executes the command only if the lock, leadership or shard is still held. Otherwise it is refused with
+    /// [`NoNode`](ErrorCode::NoNode).
+    pub fn guarded_by(self, guard: &impl Held) -> Self {
+        self.check_created_at(&guard.held_node().path, guard.held_node().stat.czxid)
     }
 }
 

@@ -6,6 +6,7 @@ use futures::future::select;
 use crate::client::{Client, Created, Multi, OneShotWatch};
 use crate::types::{PathError, WriteResult, ZnodePath, Zxid};
 
+use super::guard::HasNode;
 use super::guard::{run_while_held, write_while_held};
 use super::place::{LOCK, if_exists, names, retry_if_overloaded, sorted};
 use super::recheck::Recheck;
@@ -105,6 +106,12 @@ pub struct Term {
     client: Client,
     node: Created,
     token: Zxid,
+}
+
+impl HasNode for Term {
+    fn held_node(&self) -> &Created {
+        &self.node
+    }
 }
 
 impl Term {

@@ -64,7 +64,7 @@ pub use config::{Config, ConfigChanges};
 pub use double_barrier::{BarrierMember, DoubleBarrier};
 pub use error::RecipeError;
 pub use group::{Group, GroupMember, Members};
-pub use guard::{Guard, Loss};
+pub use guard::{Guard, Held, Loss};
 pub use leadership::{Leaders, Leadership, Term};
 pub use lock::Lock;
 pub use mirror::{Mirror, MirrorChanges};

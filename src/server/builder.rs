@@ -1,6 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use crate::storage::Storage;
 use crate::transport::Transport;
 use crate::transport::links::{Security, TcpLimits};
 use crate::transport::streams::Streams;
+use crate::types::Zxid;
 use crate::types::{ClusterId, Epoch, ServerId};
 
 /// The settings of a [`Server`](super::Server). [`start`](Self::start) checks them.
@@ -255,6 +257,22 @@ impl ServerBuilder {
     /// Adds the next version of a [`machine`](Self::machine); see [`Machines::with_upgrade`].
     pub fn machine_upgrade<Old: Machine, New: Machine + From<Old>>(self, name: &str) -> Self {
         Self { machines: self.machines.with_upgrade::<Old, New>(name), ..self }
+    }
+
+    /// Keeps a machine's version until a client asks for a higher one; see [`Machines::holding`].
+    pub fn hold_machine(self, name: &str) -> Self {
+        Self { machines: self.machines.holding(name), ..self }
+    }
+
+    /// Deletes a machine once all members ask for that; see [`Machines::removing`].
+    pub fn remove_machine(self, name: &str) -> Self {
+        Self { machines: self.machines.removing(name), ..self }
+    }
+
+    /// Keeps the commands in this range of the log from the machines, after a panic has stopped all servers. The error names the
+    /// range, and all servers need the same one; see [`Machines::skipping_range`].
+    pub fn skip_commands(self, zxids: RangeInclusive<Zxid>) -> Self {
+        Self { machines: self.machines.skipping_range(zxids), ..self }
     }
 
     /// Adds a monitor.

@@ -256,7 +256,7 @@ async fn panic_stops_the_server_at_each_start_until_its_command_is_skipped() {
         Ok(server) => server.stopped().await.to_string(),
         Err(error) => error.to_string(),
     };
-    assert!(again.contains(&format!("quorate skip DIRECTORY {zxid}")), "{again}");
+    assert!(again.contains(&format!("skip_commands(Zxid::from_u64({:#x})..=", zxid.as_u64())), "{again}");
 
     let files = OsFileSystem::new(&dir.0).unwrap();
     skip_transaction(&files, zxid).unwrap();

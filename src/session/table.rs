@@ -23,6 +23,7 @@ pub struct Sessions {
     /// The number of [closing](Self::begin_close) sessions.
     closing: usize,
     digest: u64,
+    digest_without_answers: u64,
     snapshot: Option<RunningSnapshot>,
     scratch: Vec<u8>,
     /// Whether the sessions matched the digest in every snapshot so far.
@@ -37,6 +38,7 @@ impl Sessions {
             sessions: BTreeMap::new(),
             closing: 0,
             digest: 0,
+            digest_without_answers: 0,
             snapshot: None,
             scratch: Vec::new(),
             intact: true,
@@ -148,6 +150,10 @@ impl Sessions {
         self.digest
     }
 
+    pub(crate) fn digest_without_answers(&self) -> u64 {
+        self.digest_without_answers
+    }
+
     /// Returns `false` if a snapshot found sessions that do not match the digest, which means that memory was
     /// corrupted. [`Tree::is_intact`](crate::tree::Tree::is_intact) is the same check for nodes.
     #[must_use]
@@ -185,6 +191,7 @@ impl Sessions {
         self.before_change(id);
         if let Some(session) = &session {
             self.digest = self.digest.wrapping_add(session.digest(id));
+            self.digest_without_answers = self.digest_without_answers.wrapping_add(session.own_digest(id));
             self.closing += usize::from(session.is_closing());
         }
         let old = match session {
@@ -193,6 +200,7 @@ impl Sessions {
         };
         if let Some(old) = &old {
             self.digest = self.digest.wrapping_sub(old.digest(id));
+            self.digest_without_answers = self.digest_without_answers.wrapping_sub(old.own_digest(id));
             self.closing -= usize::from(old.is_closing());
         }
         old.is_some()
@@ -264,11 +272,15 @@ impl Session {
     pub(super) fn compute_digest(&self, id: SessionId) -> u64 {
         let answers =
             self.answers.as_ref().map_or(0, |answers| digest::answers_digest(id, answers.compute_digest()));
-        digest::session_digest(id, self.timeout_millis, &self.password).wrapping_add(answers)
+        self.own_digest(id).wrapping_add(answers)
     }
 
     fn digest(&self, id: SessionId) -> u64 {
-        digest::session_digest(id, self.timeout_millis, &self.password).wrapping_add(self.answers_digest(id))
+        self.own_digest(id).wrapping_add(self.answers_digest(id))
+    }
+
+    fn own_digest(&self, id: SessionId) -> u64 {
+        digest::session_digest(id, self.timeout_millis, &self.password)
     }
 
     fn answers_digest(&self, id: SessionId) -> u64 {

@@ -39,6 +39,11 @@ pub trait FileSystem: Send + Sync {
 
     /// Returns the path of the file, for messages.
     fn display(&self, name: &str) -> String;
+
+    /// Returns how many bytes the disk still has room for. By default that is unknown.
+    fn free_bytes(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// An open file. Offsets are in bytes from its start.
@@ -166,6 +171,11 @@ impl FileSystem for OsFileSystem {
 
     fn display(&self, name: &str) -> String {
         self.dir.join(name).display().to_string()
+    }
+
+    #[cfg(any(target_os = "linux", target_os = "macos"))]
+    fn free_bytes(&self) -> Option<u64> {
+        rustix::fs::statvfs(&self.dir).ok().map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))
     }
 }
 

@@ -122,6 +122,11 @@ pub trait Storage: Send + Sync {
         Ok(())
     }
 
+    /// Returns how many bytes the disk still has room for, for messages. By default that is unknown. Must not block.
+    fn free_bytes(&self) -> Option<u64> {
+        None
+    }
+
     /// Returns the location of the data, for messages.
     fn location(&self) -> String {
         "the storage".to_owned()

@@ -109,8 +109,11 @@ pub enum ErrorCode {
     /// The machine is not in effect, because some member lacks it. A `Client` waits instead of reporting this.
     #[error("the machine takes effect once all members run and have it")]
     MachineNotReady = -1_007,
-    /// The version of the machine that is in effect cannot decode the command or query, or would ignore a part of it.
-    #[error("the machine cannot decode the request; use the types of the version that is in effect")]
+    /// The version of the machine that is in effect cannot decode the command or query, or would ignore a part of it. For a command,
+    /// it is enough that the program of one server would.
+    #[error(
+        "a server cannot decode the request; use types that all servers have, or wait until their rollout is complete"
+    )]
     OtherTypes = -1_008,
     /// The command or query is too large.
     #[error("the request is larger than `Limits::data_len`, or than the 1 MiB of a remote client; split it")]

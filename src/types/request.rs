@@ -122,7 +122,7 @@ pub enum WriteResult {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Encoded {
-    /// The value as MessagePack. The order of its maps and sets may differ between servers.
+    /// The value, usually as MessagePack. The order of its maps and sets may differ between servers.
     pub bytes: Bytes,
     /// A hash of the value that is the same on all servers.
     pub hash: u64,

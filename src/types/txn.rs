@@ -39,6 +39,10 @@ pub enum EntryKind {
     Command,
     /// The transaction also puts a machine into effect. Its last operation sets the machine's version as that of its node.
     Install,
+    /// Like `Install`, for a higher version that the machine's type runs itself. From feature level 5.
+    Continue,
+    /// The transaction also removes a machine. Its last operation deletes the machine's node. From feature level 5.
+    Remove,
 }
 
 /// The connection that waits for the answer to a transaction. Only the server that the client is connected to sends the

@@ -630,6 +630,11 @@ impl Zab {
         self.core.history.snapshot()
     }
 
+    /// Returns the zxid before the first entry that this server could replay, or send to a learner.
+    pub(crate) fn history_start(&self) -> Zxid {
+        self.core.history.start()
+    }
+
     /// Returns the quorum rule in effect, as far as this server knows.
     #[must_use]
     pub fn quorum(&self) -> &Quorum {

@@ -29,7 +29,7 @@ enum Measure {
 pub fn collect(facts: &Facts) -> Vec<Metric> {
     let mut metrics = gauges(facts);
     metrics.extend(leader_metrics(facts));
-    metrics.extend(machine_metrics(&facts.machines));
+    metrics.extend(machine_metrics(facts));
     metrics.extend(total_metrics(&facts.totals));
     metrics
 }
@@ -90,7 +90,9 @@ fn gauges(facts: &Facts) -> Vec<Metric> {
 }
 
 /// Returns the metrics of all machines together, or none if there are no machines.
-fn machine_metrics(machines: &[MachineStatus]) -> Vec<Metric> {
+fn machine_metrics(Facts { machines, problems, .. }: &Facts) -> Vec<Metric> {
+    let unsaved =
+        problems.iter().filter(|problem| matches!(problem, EnsembleProblem::MachineNotSaved { .. }));
     let sum = |count: fn(&MachineStatus) -> u64| machines.iter().map(count).sum::<u64>();
     let longest =
         machines.iter().flat_map(|one| [one.longest_apply, one.longest_query, one.longest_copy]).max();
@@ -99,8 +101,9 @@ fn machine_metrics(machines: &[MachineStatus]) -> Vec<Metric> {
         gauge(
             "machines_waiting",
             "Machines whose newest version is not in effect",
-            sum(|one| (one.version != Some(one.newest_version)).into()) as f64,
+            sum(|one| (one.version != Some(one.newest_version) && !one.is_removed).into()) as f64,
         ),
+        gauge("machine_unsaved", "1 while the state of a machine cannot be saved", unsaved.count() as f64),
         gauge(
             "machine_longest_call",
             "Milliseconds of the longest call of a machine",

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::Driver;
 use crate::peer::EnsembleProblem;
+use crate::storage::Storage;
 use crate::types::{Now, Time};
 
 /// The shortest time between two checks. A problem is logged if two checks in a row find it, so those that arise for a
@@ -20,6 +21,11 @@ pub(super) struct ProblemLog {
 
 impl Driver {
     pub(super) fn current_problems(&self, now: Now) -> Vec<EnsembleProblem> {
+        self.find_problems(now).into_iter().map(|problem| with_free_space(problem, &*self.storage)).collect()
+    }
+
+    /// Returns the problems without the figures that change while they last.
+    fn find_problems(&self, now: Now) -> Vec<EnsembleProblem> {
         let of_peer = self.peer.problems(now).into_iter().map(|problem| match problem {
             // The advice of this problem is about lists of members, and a replica with seeds has none.
             EnsembleProblem::OtherEnsemble { servers } if self.shared.config.peer.list_is_only_initial => {
@@ -38,13 +44,13 @@ impl Driver {
         if now.time < self.problems.next_check {
             return;
         }
-        let (problems, log) = (self.current_problems(now), &mut self.problems);
+        let (problems, log) = (self.find_problems(now), &mut self.problems);
         log.next_check = now.time + CHECK_INTERVAL;
         let before = std::mem::take(&mut log.found);
         for problem in problems {
             let due = match before.iter().find(|(known, _)| *known == problem) {
                 Some((_, due)) if *due <= now.time => {
-                    tracing::error!(server = %self.server, "{problem}");
+                    tracing::error!(server = %self.server, "{}", with_free_space(problem.clone(), &*self.storage));
                     now.time + REPEAT_INTERVAL
                 }
                 Some((_, due)) => *due,
@@ -53,4 +59,11 @@ impl Driver {
             log.found.push((problem, due));
         }
     }
+}
+
+fn with_free_space(mut problem: EnsembleProblem, storage: &dyn Storage) -> EnsembleProblem {
+    if let EnsembleProblem::MachineNotSaved { free_bytes, .. } = &mut problem {
+        *free_bytes = storage.free_bytes();
+    }
+    problem
 }

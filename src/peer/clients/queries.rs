@@ -15,6 +15,7 @@ use crate::watch::Compacted;
 
 use super::super::Answer;
 use super::super::core::Core;
+use super::super::leader::messages::MACHINES_LEVEL;
 use super::Clients;
 use super::watching::may_read;
 
@@ -93,11 +94,7 @@ impl Clients {
                 let data = match kind {
                     ChangeKind::Deleted { .. } => None,
                     // A machine's node has no data, whatever the transaction says.
-                    _ if name_in(path.as_str())
-                        .is_some_and(|name| core.state.machines.version(name).is_some()) =>
-                    {
-                        Some(Bytes::new())
-                    }
+                    _ if is_machine(core, path.as_str()) => Some(Bytes::new()),
                     _ => Some(operations.find_map(written).ok_or(Compacted { through: zxid })?),
                 };
                 (len, count) = (len + path.as_str().len(), count + 1);
@@ -110,6 +107,11 @@ impl Clients {
         }
         Ok(ChangePage { through: core.state.applied, ..page })
     }
+}
+
+/// Returns whether the node is that of a machine, or of one that was removed.
+fn is_machine(core: &Core, path: &str) -> bool {
+    core.state.feature_level >= MACHINES_LEVEL && name_in(path).is_some_and(|name| !name.contains('/'))
 }
 
 /// Returns the operations of the transaction at `zxid` and its size in bytes, if it is still in memory.

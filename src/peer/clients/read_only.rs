@@ -67,6 +67,10 @@ impl Clients {
             | LeaderRequest::Touch(_)
             | LeaderRequest::Digest { .. }
             | LeaderRequest::Machines(_)
+            | LeaderRequest::Program(_)
+            | LeaderRequest::Answers(_)
+            | LeaderRequest::Summary { .. }
+            | LeaderRequest::CompareMachines
             | LeaderRequest::DiskFull(_) => {}
         }
     }

@@ -297,8 +297,8 @@ fn queue_write(
     let size = size.map_err(|refusal| client.push(tag, PendingBody::Ready(Err(refusal)))).ok()?;
     client.await_changes();
     let number = client.push(tag, PendingBody::Write(None));
-    let write =
-        ForwardedWrite { client: id, number, caller: Arc::clone(&client.caller), write, request, cost };
+    let caller = Arc::clone(&client.caller);
+    let write = ForwardedWrite { client: id, number, caller, write, request, cost, is_misunderstood: false };
     if conditions.is_empty() {
         return Some((LeaderRequest::Write(write), size));
     }

@@ -7,25 +7,36 @@ use crate::types::{ServerId, Time, Zxid};
 
 use super::super::PeerEvent;
 use super::super::core::Core;
-use super::super::replica::Digest;
+use super::super::replica::Summary;
 use super::Leader;
-use super::messages::LeaderReply;
+use super::messages::{LeaderReply, PROGRAMS_LEVEL};
 
-/// How long the servers may take to hash their machines. Also the pause before they do so again, if no quorum has agreed.
+/// How long the servers may take to hash their machines. Also the pause before they do so again, if no quorum has agreed, or if
+/// only replies differ.
 const FULL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The latest comparison that the leader started.
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
+    latest: Round,
+    /// Set while no quorum agrees, until one does in a comparison that includes as much.
+    disagreement: Option<Disagreement>,
+    /// When the machines are compared although no snapshot is due, and the earliest time for which a server can request that.
+    full_at: Option<Time>,
+    next_request: Time,
+    /// The identities of the other programs that learners have stated.
+    programs: BTreeSet<u64>,
+}
+
+/// One comparison that the leader has started.
+#[derive(Debug, Default)]
+struct Round {
     zxid: Zxid,
     /// Whether the digests include the whole state of each machine.
     is_full: bool,
     began: Time,
     asked: BTreeSet<ServerId>,
-    digests: BTreeMap<ServerId, Digest>,
+    summaries: BTreeMap<ServerId, Summary>,
     verified: bool,
-    /// Set while no quorum agrees, until one does in a comparison that includes as much.
-    disagreement: Option<Disagreement>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -38,26 +49,62 @@ struct Disagreement {
 }
 
 impl Comparison {
+    /// Compares the machines soon, but at most once in a minute for this reason.
+    pub(super) fn request_full(&mut self, now: Time) {
+        self.full_at = self.full_at.or(Some(now.max(self.next_request)));
+    }
+
+    /// Compares the machines at once if a learner has a new program. It may have replayed the log with another result.
+    pub(super) fn meet_program(&mut self, now: Time, identity: u64) {
+        if self.programs.insert(identity) {
+            self.full_at = Some(now);
+        }
+    }
+}
+
+impl Round {
     fn is_complete(&self) -> bool {
-        self.digests.len() == self.asked.len()
+        self.summaries.len() == self.asked.len()
     }
 
     fn has_differences(&self) -> bool {
-        self.digests.values().any(|one| self.digests.values().any(|other| one.differs_from(*other)))
+        self.summaries.values().any(|one| self.summaries.values().any(|other| one.differs_from(other)))
+    }
+
+    fn is_quorum(&self, core: &Core, counts: impl Fn(&Summary) -> bool) -> bool {
+        core.protocol.zab.quorum().is_reached(|voter| self.summaries.get(&voter).is_some_and(&counts))
+    }
+
+    /// Returns a summary whose state a quorum has. As long as servers may still answer, a quorum must have its replies too.
+    fn agreed(&self, core: &Core) -> Option<&Summary> {
+        let find = |with_replies: bool| {
+            let agree = |one: &Summary, other: &Summary| {
+                one.has_state_of(other) && (!with_replies || one.other_replies(other).next().is_none())
+            };
+            let agreed =
+                self.summaries.values().filter(|one| self.is_quorum(core, |other| agree(one, other)));
+            agreed.max_by_key(|one| one.has_parts())
+        };
+        let may_answer = |server: &ServerId| !self.summaries.contains_key(server) && core.is_synced(*server);
+        find(true).or_else(|| if self.asked.iter().any(may_answer) { None } else { find(false) })
     }
 }
 
 impl Leader {
     /// Starts the next comparison, unless one is running, or the last one covered as much: the same zxid, all synced servers, and
-    /// the whole machines if `wants_full`. A running comparison is abandoned after its timeout.
-    pub(in super::super) fn compare_states(&mut self, core: &Core, wants_full: bool) {
+    /// the whole machines if that is due. A running comparison is abandoned after its timeout. `can_hash` is whether there are
+    /// machines, and no task runs.
+    pub(in super::super) fn compare_states(&mut self, core: &Core, can_hash: bool, wants_snapshot: bool) {
+        self.send_verdict(core);
         let (now, zxid) = (core.now.time, core.protocol.zab.tip());
         let synced =
             core.protocol.zab.learners().filter(|learner| learner.synced).map(|learner| learner.server);
         let servers: BTreeSet<ServerId> = synced.chain([core.config.server]).collect();
-        let last = &self.comparison;
-        let disagreement = last.disagreement;
-        let is_full = wants_full && disagreement.is_none_or(|last| now >= last.at + FULL_TIMEOUT);
+        let Comparison { latest: last, disagreement, full_at, next_request, .. } = &mut self.comparison;
+        let is_requested = full_at.is_some_and(|at| at <= now);
+        let is_full = can_hash
+            && (wants_snapshot || is_requested)
+            && disagreement.is_none_or(|last| now >= last.at + FULL_TIMEOUT);
         let is_settled = last.verified || last.is_complete();
         let is_known = last.zxid == zxid && servers.is_subset(&last.asked) && !is_full;
         let may_answer = |server| last.asked.contains(&server) && servers.contains(&server);
@@ -68,14 +115,10 @@ impl Leader {
         if if is_settled { is_known } else { now < last.began + timeout } {
             return;
         }
-        self.comparison = Comparison {
-            zxid,
-            is_full,
-            began: now,
-            asked: servers.clone(),
-            disagreement,
-            ..Comparison::default()
-        };
+        if is_full && full_at.take().is_some() {
+            *next_request = now + FULL_TIMEOUT;
+        }
+        *last = Round { zxid, is_full, began: now, asked: servers.clone(), ..Round::default() };
         let request =
             if is_full { LeaderReply::SendFullDigest { zxid } } else { LeaderReply::SendDigest { zxid } };
         // The leader asks itself last, because it can answer at once. If the leader alone is a quorum, its answer
@@ -91,10 +134,11 @@ impl Leader {
     }
 
     /// Stops waiting for the full digest of a learner that is synchronised again. It has forgotten the request.
-    pub(in super::super) fn forget_comparison(&mut self, learner: ServerId) {
-        if self.comparison.is_full {
-            self.comparison.asked.remove(&learner);
-            self.comparison.digests.remove(&learner);
+    pub(super) fn forget_comparison(&mut self, learner: ServerId) {
+        let round = &mut self.comparison.latest;
+        if round.is_full {
+            round.asked.remove(&learner);
+            round.summaries.remove(&learner);
         }
     }
 
@@ -103,33 +147,44 @@ impl Leader {
         self.comparison.disagreement.map(|disagreement| disagreement.zxid)
     }
 
-    /// Records the digest of a server.
-    pub(super) fn record_digest(&mut self, core: &mut Core, server: ServerId, zxid: Zxid, digest: Digest) {
-        let comparison = &mut self.comparison;
-        if (comparison.zxid, comparison.is_full) != (zxid, digest.is_full())
-            || comparison.verified
-            || comparison.is_full && !comparison.asked.contains(&server)
+    /// Records the summary of a server's state.
+    pub(super) fn record_summary(&mut self, core: &mut Core, server: ServerId, zxid: Zxid, summary: Summary) {
+        let (round, is_full) = (&mut self.comparison.latest, summary.digest.is_full());
+        if (round.zxid, round.is_full) != (zxid, is_full)
+            || round.verified
+            || is_full && !round.asked.contains(&server)
         {
             return;
         }
-        comparison.digests.insert(server, digest);
-        let digests = &comparison.digests;
-        if core.protocol.zab.quorum().is_reached(|voter| digests.get(&voter) == Some(&digest)) {
-            comparison.verified = true;
-            comparison.disagreement.take_if(|last| digest.is_full() || !last.is_full);
-            for server in comparison.asked.clone() {
+        round.summaries.insert(server, summary);
+        self.send_verdict(core);
+        let Comparison { latest: round, disagreement, .. } = &mut self.comparison;
+        if !round.verified && round.is_complete() && round.has_differences() {
+            let at = disagreement.filter(|_| !is_full).map_or(core.now.time, |last| last.at);
+            let is_full = is_full || disagreement.is_some_and(|last| last.is_full);
+            let first = disagreement.map_or(zxid, |last| last.zxid);
+            if disagreement.replace(Disagreement { zxid: first, is_full, at }).is_none() {
+                let digests = round.summaries.iter().map(|(server, it)| (*server, it.digest.sum())).collect();
+                core.event(PeerEvent::StatesDiffer { zxid, digests });
+            }
+        }
+    }
+
+    /// Sends what a quorum has to the servers that were asked, once that is known.
+    fn send_verdict(&mut self, core: &Core) {
+        let Comparison { latest: round, disagreement, .. } = &mut self.comparison;
+        let Some(summary) = (!round.verified).then(|| round.agreed(core)).flatten().cloned() else { return };
+        round.verified = true;
+        disagreement.take_if(|last| round.is_full || !last.is_full);
+        let (zxid, digest) = (round.zxid, summary.digest);
+        // An older server stops if its digest differs, so it gets only one that a quorum has.
+        let is_whole = round.is_quorum(core, |other| other.digest == digest);
+        for server in round.asked.clone() {
+            if summary.has_parts() && core.level_shared_with(server) >= PROGRAMS_LEVEL {
+                self.reply(server, Zxid::ZERO, LeaderReply::QuorumSummary { zxid, summary: summary.clone() });
+            } else if is_whole {
                 self.reply(server, Zxid::ZERO, LeaderReply::QuorumDigest { zxid, digest });
             }
-        } else if comparison.is_complete() && comparison.has_differences() {
-            let is_full = digest.is_full() || comparison.disagreement.is_some_and(|last| last.is_full);
-            let at =
-                comparison.disagreement.filter(|_| !digest.is_full()).map_or(core.now.time, |last| last.at);
-            let first = comparison.disagreement.map_or(zxid, |last| last.zxid);
-            if comparison.disagreement.replace(Disagreement { zxid: first, is_full, at }).is_some() {
-                return;
-            }
-            let digests = digests.iter().map(|(server, digest)| (*server, digest.sum())).collect();
-            core.event(PeerEvent::StatesDiffer { zxid, digests });
         }
     }
 }

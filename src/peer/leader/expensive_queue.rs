@@ -5,15 +5,14 @@
 //! leader receives the expensive writes of all servers, and limits the total cost of those that it has proposed but not
 //! applied. Meanwhile, small writes of other clients overtake the expensive ones that wait.
 
-use std::collections::btree_map::{BTreeMap, Entry};
-
 use crate::load::limits::{MIN_EXPENSIVE, QUICK_COMMIT};
 use crate::load::{Load, Window};
-use crate::types::{ClientId, ServerId, Time, Write, Zxid};
+use crate::types::{ServerId, Time, Write, Zxid};
 
 use super::super::Limits;
 use super::super::cost::cost_in_flight;
-use super::messages::{ForwardedWrite, LeaderRequest};
+use super::client_queue::ClientQueue;
+use super::messages::LeaderRequest;
 
 #[derive(Debug, Default)]
 pub(super) struct ExpensiveQueue {
@@ -21,18 +20,8 @@ pub(super) struct ExpensiveQueue {
     proposed: Window<(Zxid, Time)>,
     /// Whether the last expensive write was applied within [`QUICK_COMMIT`], and no multi was proposed since.
     is_quick: bool,
-    /// The expensive writes waiting to be proposed, and any later requests from the same clients.
-    waiting: Window<WaitingRequest>,
-    /// How many waiting requests each client has.
-    clients: BTreeMap<(ServerId, ClientId), usize>,
-}
-
-#[derive(Debug)]
-struct WaitingRequest {
-    from: ServerId,
-    client: ClientId,
-    request: LeaderRequest,
-    is_expensive: bool,
+    /// The requests that wait, each with whether it is expensive.
+    waiting: ClientQueue<bool>,
 }
 
 impl ExpensiveQueue {
@@ -50,37 +39,21 @@ impl ExpensiveQueue {
         from: ServerId,
         request: LeaderRequest,
     ) -> Option<LeaderRequest> {
-        let (client, cost) = match &request {
-            LeaderRequest::Write(ForwardedWrite { client, cost, .. })
-            | LeaderRequest::ConditionalWrite(ForwardedWrite { client, cost, .. }, _) => {
-                (*client, Some(*cost))
-            }
-            LeaderRequest::Close { client, .. } => (*client, None),
-            _ => return Some(request),
-        };
-        let is_expensive = cost.is_some_and(|cost| cost.if_expensive().is_some());
+        let is_expensive = request.as_write().is_some_and(|write| write.cost.if_expensive().is_some());
         let must_wait = is_expensive && !(self.waiting.is_empty() && self.has_capacity(limits));
-        if !must_wait && !self.clients.contains_key(&(from, client)) {
+        if !must_wait && !self.waiting.has_earlier(from, &request) {
             return Some(request);
         }
-        let len = cost.and_then(|cost| cost.len.ok()).unwrap_or(0);
-        *self.clients.entry((from, client)).or_default() += 1;
-        self.waiting.push(WaitingRequest { from, client, request, is_expensive }, Load::one(len));
+        self.waiting.push(from, request, is_expensive);
         None
     }
 
     /// Removes and returns the next request that can be handled.
     pub(super) fn next(&mut self, limits: &Limits) -> Option<(ServerId, LeaderRequest)> {
         let has_capacity = self.has_capacity(limits);
-        let (next, _) = self.waiting.pop_if(|next| has_capacity || !next.is_expensive)?;
-        let WaitingRequest { from, client, request, .. } = next;
-        if let Entry::Occupied(mut count) = self.clients.entry((from, client)) {
-            *count.get_mut() -= 1;
-            if *count.get() == 0 {
-                count.remove();
-            }
-        }
-        Some((from, request))
+        self.waiting
+            .pop_if(|is_expensive| has_capacity || !is_expensive)
+            .map(|next| (next.from, next.request))
     }
 
     /// Records a proposed write with its cost.

@@ -8,12 +8,7 @@ impl Leader {
     /// Sends the highest feature level that this server supports to a learner, if the learner understands that message.
     pub(in super::super) fn announce_level(&mut self, core: &Core, learner: ServerId) {
         let level = core.config.levels.highest;
-        if core
-            .protocol
-            .zab
-            .highest_level_of(learner)
-            .is_some_and(|other| other.min(level) >= CONDITIONS_LEVEL)
-        {
+        if learner != core.config.server && core.level_shared_with(learner) >= CONDITIONS_LEVEL {
             self.reply(learner, Zxid::ZERO, LeaderReply::Supports { level });
         }
     }
@@ -22,17 +17,27 @@ impl Leader {
     /// one. The new level is at least the lowest level that this server supports. Every member that can join this
     /// leader supports that lowest level, so it needs no check.
     pub(in super::super) fn raise_feature_level(&mut self, core: &mut Core) {
-        let known = self.proposed_level.max(core.state.feature_level);
+        let known = self.level(core);
         if core.config.highest_introduced <= known {
             return;
         }
         let common = core.protocol.zab.common_feature_level().unwrap_or_default();
         let level = common.min(core.config.highest_introduced).max(core.config.levels.lowest);
-        if level > known
+        self.require_level(core, level);
+    }
+
+    /// Proposes this feature level, unless the ensemble will have it anyway, or nothing can be proposed now.
+    pub(super) fn require_level(&mut self, core: &mut Core, level: u16) {
+        if level > self.level(core)
             && let Some(zxid) = self.available_zxid(core)
         {
             self.proposed_level = level;
             self.propose(core, zxid, SessionId::NONE, None, None, Txn::FeatureLevel(level));
         }
+    }
+
+    /// Returns the feature level that the ensemble has once all proposals are applied.
+    pub(super) fn level(&self, core: &Core) -> u16 {
+        self.proposed_level.max(core.state.feature_level)
     }
 }

@@ -1,19 +1,20 @@
 //! Messages between the server of a client and the leader, sent over a ZAB link.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::CodecError;
-use crate::machine::Offer;
+use crate::machine::{Offer, Program};
 use crate::types::{
-    Caller, ClientId, Conditions, ErrorCode, NumberedRequest, Password, SessionId, Write, Zxid,
+    Caller, ClientId, Conditions, ErrorCode, NumberedRequest, Password, ServerId, SessionId, Write, Zxid,
 };
 
 use super::super::MemberChange;
 use super::super::cost::Cost;
-use super::super::replica::Digest;
+use super::super::replica::{Digest, Summary};
 
 /// The lowest feature level whose servers understand [`LeaderRequest::ConditionalWrite`] and [`LeaderReply::Supports`].
 /// Neither leaves anything new on a disk, so two servers use them as soon as both support the level.
@@ -22,8 +23,12 @@ pub(in super::super) const CONDITIONS_LEVEL: u16 = 3;
 /// The lowest feature level with machines. They change the log and the snapshots, so the ensemble is raised to it first.
 pub(in super::super) const MACHINES_LEVEL: u16 = 4;
 
-/// A request from a server to its leader. Sent in the order of the clients' requests, except that `Touch` and
-/// `Heartbeats` can overtake others.
+/// The lowest feature level whose servers state their programs and compare summaries. Two servers do that as soon as both support
+/// the level. The ensemble is raised to it only for the entries `Continue` and `Remove`, and for values in the extended form.
+pub(in super::super) const PROGRAMS_LEVEL: u16 = 5;
+
+/// A request from a server to its leader. Sent in the order of the clients' requests, except that `Touch`,
+/// `Heartbeats` and `Answers` can overtake others.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(in super::super) enum LeaderRequest {
     /// Opens a new session for a client.
@@ -53,6 +58,34 @@ pub(in super::super) enum LeaderRequest {
     ConditionalWrite(ForwardedWrite, Conditions),
     /// Reports the machines that the server's program has.
     Machines(Vec<Offer>),
+    /// Like `Machines`, with the program's identity and settings.
+    Program(Program),
+    /// Says which commands the server understands.
+    Answers(Answers),
+    /// Like `Digest`, for a state with machines.
+    Summary { zxid: Zxid, summary: Summary },
+    /// Asks for a comparison of the machines' states, because the server's replies differ from the quorum's.
+    CompareMachines,
+}
+
+/// Asks a learner whether it understands all of a command.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(in super::super) struct Question {
+    pub(in super::super) number: u64,
+    /// The questions up to this number are closed.
+    pub(in super::super) released: u64,
+    pub(in super::super) name: Box<str>,
+    /// The version in effect. A higher one may be by the time that the command is proposed.
+    pub(in super::super) version: u16,
+    pub(in super::super) command: Bytes,
+}
+
+/// The answers to all open questions up to `through`. So a later message replaces a lost one.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(in super::super) struct Answers {
+    pub(in super::super) through: u64,
+    /// The numbers of the commands that the learner does not understand, each with the versions in which it does not.
+    pub(in super::super) refusals: Vec<(u64, RangeInclusive<u16>)>,
 }
 
 impl LeaderRequest {
@@ -60,6 +93,17 @@ impl LeaderRequest {
     pub(in super::super) fn as_write(&self) -> Option<&ForwardedWrite> {
         match self {
             Self::Write(write) | Self::ConditionalWrite(write, _) => Some(write),
+            _ => None,
+        }
+    }
+
+    /// Returns the path and the data of the last operation, if the request is a command.
+    pub(in super::super) fn as_command(&self) -> Option<(&str, &Bytes)> {
+        let Self::ConditionalWrite(ForwardedWrite { write, .. }, conditions) = self else { return None };
+        match if let Write::Multi(writes) = write { writes.last()? } else { write } {
+            Write::SetData { path, data: Some(data), .. } if conditions.has_command() => {
+                Some((path.as_str(), data))
+            }
             _ => None,
         }
     }
@@ -82,6 +126,9 @@ impl LeaderRequest {
                 } else {
                     Err((write.client, write.number))
                 }
+            }
+            Self::Summary { zxid, summary } if level < PROGRAMS_LEVEL || !summary.has_parts() => {
+                Ok(Self::Digest { zxid, digest: summary.digest })
             }
             request => Ok(request),
         }
@@ -114,6 +161,9 @@ pub(in super::super) struct ForwardedWrite {
     /// The leader computes this again, in case the client's server is faulty.
     #[serde(skip)]
     pub(in super::super) cost: Cost,
+    /// Set by the leader for a command that one of its learners does not understand.
+    #[serde(skip)]
+    pub(in super::super) is_misunderstood: bool,
 }
 
 /// The fields of a [`ForwardedWrite`] that are sent.
@@ -121,7 +171,8 @@ type SentWrite = (ClientId, u64, Arc<Caller>, Write, Option<NumberedRequest>);
 
 impl From<SentWrite> for ForwardedWrite {
     fn from((client, number, caller, write, request): SentWrite) -> Self {
-        Self { cost: Cost::of(&write, &caller.identities), client, number, caller, write, request }
+        let cost = Cost::of(&write, &caller.identities);
+        Self { client, number, caller, write, request, cost, is_misunderstood: false }
     }
 }
 
@@ -173,4 +224,10 @@ pub(in super::super) enum LeaderReply {
     Supports { level: u16 },
     /// Like `SendDigest`, for a digest that includes the whole state of each machine.
     SendFullDigest { zxid: Zxid },
+    /// Asks whether the server understands a command.
+    Decode(Question),
+    /// Like `QuorumDigest`, for a state with machines.
+    QuorumSummary { zxid: Zxid, summary: Summary },
+    /// The identities of the servers' programs, as far as the leader knows them.
+    Programs(Vec<(ServerId, Option<u64>)>),
 }

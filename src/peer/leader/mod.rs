@@ -1,18 +1,21 @@
 //! The leader's part of a peer. The leader validates the requests of all servers, proposes the resulting
 //! transactions, and ends sessions and nodes that have expired.
 
+mod client_queue;
+mod commands;
 mod comparison;
 mod disk_space;
 mod expensive_queue;
 mod feature_level;
-mod machines;
 pub(super) mod messages;
 mod numbered_writes;
+mod programs;
 mod proposals;
 mod protected;
 mod reaping;
 mod session_tracker;
 mod sessions;
+mod versions;
 mod writes;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -20,6 +23,7 @@ use std::collections::{BTreeSet, VecDeque};
 use crate::codec::Encoder;
 use crate::load::Load;
 use crate::load::limits::SHARE;
+use crate::machine::Program;
 use crate::tree::OutstandingChanges;
 use crate::types::{
     Conditions, EntryKind, ErrorCode, NumberedRequest, Origin, ServerId, SessionId, Time, Transaction, Txn,
@@ -33,11 +37,12 @@ use super::members::superuser;
 
 use comparison::Comparison;
 use expensive_queue::ExpensiveQueue;
-use machines::MachinePlan;
 use numbered_writes::NumberedWrites;
+use programs::Programs;
 use proposals::Proposals;
 use reaping::TrustedClock;
 use session_tracker::SessionTracker;
+use versions::Versions;
 
 /// State that a server keeps only while it leads.
 #[derive(Debug)]
@@ -54,7 +59,8 @@ pub(super) struct Leader {
     /// be wrong if another leader has taken over.
     confirmations: VecDeque<(Confirmation, Vec<(ServerId, ConfirmedReply)>)>,
     comparison: Comparison,
-    machines: MachinePlan,
+    programs: Programs,
+    versions: Versions,
     /// The servers whose disks are full.
     full_disks: BTreeSet<ServerId>,
     clock: TrustedClock,
@@ -87,7 +93,8 @@ impl Leader {
             numbered: NumberedWrites::default(),
             confirmations: VecDeque::new(),
             comparison: Comparison::default(),
-            machines: MachinePlan::default(),
+            programs: Programs::new(core),
+            versions: Versions::new(core),
             full_disks: BTreeSet::new(),
             clock: TrustedClock::new(core.now),
             awaiting_epoch: Vec::new(),
@@ -97,25 +104,62 @@ impl Leader {
         }
     }
 
-    /// Returns the request if it can be handled now. Otherwise the request waits for the next epoch, or in the queue of
-    /// expensive writes.
+    /// Returns the request if it can be handled now. Otherwise the request waits for the next epoch, among the held commands, or
+    /// in the queue of expensive writes.
     pub(super) fn admit(
         &mut self,
-        core: &Core,
+        core: &mut Core,
         from: ServerId,
         request: LeaderRequest,
     ) -> Option<LeaderRequest> {
-        let needs_epoch = !matches!(request, LeaderRequest::Touch(_) | LeaderRequest::Heartbeats { .. });
-        if needs_epoch && !self.epoch_accepts_proposals(core) {
+        self.raise_level_for(core, &request);
+        let is_urgent = matches!(
+            request,
+            LeaderRequest::Touch(_) | LeaderRequest::Heartbeats { .. } | LeaderRequest::Answers(_)
+        );
+        if !is_urgent && !self.epoch_accepts_proposals(core) {
             self.awaiting_epoch.push((from, request));
             return None;
         }
+        let request = self.hold_command(core, from, request)?;
         self.expensive.admit(&core.config.limits, from, request)
     }
 
-    /// Removes and returns the next request from the queue of expensive writes, if it can be handled now.
-    pub(super) fn next_expensive(&mut self, core: &Core) -> Option<(ServerId, LeaderRequest)> {
-        if self.epoch_accepts_proposals(core) { self.expensive.next(&core.config.limits) } else { None }
+    /// Removes and returns the next held command or expensive write, if it can be handled now.
+    pub(super) fn next_waiting(&mut self, core: &Core) -> Option<(ServerId, LeaderRequest)> {
+        let limits = &core.config.limits;
+        if !self.epoch_accepts_proposals(core) {
+            return None;
+        }
+        while !self.proposed.is_full(limits)
+            && let Some((from, request)) = self.release_command(core)
+        {
+            if let Some(request) = self.expensive.admit(limits, from, request) {
+                return Some((from, request));
+            }
+        }
+        self.expensive.next(limits)
+    }
+
+    /// Records that a server has begun to serve.
+    pub(super) fn handle_serving(&mut self, core: &Core, server: ServerId) {
+        self.announce_level(core, server);
+        self.programs.expect(core, server);
+    }
+
+    /// Forgets what a learner has reported, because it is synchronised again. It repeats what still holds.
+    pub(super) fn forget_learner(&mut self, core: &Core, learner: ServerId) {
+        self.record_disk_full(learner, false);
+        self.programs.forget(core, learner);
+        self.forget_comparison(learner);
+    }
+
+    /// Does the work that is due twice per tick.
+    pub(super) fn tick(&mut self, core: &mut Core) {
+        self.reap(core);
+        self.raise_feature_level(core);
+        self.programs.tick(core);
+        self.change_machines(core);
     }
 
     /// Removes and returns the requests that were waiting for the new epoch to be established.
@@ -144,7 +188,12 @@ impl Leader {
                     self.deny_request(core, origin, code);
                 }
             }
-            LeaderRequest::Machines(offers) => self.record_offers(core, from, offers),
+            LeaderRequest::Machines(offers) => {
+                self.record_program(core, from, Program { offers, is_older: true, ..Program::default() });
+            }
+            LeaderRequest::Program(program) => self.record_program(core, from, program),
+            LeaderRequest::Answers(answers) => self.programs.record_answers(from, answers),
+            LeaderRequest::CompareMachines => self.comparison.request_full(core.now.time),
             LeaderRequest::DiskFull(full) => self.record_disk_full(from, full),
             LeaderRequest::Touch(sessions) => self.touch_sessions(core.now.time, &sessions),
             LeaderRequest::Heartbeats { mut sessions, round } => {
@@ -157,7 +206,8 @@ impl Leader {
                 let committed = core.protocol.zab.committed();
                 self.reply_if_leading(core, from, committed, LeaderReply::ReadIndex { token });
             }
-            LeaderRequest::Digest { zxid, digest } => self.record_digest(core, from, zxid, digest),
+            LeaderRequest::Digest { zxid, digest } => self.record_summary(core, from, zxid, digest.into()),
+            LeaderRequest::Summary { zxid, summary } => self.record_summary(core, from, zxid, summary),
             // The peer passes these to `members`.
             LeaderRequest::ChangeMembers { .. } | LeaderRequest::ConfiguredMembers(_) => {}
         }
@@ -224,7 +274,9 @@ impl Leader {
         let fills = |load: Load, divisor: usize| load.reaches(limit.part(divisor));
         let all = self.proposed.load();
         let may_exceed = || !fills(self.proposed.load_of(own), 2 * SHARE) && !fills(all, SHARE / 2);
-        !fills(self.expensive.waiting(), SHARE) && (!fills(all, SHARE) || may_exceed())
+        let mut waiting = self.expensive.waiting();
+        waiting += self.programs.load(own);
+        !fills(waiting, SHARE) && (!fills(all, SHARE) || may_exceed())
     }
 
     /// Returns whether the epoch has zxids left, and no request waits for the next epoch.
@@ -270,6 +322,7 @@ impl Leader {
         let proposed = core.protocol.zab.propose(payload).ok();
         debug_assert_eq!(proposed, Some(zxid), "the caller must pass ZAB's next zxid");
         self.numbered.proposed(&transaction);
+        self.versions.record_proposal(zxid, kind, &transaction.txn);
         self.proposed.push(zxid, kind, transaction, len);
     }
 

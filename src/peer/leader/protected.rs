@@ -1,7 +1,7 @@
 //! The nodes that clients cannot write like others.
 
-use crate::machine::{NODES, name_in};
-use crate::types::{Caller, Condition, Conditions, ErrorCode, Refusal, Write};
+use crate::machine::{NODES, is_request, name_in};
+use crate::types::{Caller, Condition, Conditions, CreateMode, ErrorCode, Refusal, Write};
 
 use super::super::core::Core;
 use super::super::members::{CONFIG, REPLICAS, may_change_members};
@@ -13,7 +13,7 @@ use super::super::members::{CONFIG, REPLICAS, may_change_members};
 /// Only a client that may change the members may write `/zookeeper/replicas`, because that node decides who is a member.
 ///
 /// Where there are machines, their nodes take only commands and ACLs. The leader does not foresee their versions, so it cannot
-/// check them either.
+/// check them either. Below them, clients create and delete only requests for a version.
 pub(super) fn check_protected(
     core: &Core,
     caller: &Caller,
@@ -29,6 +29,11 @@ pub(super) fn check_protected(
     let is_of_machines =
         |path: &str| !core.config.machines.is_empty() && (path == NODES || name_in(path).is_some());
     let is_protected = |(index, write): (usize, &Write)| match write {
+        Write::Create { path, mode: CreateMode::PERSISTENT, .. } | Write::Delete { path, .. }
+            if is_request(path.as_str()) =>
+        {
+            false
+        }
         Write::Create { path, .. }
         | Write::Delete { path, .. }
         | Write::DeleteTree { path, .. }

@@ -4,7 +4,7 @@ use crate::types::{Conditions, EntryKind, ErrorCode, Origin, Refusal, ServerId, 
 
 use super::super::core::Core;
 use super::Leader;
-use super::machines::command_entry;
+use super::commands::command_entry;
 use super::messages::ForwardedWrite;
 use super::protected::check_protected;
 
@@ -35,7 +35,7 @@ impl Leader {
         write: ForwardedWrite,
         conditions: &Conditions,
     ) -> Result<(), ErrorCode> {
-        let ForwardedWrite { client, number, caller, write, request, cost } = write;
+        let ForwardedWrite { client, number, caller, write, request, cost, is_misunderstood } = write;
         let session = caller.session;
         self.check_session(core, session)?;
         if !self.sessions.is_owner(session, from, client) {
@@ -61,7 +61,9 @@ impl Leader {
         let (kind, txn) = if repeated {
             (EntryKind::Plain, Txn::Repeated)
         } else {
-            let checked = conditions.has_command().then(|| self.check_command(core, &write, conditions));
+            let checked = conditions
+                .has_command()
+                .then(|| self.check_command(core, &write, conditions, is_misunderstood));
             let (checked, command) = match checked.transpose() {
                 // Before a machine is in effect, the log must not have codes that an older release cannot read.
                 Err(code @ (ErrorCode::NoMachine | ErrorCode::MachineNotReady)) => return Err(code),
@@ -82,7 +84,7 @@ impl Leader {
                     if prepared.is_ok() {
                         core.state.machines.keep_decoded(name, zxid, command);
                     }
-                    command_entry(&write, prepared)
+                    command_entry(&write, prepared, self.rules(core))
                 }
                 None => (EntryKind::Plain, prepared.unwrap_or_else(Txn::Refused)),
             };

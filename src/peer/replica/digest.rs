@@ -44,6 +44,10 @@ impl Digest {
 
     /// Returns whether the digests prove that the states differ. Returns `false` if the digest versions differ.
     pub(in super::super) fn differs_from(self, other: Self) -> bool {
-        self.version == other.version && self.sum != other.sum
+        self.is_comparable_with(other) && self.sum != other.sum
+    }
+
+    pub(super) fn is_comparable_with(self, other: Self) -> bool {
+        self.version == other.version
     }
 }

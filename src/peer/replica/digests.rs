@@ -13,19 +13,28 @@
 //! A digest includes only the replies of the host's machines, because hashing their states takes long. So when the leader's
 //! snapshot is due, it asks for *full* digests. On each server, tasks then clone the machines, and hash and encode the clones.
 //! With machines, the servers take their snapshots only at these zxids.
+//!
+//! A server whose replies differ does not halt. It reports a problem, and asks for full digests. If the states agree, it continues
+//! with the quorum's hash of the replies.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
-use crate::machine::{MachineError, MachineTaskDone, TaskResult};
-use crate::types::Zxid;
+use crate::consensus::EnsembleProblem;
+use crate::machine::{EncodedStates, MachineError};
+use crate::types::{Time, Zxid};
 
 use super::super::Halt;
 use super::super::core::Core;
 use super::super::leader::messages::LeaderRequest;
-use super::{Digest, Replica};
+use super::summary::Verdict;
+use super::{Replica, Summary};
 
 /// How many comparisons a slow server may have open. At this limit, it ignores further requests for a digest.
 const MAX_OPEN: usize = 64;
+
+/// For how long differing replies are a problem after they were last found.
+const REPLIES_MEMORY: Duration = Duration::from_secs(60);
 
 /// The comparisons that this server takes part in. A *checkpoint* is a zxid at which the states are compared.
 #[derive(Debug, Default)]
@@ -33,6 +42,10 @@ pub(super) struct Checkpoints {
     open: VecDeque<PendingComparison>,
     /// The last zxid at which a quorum had the same state as this server.
     verified: Option<Zxid>,
+    /// The machines whose replies last differed from the quorum's, and when.
+    other_replies: Option<(Vec<String>, Time)>,
+    /// The zxid from which the machines differ without proof, and whether full digests have shown that.
+    suspect: Option<(Zxid, bool)>,
 }
 
 #[derive(Debug)]
@@ -40,10 +53,10 @@ struct PendingComparison {
     zxid: Zxid,
     is_full: bool,
     /// The digest without the machines' states, while a task hashes them.
-    partial: Option<Digest>,
-    own: Option<Digest>,
+    partial: Option<Summary>,
+    own: Option<Summary>,
     /// The digest that a quorum has.
-    quorum: Option<Digest>,
+    quorum: Option<Summary>,
 }
 
 impl Checkpoints {
@@ -55,6 +68,12 @@ impl Checkpoints {
     /// Returns whether the comparison at `zxid` waits only for this server's own digest.
     pub(super) fn has_quorum_digest(&self, zxid: Zxid) -> bool {
         self.open.iter().any(|open| open.zxid == zxid && open.quorum.is_some())
+    }
+
+    pub(super) fn problems(&self, now: Time) -> impl Iterator<Item = EnsembleProblem> {
+        let recent = self.other_replies.iter().filter(move |(_, at)| now < *at + REPLIES_MEMORY);
+        let replies = recent.map(|(names, _)| EnsembleProblem::RepliesDiffer { names: names.clone() });
+        replies.chain(self.suspect.map(|(zxid, _)| EnsembleProblem::MachinesDiffer { zxid }))
     }
 
     /// Drops all comparisons, because the leader is lost.
@@ -86,88 +105,79 @@ impl Replica {
     /// Returns the digest of the current state if the leader asked for it, or starts the task for a full one.
     pub(in super::super) fn reach_checkpoint(&mut self, core: &mut Core) -> Option<LeaderRequest> {
         let zxid = core.state.applied;
-        let is_due = |open: &&mut PendingComparison| open.zxid == zxid && open.own.or(open.partial).is_none();
+        let is_due =
+            |open: &&mut PendingComparison| open.zxid == zxid && open.own.is_none() && open.partial.is_none();
         while let Some(checkpoint) = self.checkpoints.open.iter_mut().find(is_due) {
-            let digest = Digest::new(&core.state);
+            let summary = Summary::new(&core.state);
             if checkpoint.is_full {
-                checkpoint.partial = Some(digest);
+                checkpoint.partial = Some(summary);
                 self.begin_snapshot_with_machines(core);
                 continue;
             }
-            checkpoint.own = Some(digest);
+            checkpoint.own = Some(summary.clone());
             self.begin_snapshot(core);
-            return Some(LeaderRequest::Digest { zxid, digest });
+            return Some(LeaderRequest::Summary { zxid, summary });
         }
         None
     }
 
-    /// Handles the result of a task. Returns the full digest if the leader asked for it.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if a machine cannot be cloned or encoded.
-    pub(in super::super) fn handle_machine_task(
+    /// Handles the encoded states of the machines at `zxid`. Returns the full digest if the leader asked for it.
+    pub(in super::super) fn handle_encoded(
         &mut self,
         core: &mut Core,
-        done: MachineTaskDone,
-    ) -> Result<Option<LeaderRequest>, Halt> {
-        let (zxid, hash, section) = match done.result? {
-            TaskResult::Cloned(next, times) => {
-                core.state.machines.record_clones(&times);
-                self.snapshots.end_cloning(next);
-                return Ok(None);
-            }
-            TaskResult::Encoded(hash, section) => (done.zxid, hash, section),
-        };
-        core.state.machines.set_saved_len(section.len());
-        self.snapshots.end_task(zxid, &section);
+        zxid: Zxid,
+        states: EncodedStates,
+    ) -> Option<LeaderRequest> {
         let mut request = None;
         for open in self.checkpoints.open.iter_mut().filter(|open| open.zxid == zxid) {
-            if let Some(digest) = open.partial.take().map(|partial| partial.with_machines(hash)) {
-                (open.own, request) = (Some(digest), Some(LeaderRequest::Digest { zxid, digest }));
+            if let Some(summary) = open.partial.take().map(|partial| partial.with_states(&states)) {
+                (open.own, request) = (Some(summary.clone()), Some(LeaderRequest::Summary { zxid, summary }));
             }
         }
-        Ok(request)
+        self.snapshots.end_task(core, zxid, states.section);
+        request
     }
 
-    /// Handles the digest that a quorum has at `zxid`.
-    ///
-    /// # Errors
-    ///
-    /// Like [`check_state`](Self::check_state).
-    pub(in super::super) fn handle_quorum_digest(
-        &mut self,
-        core: &Core,
-        zxid: Zxid,
-        digest: Digest,
-    ) -> Result<(), Halt> {
-        let is_asked = |open: &&mut PendingComparison| (open.zxid, open.is_full) == (zxid, digest.is_full());
-        if let Some(open) = self.checkpoints.open.iter_mut().find(is_asked) {
-            open.quorum = Some(digest);
+    /// Records what a quorum has at `zxid`. Call [`check_state`](Self::check_state) afterwards.
+    pub(in super::super) fn record_quorum_summary(&mut self, zxid: Zxid, summary: Summary) {
+        let is_full = summary.digest.is_full();
+        if let Some(open) =
+            self.checkpoints.open.iter_mut().find(|open| (open.zxid, open.is_full) == (zxid, is_full))
+        {
+            open.quorum = Some(summary);
         }
-        self.check_state(core)
     }
 
-    /// Compares this server's digests with those of a quorum.
+    /// Compares this server's digests with those of a quorum. Returns whether to ask for full ones, because replies differ.
     ///
     /// # Errors
     ///
     /// Returns an error if this server has a different state.
-    pub(in super::super) fn check_state(&mut self, core: &Core) -> Result<(), Halt> {
+    pub(in super::super) fn check_state(&mut self, core: &mut Core) -> Result<bool, Halt> {
+        let mut wants_full = false;
         while let Some(PendingComparison { zxid, is_full, own: Some(own), quorum: Some(quorum), .. }) =
             self.checkpoints.take_complete()
         {
-            if own == quorum {
-                self.checkpoints.verified = Some(zxid);
-                self.confirm_snapshot(is_full.then_some(zxid));
-            } else if own.differs_from(quorum) {
-                let names = core.state.machines.names();
-                return Err(match names.is_empty() {
-                    true => Halt::Diverged { zxid },
-                    false => MachineError::Diverged { names, zxid }.into(),
-                });
+            let Checkpoints { verified, other_replies, suspect, .. } = &mut self.checkpoints;
+            let names: Vec<_> = own.other_replies(&quorum).map(str::to_owned).collect();
+            if !names.is_empty() {
+                (*other_replies, wants_full) = (Some((names, core.now.time)), !is_full);
+            }
+            match own.compare(&quorum) {
+                Verdict::Same => {
+                    *verified = Some(zxid);
+                    suspect.take_if(|(_, was_full)| is_full || !*was_full);
+                    for machine in quorum.machines().iter().filter(|_| is_full) {
+                        core.state.machines.adopt_replies(&machine.name, zxid, machine.replies);
+                    }
+                    self.confirm_snapshot(is_full.then_some(zxid));
+                }
+                Verdict::Incomparable => {}
+                Verdict::Suspect => suspect.get_or_insert((zxid, is_full)).1 |= is_full,
+                Verdict::Diverged => return Err(Halt::Diverged { zxid }),
+                Verdict::MachinesDiverged(names) => return Err(MachineError::Diverged { names, zxid }.into()),
             }
         }
-        Ok(())
+        Ok(wants_full)
     }
 }

@@ -1,7 +1,7 @@
 //! Passes transactions to the host's machines.
 
 use crate::codec;
-use crate::machine::{Context, MachineError, Machines, name_in, node_of};
+use crate::machine::{Context, MachineError, Machines, Rules, name_in, node_of};
 use crate::types::{
     Change, EntryKind, ErrorCode, Recovered, Refusal, SessionId, Transaction, Txn, WriteResult, ZnodePath,
 };
@@ -16,20 +16,38 @@ impl ReplicatedState {
         txn: &Txn,
         changes: &mut Vec<Change>,
     ) -> Result<Result<WriteResult, Refusal>, MachineError> {
-        let Txn::SetData { path, data: Some(command), .. } = txn else {
+        let Txn::SetData { path, data: Some(command), version } = txn else {
             return Ok(Err(ErrorCode::BadArguments.into()));
         };
         let name = name_in(path.as_str()).unwrap_or_default();
-        let outcome = self.machines.execute(name, command, at)?;
+        let outcome = self.machines.execute(name, command, Rules::from_version(*version), at)?;
         if let Some(version) = self.machines.version(name) {
             self.touch(path.clone(), version, at, changes);
         }
         Ok(outcome.map(WriteResult::Replied).map_err(Refusal::from))
     }
 
-    /// Puts a version of a machine into effect.
-    pub(super) fn install(&mut self, at: &Context, txn: &Txn) -> Result<(), MachineError> {
-        installed_by(txn).map_or(Ok(()), |(name, version)| self.machines.install(name, version, at.zxid))
+    /// Puts a version of a machine into effect, or removes the machine.
+    pub(super) fn change_machine(
+        &mut self,
+        at: &Context,
+        kind: EntryKind,
+        txn: &Txn,
+    ) -> Result<(), MachineError> {
+        match changed_by(txn) {
+            Some((name, Some(version))) => {
+                self.machines.install(name, version, kind == EntryKind::Continue, at.zxid)?
+            }
+            Some((name, None)) => self.machines.remove(name),
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Returns whether an entry that is not applied yet ends a version of a machine.
+    pub(super) fn ends_version(&self, kind: EntryKind, txn: &Txn) -> bool {
+        matches!(kind, EntryKind::Install | EntryKind::Continue | EntryKind::Remove)
+            && changed_by(txn).is_some_and(|(name, _)| self.machines.version(name).is_some())
     }
 
     pub(super) fn end_session_in_machines(
@@ -55,12 +73,18 @@ impl ReplicatedState {
 
 /// Checks that the program has the machines that the committed entries in `recovered` put into effect. They are applied only
 /// after the server has started.
-pub(in super::super) fn check_program(program: &Machines, recovered: &Recovered) -> Result<(), MachineError> {
-    for entry in recovered.log.iter().take_while(|entry| entry.zxid <= recovered.committed) {
-        if entry.payload.first() == Some(&(EntryKind::Install as u8))
+pub(in super::super) fn check_program(
+    machines: &Machines,
+    recovered: &Recovered,
+) -> Result<(), MachineError> {
+    let unapplied = recovered.log.iter().filter(|entry| Some(entry.zxid) > recovered.snapshot);
+    for entry in unapplied.take_while(|entry| entry.zxid <= recovered.committed) {
+        if [EntryKind::Install, EntryKind::Continue]
+            .iter()
+            .any(|kind| entry.payload.first() == Some(&(*kind as u8)))
             && let Ok((_, transaction)) = codec::decode::<(EntryKind, Transaction)>(&entry.payload)
-            && let Some((name, version)) = installed_by(&transaction.txn)
-            && !program.has(name, version)
+            && let Some((name, Some(version))) = changed_by(&transaction.txn)
+            && machines.program.offer_for(name, version).is_none()
         {
             return Err(MachineError::Missing { name: name.to_owned(), version });
         }
@@ -68,9 +92,14 @@ pub(in super::super) fn check_program(program: &Machines, recovered: &Recovered)
     Ok(())
 }
 
-/// Returns the name and the version in the transaction of an [`EntryKind::Install`].
-fn installed_by(txn: &Txn) -> Option<(&str, u16)> {
+/// Returns the name of the machine that a transaction changes, and its new version unless it is removed.
+fn changed_by(txn: &Txn) -> Option<(&str, Option<u16>)> {
     let Txn::Multi(txns) = txn else { return None };
-    let Txn::SetData { path, version, .. } = txns.last()? else { return None };
-    Some((name_in(path.as_str())?, u16::try_from(*version).ok()?))
+    match txns.last()? {
+        Txn::SetData { path, version, .. } => {
+            Some((name_in(path.as_str())?, Some(u16::try_from(*version).ok()?)))
+        }
+        Txn::DeleteTree { path } => Some((name_in(path.as_str())?, None)),
+        _ => None,
+    }
 }

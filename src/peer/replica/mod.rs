@@ -9,9 +9,11 @@ mod machines;
 mod snapshot;
 mod snapshot_tasks;
 mod state;
+mod summary;
 
+use crate::consensus::EnsembleProblem;
 use crate::machine::MachineError;
-use crate::types::{Change, EntryKind, Txn, Zxid};
+use crate::types::{Change, EntryKind, Time, Txn, Zxid};
 
 use super::core::Core;
 use super::{PeerConfig, PeerEvent, UnsupportedLevel};
@@ -23,6 +25,7 @@ pub(super) use apply_queue::{ApplyQueue, Committed};
 pub(super) use digest::Digest;
 pub(super) use machines::check_program;
 pub(super) use state::ApplyOutcome;
+pub(super) use summary::Summary;
 
 pub(crate) use snapshot::level_of_snapshot;
 
@@ -68,10 +71,16 @@ impl Replica {
         committed: &Committed,
     ) -> Result<ApplyOutcome, MachineError> {
         let Committed { zxid, kind, ref transaction, len } = *committed;
-        let outcome = core.state.apply_entry(zxid, kind, transaction, &mut self.changes)?;
-        if core.state.machines.skips(zxid) {
-            self.snapshots.count_skipped();
+        let ends_version = core.state.ends_version(kind, &transaction.txn);
+        let mut outcome = core.state.apply_entry(zxid, kind, transaction, &mut self.changes);
+        if let Err(MachineError::Panicked { last, .. }) = &mut outcome {
+            *last = core.protocol.zab.tip().max(zxid);
         }
+        let outcome = outcome?;
+        if ends_version || core.state.machines.skips(zxid) {
+            self.snapshots.purge_soon();
+        }
+        self.snapshots.count_for_machines(kind);
         if let Txn::FeatureLevel(level) = transaction.txn {
             core.event(PeerEvent::FeatureLevelRaised { level });
         }
@@ -86,6 +95,11 @@ impl Replica {
         }
         self.snapshots.count_applied(len);
         Ok(outcome)
+    }
+
+    /// Returns the problems of this server's machines.
+    pub(super) fn problems(&self, core: &Core, now: Time) -> impl Iterator<Item = EnsembleProblem> {
+        self.snapshots.problem(core).into_iter().chain(self.checkpoints.problems(now))
     }
 
     /// Drops the open comparisons, any unverified snapshot and the proposed commands, because the leader is lost.

@@ -95,9 +95,14 @@ impl SnapshotWriter {
         self.has_machines
     }
 
+    /// Returns whether the snapshot waits for a task.
+    pub(super) fn lacks_machines(&self) -> bool {
+        self.machines.is_none()
+    }
+
     /// Adds the section that a task has encoded at the zxid of the snapshot.
-    pub(super) fn add_machines(&mut self, section: &Bytes) {
-        self.machines.get_or_insert_with(|| section.clone());
+    pub(super) fn with_machines(self, section: &Bytes) -> Self {
+        Self { machines: Some(section.clone()), ..self }
     }
 
     /// Returns the zxid of the snapshot.

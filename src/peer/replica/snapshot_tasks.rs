@@ -4,12 +4,16 @@
 //! the snapshot once a quorum is known to have the same state at that zxid. Only a new leader that has not synchronised
 //! a quorum yet skips the comparison.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
-use crate::machine::MachineTask;
-use crate::types::{SeededRng, SnapshotChunk, Zxid};
+use crate::consensus::EnsembleProblem;
+use crate::machine::{MachineTask, Unsaved};
+use crate::types::{EntryKind, SeededRng, SnapshotChunk, Time, Zxid};
 
 use super::super::core::Core;
+use super::super::leader::messages::PROGRAMS_LEVEL;
 use super::super::{Halt, Limits, Output, PeerEvent};
 use super::snapshot::SnapshotWriter;
 use super::{Replica, ReplicatedState, RestoreError, StateRestore};
@@ -40,6 +44,12 @@ const MACHINE_LEN_PER_NODE: u64 = 256;
 /// How many tasks of the machines may run at once. Each holds a copy of them.
 const MAX_TASKS: usize = 2;
 
+/// After this many commands a new machine gets a snapshot, which shows early whether its state can be saved.
+const FIRST_COMMANDS: u32 = 100;
+
+/// The pause before the next snapshot, after a machine could not be saved.
+const RETRY_DELAY: Duration = Duration::from_secs(60);
+
 /// Snapshots in progress. At most one chunk is in flight to the storage at a time.
 #[derive(Debug)]
 pub(super) struct SnapshotTasks {
@@ -51,8 +61,12 @@ pub(super) struct SnapshotTasks {
     rng: SeededRng,
     /// A learner needs a snapshot at or after this zxid.
     needed: Option<Zxid>,
-    /// How many snapshots are due whatever the limits. After a skipped transaction that is two, so that the log is purged past it.
+    /// How many snapshots are due whatever the limits. Two purge the log past a skipped transaction or an old version.
     forced: u8,
+    /// How many commands precede the first snapshot of a new machine.
+    until_first: Option<u32>,
+    /// Why the last snapshot of the machines has failed, and when.
+    unsaved: Option<(Unsaved, Time)>,
     /// The copies of the machines that the host has not taken yet, and how many tasks have not ended.
     tasks: Vec<MachineTask>,
     running_tasks: usize,
@@ -87,6 +101,8 @@ impl SnapshotTasks {
             rng,
             needed: None,
             forced: 0,
+            until_first: None,
+            unsaved: None,
             tasks: Vec::new(),
             running_tasks: 0,
             cloning: 0,
@@ -106,22 +122,54 @@ impl SnapshotTasks {
         self.applied_len += len as u64;
     }
 
-    /// Records that a transaction was kept from the machines.
-    pub(super) fn count_skipped(&mut self) {
+    /// Makes sure that the log is soon purged past the last transaction.
+    pub(super) fn purge_soon(&mut self) {
         self.forced = 2;
     }
 
-    /// Continues with the task that encodes the clones.
-    pub(super) fn end_cloning(&mut self, next: MachineTask) {
-        self.cloning = self.cloning.saturating_sub(1);
-        self.tasks.push(next);
+    /// Counts an entry towards the first snapshot of a new machine.
+    pub(super) fn count_for_machines(&mut self, kind: EntryKind) {
+        match (kind, self.until_first) {
+            (EntryKind::Install, _) => self.until_first = Some(FIRST_COMMANDS),
+            (EntryKind::Command, Some(..=1)) => (self.until_first, self.forced) = (None, self.forced.max(1)),
+            (EntryKind::Command, Some(left)) => self.until_first = Some(left - 1),
+            _ => {}
+        }
     }
 
-    /// Gives the encoded machines to the snapshot that waits for them, if there still is one.
-    pub(super) fn end_task(&mut self, zxid: Zxid, section: &Bytes) {
+    /// Returns why the machines cannot be saved, unless that reason has gone.
+    fn unsaved(&self, core: &Core) -> Option<&(Unsaved, Time)> {
+        self.unsaved.as_ref().filter(|(unsaved, _)| {
+            core.state.machines.version(&unsaved.name).is_some()
+                && !(unsaved.needs_level && core.state.feature_level >= PROGRAMS_LEVEL)
+        })
+    }
+
+    pub(super) fn problem(&self, core: &Core) -> Option<EnsembleProblem> {
+        let (Unsaved { name, cause, .. }, _) = self.unsaved(core)?;
+        Some(EnsembleProblem::MachineNotSaved {
+            name: name.to_string(),
+            cause: cause.clone(),
+            free_bytes: None,
+        })
+    }
+
+    /// Gives the encoded machines to the snapshot that waits for them, if there still is one. Without them, drops that snapshot.
+    pub(super) fn end_task(&mut self, core: &mut Core, zxid: Zxid, section: Result<Bytes, Unsaved>) {
         self.running_tasks = self.running_tasks.saturating_sub(1);
-        let writers = self.unverified.iter_mut().chain(&mut self.own);
-        writers.filter(|writer| writer.zxid() == zxid).for_each(|writer| writer.add_machines(section));
+        for writer in [&mut self.unverified, &mut self.own] {
+            let waits = |writer: &mut SnapshotWriter| writer.zxid() == zxid && writer.lacks_machines();
+            match (writer.take_if(waits), &section) {
+                (Some(waiting), Ok(section)) => *writer = Some(waiting.with_machines(section)),
+                (Some(waiting), Err(_)) => {
+                    waiting.abandon(&mut core.state);
+                    self.forced = self.forced.max(1);
+                }
+                (None, _) => {}
+            }
+        }
+        section.iter().for_each(|section| core.state.machines.set_saved_len(section.len()));
+        self.unsaved = section.err().map(|unsaved| (unsaved, core.now.time));
     }
 
     /// Returns whether the server should take a snapshot now, and can.
@@ -133,7 +181,8 @@ impl SnapshotTasks {
         let is_due = self.is_due(&core.config.limits, nodes, state_len, has_turn)
             || self.needed.is_some_and(|at_least| at_least <= state.applied)
             || self.forced > 0 && self.applied > 0;
-        is_due && self.own.is_none() && self.restore.is_none()
+        let may_work = || self.unsaved(core).is_none_or(|(_, at)| core.now.time >= *at + RETRY_DELAY);
+        is_due && self.own.is_none() && self.restore.is_none() && may_work()
     }
 
     /// Returns whether a snapshot is due. A large tree is written only after the log has grown by a similar amount, so
@@ -194,7 +243,7 @@ impl Replica {
         }
         // A new leader may need a snapshot to synchronise its followers. It cannot compare states until a quorum is
         // synchronised, so it skips the verification.
-        if is_establishing && self.wants_full_digests(core) {
+        if is_establishing && self.can_hash_machines(core) && self.wants_snapshot(core) {
             self.begin_snapshot_with_machines(core);
             self.confirm_snapshot(Some(core.state.applied));
         } else if is_establishing || self.checkpoints.is_verified(core.state.applied) {
@@ -218,16 +267,33 @@ impl Replica {
         }
     }
 
-    /// Returns whether a snapshot with machines is due, which needs full digests.
-    pub(in super::super) fn wants_full_digests(&self, core: &Core) -> bool {
-        !core.state.machines.is_empty() && self.snapshots.running_tasks == 0 && self.snapshots.is_wanted(core)
+    /// Returns whether there are machines, and no task works on them.
+    pub(in super::super) fn can_hash_machines(&self, core: &Core) -> bool {
+        !core.state.machines.is_empty() && self.snapshots.running_tasks == 0
+    }
+
+    pub(in super::super) fn wants_snapshot(&self, core: &Core) -> bool {
+        self.snapshots.is_wanted(core)
+    }
+
+    /// Returns whether only the feature level keeps the machines from being saved.
+    pub(in super::super) fn needs_extended_values(&self, core: &Core) -> bool {
+        self.snapshots.unsaved(core).is_some_and(|(unsaved, _)| unsaved.needs_level)
+    }
+
+    /// Continues with the task that encodes the clones.
+    pub(in super::super) fn end_cloning(&mut self, next: MachineTask) {
+        self.snapshots.cloning = self.snapshots.cloning.saturating_sub(1);
+        self.snapshots.tasks.push(next);
     }
 
     /// Starts a task for the machines, and starts a snapshot unless one is being saved or received.
     pub(super) fn begin_snapshot_with_machines(&mut self, core: &mut Core) {
         let (snapshots, zxid) = (&mut self.snapshots, core.state.applied);
         if snapshots.running_tasks < MAX_TASKS {
-            snapshots.tasks.push(core.state.machines.freeze(zxid));
+            snapshots
+                .tasks
+                .push(core.state.machines.freeze(zxid, core.state.feature_level >= PROGRAMS_LEVEL));
             snapshots.cloning += 1;
             snapshots.running_tasks += 1;
             // A slow server would never save a snapshot if each one replaced the one before.

@@ -66,6 +66,21 @@ impl ReplicatedState {
             .wrapping_add(level)
     }
 
+    /// Like [`digest`](Self::digest), without the machines and the stored answers.
+    pub(super) fn digest_without_replies(&self) -> u64 {
+        let level = u64::from(self.feature_level - FIRST_LEVEL);
+        self.tree.digest().wrapping_add(self.sessions.digest_without_answers()).wrapping_add(level)
+    }
+
+    /// Returns the digest for the status. The simulator compares that after every step. It must notice another state of a machine,
+    /// and tolerate another reply.
+    pub(in super::super) fn digest_for_status(&self) -> u64 {
+        match self.machines.simulated_digest() {
+            Some(states) => self.digest_without_replies().wrapping_add(states),
+            None => self.digest(),
+        }
+    }
+
     /// Returns whether the nodes and sessions match the digest, as far as is known. The nodes and sessions are checked
     /// only while a snapshot is written.
     pub(super) fn is_intact(&self) -> bool {
@@ -84,14 +99,16 @@ impl ReplicatedState {
         transaction: &Transaction,
         changes: &mut Vec<Change>,
     ) -> Result<ApplyOutcome, MachineError> {
-        let at = Context { zxid, session: transaction.session, time: transaction.time };
+        let at = Context::new(zxid, transaction.session, transaction.time);
         match (kind, &transaction.txn) {
             (EntryKind::Command, txn) => {
                 let result = self.execute(&at, txn, changes)?;
                 self.applied = zxid;
                 return Ok(self.record(zxid, transaction, result));
             }
-            (EntryKind::Install, txn) => self.install(&at, txn)?,
+            (EntryKind::Install | EntryKind::Continue | EntryKind::Remove, txn) => {
+                self.change_machine(&at, kind, txn)?
+            }
             (EntryKind::Plain, Txn::CloseSession { .. }) => self.end_session_in_machines(&at, changes)?,
             (EntryKind::Plain, _) => {}
         }

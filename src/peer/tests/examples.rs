@@ -6,9 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::election::{Notification, ServerState, Vote};
-use crate::machine::Offer;
-use crate::peer::leader::messages::{ForwardedWrite, HeartbeatAck, LeaderReply, LeaderRequest, UrgentReply};
-use crate::peer::replica::Digest;
+use crate::machine::{Offer, Program};
+use crate::peer::leader::messages::{
+    Answers, ForwardedWrite, HeartbeatAck, LeaderReply, LeaderRequest, Question, UrgentReply,
+};
+use crate::peer::replica::{Digest, Summary};
 use crate::peer::{Ensemble, MemberChange, Message};
 use crate::session::{RecordedAnswer, SessionRecord};
 use crate::types::{
@@ -138,6 +140,7 @@ pub(super) fn leader_requests() -> Vec<LeaderRequest> {
     let other_caller = Arc::clone(&caller);
     let write = Write::Check { path: "/a".into(), expected: ExpectedVersion::Exactly(1) };
     let write = ForwardedWrite::from((CLIENT, 1, caller, write, Some(REQUEST)));
+    let offers = vec![Offer { name: "a".into(), version: 2, upgrades: Some(1) }];
     let remove = vec![ServerId::new(3)];
     let change = MemberChange { add: members(), remove, remove_others: false, expected: Some(ZXID) };
     vec![
@@ -153,7 +156,17 @@ pub(super) fn leader_requests() -> Vec<LeaderRequest> {
         LeaderRequest::Digest { zxid: ZXID, digest: Digest::example() },
         LeaderRequest::DiskFull(true),
         LeaderRequest::ConditionalWrite(write, Conditions::default().with(0, Condition::CreatedAt(ZXID))),
-        LeaderRequest::Machines(vec![Offer { name: "a".into(), version: 2, upgrades: Some(1) }]),
+        LeaderRequest::Machines(offers.clone()),
+        LeaderRequest::Program(Program {
+            identity: Some(1),
+            offers,
+            held: vec!["a".into()],
+            removed: vec!["b".into()],
+            is_older: false,
+        }),
+        LeaderRequest::Answers(Answers { through: 2, refusals: vec![(1, 3..=4)] }),
+        LeaderRequest::Summary { zxid: ZXID, summary: Summary::example() },
+        LeaderRequest::CompareMachines,
     ]
 }
 
@@ -183,6 +196,15 @@ pub(super) fn leader_replies() -> Vec<LeaderReply> {
         LeaderReply::QuorumDigest { zxid: ZXID, digest: Digest::example() },
         LeaderReply::Supports { level: 3 },
         LeaderReply::SendFullDigest { zxid: ZXID },
+        LeaderReply::Decode(Question {
+            number: 2,
+            released: 1,
+            name: "a".into(),
+            version: 3,
+            command: payload(),
+        }),
+        LeaderReply::QuorumSummary { zxid: ZXID, summary: Summary::example() },
+        LeaderReply::Programs(vec![(ServerId::new(1), Some(2))]),
     ]
 }
 

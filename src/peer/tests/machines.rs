@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{Cluster, create, set, sid, write};
@@ -18,15 +19,20 @@ use crate::types::{
     Permissions, Query, Write, WriteResult,
 };
 
-const NODE: &str = "/zookeeper/machines/sum";
+pub(super) const NODE: &str = "/zookeeper/machines/sum";
 
-fn with<M: Machine>(config: &mut PeerConfig) {
-    config.set_machines(Machines::new().with::<M>("sum"));
+pub(super) fn with<M: Machine>(config: &mut PeerConfig) {
+    use_machines(config, Machines::new().with::<M>("sum"));
+}
+
+pub(super) fn use_machines(config: &mut PeerConfig, mut machines: Machines) {
+    machines.identify(0);
+    config.set_machines(machines);
     config.limits.snapshot_every = 10;
 }
 
 /// Starts a server for each program, and waits until their machine is in effect.
-fn running(programs: [fn(&mut PeerConfig); 3]) -> Cluster {
+pub(super) fn running(programs: [fn(&mut PeerConfig); 3]) -> Cluster {
     let mut cluster = Cluster::new(3);
     cluster.releases.extend((1..).map(sid).zip(programs));
     let mut cluster = cluster.run();
@@ -42,8 +48,8 @@ fn command_to(path: &str, command: impl Into<Bytes>) -> Request {
     Request::write_if(write, Conditions::default().with(0, Condition::Command), None)
 }
 
-fn command(more: u64) -> Request {
-    command_to(NODE, encoding::encode(&more).unwrap())
+pub(super) fn command(command: &(impl Serialize + DeserializeOwned)) -> Request {
+    command_to(NODE, encoding::encode_request(command).unwrap())
 }
 
 fn query_to(path: &str, query: impl Into<Bytes>) -> Request {
@@ -51,16 +57,26 @@ fn query_to(path: &str, query: impl Into<Bytes>) -> Request {
 }
 
 fn query(times: u64) -> Request {
-    query_to(NODE, encoding::encode(&times).unwrap())
+    query_to(NODE, encoding::encode_request(&times).unwrap())
+}
+
+pub(super) fn ask<T: DeserializeOwned>(
+    cluster: &mut Cluster,
+    client: ClientId,
+    query: &(impl Serialize + DeserializeOwned),
+) -> T {
+    let answer = cluster.ask(client, query_to(NODE, encoding::encode_request(query).unwrap()));
+    let Ok(Answer::Machine(answer)) = answer else { panic!("{answer:?}") };
+    encoding::decode(&answer.bytes).unwrap()
 }
 
 fn add(cluster: &mut Cluster, client: ClientId, more: u64) -> u64 {
-    let answer = cluster.ask(client, command(more));
+    let answer = cluster.ask(client, command(&more));
     let Ok(Answer::Written(WriteResult::Replied(reply))) = answer else { panic!("{answer:?}") };
     encoding::decode(&reply.bytes).unwrap()
 }
 
-fn snapshots(cluster: &Cluster) -> usize {
+pub(super) fn snapshots(cluster: &Cluster) -> usize {
     cluster.events.iter().filter(|(_, event)| matches!(event, PeerEvent::SnapshotSaved { .. })).count()
 }
 
@@ -69,7 +85,7 @@ fn bad_request_gets_its_error_and_changes_nothing() {
     let mut cluster = running([with::<Sum>; 3]);
     let (client, admin) = (cluster.connect(sid(1)), cluster.connect_admin(sid(1)));
     assert_eq!(add(&mut cluster, client, 2), 2);
-    let Request::ConditionalWrite(valid) = command(1) else { unreachable!() };
+    let Request::ConditionalWrite(valid) = command(&1) else { unreachable!() };
     let in_multi = |writes, at| {
         Request::write_if(Write::Multi(writes), Conditions::default().with(at, Condition::Command), None)
     };
@@ -87,7 +103,7 @@ fn bad_request_gets_its_error_and_changes_nothing() {
         vec![
             (command_to("/zookeeper/machines/other", "\x01"), ErrorCode::NoMachine),
             (command_to("/zookeeper", "\x01"), ErrorCode::NoMachine),
-            (command_to(NODE, encoding::encode(&"text").unwrap()), ErrorCode::OtherTypes),
+            (command_to(NODE, encoding::encode_request(&"text".to_owned()).unwrap()), ErrorCode::OtherTypes),
             (command_to(NODE, vec![0x91; 100_000]), ErrorCode::OtherTypes),
             (command_to(NODE, vec![0; 2 << 20]), ErrorCode::CommandTooLarge),
             (in_multi(vec![set("/zookeeper", "x"), valid.write.clone()], 1), ErrorCode::BadArguments),
@@ -105,7 +121,7 @@ fn bad_request_gets_its_error_and_changes_nothing() {
     cluster
         .ask(admin, write(Write::SetAcl { path: NODE.into(), acl, expected: ExpectedVersion::Any }))
         .unwrap();
-    refuse_all(&mut cluster, vec![(command(1), ErrorCode::NoAuth), (query(1), ErrorCode::NoAuth)]);
+    refuse_all(&mut cluster, vec![(command(&1), ErrorCode::NoAuth), (query(1), ErrorCode::NoAuth)]);
     assert_eq!(add(&mut cluster, admin, 1), 3);
 }
 
@@ -130,7 +146,7 @@ fn machine_and_its_feature_level_wait_until_all_members_have_it() {
     let mut cluster = cluster.run();
     cluster.run_for(Duration::from_secs(2));
     let client = cluster.connect(sid(2));
-    for request in [command(1), query(1)] {
+    for request in [command(&1), query(1)] {
         assert_eq!(cluster.ask(client, request), Err(ErrorCode::MachineNotReady.into()));
     }
     assert_eq!(cluster.status(sid(3)).feature_level, 1, "the ensemble can still go back to the last release");
@@ -142,30 +158,29 @@ fn machine_and_its_feature_level_wait_until_all_members_have_it() {
 }
 
 #[test]
-fn server_with_other_replies_or_another_state_halts_before_it_saves_a_snapshot() {
-    for (wrong, commands) in [(with::<Sum<1, 0>> as fn(&mut PeerConfig), 1), (with::<Sum<0, 1>>, 12)] {
-        let mut cluster = running([wrong, with::<Sum>, with::<Sum>]);
-        let client = cluster.connect(sid(2));
-        cluster.may_halt = Some(sid(1));
-        (0..commands).for_each(|_| _ = add(&mut cluster, client, 1));
-        cluster.run_until("a halt", |c| c.halted.is_some());
-        assert!(
-            matches!(&cluster.halted, Some(Halt::Machine(MachineError::Diverged { names, .. })) if names == &["sum"])
-        );
-        assert!(
-            !cluster
-                .events
-                .iter()
-                .any(|event| matches!(event, (server, PeerEvent::SnapshotSaved { .. }) if *server == sid(1)))
-        );
-        assert_eq!(add(&mut cluster, client, 1), commands + 1);
-    }
+fn server_with_another_state_halts_before_it_saves_it() {
+    let mut cluster = running([with::<Sum<0, 1>>, with::<Sum>, with::<Sum>]);
+    let client = cluster.connect(sid(2));
+    cluster.run_for(Duration::from_secs(1));
+    cluster.events.clear();
+    cluster.may_halt = Some(sid(1));
+    (0..12).for_each(|_| _ = add(&mut cluster, client, 1));
+    cluster.run_until("a halt", |c| c.halted.is_some());
+    assert!(
+        matches!(&cluster.halted, Some(Halt::Machine(MachineError::Diverged { names, .. })) if names == &["sum"])
+    );
+    let is_saved =
+        |(server, event): &(_, _)| *server == sid(1) && matches!(event, PeerEvent::SnapshotSaved { .. });
+    assert!(!cluster.events.iter().any(is_saved));
+    assert_eq!(add(&mut cluster, client, 1), 13);
 }
 
 #[test]
 fn states_without_a_quorum_stay_a_problem_although_the_replies_agree() {
     let mut cluster = running([with::<Sum<0, 1>>, with::<Sum<0, 2>>, with::<Sum>]);
     let client = cluster.connect(sid(2));
+    cluster.run_for(Duration::from_secs(1));
+    cluster.events.clear();
     for _ in 0..30 {
         add(&mut cluster, client, 1);
         cluster.run_for(Duration::from_millis(100));

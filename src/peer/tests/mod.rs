@@ -22,6 +22,7 @@ mod overload;
 mod read_only;
 mod reaping;
 mod record;
+mod releases;
 mod replay;
 mod scenarios;
 mod session_end;

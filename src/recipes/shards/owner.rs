@@ -7,6 +7,7 @@ use futures::future::{Either, Shared, select};
 use futures::stream::{self, FuturesUnordered, Stream};
 use futures::{FutureExt as _, StreamExt as _};
 
+use super::super::guard::HasNode;
 use super::super::guard::{run_while_held, write_while_held};
 use super::super::place::{Place, retry_if_overloaded, wait_until_deleted};
 use super::super::recheck::changed;
@@ -26,6 +27,12 @@ pub struct Shard {
     number: u32,
     node: Created,
     moving: Moving,
+}
+
+impl HasNode for Shard {
+    fn held_node(&self) -> &Created {
+        &self.node
+    }
 }
 
 impl Shard {

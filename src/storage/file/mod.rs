@@ -294,6 +294,10 @@ impl Storage for FileStorage {
         }
     }
 
+    fn free_bytes(&self) -> Option<u64> {
+        self.core.fs().free_bytes()
+    }
+
     fn location(&self) -> String {
         self.core.location()
     }

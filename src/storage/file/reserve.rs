@@ -164,6 +164,10 @@ impl FileSystem for ReserveFileSystem {
     fn display(&self, name: &str) -> String {
         self.reserve.fs.display(name)
     }
+
+    fn free_bytes(&self) -> Option<u64> {
+        self.reserve.fs.free_bytes()
+    }
 }
 
 impl File for ReservedFile {

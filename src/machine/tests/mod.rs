@@ -1,8 +1,10 @@
+mod values;
+
 use std::collections::{HashMap, HashSet};
 
 use serde::Deserialize;
 
-use super::encoding::{decode_untrusted, encode, encode_checked};
+use super::encoding::encode_request;
 use super::fingerprint::fingerprint;
 use super::*;
 
@@ -63,32 +65,6 @@ fn fingerprint_is_unchanged() {
 }
 
 #[test]
-fn value_of_a_client_is_refused_if_it_is_deep_cut_off_or_has_more_than_its_type() {
-    #[derive(Serialize, Deserialize, PartialEq, Debug)]
-    enum Tree {
-        Leaf { size: u8 },
-        Not(Box<Tree>),
-    }
-    let leaf = encode(&Tree::Leaf { size: 1 }).unwrap();
-    let nested = |depth| [b"\x81\xa3Not".repeat(depth), leaf.clone()].concat();
-    assert!(decode_untrusted::<Tree>(&nested(50)).is_some());
-    let more = encode(&serde_json::json!({ "Leaf": { "size": 1, "colour": 2 } })).unwrap();
-    let false_length = b"\xdd\xff\xff\xff\xff".to_vec();
-    for bytes in
-        [nested(200_000), leaf[..leaf.len() - 1].to_vec(), [&leaf[..], &[0]].concat(), more, false_length]
-    {
-        assert_eq!(decode_untrusted::<Tree>(&bytes), None);
-    }
-}
-
-#[test]
-fn value_that_would_be_decoded_as_another_is_not_encoded() {
-    assert!(encode_checked(&[Some(Some(1)), None]).is_ok() && encode_checked(&Some([()])).is_ok());
-    assert!(encode_checked(&[Some(Some(1)), Some(None)]).unwrap_err().contains("use a bool"));
-    assert!(encode_checked(&Some(())).is_err());
-}
-
-#[test]
 fn invalid_machine_is_named_with_its_problem() {
     let one = |name: &str| Machines::new().with::<Sum>(name);
     assert_eq!(one("a").with::<Sum>("b").find_invalid(), None);
@@ -99,6 +75,8 @@ fn invalid_machine_is_named_with_its_problem() {
         (one(&"a".repeat(256)), "name"),
         (one("a").with::<Sum>("a"), "twice"),
         (Machines::new().with_upgrade::<Sum, Sum>("a"), "higher"),
+        (one("a").holding("b"), "must have it"),
+        (one("a").removing("b"), "must have it"),
     ] {
         assert!(machines.find_invalid().unwrap().1.contains(expected), "{machines:?}");
     }
@@ -112,10 +90,10 @@ fn slow_calls_are_counted_and_cost_their_time() {
     });
     let (mut installed, at) =
         (Installed::new(&program), Context::new(Zxid::ZERO, SessionId::NONE, WallTime::default()));
-    installed.install("sum", 1, at.zxid).unwrap();
-    installed.execute("sum", &encode(&1).unwrap(), &at).unwrap().unwrap();
-    installed.query("sum", &encode(&1).unwrap(), at.zxid).unwrap().unwrap();
-    let status = installed.statuses().remove(0);
+    installed.install("sum", 1, false, at.zxid).unwrap();
+    installed.execute("sum", &encode_request(&1).unwrap(), Rules::Whole, &at).unwrap().unwrap();
+    installed.query("sum", &encode_request(&1).unwrap(), at.zxid).unwrap().unwrap();
+    let status = installed.statuses(false).remove(0);
     assert_eq!(
         (status.slow_calls, status.longest_apply.as_millis(), status.longest_query.as_millis()),
         (2, 30, 30)

@@ -1,0 +1,168 @@
+//! Turns a machine's values into bytes, so that they come back as they went in.
+//!
+//! Values are MessagePack, with the names of fields and variants. Names let a server notice a caller with other types. Each
+//! value is decoded again at once, and the first form that returns it unchanged is used:
+//!
+//! | form | first bytes | for |
+//! |---|---|---|
+//! | plain | | nearly all values; every release with machines reads it |
+//! | [extended](extend) | `c1` | the others; the log and snapshots may have it from feature level 5 |
+//! | failure | `c1 c1` | a reply that has neither form; the reason follows as text |
+
+mod extend;
+mod read;
+mod survey;
+#[cfg(test)]
+mod tests;
+mod tokens;
+mod whole;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use survey::{Survey, Unsurveyed};
+
+pub(super) use whole::decode_whole;
+
+/// The one byte that MessagePack never uses.
+const UNUSED: u8 = 0xc1;
+
+/// How deeply a command or a query may be nested. `serde_json` has the same limit.
+const MAX_REQUEST_DEPTH: usize = 128;
+
+/// How deeply any other value may be nested.
+const MAX_DEPTH: usize = 10_000;
+
+/// How deeply a value may be nested for serde's recursion to fit on any thread's stack.
+const SHALLOW: usize = 64;
+
+/// The stack for a deeper value, in bytes. Only the part that is used takes memory.
+const LARGE_STACK: usize = 256 << 20;
+
+/// From this length in bytes, a large stack is cheaper than finding out whether a value needs it.
+const LONG: usize = 1 << 16;
+
+/// How many characters of a value a message shows.
+const SHOWN: usize = 1_000;
+
+/// A value whose `Serialize` works, on a stack that is large enough for it.
+pub(super) struct Inspected<'a, T> {
+    value: &'a T,
+    survey: Survey,
+}
+
+/// Passes `value` to `run` if it can be serialized.
+pub(super) fn inspect<T: Serialize, R>(
+    value: &T,
+    run: impl FnOnce(Inspected<'_, T>) -> R,
+) -> Result<R, String> {
+    let result = match Survey::of(value, SHALLOW) {
+        Err(Unsurveyed::TooDeep) => {
+            on_large_stack(|| Survey::of(value, MAX_DEPTH).map(|survey| run(Inspected { value, survey })))
+        }
+        shallow => shallow.map(|survey| run(Inspected { value, survey })),
+    };
+    result.map_err(|error| match error {
+        Unsurveyed::TooDeep => format!("it is nested more than {MAX_DEPTH} levels deep"),
+        Unsurveyed::Failed(message) => message,
+    })
+}
+
+impl<T: Serialize + DeserializeOwned> Inspected<'_, T> {
+    /// Returns a hash that ignores the order of all collections, and fields that are empty or zero.
+    pub(super) fn content(&self) -> u64 {
+        self.survey.content
+    }
+
+    /// Returns bytes that are decoded as the same value, or why there are none.
+    pub(super) fn encode(&self) -> Result<Vec<u8>, String> {
+        let returns = |bytes: &[u8]| match Survey::of(&decode_here::<T>(bytes)?, MAX_DEPTH) {
+            Ok(survey) => Ok(survey == self.survey),
+            Err(_) => Ok::<_, String>(false),
+        };
+        if let Some(bytes) = plain(self.value).filter(|bytes| returns(bytes) == Ok(true)) {
+            return Ok(bytes);
+        }
+        let marked = extend::encode(self.value, true)?;
+        if returns(&marked) == Ok(true) {
+            return Ok(marked);
+        }
+        // A type can write `Some(None)`, and expect to read JSON's `null` for it.
+        let unmarked = extend::encode(self.value, false)?;
+        if unmarked != marked && returns(&unmarked) == Ok(true) {
+            return Ok(unmarked);
+        }
+        Err(survey::explain(self.value, decode_here(&marked)))
+    }
+}
+
+/// Encodes a command or a query.
+pub(crate) fn encode_request<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>, String> {
+    let bytes = inspect(value, |value| value.encode())??;
+    if is_deeper_than(&bytes, MAX_REQUEST_DEPTH) {
+        return Err(format!("it is nested more than {MAX_REQUEST_DEPTH} levels deep"));
+    }
+    Ok(bytes)
+}
+
+/// Returns bytes whose decoding fails with this message.
+pub(super) fn failure(message: &str) -> Vec<u8> {
+    [&[UNUSED, UNUSED], message.as_bytes()].concat()
+}
+
+/// Returns whether these bytes need feature level 5.
+pub(crate) fn is_extended(bytes: &[u8]) -> bool {
+    bytes.first() == Some(&UNUSED)
+}
+
+/// Decodes a value that a server has encoded or checked. Fields that the type lacks are ignored.
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    if bytes.len() >= LONG || is_deeper_than(bytes, SHALLOW) {
+        on_large_stack(|| decode_here(bytes))
+    } else {
+        decode_here(bytes)
+    }
+}
+
+/// Returns whether a value needs [`on_large_stack`].
+pub(super) fn is_deep(value: &impl Serialize) -> bool {
+    matches!(Survey::of(value, SHALLOW), Err(Unsurveyed::TooDeep))
+}
+
+/// Runs recursive code on a stack that is large enough for a value of [`MAX_DEPTH`].
+pub(super) fn on_large_stack<R>(run: impl FnOnce() -> R) -> R {
+    stacker::maybe_grow(LARGE_STACK / 2, LARGE_STACK, run)
+}
+
+/// Returns the start of a value as JSON, for a message.
+pub(super) fn describe<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> String {
+    let json = decode_whole::<T>(bytes).and_then(|value| serde_json::to_string(&value).ok());
+    let text = json.unwrap_or_else(|| bytes.escape_ascii().take(SHOWN + 1).map(char::from).collect());
+    match text.char_indices().nth(SHOWN) {
+        Some((end, _)) => format!("{}…", text.get(..end).unwrap_or_default()),
+        None => text,
+    }
+}
+
+fn plain(value: &impl Serialize) -> Option<Vec<u8>> {
+    rmp_serde::to_vec_named(value).ok()
+}
+
+/// Decodes a value on the current stack.
+fn decode_here<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    match bytes {
+        [UNUSED, UNUSED, message @ ..] => Err(String::from_utf8_lossy(message).into_owned()),
+        [UNUSED, extended @ ..] => read::decode(extended),
+        plain => rmp_serde::from_slice(plain).map_err(|error| error.to_string()),
+    }
+}
+
+/// Returns the MessagePack of a plain or extended value.
+fn body(bytes: &[u8]) -> &[u8] {
+    bytes.strip_prefix(&[UNUSED]).unwrap_or(bytes)
+}
+
+fn is_deeper_than(bytes: &[u8], limit: usize) -> bool {
+    // Each level takes at least one byte.
+    bytes.len() > limit && tokens::is_deeper_than(body(bytes), limit)
+}

@@ -1,0 +1,352 @@
+//! Hashes by which two values are compared, although their type has no `Eq`.
+//!
+//! Nothing here depends on the order of a sequence, because serde cannot tell a sequence from a set. A field that is empty or
+//! zero adds nothing to the content, so a release that adds one still has the same state as the release before. Servers compare
+//! the content, so a change to it is a change of format.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use serde::ser::{self, Serialize};
+use thiserror::Error;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::MAX_DEPTH;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Survey {
+    pub(super) content: u64,
+    /// A sum over the types of all parts. It tells text from bytes, and a `u8` from a `u32`.
+    types: u64,
+}
+
+pub(super) enum Unsurveyed {
+    TooDeep,
+    /// `Serialize` has failed with this message.
+    Failed(String),
+}
+
+impl Survey {
+    pub(super) fn of(value: &impl Serialize, max_depth: usize) -> Result<Self, Unsurveyed> {
+        let mut surveyor = Surveyor { levels_left: max_depth, ..Surveyor::default() };
+        match value.serialize(&mut surveyor) {
+            _ if surveyor.is_too_deep => Err(Unsurveyed::TooDeep),
+            Ok(content) => Ok(Self { content, types: surveyor.types }),
+            Err(error) => Err(Unsurveyed::Failed(format!("{error}{}", place(surveyor.field)))),
+        }
+    }
+}
+
+/// Returns why `copy`, which was decoded from the bytes of `value`, is not that value.
+pub(super) fn explain<T: Serialize>(value: &T, copy: Result<T, String>) -> String {
+    let by_field = |value: &T| {
+        let fields = Some(BTreeMap::new());
+        let mut surveyor = Surveyor { levels_left: MAX_DEPTH, fields, ..Surveyor::default() };
+        let _as_far_as_it_gets = value.serialize(&mut surveyor);
+        (surveyor.fields.unwrap_or_default(), surveyor.wide_field)
+    };
+    let (fields, wide_field) = by_field(value);
+    match (copy, wide_field) {
+        (Ok(copy), _) => {
+            let (others, _) = by_field(&copy);
+            let mut names = fields.keys().chain(others.keys()).rev();
+            let changed = names.find(|name| fields.get(*name) != others.get(*name));
+            format!("it would be decoded as another value{}", place(changed.copied().unwrap_or_default()))
+        }
+        (Err(message), Some(field)) if message.contains("128") || message.contains("untagged") => format!(
+            "{message}; serde reads no 128-bit number below `tag`, `untagged` or `flatten`, and there is one{}",
+            place(field)
+        ),
+        (Err(message), _) => message,
+    }
+}
+
+fn place(field: &str) -> String {
+    if field.is_empty() { String::new() } else { format!(", in the field {field:?}") }
+}
+
+#[derive(Debug, Error)]
+#[error("{0}")]
+struct Failed(String);
+
+impl ser::Error for Failed {
+    fn custom<T: Display>(message: T) -> Self {
+        Self(message.to_string())
+    }
+}
+
+type Content = Result<u64, Failed>;
+
+#[derive(Default)]
+struct Surveyor {
+    types: u64,
+    levels_left: usize,
+    is_too_deep: bool,
+    /// The innermost field.
+    field: &'static str,
+    /// The last field with a number of 128 bits.
+    wide_field: Option<&'static str>,
+    /// For a message: a sum over the parts in each field.
+    fields: Option<BTreeMap<&'static str, u64>>,
+}
+
+/// A collection, and the content of its items so far.
+struct Collection<'a> {
+    surveyor: &'a mut Surveyor,
+    variant: Option<&'static str>,
+    content: u64,
+    key: u64,
+}
+
+/// Returns a hash of two numbers, in this order.
+#[inline]
+const fn mix(first: u64, second: u64) -> u64 {
+    let product = (first ^ 0x9e37_79b9_7f4a_7c15) as u128 * (second ^ 0xc2b2_ae3d_27d4_eb4f) as u128;
+    (product >> 64) as u64 ^ product as u64
+}
+
+#[inline]
+fn hash(bytes: impl AsRef<[u8]>) -> u64 {
+    if bytes.as_ref().is_empty() { 0 } else { xxh3_64(bytes.as_ref()) }
+}
+
+/// Returns a number for the name of a kind of value.
+const fn kind(name: &str) -> u64 {
+    let (mut rest, mut number) = (name.as_bytes(), 0);
+    while let [first, others @ ..] = rest {
+        (rest, number) = (others, mix(number, *first as u64));
+    }
+    number
+}
+
+impl Surveyor {
+    /// Counts a part of this type, and returns its content.
+    #[inline]
+    fn count(&mut self, kind: u64, content: u64) -> Content {
+        self.types = self.types.wrapping_add(kind);
+        if let Some(fields) = &mut self.fields {
+            let sum = fields.entry(self.field).or_default();
+            *sum = sum.wrapping_add(mix(kind, content));
+        }
+        Ok(content)
+    }
+
+    fn descend(&mut self, value: &(impl Serialize + ?Sized)) -> Content {
+        self.is_too_deep |= self.levels_left == 0;
+        if self.is_too_deep {
+            return Err(Failed(String::new()));
+        }
+        self.levels_left -= 1;
+        let content = value.serialize(&mut *self);
+        self.levels_left += 1;
+        content
+    }
+
+    #[inline]
+    fn begin(&mut self, kind: u64, variant: Option<&'static str>) -> Result<Collection<'_>, Failed> {
+        self.count(kind, 0)?;
+        Ok(Collection { surveyor: self, variant, content: 0, key: 0 })
+    }
+
+    fn wide(&mut self, kind: u64, bits: u128, narrow: Option<u64>) -> Content {
+        self.wide_field = Some(self.field);
+        self.count(kind, narrow.unwrap_or_else(|| hash(bits.to_le_bytes())))
+    }
+}
+
+macro_rules! scalars {
+    ($($method:ident($value:ident: $type:ty) => $content:expr;)*) => {$(
+        #[inline]
+        fn $method(self, $value: $type) -> Content {
+            self.count(const { kind(stringify!($method)) }, $content)
+        }
+    )*};
+}
+
+/// Returns the bits of a number. Processors differ in those of a NaN.
+fn bits(number: f64) -> u64 {
+    if number.is_nan() { u64::MAX } else { number.to_bits() }
+}
+
+impl<'a> ser::Serializer for &'a mut Surveyor {
+    type Ok = u64;
+    type Error = Failed;
+    type SerializeSeq = Collection<'a>;
+    type SerializeTuple = Collection<'a>;
+    type SerializeTupleStruct = Collection<'a>;
+    type SerializeTupleVariant = Collection<'a>;
+    type SerializeMap = Collection<'a>;
+    type SerializeStruct = Collection<'a>;
+    type SerializeStructVariant = Collection<'a>;
+
+    scalars! {
+        serialize_bool(value: bool) => value.into();
+        serialize_u8(number: u8) => number.into();
+        serialize_u16(number: u16) => number.into();
+        serialize_u32(number: u32) => number.into();
+        serialize_u64(number: u64) => number;
+        serialize_i8(number: i8) => number as u64;
+        serialize_i16(number: i16) => number as u64;
+        serialize_i32(number: i32) => number as u64;
+        serialize_i64(number: i64) => number as u64;
+        serialize_f32(number: f32) => bits(number.into());
+        serialize_f64(number: f64) => bits(number);
+        serialize_char(value: char) => u32::from(value).into();
+        serialize_str(text: &str) => hash(text);
+        serialize_bytes(bytes: &[u8]) => hash(bytes);
+    }
+
+    fn serialize_u128(self, number: u128) -> Content {
+        self.wide(const { kind("u128") }, number, number.try_into().ok())
+    }
+
+    fn serialize_i128(self, number: i128) -> Content {
+        self.wide(const { kind("i128") }, number as u128, i64::try_from(number).ok().map(|it| it as u64))
+    }
+
+    fn serialize_none(self) -> Content {
+        self.count(const { kind("none") }, 0)
+    }
+
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Content {
+        self.count(const { kind("some") }, 0)?;
+        Ok(mix(1, self.descend(value)?))
+    }
+
+    fn serialize_unit(self) -> Content {
+        self.count(const { kind("unit") }, 0)
+    }
+
+    fn serialize_unit_struct(self, name: &'static str) -> Content {
+        self.count(hash(name), 0)
+    }
+
+    fn serialize_unit_variant(self, name: &'static str, _: u32, variant: &'static str) -> Content {
+        self.count(hash(name), hash(variant))
+    }
+
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: &'static str, value: &T) -> Content {
+        self.count(hash(name), 0)?;
+        self.descend(value)
+    }
+
+    fn serialize_newtype_variant<T>(self, name: &str, _: u32, variant: &'static str, value: &T) -> Content
+    where
+        T: Serialize + ?Sized,
+    {
+        Ok(mix(self.count(hash(name), hash(variant))?, self.descend(value)?))
+    }
+
+    fn serialize_seq(self, _: Option<usize>) -> Result<Collection<'a>, Failed> {
+        self.begin(const { kind("sequence") }, None)
+    }
+
+    fn serialize_tuple(self, _: usize) -> Result<Collection<'a>, Failed> {
+        self.begin(const { kind("tuple") }, None)
+    }
+
+    fn serialize_tuple_struct(self, name: &'static str, _: usize) -> Result<Collection<'a>, Failed> {
+        self.begin(hash(name), None)
+    }
+
+    fn serialize_tuple_variant(
+        self,
+        name: &str,
+        _: u32,
+        variant: &'static str,
+        _: usize,
+    ) -> Result<Collection<'a>, Failed> {
+        self.begin(hash(name), Some(variant))
+    }
+
+    fn serialize_map(self, _: Option<usize>) -> Result<Collection<'a>, Failed> {
+        self.begin(const { kind("map") }, None)
+    }
+
+    fn serialize_struct(self, name: &'static str, _: usize) -> Result<Collection<'a>, Failed> {
+        self.begin(hash(name), None)
+    }
+
+    fn serialize_struct_variant(
+        self,
+        name: &str,
+        _: u32,
+        variant: &'static str,
+        _: usize,
+    ) -> Result<Collection<'a>, Failed> {
+        self.begin(hash(name), Some(variant))
+    }
+}
+
+impl Collection<'_> {
+    fn add(&mut self, key: u64, content: u64) {
+        self.content = self.content.wrapping_add(mix(key, content));
+    }
+
+    fn element(&mut self, value: &(impl Serialize + ?Sized)) -> Result<(), Failed> {
+        self.surveyor.descend(value).map(|content| self.add(self.key, content))
+    }
+
+    /// Adds the next value of a tuple.
+    fn position(&mut self, value: &(impl Serialize + ?Sized)) -> Result<(), Failed> {
+        self.key += 1;
+        self.element(value)
+    }
+
+    fn field(&mut self, name: &'static str, value: &(impl Serialize + ?Sized)) -> Result<(), Failed> {
+        let outer = std::mem::replace(&mut self.surveyor.field, name);
+        let content = self.surveyor.descend(value)?;
+        self.surveyor.field = outer;
+        if content != 0 {
+            self.add(hash(name), content);
+        }
+        Ok(())
+    }
+
+    fn finish(self) -> Content {
+        Ok(self.variant.map_or(self.content, |variant| mix(hash(variant), self.content)))
+    }
+}
+
+macro_rules! collections {
+    ($($kind:ident: $method:ident($($name:ident)?) => $add:ident),*) => {$(
+        impl ser::$kind for Collection<'_> {
+            type Ok = u64;
+            type Error = Failed;
+
+            fn $method<T: Serialize + ?Sized>(&mut self, $($name: &'static str,)? value: &T) -> Result<(), Failed> {
+                self.$add($($name,)? value)
+            }
+
+            fn end(self) -> Content {
+                self.finish()
+            }
+        }
+    )*};
+}
+
+collections!(
+    SerializeSeq: serialize_element() => element,
+    SerializeTuple: serialize_element() => position,
+    SerializeTupleStruct: serialize_field() => position,
+    SerializeTupleVariant: serialize_field() => position,
+    SerializeStruct: serialize_field(name) => field,
+    SerializeStructVariant: serialize_field(name) => field
+);
+
+impl ser::SerializeMap for Collection<'_> {
+    type Ok = u64;
+    type Error = Failed;
+
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Failed> {
+        self.surveyor.descend(key).map(|content| self.key = content)
+    }
+
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Failed> {
+        self.element(value)
+    }
+
+    fn end(self) -> Content {
+        self.finish()
+    }
+}

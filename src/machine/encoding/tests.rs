@@ -1,0 +1,212 @@
+use std::collections::{BTreeMap, HashMap};
+use std::fmt::Debug;
+use std::net::IpAddr;
+
+use bytes::Bytes;
+use serde::{Deserialize, Deserializer};
+use serde_json::{Value, json};
+
+use super::*;
+
+/// Returns whether the value has needed the extended form.
+#[track_caller]
+fn comes_back<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: T) -> bool {
+    let bytes = encode_request(&value).unwrap();
+    assert_eq!(decode_whole::<T>(&bytes).as_ref(), Some(&value));
+    assert!(is_extended(&bytes) || Some(&bytes) == plain(&value).as_ref());
+    is_extended(&bytes)
+}
+
+fn content(value: impl Serialize + DeserializeOwned) -> u64 {
+    inspect(&value, |value| value.content()).unwrap()
+}
+
+#[derive(Serialize, Deserialize, PartialEq, Debug)]
+#[serde(tag = "kind")]
+enum Tagged<T> {
+    One { value: T },
+}
+
+#[derive(Serialize, Deserialize, PartialEq, Debug)]
+#[serde(untagged)]
+enum Either<A, B> {
+    Left(A),
+    Right(B),
+}
+
+#[derive(Serialize, Deserialize, PartialEq, Debug)]
+enum Tree {
+    Leaf { size: u8 },
+    Not(Box<Tree>),
+}
+
+#[test]
+fn value_that_the_plain_form_returns_keeps_it() {
+    assert!(!comes_back((
+        Some(Some(1)),
+        None::<()>,
+        u128::MAX,
+        i128::MIN,
+        Bytes::from("a"),
+        'é',
+        IpAddr::from([1; 4])
+    )));
+    assert!(!comes_back(BTreeMap::from([(("a".to_owned(), 1), json!({ "b": [null, 1.5] }))])));
+    assert!(!comes_back(Tagged::One {
+        value: (0..40).map(|it| (it.to_string(), it)).collect::<HashMap<_, _>>()
+    }));
+}
+
+#[test]
+fn other_values_come_back_in_the_extended_form_also_together() {
+    let options = || (Some(Value::Null), Some(()), [None, Some(None), Some(Some(None)), Some(Some(Some(1)))]);
+    let address = || Tagged::One { value: IpAddr::from([192, 0, 2, 1]) };
+    let bytes = || [Either::Left("a".to_owned()), Either::Right(Bytes::from("a"))];
+    assert!(comes_back(options()) && comes_back(address()) && comes_back(bytes()));
+    let keys = BTreeMap::from([((u128::MAX, i128::MIN, -1_i128), Bytes::from("b"))]);
+    assert!(comes_back((Tagged::One { value: options() }, address(), bytes(), keys)));
+}
+
+#[test]
+fn extended_form_is_unchanged() {
+    let value = (Some(Some(())), u128::MAX, Bytes::from("a"), Tree::Leaf { size: 1 });
+    let expected = [
+        &b"\xc1\xdd\0\0\0\x04\xd4\0\x02\xd8\x01"[..],
+        &[0xff; 16],
+        b"\xc4\x01a\x81\xa4Leaf\xdf\0\0\0\x01\xa4size\x01",
+    ];
+    assert_eq!(encode_request(&value).unwrap(), expected.concat());
+}
+
+#[test]
+fn type_that_reads_null_as_a_present_option_comes_back_as_in_json() {
+    #[derive(Serialize, Deserialize, PartialEq, Debug)]
+    struct Patch(#[serde(deserialize_with = "present")] Option<Option<u8>>, Tagged<IpAddr>);
+    fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Option<u8>>, D::Error> {
+        Option::deserialize(from).map(Some)
+    }
+    assert!(comes_back(Patch(Some(None), Tagged::One { value: [1; 4].into() })));
+}
+
+#[test]
+fn value_that_serde_cannot_read_is_refused_with_its_field() {
+    #[derive(Serialize, Deserialize)]
+    struct Order<T> {
+        item: T,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Item {
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        tags: Vec<u8>,
+    }
+    for (refused, expected) in [
+        (
+            encode_request(&Order { item: Item { tags: vec![] } }),
+            "missing field `tags`, in the field \"item\"",
+        ),
+        (encode_request(&Tagged::One { value: 1_u128 }), "there is one, in the field \"value\""),
+        (
+            encode_request(&Order { item: Either::<u8, u32>::Right(1) }),
+            "another value, in the field \"item\"",
+        ),
+        (
+            encode_request(&Order { item: std::time::UNIX_EPOCH - std::time::Duration::MAX / 4 }),
+            "in the field \"item\"",
+        ),
+    ] {
+        assert!(refused.as_ref().is_err_and(|error| error.contains(expected)), "{refused:?}");
+    }
+}
+
+#[test]
+fn request_is_refused_if_it_is_deep_cut_off_or_has_more_than_its_type() {
+    let leaf = plain(&Tree::Leaf { size: 1 }).unwrap();
+    let false_length = b"\xdd\xff\xff\xff\xff".to_vec();
+    let more = plain(&json!({ "Leaf": { "size": 1, "colour": 2 } })).unwrap();
+    for form in [&[][..], &[UNUSED]] {
+        let nested = |depth| [b"\x81\xa3Not".repeat(depth), leaf.clone()].concat();
+        assert!(decode_whole::<Tree>(&[form, &nested(126)].concat()).is_some());
+        let (cut, longer) = (leaf[..leaf.len() - 1].to_vec(), [&leaf[..], &[0]].concat());
+        for bytes in
+            [nested(127), nested(200_000), cut, longer, more.clone(), false_length.clone(), failure("no")]
+        {
+            assert_eq!(decode_whole::<Tree>(&[form, &bytes].concat()), None);
+        }
+    }
+    let deep = (0..127).fold(Tree::Leaf { size: 1 }, |tree, _| Tree::Not(Box::new(tree)));
+    assert!(encode_request(&deep).unwrap_err().contains("128 levels"));
+}
+
+#[test]
+fn dropped_part_is_noticed_also_where_serde_hides_it_but_an_alias_or_a_default_is_none() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "kind")]
+    enum Command {
+        #[serde(alias = "Put")]
+        Set {
+            #[serde(alias = "name")]
+            key: String,
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            note: Option<String>,
+            #[serde(default, skip_serializing)]
+            _retired: Option<String>,
+        },
+        Clear {},
+        #[serde(other)]
+        Unknown,
+    }
+    let set = json!({ "kind": "Set", "key": "a" });
+    for (command, is_whole) in [
+        (json!({ "kind": "Put", "name": "a", "note": null, "_retired": "b" }), true),
+        (json!({ "kind": "Set", "key": "a", "ttl": 5 }), false),
+        (json!({ "kind": "Set", "key": "a", "ttl": null }), false),
+        (json!({ "kind": "Clear", "key": "a" }), false),
+        (json!({ "kind": "Rename" }), false),
+    ] {
+        let bytes = plain(&[&set, &command]).unwrap();
+        assert_eq!(decode_whole::<Vec<Command>>(&bytes).is_some(), is_whole, "{command}");
+    }
+}
+
+#[test]
+fn state_of_three_thousand_levels_comes_back_and_a_deeper_one_names_the_limit() {
+    let tree = |depth| (0..depth).fold(Tree::Leaf { size: 1 }, |tree, _| Tree::Not(Box::new(tree)));
+    let bytes = inspect(&tree(3_000), |tree| tree.encode()).unwrap().unwrap();
+    assert_eq!(content(decode::<Tree>(&bytes).unwrap()), content(tree(3_000)));
+    on_large_stack(|| assert!(inspect(&tree(MAX_DEPTH), |_| ()).unwrap_err().contains("10000 levels")));
+}
+
+#[test]
+fn content_ignores_order_and_empty_fields_but_nothing_else() {
+    #[derive(Serialize, Deserialize, Default)]
+    struct Wider {
+        size: u64,
+        tags: Vec<u8>,
+        note: Option<u8>,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Narrow {
+        size: u8,
+    }
+    assert_eq!(content(vec![1, 2]), content(vec![2, 1]));
+    assert_eq!(content(Narrow { size: 3 }), content(Wider { size: 3, ..Wider::default() }));
+    let others = [
+        content(Wider::default()),
+        content(Wider { size: 1, ..Wider::default() }),
+        content(Wider { tags: vec![0], ..Wider::default() }),
+        content(Wider { tags: vec![0, 0], ..Wider::default() }),
+        content(Wider { note: Some(0), ..Wider::default() }),
+        content((1, 2)),
+        content((2, 1)),
+        content(BTreeMap::from([(1, 3)])),
+        content(BTreeMap::from([(3, 1)])),
+    ];
+    assert_eq!(std::collections::BTreeSet::from(others).len(), others.len());
+}
+
+/// Servers of different releases compare it.
+#[test]
+fn content_is_unchanged() {
+    let value = (Tree::Leaf { size: 1 }, vec![Some(-1.5)], BTreeMap::from([("a".to_owned(), u128::MAX)]));
+    assert_eq!(content(value), 0);
+}

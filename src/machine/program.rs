@@ -1,0 +1,86 @@
+//! What a server states about its machines, and how a machine can get from one version to another.
+
+use serde::{Deserialize, Serialize};
+
+/// A type of a machine that a server has.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Offer {
+    pub(crate) name: Box<str>,
+    pub(crate) version: u16,
+    /// The version of the type whose state it can take over.
+    pub(crate) upgrades: Option<u16>,
+}
+
+/// The machines of a server's program.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Program {
+    /// Equal for servers that run the same code. `None` if the host does not know it.
+    pub(crate) identity: Option<u64>,
+    pub(crate) offers: Vec<Offer>,
+    /// The machines that get a new version only when a client asks for it.
+    pub(crate) held: Vec<Box<str>>,
+    pub(crate) removed: Vec<Box<str>>,
+    /// Whether the server is below feature level 5, so that each type is only its own version.
+    #[serde(skip)]
+    pub(crate) is_older: bool,
+}
+
+/// How a version takes effect.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Step {
+    /// The machine is new.
+    Begin,
+    /// The same type continues, and sees the new version in its `Context`.
+    Continue,
+    /// The state is converted to another type.
+    Convert,
+}
+
+impl Program {
+    /// Returns the type that runs this version. A type also runs the lower versions, down to that of the next type.
+    pub(crate) fn offer_for(&self, name: &str, version: u16) -> Option<&Offer> {
+        let runs = |offer: &&Offer| offer.version == version || offer.version > version && !self.is_older;
+        self.offers_of(name).filter(runs).min_by_key(|offer| offer.version)
+    }
+
+    pub(crate) fn offers_of(&self, name: &str) -> impl Iterator<Item = &Offer> {
+        self.offers.iter().filter(move |offer| *offer.name == *name)
+    }
+
+    /// Returns how this program gets from the version `from` to `to`, if it can in one step.
+    pub(crate) fn step(&self, name: &str, from: Option<u16>, to: u16) -> Option<Step> {
+        let new = self.offer_for(name, to)?;
+        let Some(from) = from else { return Some(Step::Begin) };
+        match self.offer_for(name, from).filter(|_| from < to)? {
+            old if old == new => Some(Step::Continue),
+            old => (new.upgrades == Some(old.version)).then_some(Step::Convert),
+        }
+    }
+
+    pub(crate) fn holds(&self, name: &str) -> bool {
+        self.held.iter().any(|held| **held == *name)
+    }
+
+    pub(crate) fn removes(&self, name: &str) -> bool {
+        self.removed.iter().any(|removed| **removed == *name)
+    }
+
+    /// Returns whether both are known to be the same code.
+    pub(crate) fn is_same_as(&self, other: &Self) -> bool {
+        self.identity.is_some() && self.identity == other.identity
+    }
+
+    /// Returns the offers for a leader below feature level 5. It knows no holding, and expects the version in effect by itself.
+    pub(crate) fn offers_for_older(&self, in_effect: impl Fn(&str) -> Option<u16>) -> Vec<Offer> {
+        let mut offers = Vec::new();
+        for offer in &self.offers {
+            let now = in_effect(&offer.name);
+            if let Some(version) = now.filter(|now| self.offer_for(&offer.name, *now) == Some(offer)) {
+                offers.push(Offer { version, ..offer.clone() });
+            } else if !self.removes(&offer.name) && (now.is_none() || !self.holds(&offer.name)) {
+                offers.push(offer.clone());
+            }
+        }
+        offers
+    }
+}

@@ -1,0 +1,152 @@
+//! One machine in effect.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::fmt;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::load::limits::{CALL_COST, REPLY_PER_UNIT, SLOW_REQUEST, WORK_PER_MICROSECOND};
+use crate::types::{Encoded, ErrorCode, SessionId, Zxid, pop_front_if};
+
+use super::audit::audit;
+use super::encoding::on_large_stack;
+use super::error::failed;
+use super::history::History;
+use super::instance::{Call, Decoded, Failure, Instance, Outcome, Rules};
+use super::{Context, MachineError, MachineStatus, Machines};
+
+/// A state that a task may be cloning. A change at that time clones it too.
+pub(super) type SharedState = Arc<AssertUnwindSafe<Box<dyn Instance>>>;
+
+pub(super) struct Slot {
+    pub(super) version: u16,
+    /// A server stops after a panic, so it never uses a state that the panic has left broken.
+    pub(super) state: SharedState,
+    pub(super) history: History,
+    /// The open sessions that have sent a command.
+    pub(super) sessions: BTreeSet<SessionId>,
+    pub(super) status: MachineStatus,
+    /// Whether there was a query, and the last one was quick.
+    pub(super) has_quick_queries: bool,
+    /// The commands that this server has proposed, as it decoded them for the check.
+    pub(super) decoded: VecDeque<(Zxid, Decoded)>,
+    /// In the simulator: the hash of the state's content, which it compares between the servers after each command.
+    pub(super) content: u64,
+}
+
+/// What a call needs beside its machine.
+pub(super) struct Caller<'a> {
+    pub(super) name: &'a str,
+    pub(super) program: &'a Machines,
+    pub(super) work_done: &'a mut u64,
+}
+
+impl Slot {
+    pub(super) fn new(version: u16, state: Box<dyn Instance>, history: u64, program: &Machines) -> Self {
+        let mut slot = Self {
+            version,
+            state: Arc::new(AssertUnwindSafe(state)),
+            history: History::new(history),
+            sessions: BTreeSet::new(),
+            status: MachineStatus::default(),
+            has_quick_queries: false,
+            decoded: VecDeque::new(),
+            content: 0,
+        };
+        slot.update_content(program);
+        slot
+    }
+
+    /// Runs a call that may change the state, and adds its reply to the history.
+    pub(super) fn change(
+        &mut self,
+        by: Caller<'_>,
+        call: Call<'_>,
+        at: &Context,
+    ) -> Result<Outcome, MachineError> {
+        let (name, program, at) = (by.name, by.program, &Context { version: self.version, ..*at });
+        let (outcome, took) = if program.skips(call, at.zxid) {
+            (Ok(Err(ErrorCode::CommandSkipped)), Duration::ZERO)
+        } else {
+            self.call(by, call, at)?
+        };
+        self.status.longest_apply = self.status.longest_apply.max(took);
+        let outcome = outcome.map_err(|message| {
+            let (name, input) = (name.to_owned(), self.state.describe(call, at));
+            MachineError::Panicked { name, zxid: at.zxid, input, message, last: at.zxid }
+        })?;
+        if outcome == Err(ErrorCode::OtherTypes) && !matches!(call, Call::Command(_, Rules::Lenient)) {
+            let (name, input) = (name.to_owned(), self.state.describe(call, at));
+            return Err(MachineError::NotUnderstood { name, zxid: at.zxid, input });
+        }
+        self.history.add(outcome.as_ref().map_or_else(|code| *code as u64, |Encoded { hash, .. }| *hash));
+        self.update_content(program);
+        Ok(outcome)
+    }
+
+    pub(super) fn query(
+        &mut self,
+        by: Caller<'_>,
+        query: &[u8],
+        at: &Context,
+    ) -> Result<Outcome, MachineError> {
+        let (outcome, took) = self.call(by, Call::Query(query), at)?;
+        self.has_quick_queries = took < SLOW_REQUEST;
+        self.status.queries += 1;
+        self.status.longest_query = self.status.longest_query.max(took);
+        Ok(outcome.unwrap_or(Err(ErrorCode::QueryPanicked)))
+    }
+
+    fn update_content(&mut self, program: &Machines) {
+        if program.is_simulated {
+            // The audit of the next call reports a failure.
+            self.content = self.state.hashes().map_or(0, |hashes| hashes.content);
+        }
+    }
+
+    /// Removes and returns the decoded command at `zxid`. Drops earlier ones, which were skipped.
+    fn take_decoded(&mut self, zxid: Zxid) -> Option<Decoded> {
+        let mut due = std::iter::from_fn(|| pop_front_if(&mut self.decoded, |(at, _)| *at <= zxid));
+        due.find_map(|(at, command)| (at == zxid).then_some(command))
+    }
+
+    /// Runs a call. Returns its outcome or its panic, and how long it took.
+    fn call(
+        &mut self,
+        Caller { name, program, work_done }: Caller<'_>,
+        call: Call<'_>,
+        at: &Context,
+    ) -> Result<(Result<Outcome, Failure>, Duration), MachineError> {
+        if program.is_simulated
+            && let Some(cause) =
+                audit(&***self.state, call, at).map_err(failed(name, at.zxid, "encoded and decoded"))?
+        {
+            let (name, input) = (name.to_owned(), self.state.describe(call, at));
+            return Err(MachineError::NotDeterministic { name, zxid: at.zxid, input, cause });
+        }
+        let decoded = self.take_decoded(at.zxid);
+        let (outcome, took) = program.timed(|| match (call, Arc::get_mut(&mut self.state)) {
+            (Call::Query(query), _) => self.state.answer(query),
+            (_, Some(state)) => state.call(call, decoded, at),
+            (_, None) => {
+                let mut copy = on_large_stack(|| self.state.copy())?;
+                let outcome = copy.call(call, decoded, at);
+                self.state = Arc::new(AssertUnwindSafe(copy));
+                outcome
+            }
+        });
+        self.status.slow_calls += u64::from(took >= MachineStatus::SLOW);
+        let len = if let Ok(Ok(reply)) = &outcome { reply.bytes.len() } else { 0 };
+        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+        *work_done +=
+            (CALL_COST + len as u64 / REPLY_PER_UNIT).max(micros.saturating_mul(WORK_PER_MICROSECOND));
+        Ok((outcome, took))
+    }
+}
+
+impl fmt::Debug for Slot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Slot").field("version", &self.version).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,64 @@
+//! A learner's side of [`programs`](super::leader): it states its program, and says which commands it understands.
+
+use crate::load::limits::REPLY_PER_UNIT;
+use crate::types::ServerId;
+
+use super::Peer;
+use super::leader::messages::{Answers, LeaderRequest, MACHINES_LEVEL, PROGRAMS_LEVEL, Question};
+
+/// The answers to the leader's open questions.
+#[derive(Debug, Default)]
+pub(super) struct OpenAnswers {
+    answers: Answers,
+    is_due: bool,
+}
+
+impl Peer {
+    /// States this server's program, as far as the leader understands that.
+    pub(super) fn state_program(&mut self) {
+        self.answers = OpenAnswers::default();
+        let (program, state) = (&self.core.config.machines.program, &self.core.state.machines);
+        let statement = match self.core.leader_level {
+            _ if program.offers.is_empty() => return,
+            PROGRAMS_LEVEL.. => LeaderRequest::Program(program.clone()),
+            MACHINES_LEVEL => LeaderRequest::Machines(program.offers_for_older(|name| state.version(name))),
+            _ => return,
+        };
+        // If the link is lost, the program is stated to the next leader.
+        let _lost_with_the_link = self.send_to_leader(statement);
+    }
+
+    pub(super) fn record_programs(&mut self, identities: Vec<(ServerId, Option<u64>)>) {
+        let own = self.core.config.machines.program.identity;
+        let others = identities.into_iter().filter(|(_, identity)| own.is_none() || *identity != own);
+        self.core.other_programs = Some(others.map(|(server, _)| server).collect());
+    }
+
+    /// Records that the process of a server has ended, so no command has to wait for it.
+    pub(super) fn forget_program(&mut self, server: ServerId) {
+        self.core.other_programs.iter_mut().for_each(|others| others.retain(|other| *other != server));
+        self.leader.iter_mut().for_each(|leader| leader.handle_gone(server));
+    }
+
+    pub(super) fn answer_question(
+        &mut self,
+        Question { number, released, name, version, command }: Question,
+    ) {
+        let OpenAnswers { answers, is_due } = &mut self.answers;
+        let refused = self.core.config.machines.versions_without(&name, version, &command);
+        self.core.work_done += command.len() as u64 / REPLY_PER_UNIT;
+        answers.refusals.drain(..answers.refusals.partition_point(|(refused, _)| *refused <= released));
+        answers.refusals.extend(refused.into_iter().map(|versions| (number, versions)));
+        (answers.through, *is_due) = (number, true);
+    }
+
+    /// Sends the answers if there are new ones, or else if `repeats`. They overtake the requests, which the leader may have paused
+    /// for them, and so they can be lost. Returns whether it has sent them.
+    pub(super) fn send_answers(&mut self, repeats: bool) -> bool {
+        let is_due = std::mem::take(&mut self.answers.is_due) || repeats && self.answers.answers.through > 0;
+        if is_due {
+            self.send_urgently_to_leader(LeaderRequest::Answers(self.answers.answers.clone()));
+        }
+        is_due
+    }
+}

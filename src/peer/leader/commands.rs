@@ -1,0 +1,104 @@
+//! Checks the commands for the host's machines.
+
+use crate::machine::encoding::is_extended;
+use crate::machine::{Decoded, Rules, name_in};
+use crate::types::{
+    Condition, Conditions, EntryKind, ErrorCode, ExpectedVersion, Permissions, Refusal, Txn, Write,
+};
+
+use super::super::core::Core;
+use super::Leader;
+use super::messages::{LeaderRequest, PROGRAMS_LEVEL};
+
+impl Leader {
+    /// Raises the feature level if the request is a command that needs it, and that may be executed.
+    pub(super) fn raise_level_for(&mut self, core: &mut Core, request: &LeaderRequest) {
+        let Some((path, command)) = request.as_command().filter(|(_, command)| is_extended(command)) else {
+            return;
+        };
+        let is_permitted = || {
+            let ((_, acl), write) = core.state.tree.lookup(path).zip(request.as_write())?;
+            let name = name_in(path).filter(|_| acl.permits(Permissions::WRITE, &write.caller.identities))?;
+            core.config.machines.decode_command(name, self.versions.of(core, name)?, command)
+        };
+        if self.level(core) < PROGRAMS_LEVEL && is_permitted().is_some() {
+            self.allow_extended_values(core);
+        }
+    }
+
+    /// Raises the feature level so that values may have the extended form, unless a connected server is too old.
+    pub(in super::super) fn allow_extended_values(&mut self, core: &mut Core) {
+        if self.programs.are_current() {
+            self.require_level(core, PROGRAMS_LEVEL);
+        }
+    }
+
+    /// Checks that a write with the condition `Command` consists of checks, and a command that its machine can decode. Returns
+    /// the name of the machine, and the command.
+    pub(super) fn check_command<'a>(
+        &self,
+        core: &Core,
+        write: &'a Write,
+        conditions: &Conditions,
+        is_misunderstood: bool,
+    ) -> Result<(&'a str, Decoded), ErrorCode> {
+        let writes = if let Write::Multi(writes) = write { &writes[..] } else { std::slice::from_ref(write) };
+        let Some((Write::SetData { path, data: Some(command), expected: ExpectedVersion::Any }, checks)) =
+            writes.split_last()
+        else {
+            return Err(ErrorCode::BadArguments);
+        };
+        if conditions.of(checks.len()) != Some(Condition::Command)
+            || !checks.iter().all(|check| matches!(check, Write::Check { .. }))
+        {
+            return Err(ErrorCode::BadArguments);
+        }
+        let name = name_in(path.as_str()).ok_or(ErrorCode::NoMachine)?;
+        let Some(version) = self.versions.of(core, name) else {
+            let is_offered =
+                self.programs.all().any(|it| it.offers_of(name).count() > 0 && !it.removes(name));
+            return Err(if is_offered {
+                ErrorCode::MachineNotReady
+            } else {
+                core.state.machines.absence(name)
+            });
+        };
+        if command.len() > core.config.limits.data_len {
+            return Err(ErrorCode::CommandTooLarge);
+        }
+        if is_misunderstood || is_extended(command) && self.level(core) < PROGRAMS_LEVEL {
+            return Err(ErrorCode::OtherTypes);
+        }
+        Ok((name, core.config.machines.decode_command(name, version, command).ok_or(ErrorCode::OtherTypes)?))
+    }
+
+    /// Returns how the servers must execute the next command.
+    pub(super) fn rules(&self, core: &Core) -> Rules {
+        match core.config.levels.highest {
+            ..PROGRAMS_LEVEL => Rules::Lenient,
+            _ if self.programs.are_current() => Rules::AnyReply,
+            _ => Rules::Whole,
+        }
+    }
+}
+
+/// Returns what to log for a command that was checked: the command alone, or a refusal. Only that of a check names an operation.
+pub(super) fn command_entry(write: &Write, prepared: Result<Txn, Refusal>, rules: Rules) -> (EntryKind, Txn) {
+    let checks = if let Write::Multi(writes) = write { writes.len().saturating_sub(1) } else { 0 };
+    let command = prepared.and_then(|txn| match txn {
+        Txn::Multi(mut txns) => txns.pop().ok_or(ErrorCode::BadArguments.into()),
+        txn => Ok(txn),
+    });
+    match command {
+        Ok(mut txn) => {
+            if let Txn::SetData { version, .. } = &mut txn {
+                *version = rules.to_version();
+            }
+            (EntryKind::Command, txn)
+        }
+        Err(Refusal { code, operation }) => {
+            let operation = operation.filter(|index| (*index as usize) < checks);
+            (EntryKind::Plain, Txn::Refused(Refusal { code, operation }))
+        }
+    }
+}

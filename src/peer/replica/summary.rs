@@ -1,0 +1,121 @@
+use serde::{Deserialize, Serialize};
+
+use crate::machine::{EncodedStates, MachineDigest};
+
+use super::{Digest, ReplicatedState};
+
+/// What servers compare of their states.
+///
+/// A [`Digest`] includes the replies of the machines. But a corrected text in a reply is no reason to stop a server. So a state
+/// with machines is compared in parts.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(in super::super) struct Summary {
+    pub(in super::super) digest: Digest,
+    /// `None` without machines, and from a server below feature level 5.
+    parts: Option<Parts>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+struct Parts {
+    /// The digest of all that no reply affects.
+    rest: u64,
+    machines: Vec<MachineDigest>,
+}
+
+/// How a server's state compares with a quorum's.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Verdict {
+    Same,
+    /// The digests have different versions.
+    Incomparable,
+    /// The machines differ, but that may be due to replies, or to the fields of a version that is not in effect.
+    Suspect,
+    /// The tree or the sessions differ.
+    Diverged,
+    /// The states of these machines differ.
+    MachinesDiverged(Vec<String>),
+}
+
+impl Summary {
+    /// Returns the summary without the states of the machines.
+    pub(super) fn new(state: &ReplicatedState) -> Self {
+        let parts = || Parts { rest: state.digest_without_replies(), machines: state.machines.digests() };
+        Self { digest: Digest::new(state), parts: (!state.machines.is_empty()).then(parts) }
+    }
+
+    /// Returns the full summary.
+    pub(super) fn with_states(mut self, states: &EncodedStates) -> Self {
+        let machines = self.parts.iter_mut().flat_map(|parts| &mut parts.machines);
+        machines.zip(&states.contents).for_each(|(machine, content)| machine.state = *content);
+        Self { digest: self.digest.with_machines(states.hash), ..self }
+    }
+
+    /// Returns a summary for tests.
+    #[cfg(test)]
+    pub(in super::super) fn example() -> Self {
+        let machine = MachineDigest { name: "a".into(), replies: 4, state: Some(5), newest_version: 6 };
+        Self { digest: Digest::example(), parts: Some(Parts { rest: 3, machines: vec![machine] }) }
+    }
+
+    pub(in super::super) const fn has_parts(&self) -> bool {
+        self.parts.is_some()
+    }
+
+    pub(super) fn machines(&self) -> &[MachineDigest] {
+        self.parts.as_ref().map_or(&[], |parts| &parts.machines)
+    }
+
+    /// Returns whether both are known to be of the same state, whatever the replies.
+    pub(in super::super) fn has_state_of(&self, other: &Self) -> bool {
+        match self.rests(other) {
+            Some((own, its)) => own == its && self.pairs(other).all(|(own, its)| own.state == its.state),
+            None => self.digest == other.digest,
+        }
+    }
+
+    /// Returns whether the states may differ.
+    pub(in super::super) fn differs_from(&self, other: &Self) -> bool {
+        !matches!(self.compare(other), Verdict::Same | Verdict::Incomparable)
+    }
+
+    /// Returns the names of the machines whose replies differ.
+    pub(in super::super) fn other_replies<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a str> {
+        self.pairs(other).filter(|(own, its)| own.replies != its.replies).map(|(own, _)| &*own.name)
+    }
+
+    pub(super) fn compare(&self, quorum: &Self) -> Verdict {
+        let Some((own, its)) = self.rests(quorum) else {
+            return match self.digest.differs_from(quorum.digest) {
+                true if self.has_parts() || quorum.has_parts() => Verdict::Suspect,
+                true => Verdict::Diverged,
+                false if self.digest == quorum.digest => Verdict::Same,
+                false => Verdict::Incomparable,
+            };
+        };
+        let differing =
+            || self.pairs(quorum).filter(|(own, its)| own.state.zip(its.state).is_some_and(|(a, b)| a != b));
+        let proven = differing().filter(|(own, its)| own.newest_version == its.newest_version);
+        let names: Vec<_> = proven.map(|(own, _)| own.name.to_string()).collect();
+        match differing().next() {
+            _ if own != its => Verdict::Diverged,
+            None => Verdict::Same,
+            Some(_) if names.is_empty() => Verdict::Suspect,
+            Some(_) => Verdict::MachinesDiverged(names),
+        }
+    }
+
+    fn rests(&self, other: &Self) -> Option<(u64, u64)> {
+        let (own, its) = self.parts.as_ref().zip(other.parts.as_ref())?;
+        self.digest.is_comparable_with(other.digest).then_some((own.rest, its.rest))
+    }
+
+    fn pairs<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (&'a MachineDigest, &'a MachineDigest)> {
+        self.machines().iter().zip(other.machines())
+    }
+}
+
+impl From<Digest> for Summary {
+    fn from(digest: Digest) -> Self {
+        Self { digest, parts: None }
+    }
+}
