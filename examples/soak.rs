@@ -3,7 +3,7 @@
 //! | flag | meaning (default) |
 //! |---|---|
 //! | `--mode safety\|liveness\|stress` | what each world is checked for (safety) |
-//! | `--mode replicas` | deploy replicas with seeds; these worlds have no cases and no pages |
+//! | `--mode replicas\|machines\|consensus` | deploy replicas with seeds, roll out releases of a machine, or run bare `Consensus`; these worlds have no cases and no pages |
 //! | `--stress KIND` | use stress mode, and run only the seeds that select this kind of stress, such as `HungDisk` |
 //! | `--seed S` | the first seed (1) |
 //! | `--seeds N` | how many seeds (100; unlimited if only `--minutes` is given) |
@@ -92,7 +92,7 @@ fn main() -> ExitCode {
                         continue;
                     }
                     let run =
-                        || if options.replicas { swarm.run_replicas(case.seed) } else { case.run(keep) };
+                        || options.story.map_or_else(|| case.run(keep), |(_, run)| run(&swarm, case.seed));
                     let mut report = run();
                     if options.twice {
                         let (first, second) = (report.hash, run().hash);
@@ -177,8 +177,9 @@ fn print_report(options: &Options, report: &SwarmReport, totals: &mut Totals) {
 fn write_evidence(options: &Options, case: &Case, report: &SwarmReport, failed: usize) {
     let evidence = &options.evidence;
     let diverged = matches!(report.failure, Some(Failure::Diverged { .. }));
-    if options.replicas {
-        let again = evidence::of_replicas(case.seed, if diverged { "--seeds 1 --twice" } else { "--print" });
+    if let Some((mode, _)) = options.story {
+        let again =
+            evidence::of_story(mode, case.seed, if diverged { "--seeds 1 --twice" } else { "--print" });
         return report.failure.iter().for_each(|_| println!("  again:  {again}"));
     }
     let (name, again) = match &options.plan {

@@ -50,9 +50,9 @@ pub fn of_seed(case: &Case, fault_duration: Option<Duration>, flag: &str) -> (St
     (format!("{prefix}-{}", case.seed), command(&arguments))
 }
 
-/// Returns the command that runs a world of replicas again, with `flags` appended.
-pub fn of_replicas(seed: u64, flags: &str) -> String {
-    command(&format!("--mode replicas --seed {seed} {flags}"))
+/// Returns the command that runs a world without a case again, with `flags` appended.
+pub fn of_story(mode: &str, seed: u64, flags: &str) -> String {
+    command(&format!("--mode {mode} --seed {seed} {flags}"))
 }
 
 fn command(arguments: &str) -> String {

@@ -4,17 +4,26 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use quorate_sim::{Mode, Stress};
+use quorate_sim::{Mode, Stress, Swarm, SwarmReport};
 
 use super::evidence::{Evidence, moment};
+
+/// The name of a mode whose worlds have no cases, and the function that runs a seed.
+pub type Story = (&'static str, fn(&Swarm, u64) -> SwarmReport);
+
+const STORIES: [Story; 3] = [
+    ("replicas", Swarm::run_replicas),
+    ("machines", Swarm::run_rollout),
+    ("consensus", Swarm::run_consensus),
+];
 
 /// The options of a run.
 #[derive(Clone)]
 pub struct Options {
     /// What each world is checked for.
     pub mode: Mode,
-    /// Whether the worlds are those of replicas with seeds. Then `mode` does not apply.
-    pub replicas: bool,
+    /// The kind of the worlds, if they have no cases. Then `mode` does not apply.
+    pub story: Option<Story>,
     /// The only kind of stress to run. Seeds that select a different kind are skipped.
     pub stress: Option<Stress>,
     /// The first seed.
@@ -57,7 +66,7 @@ pub enum Invocation {
 pub fn parse_args() -> Result<Invocation, String> {
     let mut options = Options {
         mode: Mode::Safety,
-        replicas: false,
+        story: None,
         stress: None,
         first: 1,
         seeds: None,
@@ -79,14 +88,15 @@ pub fn parse_args() -> Result<Invocation, String> {
         match flag.as_str() {
             "--mode" => {
                 let mode = value()?;
-                options.replicas = mode == "replicas";
+                options.story = STORIES.into_iter().find(|(name, _)| *name == mode);
                 options.mode = match mode.as_str() {
-                    "safety" | "replicas" => Mode::Safety,
+                    "safety" => Mode::Safety,
+                    _ if options.story.is_some() => Mode::Safety,
                     "liveness" => Mode::Liveness,
                     "stress" => Mode::Stress,
                     other => {
                         return Err(format!(
-                            "unknown mode {other}; use safety, liveness, stress or replicas"
+                            "unknown mode {other}; use safety, liveness, stress, replicas, machines or consensus"
                         ));
                     }
                 }
@@ -118,10 +128,10 @@ pub fn parse_args() -> Result<Invocation, String> {
         }
     }
     let needs_case = options.trace || options.remote || options.plan.is_some() || options.stress.is_some();
-    if options.replicas && (needs_case || options.fault_duration.is_some()) {
-        return Err(
-            "--mode replicas goes with none of --trace, --remote, --plan, --stress and --span".to_owned()
-        );
+    if let Some((name, _)) = options.story.filter(|_| needs_case || options.fault_duration.is_some()) {
+        return Err(format!(
+            "--mode {name} goes with none of --trace, --remote, --plan, --stress and --span"
+        ));
     }
     if options.seeds.is_none() && options.limit.is_none() {
         options.seeds = Some(if options.trace || options.print || options.plan.is_some() { 1 } else { 100 });

@@ -24,6 +24,8 @@
 //! | `world` | an ensemble and its clients, the handles that a test uses, random clients, and contenders for locks |
 //! | `host` | processes that run a service's own tokio code, with its server inside |
 //! | `replicas` | random worlds in which an operator deploys replicas with seeds on hosts |
+//! | `releases` | random worlds with a machine, in which an operator rolls out releases of its program |
+//! | `consensus` | random worlds of servers that run a bare `Consensus` |
 //! | `faults` | single faults, plans of random ones, permanent ones, and the mistakes of operators |
 //! | `stress` | heavy load or one fault in a healthy ensemble, and the limits on how much other clients may be affected |
 //! | `checks` | the invariants, the expected replies and watch events, and the progress that a quorum must make |
@@ -35,6 +37,7 @@
 #![warn(unreachable_pub)]
 
 mod checks;
+mod consensus;
 #[cfg(feature = "tokio")]
 #[doc(hidden)]
 mod deprecated;
@@ -43,6 +46,7 @@ mod faults;
 mod host;
 mod machine;
 pub mod model;
+mod releases;
 #[cfg(feature = "tokio")]
 mod replicas;
 mod report;
@@ -59,10 +63,10 @@ pub use machine::{
     Actor, Executor, ExecutorCounters, ExecutorLimits, FrameFault, JoinHandle, Killed, Latency, LinkFaults,
     Network, NetworkCounters, Rate, SimClock, SimSleep, SimTransport, Step, StorageConfig, disk,
 };
+pub use releases::{Release, check_machine, check_releases};
 pub use report::{Case, Failure, KeptEvents, Mode, Page, ParseCaseError, Trace, TraceEvent};
 pub use search::{
-    Shrink, Shrunk, Swarm, SwarmReport, Sweep, SweepPoint, SweepReport, check_machine, learner_scenario,
-    quorum_scenario,
+    Shrink, Shrunk, Swarm, SwarmReport, Sweep, SweepPoint, SweepReport, learner_scenario, quorum_scenario,
 };
 pub use stress::Stress;
 pub use world::{

@@ -283,7 +283,6 @@ impl Checker {
     }
 
     /// Changes what is known about a server.
-    #[cfg(feature = "tokio")]
     pub(crate) fn change_view(&self, server: ServerId, change: impl FnOnce(&mut ServerView)) {
         change(self.state.lock().cluster.servers.entry(server).or_default());
     }

@@ -173,9 +173,14 @@ impl ReferenceHistory {
                 sessions.insert(transaction.session);
                 (*data, *version) = (None, *installed);
             }
-            (EntryKind::Install, Txn::Multi(txns)) => {
+            (EntryKind::Install | EntryKind::Continue, Txn::Multi(txns)) => {
                 if let Some(Txn::SetData { path, version, .. }) = txns.last() {
                     self.machines.entry(path.clone()).or_default().0 = *version;
+                }
+            }
+            (EntryKind::Remove, Txn::Multi(txns)) => {
+                if let Some(Txn::DeleteTree { path }) = txns.last() {
+                    self.machines.remove(path);
                 }
             }
             _ => {}

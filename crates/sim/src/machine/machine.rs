@@ -38,6 +38,8 @@ pub(crate) struct Machine {
     pub(crate) timing: Option<Timing>,
     /// The state machines that the server's program has.
     pub(crate) program: Machines,
+    /// Whether it already has the program that is being rolled out.
+    pub(crate) has_newer_program: bool,
     pub(crate) node: Option<Node>,
     /// Incremented by every start.
     pub(crate) incarnation: u64,
@@ -110,6 +112,7 @@ impl Machine {
             ensemble: None,
             timing: None,
             program: Machines::new(),
+            has_newer_program: false,
             node: None,
             incarnation: 0,
             exit_reason: None,

@@ -13,17 +13,16 @@ mod replica;
 mod service;
 mod setup;
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 
 use futures::future::{Either, join_all, select};
 
-use quorate::types::{SeededRng, Time};
+use quorate::types::SeededRng;
 
 use self::operator::Operator;
 use self::service::Service;
 use self::setup::WorldSetup;
-use crate::{Failure, RegisterCounters, Swarm, SwarmReport, World, WorldConfig};
+use crate::{Swarm, SwarmReport, World, WorldConfig};
 
 /// The end of a service's story, because an exemption applies. The exemption is recorded as a coverage point.
 struct Excused;
@@ -38,22 +37,9 @@ impl Swarm {
         world.inner().hosts.set_conditions(setup.conditions);
         let services: Vec<_> =
             setup.services.iter().map(|own| Service::new(&world, own.clone(), setup.conditions)).collect();
-        let outcome = catch_unwind(AssertUnwindSafe(|| world.run(join_all(services.iter().map(operate)))));
-        let outcome = outcome.unwrap_or_else(|panic| Err(Failure::from_panic(world.now(), &*panic)));
         let size = |own: &setup::Setup| (own.voters as u64, own.replicas.saturating_sub(own.voters) as u64);
-        let report = SwarmReport {
-            seed,
-            hash: world.trace_hash(),
-            servers: setup.services.first().map_or((0, 0), size),
-            kinds: Vec::new(),
-            final_faults: None,
-            stress: None,
-            virtual_time: world.now().since(Time::ZERO),
-            counters: world.counters(),
-            registers: RegisterCounters::default(),
-            failure: outcome.err(),
-            events: world.trace().events(),
-        };
+        let servers = setup.services.first().map_or((0, 0), size);
+        let report = SwarmReport::of_story(&world, servers, join_all(services.iter().map(operate)));
         world.end();
         services.iter().for_each(Service::end);
         report

@@ -16,7 +16,8 @@ pub(crate) fn advice_for_machines(status: &Status) -> &'static str {
     if status.feature_level < LEVEL_OF_MACHINES {
         return "";
     }
-    ". Likely cause: at this zxid or just before, a machine reads a clock, or a global value. Take the time from the `Context`"
+    ". Likely cause: at this zxid or just before, a machine reads a clock or a global value, or a release has \
+     changed `apply` without a branch on the version. Take the time and the version from the `Context`"
 }
 
 /// Why a simulated world failed. A failed world stops; the same seed reproduces the failure.

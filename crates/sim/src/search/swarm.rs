@@ -80,6 +80,34 @@ pub struct SwarmReport {
     pub events: Vec<TraceEvent>,
 }
 
+impl SwarmReport {
+    /// Runs a world that has no case.
+    pub(crate) fn of_story<T>(world: &World, servers: (u64, u64), story: impl Future<Output = T>) -> Self {
+        Self::of(world, servers, catching(world, || world.run(story)).err())
+    }
+
+    fn of(world: &World, servers: (u64, u64), failure: Option<Failure>) -> Self {
+        Self {
+            seed: world.seed(),
+            hash: world.trace_hash(),
+            servers,
+            kinds: Vec::new(),
+            final_faults: None,
+            stress: None,
+            virtual_time: world.now().since(Time::ZERO),
+            counters: world.counters(),
+            registers: RegisterCounters::default(),
+            failure,
+            events: world.trace().events(),
+        }
+    }
+}
+
+/// Reports a panic like any other failure, so that it has a seed.
+fn catching<T>(world: &World, run: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
+    catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| Err(Failure::from_panic(world.now(), &*panic)))
+}
+
 impl Swarm {
     /// Creates a swarm with all fault kinds and the default duration of the mode.
     #[must_use]
@@ -208,33 +236,41 @@ impl Case {
 
     /// Like [`run`](Self::run), but passes the new world to `prepare` first.
     pub(crate) fn run_watched(&self, keep: KeptEvents, prepare: impl FnOnce(&World)) -> SwarmReport {
+        self.run_beside(keep, |world| {
+            prepare(world);
+            None
+        })
+    }
+
+    /// Like [`run_watched`](Self::run_watched). If `prepare` returns a task, the world lasts until that has ended too.
+    pub(crate) fn run_beside(
+        &self,
+        keep: KeptEvents,
+        prepare: impl FnOnce(&World) -> Option<JoinHandle<()>>,
+    ) -> SwarmReport {
         let mut config = WorldConfig { keep, ..self.config.clone() };
         if let Some(stress) = self.stress {
             stress.configure(self.seed, &mut config);
         }
         let world = World::with(self.seed, config);
-        prepare(&world);
-        // A panic is reported like any other failure, with its seed.
-        let outcome = catch_unwind(AssertUnwindSafe(|| self.run_and_check(&world)));
-        let outcome = outcome.unwrap_or_else(|panic| Err(Failure::from_panic(world.now(), &*panic)));
+        let task = prepare(&world);
+        let outcome = catching(&world, || self.run_and_check(&world, task));
         let report = SwarmReport {
-            seed: self.seed,
-            hash: world.trace_hash(),
-            servers: (self.config.voters, self.config.observers),
             kinds: self.plan.kinds.clone(),
             final_faults: (self.mode == Mode::Liveness).then(|| self.final_faults.clone()),
             stress: self.stress,
-            virtual_time: world.now().since(Time::ZERO),
-            counters: world.counters(),
             registers: *outcome.as_ref().unwrap_or(&RegisterCounters::default()),
-            failure: outcome.err(),
-            events: world.trace().events(),
+            ..SwarmReport::of(&world, (self.config.voters, self.config.observers), outcome.err())
         };
         world.end();
         report
     }
 
-    fn run_and_check(&self, world: &World) -> Result<RegisterCounters, Failure> {
+    fn run_and_check(
+        &self,
+        world: &World,
+        task: Option<JoinHandle<()>>,
+    ) -> Result<RegisterCounters, Failure> {
         world.schedule(&self.plan);
         let working = self.workload.start(world, self.clients, self.work_until);
         match self.mode {
@@ -246,6 +282,7 @@ impl Case {
                 world.run(self.stress.ok_or_else(missing)?.check(world))
             }
         }??;
+        task.map(|task| world.run(task)).transpose()?;
         if world.inner().checker().has_one_history() {
             world.check_registers()
         } else {
@@ -322,7 +359,7 @@ fn draw_core(rng: &mut SeededRng, topology: &Topology, intact: Vec<ServerId>) ->
     core
 }
 
-fn draw_config(rng: &mut SeededRng) -> WorldConfig {
+pub(crate) fn draw_config(rng: &mut SeededRng) -> WorldConfig {
     const VOTERS: [u64; 10] = [1, 2, 3, 3, 3, 3, 4, 5, 5, 7];
     let voters = VOTERS.get(usize::try_from(rng.below(10)).unwrap_or(0)).copied().unwrap_or(3);
     let observers = if rng.chance(1, 3) { 1 + rng.below(2) } else { 0 };

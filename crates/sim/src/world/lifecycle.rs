@@ -3,6 +3,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use quorate::machine::MachineError;
 use quorate::node::{Node, NodeConfig, NodeError};
 use quorate::peer::{Ensemble, Halt, PeerConfig, PeerError};
 use quorate::storage::StorageError;
@@ -197,10 +198,22 @@ impl World {
                 Err(NodeError::Halted(Halt::Conflict(_) | Halt::Diverged { .. })
                     | NodeError::Storage(StorageError::Conflict(_)))
             );
+        let is_too_old = matches!(
+            ended,
+            Err(NodeError::Halted(Halt::Machine(
+                MachineError::NotUnderstood { .. } | MachineError::Missing { .. }
+            )))
+        );
+        let newer = self.lock().newer_program.clone().filter(|_| is_too_old);
         let fork = self.fork_rng();
         let state = self.with_machine(server, |machine| {
             let mut rng = fork;
+            let is_updated = newer.is_some() && !machine.has_newer_program;
+            if let Some(newer) = newer {
+                (machine.program, machine.has_newer_program) = (newer, true);
+            }
             let expected = ended.is_ok()
+                || is_updated
                 || meets_other_history
                 || is_refused && machine.listing == Listing::Standalone
                 || machine.may_fail() && matches!(ended, Err(NodeError::Storage(_)))
@@ -210,9 +223,9 @@ impl World {
             if stopped {
                 machine.power_loss(&mut rng);
             }
-            (expected, stopped)
+            (expected, stopped, is_updated)
         });
-        let Some((expected, stopped)) = state else { return };
+        let Some((expected, stopped, is_updated)) = state else { return };
         if stopped {
             self.count_fault("power_loss");
         }
@@ -222,10 +235,14 @@ impl World {
         if !expected {
             self.report_unexpected_stop(server, &reason);
         }
+        if is_updated {
+            let (world, executor) = (self.weak(), self.inner().executor());
+            executor.at(executor.now(), move || _ = world.upgrade().map(|world| world.start(server)));
+        }
         self.stop(server);
     }
 
-    fn report_unexpected_stop(&self, server: ServerId, reason: &str) {
+    pub(crate) fn report_unexpected_stop(&self, server: ServerId, reason: &str) {
         self.inner().checker().fail_always(Failure::Violated {
             at: self.now(),
             invariant: "NodeRuns",

@@ -159,6 +159,8 @@ pub(crate) struct WorldState {
     pub(crate) rng: SeededRng,
     pub(crate) machines: BTreeMap<ServerId, Machine>,
     pub(crate) processes: BTreeMap<u64, ClientLinks>,
+    /// In a rollout under faults: the program that a server gets when it stops because its own is too old.
+    pub(crate) newer_program: Option<Machines>,
     faults: BTreeMap<&'static str, u64>,
 }
 
@@ -191,7 +193,13 @@ impl World {
         let coverage = checker.coverage().clone();
         let reach = Reach::new(executor.clone(), network.clone());
         let holders = Holders::new(checker.clone(), executor.clone());
-        let state = WorldState { rng, machines, processes: BTreeMap::new(), faults: BTreeMap::new() };
+        let state = WorldState {
+            rng,
+            machines,
+            processes: BTreeMap::new(),
+            newer_program: None,
+            faults: BTreeMap::new(),
+        };
         let world = Self {
             inner: Arc::new(WorldParts {
                 seed,

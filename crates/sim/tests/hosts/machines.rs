@@ -4,9 +4,9 @@ use std::collections::{HashMap, HashSet};
 use std::time::{Duration, SystemTime};
 
 use quorate::machine::{Context, Machine, Machines};
-use quorate::recipes::Lock;
+use quorate::recipes::{Leadership, Lock, Term};
 use quorate::{ErrorCode, SeededRng, SessionId};
-use quorate_sim::{Swarm, World, check_machine};
+use quorate_sim::{Release, Swarm, World, check_machine, check_releases};
 use serde::{Deserialize, Serialize};
 
 use crate::support::{Replica, check, seconds};
@@ -264,5 +264,133 @@ fn replica_that_joins_later_gets_the_machine() {
         let replicas = [0, 1, 2].map(start);
         assert_eq!(replicas[0].client().await.machine::<Count>("count").send(Add::One).await, Ok(1));
         assert_eq!(start(3).client().await.machine::<Count>("count").send(Add::One).await, Ok(2));
+    });
+}
+
+/// Returns the message with which a check panics.
+fn message_of(check: impl FnOnce() + std::panic::UnwindSafe) -> String {
+    *std::panic::catch_unwind(check).unwrap_err().downcast().unwrap()
+}
+
+/// A value that serde refuses to read if it is `true`.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(try_from = "bool")]
+struct Fragile(bool);
+
+impl TryFrom<bool> for Fragile {
+    type Error = &'static str;
+
+    fn try_from(is_broken: bool) -> Result<Self, &'static str> {
+        if is_broken { Err("broken") } else { Ok(Self(false)) }
+    }
+}
+
+impl Machine for Fragile {
+    type Command = (Self, bool);
+    type Reply = Self;
+    type Query = bool;
+    type Answer = ();
+
+    fn apply(&mut self, (_, breaks_reply): (Self, bool), _: &Context) -> Self {
+        Self(breaks_reply)
+    }
+
+    fn query(&self, panics: bool) {
+        assert!(!panics);
+    }
+}
+
+#[test]
+fn check_fails_if_a_command_is_refused_a_reply_is_lost_or_a_query_panics() {
+    for (command, reply, query, expected) in [
+        (true, false, false, "cannot be encoded: broken"),
+        (false, true, false, "the server cannot encode it: broken"),
+        (false, false, true, "panicked on this query"),
+    ] {
+        let release = move || Release::new::<Fragile>(move |_| (Fragile(command), reply), move |_| query);
+        let message = message_of(move || check_releases(0..5, &[release()]));
+        assert!(message.contains(expected), "{message}");
+    }
+}
+
+/// Version 2 counts twice, from the start unless it `BRANCHES`.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Twice<const BRANCHES: bool>(u64);
+
+impl<const BRANCHES: bool> Machine for Twice<BRANCHES> {
+    type Command = Add;
+    type Reply = u64;
+    type Query = ();
+    type Answer = u64;
+    const VERSION: u16 = 2;
+
+    fn apply(&mut self, Add::One: Add, at: &Context) -> u64 {
+        self.0 += if BRANCHES && at.version < 2 { 1 } else { 2 };
+        self.0
+    }
+
+    fn query(&self, (): ()) -> u64 {
+        self.0
+    }
+}
+
+#[test]
+fn check_of_two_releases_finds_an_apply_that_has_changed_without_a_branch() {
+    let old = || Release::new::<Count>(|_| Add::One, |_| ());
+    check_releases(0..2, &[old(), Release::new::<Twice<true>>(|_| Add::One, |_| ())]);
+    check_releases(0..1, &[old(), Release::upgrading::<Count, CountTwo>(|_| AddTwo::One, |_| ())]);
+    let message =
+        message_of(|| check_releases(0..5, &[old(), Release::new::<Twice<false>>(|_| Add::One, |_| ())]));
+    assert!(message.contains("without a branch on the version"), "{message}");
+}
+
+/// Writes a set item by item, as `imbl` does, so that it looks like a list.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Tags(#[serde(serialize_with = "as_list")] HashSet<u64>);
+
+fn as_list<S: serde::Serializer>(set: &HashSet<u64>, to: S) -> Result<S::Ok, S::Error> {
+    set.iter().collect::<Vec<_>>().serialize(to)
+}
+
+impl Machine for Tags {
+    type Command = u64;
+    type Reply = Self;
+    type Query = ();
+    type Answer = ();
+
+    fn apply(&mut self, tag: u64, _: &Context) -> Self {
+        self.0.insert(tag);
+        self.clone()
+    }
+
+    fn query(&self, (): ()) {}
+}
+
+#[test]
+fn order_that_only_decoding_changes_is_no_failure() {
+    check_machine::<Tags>(0..2, |rng| rng.below(20));
+}
+
+#[test]
+fn random_rollouts_and_worlds_of_bare_consensus_pass() {
+    for seed in 0..12 {
+        assert_eq!(Swarm::default().run_rollout(seed).failure, None, "machines, seed {seed}");
+        assert_eq!(Swarm::default().run_consensus(seed).failure, None, "consensus, seed {seed}");
+    }
+}
+
+#[test]
+fn command_can_be_guarded_by_a_term() {
+    quorate_sim::check(0..1, async |world: World| {
+        world.set_machines(&Machines::new().with::<Count>("count"));
+        let client = world.client();
+        let (count, leadership) =
+            (client.machine::<Count>("count"), Leadership::new(&client, "/leader").unwrap());
+        let work = |term: Term| async {
+            assert_eq!(count.send(Add::One).guarded_by(&term).await, Ok(1));
+            term
+        };
+        let ended = leadership.lead(work).await.unwrap();
+        assert!(count.send(Add::One).guarded_by(&ended).await.unwrap_err().is(ErrorCode::NoNode));
     });
 }

@@ -120,6 +120,8 @@ const INVARIANTS = {
   QueueItems: 'An item must stay in its queue until it is done, and may be done only once.',
   NoMixing: 'No replica may become a member of the ensemble of its neighbour.',
   AckedIsKept: 'Every replica must have every write that was acknowledged.',
+  MachineAnswers: 'Each command of a machine must run once and whole, and its reply must arrive.',
+  ProposalsInOrder: 'The proposals of one server must be delivered in order, each at most once, and without gaps while it serves.',
   QuorumStays: 'A rollout or a scaling without faults must keep the quorum, and may pause the writes only briefly.',
   StopsInTime: 'A replica must stop within five seconds.',
   LeaversStayOut: 'A replica that has left must be no member until it starts again.',
