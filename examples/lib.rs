@@ -33,6 +33,8 @@ mod guide {
     struct Deployment;
     #[doc = include_str!("../docs/guide/machines.md")]
     struct Machines;
+    #[doc = include_str!("../docs/guide/machine-patterns.md")]
+    struct MachinePatterns;
     #[doc = include_str!("../docs/guide/by-hand.md")]
     struct ByHand;
     #[doc = include_str!("../docs/guide/timeouts.md")]
