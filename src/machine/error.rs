@@ -9,7 +9,7 @@ pub enum MachineError {
     /// The ensemble has a machine, or has had a version of one, that this server's program lacks.
     #[error(
         "the data needs version {version} of the machine {name:?}, which this program lacks. Nothing was changed. Start a \
-         program that has it"
+         program that has it. If this program's type can run that version, lower its `OLDEST_VERSION`"
     )]
     #[non_exhaustive]
     Missing {

@@ -121,9 +121,10 @@ fn encode_result<T>(result: &T, hash: impl Fn(u64) -> Option<u64>) -> Outcome
 where
     T: Serialize + DeserializeOwned,
 {
-    // The command was executed, so a panic of `Deserialize` is only the caller's concern.
+    // The command was executed, so a panic of serde is only the caller's concern.
     let encode = |result: Inspected<'_, T>| (hash(result.content()), guarded(|| result.encode()).flatten());
-    let (hash, bytes) = encoding::inspect(result, encode).unwrap_or_else(|error| (hash(0), Err(error)));
+    let inspected = guarded(|| encoding::inspect(result, encode)).flatten();
+    let (hash, bytes) = inspected.unwrap_or_else(|error| (hash(0), Err(error)));
     let bytes =
         bytes.unwrap_or_else(|error| encoding::failure(&format!("the server cannot encode it: {error}")));
     let hash = hash.filter(|_| bytes.len() <= MAX_REPLY_LEN).ok_or(ErrorCode::ReplyTooLarge)?;
@@ -133,7 +134,7 @@ where
 fn execute<M: Machine>(machine: &mut M, command: M::Command, rules: Rules, at: &Context) -> Outcome {
     let reply = machine.apply(command, at);
     encode_result(&reply, |content| {
-        fingerprint(&reply).ok().or((rules == Rules::AnyReply).then_some(content))
+        guarded(|| fingerprint(&reply).ok()).ok().flatten().or((rules == Rules::AnyReply).then_some(content))
     })
 }
 

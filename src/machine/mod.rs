@@ -100,9 +100,13 @@ pub trait Machine: Clone + Default + Serialize + DeserializeOwned + Send + Sync 
     /// The result of a query.
     type Answer: Serialize + DeserializeOwned + Send + 'static;
 
-    /// The version of the machine's behaviour. It takes effect once all members have it. Until then, and for older commands in the
-    /// log, this type also runs the lower versions, unless they have [a type of their own](Machines::with_upgrade).
+    /// The version of the machine's behaviour. It takes effect once all members have it.
     const VERSION: u16 = 1;
+
+    /// The lowest version that this type can run, because `apply` branches on [`Context::version`]. It needs that until
+    /// [`VERSION`](Self::VERSION) is in effect, and for older commands in the log. A server refuses data of a lower version, unless it
+    /// has [another type](Machines::with_upgrade) for that.
+    const OLDEST_VERSION: u16 = Self::VERSION;
 
     /// Executes a command. Every server does this, in the order of the log, and again when it replays its log.
     fn apply(&mut self, command: Self::Command, at: &Context) -> Self::Reply;

@@ -20,9 +20,8 @@ pub(crate) struct Program {
     /// The machines that get a new version only when a client asks for it.
     pub(crate) held: Vec<Box<str>>,
     pub(crate) removed: Vec<Box<str>>,
-    /// Whether the server is below feature level 5, so that each type is only its own version.
-    #[serde(skip)]
-    pub(crate) is_older: bool,
+    /// For each offer, the lowest version that its type runs. Empty below feature level 5, where that is its own.
+    pub(crate) oldest: Vec<u16>,
 }
 
 /// How a version takes effect.
@@ -37,10 +36,13 @@ pub(crate) enum Step {
 }
 
 impl Program {
-    /// Returns the type that runs this version. A type also runs the lower versions, down to that of the next type.
+    /// Returns the type that runs this version. Of several, that is the oldest.
     pub(crate) fn offer_for(&self, name: &str, version: u16) -> Option<&Offer> {
-        let runs = |offer: &&Offer| offer.version == version || offer.version > version && !self.is_older;
-        self.offers_of(name).filter(runs).min_by_key(|offer| offer.version)
+        let runs = |(index, offer): &(usize, &Offer)| {
+            *offer.name == *name
+                && (*self.oldest.get(*index).unwrap_or(&offer.version)..=offer.version).contains(&version)
+        };
+        self.offers.iter().enumerate().filter(runs).map(|(_, offer)| offer).min_by_key(|offer| offer.version)
     }
 
     pub(crate) fn offers_of(&self, name: &str) -> impl Iterator<Item = &Offer> {

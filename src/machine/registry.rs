@@ -1,4 +1,5 @@
 use std::any::{Any, TypeId};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::panic::AssertUnwindSafe;
@@ -110,6 +111,7 @@ impl Machines {
 
     fn add<M: Machine>(mut self, name: &str, upgrades: Option<u16>, begin: Begin) -> Self {
         self.program.offers.push(Offer { name: name.into(), version: M::VERSION, upgrades });
+        self.program.oldest.push(M::OLDEST_VERSION);
         let id = TypeId::of::<M>();
         self.definitions.push(Definition {
             id,
@@ -149,6 +151,9 @@ impl Machines {
                 _ if !is_name => "its name must be that of a node, with at most 255 bytes",
                 Some(old) if old >= *version => "its upgrade needs a higher `VERSION`",
                 Some(old) if count(old) == 0 => "add the version that it upgrades as well",
+                _ if self.program.offer_for(name, *version).is_none() => {
+                    "its `OLDEST_VERSION` is above its `VERSION`"
+                }
                 _ if count(*version) > 1 => "it was added twice with the same `VERSION`",
                 _ => return None,
             };
@@ -163,14 +168,11 @@ impl Machines {
 
     /// Returns the versions from `from` on in which this program would not understand a command.
     pub(crate) fn versions_without(&self, name: &str, from: u16, command: &[u8]) -> Vec<RangeInclusive<u16>> {
-        let (mut versions, mut next) = (Vec::new(), Some(from));
-        while let Some((first, offer)) = next.and_then(|it| Some((it, self.program.offer_for(name, it)?))) {
-            if self.decode_command(name, first, command).is_none() {
-                versions.push(first..=offer.version);
-            }
-            next = offer.version.checked_add(1);
-        }
-        versions
+        let lasts: BTreeSet<_> = self.program.offers_of(name).map(|offer| offer.version).collect();
+        let mut next = from;
+        let ranges =
+            lasts.range(from..).map(|last| std::mem::replace(&mut next, last.saturating_add(1))..=*last);
+        ranges.filter(|versions| self.decode_command(name, *versions.end(), command).is_none()).collect()
     }
 
     /// Creates and drops the first state of a new machine.

@@ -1,16 +1,19 @@
-//! A learner's side of [`programs`](super::leader): it states its program, and says which commands it understands.
+//! A learner's side of [`programs`](super::leader): it states its program, says which commands it understands, and tries conversions.
 
 use crate::load::limits::REPLY_PER_UNIT;
+use crate::machine::MachineTask;
 use crate::types::ServerId;
 
 use super::Peer;
-use super::leader::messages::{Answers, LeaderRequest, MACHINES_LEVEL, PROGRAMS_LEVEL, Question};
+use super::leader::messages::{Answers, LeaderRequest, MACHINES_LEVEL, PROGRAMS_LEVEL, Question, Tried};
 
 /// The answers to the leader's open questions.
 #[derive(Debug, Default)]
 pub(super) struct OpenAnswers {
     answers: Answers,
     is_due: bool,
+    /// The trial of a conversion, until the host takes it.
+    pub(super) task: Option<MachineTask>,
 }
 
 impl Peer {
@@ -44,7 +47,7 @@ impl Peer {
         &mut self,
         Question { number, released, name, version, command }: Question,
     ) {
-        let OpenAnswers { answers, is_due } = &mut self.answers;
+        let OpenAnswers { answers, is_due, .. } = &mut self.answers;
         let refused = self.core.config.machines.versions_without(&name, version, &command);
         self.core.work_done += command.len() as u64 / REPLY_PER_UNIT;
         answers.refusals.drain(..answers.refusals.partition_point(|(refused, _)| *refused <= released));
@@ -52,10 +55,18 @@ impl Peer {
         (answers.through, *is_due) = (number, true);
     }
 
+    pub(super) fn end_trial(&mut self, tried: Tried) {
+        match &mut self.leader {
+            Some(leader) => leader.end_trial(self.core.now.time, self.core.config.server, tried),
+            None => (self.answers.answers.tried, self.answers.is_due) = (Some(tried), true),
+        }
+    }
+
     /// Sends the answers if there are new ones, or else if `repeats`. They overtake the requests, which the leader may have paused
     /// for them, and so they can be lost. Returns whether it has sent them.
     pub(super) fn send_answers(&mut self, repeats: bool) -> bool {
-        let is_due = std::mem::take(&mut self.answers.is_due) || repeats && self.answers.answers.through > 0;
+        let has_any = self.answers.answers.through > 0 || self.answers.answers.tried.is_some();
+        let is_due = std::mem::take(&mut self.answers.is_due) || repeats && has_any;
         if is_due {
             self.send_urgently_to_leader(LeaderRequest::Answers(self.answers.answers.clone()));
         }

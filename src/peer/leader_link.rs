@@ -260,6 +260,9 @@ impl Peer {
                 self.state_program();
             }
             LeaderReply::Programs(identities) => self.record_programs(identities),
+            LeaderReply::TryVersion { zxid, name, version } => {
+                self.answers.task = core.state.machines.try_upgrade(&name, version, zxid);
+            }
             LeaderReply::Decode(question) => self.answer_question(question),
             LeaderReply::SendDigest { zxid } | LeaderReply::SendFullDigest { zxid } => {
                 if self.replica.open_checkpoint(

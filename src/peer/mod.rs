@@ -298,7 +298,7 @@ impl Peer {
     /// Returns the next task of the host's [machines](PeerConfig::set_machines). Call it after the outputs are drained. Run each
     /// task, on any thread, and pass its result to [`handle_machine_task`](Self::handle_machine_task).
     pub fn poll_machine_task(&mut self) -> Option<MachineTask> {
-        self.replica.poll_machine_task().or_else(|| self.leader.as_mut()?.take_trial_task())
+        self.replica.poll_machine_task().or_else(|| self.answers.task.take())
     }
 
     /// Handles the result of a task, like an input.
@@ -317,9 +317,7 @@ impl Peer {
                 }
             }
             TaskResult::Converted(target, result) => {
-                if let Some(leader) = &mut self.leader {
-                    leader.end_trial(now.time, done.zxid, target, result);
-                }
+                self.end_trial(leader::messages::Tried { zxid: done.zxid, target, result });
             }
         }
     }

@@ -119,6 +119,7 @@ impl<C, const RELEASE: u8> Clone for Values<C, RELEASE> {
 
 impl<C: Commands, const RELEASE: u8> Machine for Values<C, RELEASE> {
     const VERSION: u16 = if RELEASE == 5 { 2 } else { 1 };
+    const OLDEST_VERSION: u16 = 1;
     type Command = C;
     type Reply = Result<(), String>;
     type Query = ();

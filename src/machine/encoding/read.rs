@@ -17,10 +17,12 @@ const KEY_LEN_SHOWN: usize = 60;
 
 /// Decodes a value without its first byte. An error names the field.
 pub(super) fn decode<T: DeserializeOwned>(rest: &[u8]) -> Result<T, String> {
-    T::deserialize(&mut Decoder { rest, somes: None, depth: 0 }).map_err(|Invalid { message, mut keys }| {
-        keys.reverse();
-        if keys.is_empty() { message } else { format!("{message}, in the field {:?}", keys.join(".")) }
-    })
+    T::deserialize(&mut Decoder { rest, somes: None, is_key: false, depth: 0 }).map_err(
+        |Invalid { message, mut keys }| {
+            keys.reverse();
+            if keys.is_empty() { message } else { format!("{message}, in the field {:?}", keys.join(".")) }
+        },
+    )
 }
 
 #[derive(Debug, Error)]
@@ -41,6 +43,8 @@ struct Decoder<'de> {
     rest: &'de [u8],
     /// Within a nested option: how many more `Some`s precede its `nil`.
     somes: Option<u8>,
+    /// Whether the next token is the key of a map.
+    is_key: bool,
     depth: usize,
 }
 
@@ -61,7 +65,12 @@ impl<'de> Decoder<'de> {
     }
 
     fn next(&mut self) -> Result<Token<'de>, Invalid> {
-        let token = if self.somes.is_some() { self.peek() } else { tokens::next(&mut self.rest) };
+        let token = match self.somes {
+            Some(_) => self.peek(),
+            // Only `peek` makes this token. From the bytes, it would open a level that nobody counts.
+            None => tokens::next(&mut self.rest).filter(|token| !matches!(token, Token::Extension(SOME, []))),
+        };
+        self.is_key = false;
         let somes = if let Some(Token::Extension(SOME, [somes])) = token { Some(*somes) } else { self.somes };
         self.somes = somes.and_then(|somes| somes.checked_sub(1));
         token.ok_or_else(|| Invalid::custom("the value is incomplete"))
@@ -120,6 +129,21 @@ impl<'de> de::Deserializer<'de> for &mut Decoder<'de> {
         }
     }
 
+    /// A type that reads through `serde_json::Value` takes every key as a text, as JSON has it.
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Invalid> {
+        let key = match self.peek().filter(|_| self.is_key) {
+            Some(Token::Unsigned(number)) => number.to_string(),
+            Some(Token::Signed(number)) => number.to_string(),
+            Some(Token::Bool(value)) => value.to_string(),
+            _ => return self.deserialize_any(visitor),
+        };
+        self.next().and_then(|_| visitor.visit_string(key))
+    }
+
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Invalid> {
+        self.deserialize_str(visitor)
+    }
+
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Invalid> {
         match self.peek() {
             Some(Token::Bytes(bytes)) => self.next().and_then(|_| visitor.visit_borrowed_bytes(bytes)),
@@ -153,7 +177,7 @@ impl<'de> de::Deserializer<'de> for &mut Decoder<'de> {
     }
 
     forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string unit unit_struct seq tuple tuple_struct map struct
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char unit unit_struct seq tuple tuple_struct map struct
         identifier ignored_any
     }
 }
@@ -176,7 +200,7 @@ impl<'de> de::MapAccess<'de> for Items<'_, 'de> {
     type Error = Invalid;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Invalid> {
-        self.key = self.decoder.peek();
+        (self.key, self.decoder.is_key) = (self.decoder.peek(), self.left > 0);
         de::SeqAccess::next_element_seed(self, seed)
     }
 

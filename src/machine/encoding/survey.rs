@@ -16,7 +16,7 @@ use super::MAX_DEPTH;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Survey {
     pub(super) content: u64,
-    /// A sum over the types of all parts. It tells text from bytes, and a `u8` from a `u32`.
+    /// A sum over the types of all parts, and the names of all fields. It tells text from bytes, and a `u8` from a `u32`.
     types: u64,
 }
 
@@ -96,6 +96,8 @@ struct Collection<'a> {
     variant: Option<&'static str>,
     content: u64,
     key: u64,
+    /// Whether its items are fields, so that an empty one adds nothing.
+    has_fields: bool,
 }
 
 /// Returns a hash of two numbers, in this order.
@@ -145,7 +147,7 @@ impl Surveyor {
     #[inline]
     fn begin(&mut self, kind: u64, variant: Option<&'static str>) -> Result<Collection<'_>, Failed> {
         self.count(kind, 0)?;
-        Ok(Collection { surveyor: self, variant, content: 0, key: 0 })
+        Ok(Collection { surveyor: self, variant, content: 0, key: 0, has_fields: true })
     }
 
     fn wide(&mut self, kind: u64, bits: u128, narrow: Option<u64>) -> Content {
@@ -238,7 +240,7 @@ impl<'a> ser::Serializer for &'a mut Surveyor {
     }
 
     fn serialize_seq(self, _: Option<usize>) -> Result<Collection<'a>, Failed> {
-        self.begin(const { kind("sequence") }, None)
+        Ok(Collection { has_fields: false, ..self.begin(const { kind("sequence") }, None)? })
     }
 
     fn serialize_tuple(self, _: usize) -> Result<Collection<'a>, Failed> {
@@ -259,8 +261,9 @@ impl<'a> ser::Serializer for &'a mut Surveyor {
         self.begin(hash(name), Some(variant))
     }
 
-    fn serialize_map(self, _: Option<usize>) -> Result<Collection<'a>, Failed> {
-        self.begin(const { kind("map") }, None)
+    /// serde writes a struct with `flatten` as a map of unknown length.
+    fn serialize_map(self, len: Option<usize>) -> Result<Collection<'a>, Failed> {
+        Ok(Collection { has_fields: len.is_none(), ..self.begin(const { kind("map") }, None)? })
     }
 
     fn serialize_struct(self, name: &'static str, _: usize) -> Result<Collection<'a>, Failed> {
@@ -280,7 +283,9 @@ impl<'a> ser::Serializer for &'a mut Surveyor {
 
 impl Collection<'_> {
     fn add(&mut self, key: u64, content: u64) {
-        self.content = self.content.wrapping_add(mix(key, content));
+        if content != 0 || !self.has_fields {
+            self.content = self.content.wrapping_add(mix(key, content));
+        }
     }
 
     fn element(&mut self, value: &(impl Serialize + ?Sized)) -> Result<(), Failed> {
@@ -297,9 +302,9 @@ impl Collection<'_> {
         let outer = std::mem::replace(&mut self.surveyor.field, name);
         let content = self.surveyor.descend(value)?;
         self.surveyor.field = outer;
-        if content != 0 {
-            self.add(hash(name), content);
-        }
+        let name = hash(name);
+        self.surveyor.types = self.surveyor.types.wrapping_add(name);
+        self.add(name, content);
         Ok(())
     }
 

@@ -133,6 +133,8 @@ fn request_is_refused_if_it_is_deep_cut_off_or_has_more_than_its_type() {
             assert_eq!(decode_whole::<Tree>(&[form, &bytes].concat()), None);
         }
     }
+    let endless = [&[UNUSED][..], &b"\xc7\0\0".repeat(300_000), b"\xc0"].concat();
+    assert_eq!(decode_whole::<serde_json::Value>(&endless), None);
     let deep = (0..127).fold(Tree::Leaf { size: 1 }, |tree, _| Tree::Not(Box::new(tree)));
     assert!(encode_request(&deep).unwrap_err().contains("128 levels"));
 }
@@ -166,6 +168,15 @@ fn dropped_part_is_noticed_also_where_serde_hides_it_but_an_alias_or_a_default_i
         let bytes = plain(&[&set, &command]).unwrap();
         assert_eq!(decode_whole::<Vec<Command>>(&bytes).is_some(), is_whole, "{command}");
     }
+    let mut batch = vec![set; 5_000];
+    batch.push(json!({ "kind": "Clear", "key": "a" }));
+    #[derive(Serialize)]
+    struct TagFirst<'a> {
+        kind: &'a serde_json::Value,
+        key: &'a serde_json::Value,
+    }
+    let batch: Vec<_> = batch.iter().map(|it| TagFirst { kind: &it["kind"], key: &it["key"] }).collect();
+    assert!(decode_whole::<Vec<Command>>(&plain(&batch).unwrap()).is_none());
 }
 
 #[test]
@@ -190,7 +201,16 @@ fn content_ignores_order_and_empty_fields_but_nothing_else() {
     }
     assert_eq!(content(vec![1, 2]), content(vec![2, 1]));
     assert_eq!(content(Narrow { size: 3 }), content(Wider { size: 3, ..Wider::default() }));
+    #[derive(Serialize, Deserialize)]
+    struct Flat<T> {
+        #[serde(flatten)]
+        inner: T,
+        pair: (u8, u8),
+    }
+    let wider = Flat { inner: Wider { size: 3, ..Wider::default() }, pair: (0, 0) };
+    assert_eq!(content(wider), content(Narrow { size: 3 }));
     let others = [
+        content(BTreeMap::from([(1, 0)])),
         content(Wider::default()),
         content(Wider { size: 1, ..Wider::default() }),
         content(Wider { tags: vec![0], ..Wider::default() }),
@@ -202,6 +222,36 @@ fn content_ignores_order_and_empty_fields_but_nothing_else() {
         content(BTreeMap::from([(3, 1)])),
     ];
     assert_eq!(std::collections::BTreeSet::from(others).len(), others.len());
+}
+
+#[test]
+fn untagged_variant_that_an_earlier_one_accepts_is_refused_also_with_a_zero() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Change {
+        Add {
+            #[serde(default)]
+            add: u32,
+        },
+        Set {
+            set: u32,
+        },
+    }
+    assert!(encode_request(&Change::Set { set: 0 }).unwrap_err().contains("another value"));
+}
+
+#[test]
+fn type_that_reads_through_a_json_value_gets_its_numeric_keys() {
+    #[derive(Serialize, PartialEq, Debug)]
+    struct Ports(BTreeMap<u16, bool>);
+    impl<'de> Deserialize<'de> for Ports {
+        fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+            let json = serde_json::Value::deserialize(from)?;
+            serde_json::from_value(json).map(Self).map_err(serde::de::Error::custom)
+        }
+    }
+    let ports = Ports(BTreeMap::from([(80, true)]));
+    assert_eq!(decode(&encode_request(&ports).unwrap()), Ok(ports));
 }
 
 /// Servers of different releases compare it.

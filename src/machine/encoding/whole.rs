@@ -21,8 +21,9 @@ use super::{
 /// A text that no type gives a meaning, and `true`. No type of a field takes both.
 const NONSENSE: [&[u8]; 2] = [b"\xa3\0?\0", b"\xc3"];
 
-/// How many bytes are decoded for the changed copies of one value. There is at least one copy.
+/// How many bytes are decoded for the changed copies of one value, and the least and most copies.
 const TRIAL_LEN: usize = 1 << 20;
+const TRIALS: (usize, usize) = (4, 32);
 
 /// A text in an encoded value: a key, or a value, which may be the name of a variant.
 struct Name {
@@ -30,6 +31,8 @@ struct Name {
     id: u64,
     /// For a value: the id of its key.
     key: Option<u64>,
+    /// For a key: a hash of all keys of its map and of the first value, which is where a tag stands.
+    shape: u64,
     /// The bytes of the value.
     place: Range<usize>,
 }
@@ -52,30 +55,32 @@ fn is_whole<T: Serialize + DeserializeOwned>(value: &T, bytes: &[u8]) -> bool {
     }
     let Some(sent) = names(bytes) else { return false };
     let survey = |value: &T| Survey::of(value, MAX_DEPTH).ok();
+    let original = survey(value);
     let makes_no_difference = |name: &Name, nonsense: &[u8]| {
         let mut changed = bytes.to_vec();
         changed.splice(name.place.clone(), nonsense.iter().copied());
-        decode_here(&changed).is_ok_and(|other| survey(&other) == survey(value))
+        decode_here(&changed).is_ok_and(|other| survey(&other) == original)
     };
     let is_dropped = |name: &Name| {
         let tries = if name.key.is_some() { 1 } else { NONSENSE.len() };
         NONSENSE.iter().take(tries).all(|nonsense| makes_no_difference(name, nonsense))
     };
     let missing = missing(sent, &names(&again).unwrap_or_default());
-    !missing.iter().take((TRIAL_LEN / bytes.len()).max(1)).any(is_dropped)
+    !missing.iter().take((TRIAL_LEN / bytes.len()).clamp(TRIALS.0, TRIALS.1)).any(is_dropped)
 }
 
-/// Returns the names that occur less often in `kept`. The first occurrences come first, and keys before values.
+/// Returns the names that occur less often in `kept`. The first occurrences in each shape come first, and keys before values.
 fn missing(sent: Vec<Name>, kept: &[Name]) -> Vec<Name> {
     let mut surplus = BTreeMap::<u64, isize>::new();
     sent.iter().for_each(|name| *surplus.entry(name.id).or_default() += 1);
     kept.iter().for_each(|name| *surplus.entry(name.id).or_default() -= 1);
     let is_missing = |id| surplus.get(&id).is_some_and(|surplus| *surplus > 0);
-    let mut seen = BTreeMap::<u64, usize>::new();
+    let mut seen = BTreeMap::<_, usize>::new();
+    let mut occurrence =
+        |name: &Name| *seen.entry((name.id, name.shape)).and_modify(|seen| *seen += 1).or_default();
     // If a key is missing, its own trial decides.
     let missing = sent.into_iter().filter(|name| is_missing(name.id) && !name.key.is_some_and(is_missing));
-    let mut ranked: Vec<_> =
-        missing.map(|name| (*seen.entry(name.id).and_modify(|seen| *seen += 1).or_default(), name)).collect();
+    let mut ranked: Vec<_> = missing.map(|name| (occurrence(&name), name)).collect();
     ranked.sort_by_key(|(occurrence, name)| (*occurrence, name.key.is_some()));
     ranked.into_iter().map(|(_, name)| name).collect()
 }
@@ -95,22 +100,28 @@ fn collect(len: usize, rest: &mut &[u8], key: u64, names: &mut Vec<Name>) -> Opt
             names.push(Name {
                 id: xxh3_64_with_seed(text, !key),
                 key: Some(key),
+                shape: 0,
                 place: start..len - rest.len(),
             });
         }
         Token::Array(items) => (0..items).try_for_each(|_| collect(len, rest, key, names))?,
         Token::Map(entries) => {
+            let (mut shape, mut keys) = (0, Vec::new());
             for _ in 0..entries {
                 let mut after_key = *rest;
                 let Token::Text(text) = tokens::next(&mut after_key)? else {
                     (0..2).try_for_each(|_| collect(len, rest, key, names))?;
                     continue;
                 };
+                if let (true, Some(Token::Text(tag))) = (keys.is_empty(), tokens::next(&mut { after_key })) {
+                    shape = xxh3_64_with_seed(tag, 0);
+                }
                 let id = xxh3_64_with_seed(text, key);
-                *rest = after_key;
+                (*rest, shape) = (after_key, shape.wrapping_add(id));
                 collect(len, rest, id, names)?;
-                names.push(Name { id, key: None, place: len - after_key.len()..len - rest.len() });
+                keys.push((id, len - after_key.len()..len - rest.len()));
             }
+            names.extend(keys.into_iter().map(|(id, place)| Name { id, key: None, shape, place }));
         }
         _ => {}
     }

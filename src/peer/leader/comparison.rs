@@ -23,6 +23,8 @@ pub(super) struct Comparison {
     /// When the machines are compared although no snapshot is due, and the earliest time for which a server can request that.
     full_at: Option<Time>,
     next_request: Time,
+    /// The earliest time for a snapshot after a quorum has hashed its machines without a result.
+    next_snapshot: Time,
     /// The identities of the other programs that learners have stated.
     programs: BTreeSet<u64>,
 }
@@ -100,10 +102,11 @@ impl Leader {
         let synced =
             core.protocol.zab.learners().filter(|learner| learner.synced).map(|learner| learner.server);
         let servers: BTreeSet<ServerId> = synced.chain([core.config.server]).collect();
-        let Comparison { latest: last, disagreement, full_at, next_request, .. } = &mut self.comparison;
+        let Comparison { latest: last, disagreement, full_at, next_request, next_snapshot, .. } =
+            &mut self.comparison;
         let is_requested = full_at.is_some_and(|at| at <= now);
         let is_full = can_hash
-            && (wants_snapshot || is_requested)
+            && (wants_snapshot && *next_snapshot <= now || is_requested)
             && disagreement.is_none_or(|last| now >= last.at + FULL_TIMEOUT);
         let is_settled = last.verified || last.is_complete();
         let is_known = last.zxid == zxid && servers.is_subset(&last.asked) && !is_full;
@@ -158,7 +161,10 @@ impl Leader {
         }
         round.summaries.insert(server, summary);
         self.send_verdict(core);
-        let Comparison { latest: round, disagreement, .. } = &mut self.comparison;
+        let Comparison { latest: round, disagreement, next_snapshot, .. } = &mut self.comparison;
+        if is_full && !round.verified && round.is_complete() && round.is_quorum(core, |_| true) {
+            *next_snapshot = core.now.time + FULL_TIMEOUT;
+        }
         if !round.verified && round.is_complete() && round.has_differences() {
             let at = disagreement.filter(|_| !is_full).map_or(core.now.time, |last| last.at);
             let is_full = is_full || disagreement.is_some_and(|last| last.is_full);

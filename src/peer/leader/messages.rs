@@ -86,6 +86,17 @@ pub(in super::super) struct Answers {
     pub(in super::super) through: u64,
     /// The numbers of the commands that the learner does not understand, each with the versions in which it does not.
     pub(in super::super) refusals: Vec<(u64, RangeInclusive<u16>)>,
+    /// The last conversion that it was asked to try.
+    pub(in super::super) tried: Option<Tried>,
+}
+
+/// The result of converting a clone of a machine.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(in super::super) struct Tried {
+    pub(in super::super) zxid: Zxid,
+    /// The name of the machine, and its next version.
+    pub(in super::super) target: (Box<str>, u16),
+    pub(in super::super) result: Result<(), String>,
 }
 
 impl LeaderRequest {
@@ -230,4 +241,6 @@ pub(in super::super) enum LeaderReply {
     QuorumSummary { zxid: Zxid, summary: Summary },
     /// The identities of the servers' programs, as far as the leader knows them.
     Programs(Vec<(ServerId, Option<u64>)>),
+    /// Asks the server to convert a clone of a machine to this version. It arrives once `zxid` is applied.
+    TryVersion { zxid: Zxid, name: Box<str>, version: u16 },
 }

@@ -158,7 +158,9 @@ impl Leader {
     pub(super) fn tick(&mut self, core: &mut Core) {
         self.reap(core);
         self.raise_feature_level(core);
-        self.programs.tick(core);
+        if self.programs.tick(core) {
+            self.share_programs(core);
+        }
         self.change_machines(core);
     }
 
@@ -189,10 +191,13 @@ impl Leader {
                 }
             }
             LeaderRequest::Machines(offers) => {
-                self.record_program(core, from, Program { offers, is_older: true, ..Program::default() });
+                self.record_program(core, from, Program { offers, ..Program::default() });
             }
             LeaderRequest::Program(program) => self.record_program(core, from, program),
-            LeaderRequest::Answers(answers) => self.programs.record_answers(from, answers),
+            LeaderRequest::Answers(mut answers) => {
+                answers.tried.take().into_iter().for_each(|tried| self.end_trial(core.now.time, from, tried));
+                self.programs.record_answers(from, answers);
+            }
             LeaderRequest::CompareMachines => self.comparison.request_full(core.now.time),
             LeaderRequest::DiskFull(full) => self.record_disk_full(from, full),
             LeaderRequest::Touch(sessions) => self.touch_sessions(core.now.time, &sessions),

@@ -67,6 +67,14 @@ impl Programs {
         self.learners.values().filter_map(|learner| learner.program.as_ref())
     }
 
+    /// Returns the learners that have stated another program, and can be asked.
+    pub(super) fn asked(&self) -> impl Iterator<Item = ServerId> {
+        self.learners
+            .iter()
+            .filter(|(_, it)| !it.is_trusted && it.program.is_some())
+            .map(|(server, _)| *server)
+    }
+
     pub(super) const fn are_current(&self) -> bool {
         self.are_current
     }
@@ -94,8 +102,11 @@ impl Programs {
         self.refresh(core);
     }
 
-    /// Drops the learners that have gone, and stops waiting for those that have been silent for the sync timeout.
-    pub(super) fn tick(&mut self, core: &Core) {
+    /// Drops the learners that have gone, and stops waiting for those that have been silent for the sync timeout. Returns
+    /// whether fewer are expected now.
+    pub(super) fn tick(&mut self, core: &Core) -> bool {
+        let expected = |all: &Self| all.learners.values().filter(|learner| !learner.is_silent).count();
+        let before = expected(self);
         let is_overdue = |since: Time| core.now.time.since(since) >= core.config.timing.sync_timeout();
         self.learners.retain(|server, learner| {
             let is_absent = core.protocol.zab.highest_level_of(*server).is_none();
@@ -105,12 +116,14 @@ impl Programs {
         if let Some((number, _)) =
             self.held.iter().find_map(|held| held.reason).filter(|(_, since)| is_overdue(*since))
         {
-            self.learners.values_mut().for_each(|learner| learner.is_silent |= learner.answered < number);
+            let asked = self.learners.values_mut().filter(|learner| !learner.is_trusted);
+            asked.for_each(|learner| learner.is_silent |= learner.answered < number);
         }
         self.refresh(core);
+        expected(self) < before && !core.config.machines.is_empty()
     }
 
-    pub(super) fn record_answers(&mut self, from: ServerId, Answers { through, refusals }: Answers) {
+    pub(super) fn record_answers(&mut self, from: ServerId, Answers { through, refusals, .. }: Answers) {
         let Some(learner) = self.learners.get_mut(&from).filter(|it| it.answered < through) else { return };
         let new = learner.answered.max(self.released) + 1..=self.numbered;
         for (number, versions) in refusals.into_iter().filter(|(number, _)| new.contains(number)) {
@@ -166,6 +179,7 @@ impl Leader {
             .for_each(|question| self.reply(from, Zxid::ZERO, LeaderReply::Decode(question)));
         self.programs.refresh(core);
         self.share_programs(core);
+        self.versions.restart_trial();
         self.change_machines(core);
     }
 
@@ -175,7 +189,7 @@ impl Leader {
     }
 
     /// Sends the identities of the programs to the servers, for the case that one of them leads next.
-    fn share_programs(&mut self, core: &Core) {
+    pub(super) fn share_programs(&mut self, core: &Core) {
         let learners = self.programs.learners.iter().filter(|(_, learner)| !learner.is_silent);
         let programs = learners.map(|(server, learner)| (*server, learner.program.as_ref()));
         let programs = programs.chain([(core.config.server, Some(&core.config.machines.program))]);
@@ -208,8 +222,7 @@ impl Leader {
         };
         self.programs.numbered = question.number;
         self.programs.held.push(from, request, Some((question.number, core.now.time)));
-        let asked = self.programs.learners.iter().filter(|(_, it)| !it.is_trusted && it.program.is_some());
-        for server in asked.map(|(server, _)| *server).collect::<Vec<_>>() {
+        for server in self.programs.asked().collect::<Vec<_>>() {
             self.reply(server, Zxid::ZERO, LeaderReply::Decode(question.clone()));
         }
         None

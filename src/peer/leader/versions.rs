@@ -1,13 +1,14 @@
 //! Puts the versions of the host's machines into effect, and removes machines, once all members agree.
 //!
 //! A conversion that panics in the log would stop every server, and no program could undo it. So the leader first holds the
-//! commands back, and has a task convert a clone of the very state that the servers will convert.
+//! commands back, and has a task convert a clone of the very state that the servers will convert. Each learner with another
+//! program does the same.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::consensus::EnsembleProblem;
-use crate::machine::{MachineTask, NODES, Program, Step, node_of, request_for};
+use crate::machine::{NODES, Program, Step, node_of, request_for};
 use crate::types::{
     Acl, Condition, Conditions, CreateMode, EntryKind, ExpectedVersion, Refusal, ServerId, SessionId, Time,
     Transaction, Txn, Write, Zxid,
@@ -16,7 +17,7 @@ use crate::types::{
 use super::super::core::Core;
 use super::super::members::superuser;
 use super::Leader;
-use super::messages::{MACHINES_LEVEL, PROGRAMS_LEVEL};
+use super::messages::{LeaderReply, MACHINES_LEVEL, PROGRAMS_LEVEL, Tried};
 
 /// The pause before a version that has failed is tried again.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
@@ -33,8 +34,6 @@ pub(super) struct Versions {
     last_command: Zxid,
     last_close: Zxid,
     trial: Option<Trial>,
-    /// The task of the trial, until the host takes it.
-    task: Option<MachineTask>,
     failures: BTreeMap<Target, (String, Time)>,
 }
 
@@ -45,6 +44,8 @@ type Target = (Box<str>, u16);
 struct Trial {
     target: Target,
     stage: Stage,
+    /// The servers that still convert.
+    awaited: BTreeSet<ServerId>,
     tries: u8,
 }
 
@@ -52,9 +53,8 @@ struct Trial {
 enum Stage {
     /// Waits until the proposed commands are applied.
     Waiting,
-    /// Converts the state at this zxid.
+    /// Converts the state at this zxid. It has passed once no server is awaited.
     Running(Zxid),
-    Passed(Zxid),
 }
 
 #[derive(Clone, Copy)]
@@ -66,7 +66,7 @@ enum Change {
 impl Versions {
     pub(super) fn new(core: &Core) -> Self {
         let (last_command, (proposed, failures)) = (core.protocol.zab.tip(), Default::default());
-        Self { proposed, last_command, last_close: Zxid::ZERO, trial: None, task: None, failures }
+        Self { proposed, last_command, last_close: Zxid::ZERO, trial: None, failures }
     }
 
     /// Returns the version that is in effect once all proposals are applied.
@@ -87,30 +87,38 @@ impl Versions {
         }
     }
 
-    /// Begins or continues the trial of a conversion. Returns whether it has passed.
-    fn try_conversion(&mut self, core: &Core, target: Target) -> bool {
-        let running = self.trial.take().filter(|trial| trial.target == target);
-        let trial = self.trial.insert(running.unwrap_or(Trial { target, stage: Stage::Waiting, tries: 0 }));
-        let applied = core.state.applied;
-        trial.stage = match trial.stage {
-            Stage::Passed(at)
-                if self.last_command <= at && (self.last_close <= at || trial.tries >= MAX_TRIES) =>
-            {
-                return true;
-            }
-            Stage::Running(_) => return false,
-            _ if self.last_command > applied => Stage::Waiting,
-            _ => {
-                self.task = core.state.machines.try_upgrade(&trial.target.0, trial.target.1, applied);
-                trial.tries = trial.tries.saturating_add(1);
-                Stage::Running(applied)
-            }
-        };
-        false
+    /// Drops the trial, because a learner has returned and knows nothing of it.
+    pub(super) fn restart_trial(&mut self) {
+        self.trial = None;
     }
 }
 
 impl Leader {
+    /// Begins or continues the trial of a conversion. Returns whether it has passed.
+    fn try_conversion(&mut self, core: &Core, target: Target) -> bool {
+        let Versions { trial, last_command, last_close, .. } = &mut self.versions;
+        let new = Trial { target: target.clone(), stage: Stage::Waiting, awaited: BTreeSet::new(), tries: 0 };
+        let running = trial.take().filter(|trial| trial.target == target);
+        let (trial, zxid) = (trial.insert(running.unwrap_or(new)), core.state.applied);
+        let synced = self.programs.asked().filter(|server| core.is_synced(*server));
+        let servers: BTreeSet<_> = synced.chain([core.config.server]).collect();
+        trial.awaited.retain(|server| servers.contains(server));
+        match trial.stage {
+            Stage::Running(_) if !trial.awaited.is_empty() => {}
+            Stage::Running(at) if *last_command <= at && (*last_close <= at || trial.tries >= MAX_TRIES) => {
+                return true;
+            }
+            _ if *last_command > zxid => trial.stage = Stage::Waiting,
+            _ => {
+                (trial.stage, trial.awaited) = (Stage::Running(zxid), servers.clone());
+                trial.tries = trial.tries.saturating_add(1);
+                let question = LeaderReply::TryVersion { zxid, name: target.0, version: target.1 };
+                servers.into_iter().for_each(|server| self.reply(server, zxid, question.clone()));
+            }
+        }
+        false
+    }
+
     /// Returns whether a server has every version that is in effect. Otherwise it halts once it applies the log.
     pub(in super::super) fn has_machines(&self, core: &Core, server: ServerId) -> bool {
         let has =
@@ -132,7 +140,7 @@ impl Leader {
                     (EntryKind::Install, MACHINES_LEVEL)
                 }
                 Change::To(version, Step::Convert) => {
-                    if !self.versions.try_conversion(core, (name.clone(), version)) {
+                    if !self.try_conversion(core, (name.clone(), version)) {
                         return;
                     }
                     (EntryKind::Install, MACHINES_LEVEL)
@@ -159,7 +167,7 @@ impl Leader {
 
     /// Continues the trial of a conversion, if there is one and it does not wait.
     pub(in super::super) fn continue_trial(&mut self, core: &mut Core) {
-        let is_idle = |trial: &Trial| !matches!(trial.stage, Stage::Running(_));
+        let is_idle = |trial: &Trial| trial.awaited.is_empty();
         if self.versions.trial.as_ref().is_some_and(is_idle)
             && self.versions.last_command <= core.state.applied
         {
@@ -167,25 +175,19 @@ impl Leader {
         }
     }
 
-    pub(in super::super) const fn take_trial_task(&mut self) -> Option<MachineTask> {
-        self.versions.task.take()
-    }
-
-    /// Handles the result of converting the state at `zxid`.
+    /// Handles a server's result of the trial.
     pub(in super::super) fn end_trial(
         &mut self,
         now: Time,
-        zxid: Zxid,
-        target: Target,
-        result: Result<(), String>,
+        server: ServerId,
+        Tried { zxid, target, result }: Tried,
     ) {
-        let is_awaited = |trial: &mut Trial| trial.target == target && trial.stage == Stage::Running(zxid);
-        match (self.versions.trial.take_if(is_awaited), result) {
-            (Some(trial), Ok(())) => {
-                self.versions.trial = Some(Trial { stage: Stage::Passed(zxid), ..trial })
-            }
-            (Some(_), Err(cause)) => drop(self.versions.failures.insert(target, (cause, now))),
-            (None, _) => {}
+        let Versions { trial, failures, .. } = &mut self.versions;
+        let running =
+            trial.as_mut().filter(|trial| trial.target == target && trial.stage == Stage::Running(zxid));
+        if let (true, Err(cause)) = (running.is_some_and(|trial| trial.awaited.remove(&server)), result) {
+            *trial = None;
+            failures.insert(target, (format!("{cause} (on server {server})"), now));
         }
     }
 

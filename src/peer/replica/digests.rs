@@ -166,14 +166,19 @@ impl Replica {
             match own.compare(&quorum) {
                 Verdict::Same => {
                     *verified = Some(zxid);
-                    suspect.take_if(|(_, was_full)| is_full || !*was_full);
+                    suspect.take_if(|(_, was_full)| is_full || !*was_full || core.state.machines.is_empty());
                     for machine in quorum.machines().iter().filter(|_| is_full) {
                         core.state.machines.adopt_replies(&machine.name, zxid, machine.replies);
                     }
                     self.confirm_snapshot(is_full.then_some(zxid));
                 }
                 Verdict::Incomparable => {}
-                Verdict::Suspect => suspect.get_or_insert((zxid, is_full)).1 |= is_full,
+                Verdict::Suspect => {
+                    suspect.get_or_insert((zxid, is_full)).1 |= is_full;
+                    if is_full {
+                        self.snapshots.postpone(core.now.time);
+                    }
+                }
                 Verdict::Diverged => return Err(Halt::Diverged { zxid }),
                 Verdict::MachinesDiverged(names) => return Err(MachineError::Diverged { names, zxid }.into()),
             }

@@ -67,6 +67,8 @@ pub(super) struct SnapshotTasks {
     until_first: Option<u32>,
     /// Why the last snapshot of the machines has failed, and when.
     unsaved: Option<(Unsaved, Time)>,
+    /// The earliest time at which a snapshot is wanted.
+    not_before: Time,
     /// The copies of the machines that the host has not taken yet, and how many tasks have not ended.
     tasks: Vec<MachineTask>,
     running_tasks: usize,
@@ -103,6 +105,7 @@ impl SnapshotTasks {
             forced: 0,
             until_first: None,
             unsaved: None,
+            not_before: Time::ZERO,
             tasks: Vec::new(),
             running_tasks: 0,
             cloning: 0,
@@ -172,6 +175,11 @@ impl SnapshotTasks {
         self.unsaved = section.err().map(|unsaved| (unsaved, core.now.time));
     }
 
+    /// Asks for no snapshot for a while, because a quorum has not confirmed the last one.
+    pub(super) fn postpone(&mut self, now: Time) {
+        self.not_before = now + RETRY_DELAY;
+    }
+
     /// Returns whether the server should take a snapshot now, and can.
     fn is_wanted(&self, core: &Core) -> bool {
         let (state, saved_len) = (&core.state, core.state.machines.saved_len());
@@ -182,7 +190,11 @@ impl SnapshotTasks {
             || self.needed.is_some_and(|at_least| at_least <= state.applied)
             || self.forced > 0 && self.applied > 0;
         let may_work = || self.unsaved(core).is_none_or(|(_, at)| core.now.time >= *at + RETRY_DELAY);
-        is_due && self.own.is_none() && self.restore.is_none() && may_work()
+        is_due
+            && self.own.is_none()
+            && self.restore.is_none()
+            && self.not_before <= core.now.time
+            && may_work()
     }
 
     /// Returns whether a snapshot is due. A large tree is written only after the log has grown by a similar amount, so

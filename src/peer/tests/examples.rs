@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::election::{Notification, ServerState, Vote};
 use crate::machine::{Offer, Program};
 use crate::peer::leader::messages::{
-    Answers, ForwardedWrite, HeartbeatAck, LeaderReply, LeaderRequest, Question, UrgentReply,
+    Answers, ForwardedWrite, HeartbeatAck, LeaderReply, LeaderRequest, Question, Tried, UrgentReply,
 };
 use crate::peer::replica::{Digest, Summary};
 use crate::peer::{Ensemble, MemberChange, Message};
@@ -162,9 +162,13 @@ pub(super) fn leader_requests() -> Vec<LeaderRequest> {
             offers,
             held: vec!["a".into()],
             removed: vec!["b".into()],
-            is_older: false,
+            oldest: vec![1],
         }),
-        LeaderRequest::Answers(Answers { through: 2, refusals: vec![(1, 3..=4)] }),
+        LeaderRequest::Answers(Answers {
+            through: 2,
+            refusals: vec![(1, 3..=4)],
+            tried: Some(Tried { zxid: ZXID, target: ("a".into(), 2), result: Err("b".into()) }),
+        }),
         LeaderRequest::Summary { zxid: ZXID, summary: Summary::example() },
         LeaderRequest::CompareMachines,
     ]
@@ -205,6 +209,7 @@ pub(super) fn leader_replies() -> Vec<LeaderReply> {
         }),
         LeaderReply::QuorumSummary { zxid: ZXID, summary: Summary::example() },
         LeaderReply::Programs(vec![(ServerId::new(1), Some(2))]),
+        LeaderReply::TryVersion { zxid: ZXID, name: "a".into(), version: 2 },
     ]
 }
 

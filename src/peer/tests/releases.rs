@@ -16,7 +16,7 @@ type Program = fn(&mut PeerConfig);
 
 /// Defines a machine with a sum, which its query returns, and further fields.
 macro_rules! machine {
-    ($name:ident { $($field:ident: $kind:ty),* }, $version:literal, $apply:expr, $command:ty => $reply:ty) => {
+    ($name:ident { $($field:ident: $kind:ty),* }, $oldest:literal $(to $version:literal)?, $apply:expr, $command:ty => $reply:ty) => {
         #[derive(Clone, Default, Serialize, Deserialize)]
         #[serde(default)]
         struct $name {
@@ -25,7 +25,8 @@ macro_rules! machine {
         }
 
         impl Machine for $name {
-            const VERSION: u16 = $version;
+            const VERSION: u16 = *[$oldest $(, $version)?].last().unwrap();
+            const OLDEST_VERSION: u16 = $oldest;
             type Command = $command;
             type Reply = $reply;
             type Query = ();
@@ -69,7 +70,7 @@ machine!(New { resets: u32 }, 1, |it, command, _| match command {
 machine!(Misspelt {}, 1, |it, _, _| { it.sum += 1; "recieved".to_owned() }, Before => String);
 machine!(Corrected {}, 1, |it, _, _| { it.sum += 1; "received".to_owned() }, Before => String);
 machine!(Careless {}, 1, |it, _, _| it.sum += 2, Before => ());
-machine!(Careful {}, 2, |it, _, at| it.sum += if at.version >= 2 { 2 } else { 1 }, Before => ());
+machine!(Careful {}, 1 to 2, |it, _, at| it.sum += if at.version >= 2 { 2 } else { 1 }, Before => ());
 machine!(Converted {}, 2, |it, _, _| it.sum += 10, Before => ());
 machine!(Nested { seen: Option<Option<u8>> }, 1, |it, seen, _| it.seen = Some(seen), Option<u8> => ());
 
@@ -84,6 +85,14 @@ machine!(Addresses {}, 1, |it, _, _| it.sum += 1, Moved => ());
 impl From<Old> for Converted {
     fn from(Old { sum }: Old) -> Self {
         assert_ne!(sum, 3, "unlucky");
+        Self { sum: 100 * sum }
+    }
+}
+
+machine!(Repaired {}, 2, |it, _, _| it.sum += 10, Before => ());
+
+impl From<Old> for Repaired {
+    fn from(Old { sum }: Old) -> Self {
         Self { sum: 100 * sum }
     }
 }
@@ -298,6 +307,32 @@ fn conversion_that_panics_is_a_problem_and_is_tried_again() {
 }
 
 #[test]
+fn corrected_conversion_waits_until_it_works_in_every_program() {
+    let repaired: Program =
+        |it| use_machines(it, Machines::new().with::<Old>("sum").with_upgrade::<Old, Repaired>("sum"));
+    let mut cluster = running([with::<Old>, repaired, repaired]);
+    add(&mut cluster, 3);
+    restart(&mut cluster, 1, converting);
+    cluster.run_for(Duration::from_secs(3));
+    assert!(
+        matches!(&problems(&cluster)[..], [EnsembleProblem::VersionFails { cause, .. }] if cause.contains("server S1"))
+    );
+    restart(&mut cluster, 1, repaired);
+    cluster.run_for(Duration::from_secs(61));
+    assert_eq!(add(&mut cluster, 1), 310);
+}
+
+#[test]
+fn new_type_never_runs_on_a_state_that_was_not_converted() {
+    let mut cluster = running([with::<Old>; 3]);
+    add(&mut cluster, 1);
+    cluster.may_halt = Some(sid(1));
+    restart(&mut cluster, 1, with::<Converted>);
+    cluster.run_until("a halt", |c| c.halted.is_some());
+    assert!(cluster.halted.as_ref().unwrap().to_string().contains("OLDEST_VERSION"), "{:?}", cluster.halted);
+}
+
+#[test]
 fn commands_wait_for_the_trial_of_a_conversion() {
     let mut cluster = running([with::<Old>, converting, converting]);
     add(&mut cluster, 2);
@@ -311,22 +346,6 @@ fn commands_wait_for_the_trial_of_a_conversion() {
     cluster.run_for(Duration::from_millis(200));
     cluster.stalled_tasks.clear();
     assert_eq!(ask::<u64>(&mut cluster, client, &()), 210);
-}
-
-#[test]
-fn program_that_has_dropped_the_old_type_too_early_stops_and_names_its_version() {
-    let mut cluster = running([with::<Old>, converting, converting]);
-    cluster.stalled_tasks = vec![sid(1)];
-    restart(&mut cluster, 1, converting);
-    cluster.run_until("version 2", |c| status(c, 1).version == Some(2));
-    cluster.may_halt = Some(sid(1));
-    restart(&mut cluster, 1, with::<Converted>);
-    cluster.run_until("a halt", |c| c.halted.is_some());
-    assert!(
-        matches!(cluster.halted, Some(Halt::Machine(MachineError::Missing { version: 1, .. }))),
-        "{:?}",
-        cluster.halted
-    );
 }
 
 #[test]

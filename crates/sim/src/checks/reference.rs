@@ -305,7 +305,7 @@ impl ReferenceHistory {
         Ok(())
     }
 
-    /// Checks a transaction without a session. The leader creates such transactions only to change the membership, install a machine,
+    /// Checks a transaction without a session. The leader creates such transactions only to change the membership, install or remove a machine,
     /// raise the feature level, or delete emptied containers and expired TTL nodes. (ZooKeeper: `ContainerManager`.)
     fn check_cleanup(&self, zxid: Zxid, transaction: &Transaction) -> Result<(), Violation> {
         if changes_members(&transaction.txn) || installs_machine(&transaction.txn) {
@@ -338,7 +338,7 @@ impl ReferenceHistory {
 }
 
 fn installs_machine(txn: &Txn) -> bool {
-    let is_of_machines = |txn: &Txn| matches!(txn, Txn::Create { path, .. } | Txn::SetData { path, .. } if path.as_str().starts_with("/zookeeper/machines"));
+    let is_of_machines = |txn: &Txn| matches!(txn, Txn::Create { path, .. } | Txn::SetData { path, .. } | Txn::DeleteTree { path } if path.as_str().starts_with("/zookeeper/machines"));
     matches!(txn, Txn::Multi(txns) if txns.iter().all(is_of_machines))
 }
 

@@ -104,6 +104,8 @@ impl Account {
 
 impl<C: Commands, const VERSION: u16> Machine for Accounts<C, VERSION> {
     const VERSION: u16 = VERSION;
+    /// Version 3 is another type, with a conversion.
+    const OLDEST_VERSION: u16 = if VERSION < 3 { 1 } else { 3 };
     type Command = C;
     type Reply = (SessionId, Account, u16, String);
     type Query = SessionId;

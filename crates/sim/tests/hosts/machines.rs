@@ -323,6 +323,7 @@ impl<const BRANCHES: bool> Machine for Twice<BRANCHES> {
     type Query = ();
     type Answer = u64;
     const VERSION: u16 = 2;
+    const OLDEST_VERSION: u16 = 1;
 
     fn apply(&mut self, Add::One: Add, at: &Context) -> u64 {
         self.0 += if BRANCHES && at.version < 2 { 1 } else { 2 };
