@@ -1,10 +1,12 @@
 //! The settings for which [`ZooCfg`] has no fields. That type is released, and cannot gain any.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use quorate_zookeeper::DigestAlgorithm;
 
-use super::settings::Settings;
+use super::java::JavaFlags;
+use super::settings::{Settings, Spelling};
 use super::stores::{self, Secret, Stores};
 use super::{ClientAuth, Entry, PeerSecurity, Problem, ZooCfg};
 
@@ -45,6 +47,8 @@ pub(crate) struct ClientTlsSettings {
 pub(crate) struct LoginSettings {
     /// The JAAS file, and the name of its section.
     pub(crate) jaas: Option<(PathBuf, String)>,
+    /// The Java properties, to which the JAAS file may refer.
+    pub(crate) properties: BTreeMap<String, Secret>,
     /// The line that makes no sense without SASL, if there is one.
     pub(crate) needs_sasl: Option<Entry>,
     pub(crate) super_password: Option<Secret>,
@@ -83,9 +87,9 @@ impl Additions {
         }
     }
 
-    pub(super) fn parse(settings: &mut Settings, cfg: &ZooCfg) -> Self {
+    pub(super) fn parse(settings: &mut Settings, cfg: &ZooCfg, java: &JavaFlags) -> Self {
         let (clients, peers) = (stores::parse(settings, "ssl"), stores::parse(settings, "ssl.quorum"));
-        let login = login(settings);
+        let login = login(settings, java);
         let unified = settings.enabled("client.portUnification");
         let (protocols, suites) = (settings.list("ssl.enabledProtocols"), settings.list("ssl.ciphersuites"));
         let client_auth = stores::client_auth(settings);
@@ -138,7 +142,7 @@ impl ClientTlsSettings {
     }
 }
 
-fn login(settings: &mut Settings) -> LoginSettings {
+fn login(settings: &mut Settings, java: &JavaFlags) -> LoginSettings {
     let mut needs_sasl = None;
     for (_, entry) in settings.family("authProvider") {
         let class = entry.value.strip_prefix("org.apache.zookeeper.server.auth.");
@@ -183,20 +187,24 @@ fn login(settings: &mut Settings) -> LoginSettings {
     }
     let super_password = settings.text("SASLAuthenticationProvider.superPassword").map(Secret);
     let others = settings.family("superUser").into_iter().map(|(_, entry)| entry.value);
-    let named = super_password.as_ref().map(|_| "super".to_owned());
     LoginSettings {
         jaas,
+        properties: java.properties(),
         needs_sasl,
-        superusers: others.chain(settings.text("superUser")).chain(named).collect(),
+        superusers: others.chain(settings.text("superUser")).filter(|name| !name.is_empty()).collect(),
         super_password,
         required_schemes,
-        keeps_failed_clients: settings.enabled("allowSaslFailedClients").is_some(),
-        removes_host: settings.enabled("kerberos.removeHostFromPrincipal").is_some(),
-        removes_realm: settings.enabled("kerberos.removeRealmFromPrincipal").is_some(),
+        keeps_failed_clients: settings.relaxed("allowSaslFailedClients", Spelling::AnyCase("true")).is_some(),
+        removes_host: settings
+            .relaxed("kerberos.removeHostFromPrincipal", Spelling::Exactly("true"))
+            .is_some(),
+        removes_realm: settings
+            .relaxed("kerberos.removeRealmFromPrincipal", Spelling::Exactly("true"))
+            .is_some(),
         digest_algorithm: digest_algorithm(settings),
         ensemble_names: settings.list("ensembleAuthName"),
         skips_acls: settings
-            .enabled("skipACL")
+            .relaxed("skipACL", Spelling::Exactly("yes"))
             .map(|entry| settings.warn(&entry, "every client passes all ACLs"))
             .is_some(),
     }

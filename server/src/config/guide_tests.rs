@@ -1,5 +1,6 @@
 //! Every key and Java property of the administrator's guide of ZooKeeper 3.9, by what quorate does with it.
 
+use super::java::JavaFlags;
 use super::{Parsed, Properties, keys};
 
 /// These are read.
@@ -59,7 +60,7 @@ const IGNORED: &str = "\
 /// Returns the problems and the warnings that name `key`.
 fn messages(key: &str, value: &str) -> (Vec<String>, Vec<String>) {
     let text = format!("dataDir=/data\nclientPort=2181\n{key}={value}\n");
-    let parsed = Parsed::new("zoo.cfg", &Properties::parse("zoo.cfg", &text), None, Vec::new());
+    let parsed = Parsed::new("zoo.cfg", &Properties::parse("zoo.cfg", &text), None, &JavaFlags::default());
     let is_about_key = |text: &String| text.contains(key);
     let problems = parsed.problems.iter().map(ToString::to_string).filter(is_about_key).collect();
     (problems, parsed.warnings.iter().map(ToString::to_string).filter(is_about_key).collect())

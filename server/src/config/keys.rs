@@ -229,6 +229,7 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("txnLogSizeLimitInKb", "the size of a log segment is fixed at 64 MiB"),
     ("watcherClean*", "there is only one kind of watch manager"),
     ("watchManagerName", "there is only one kind of watch manager"),
+    ("znode.container.maxNeverUsedIntervalMs", "a container that has never had a child stays"),
     ("znode.container.*", "an empty container is removed after znode.container.checkIntervalMs"),
 ];
 
@@ -265,7 +266,8 @@ fn covers(name: &str, key: &str) -> bool {
 pub(super) fn check_unused(key: &str, value: &str) -> KeyCheck {
     let key = &*printable(key);
     if let Some((_, default)) = FIXED.iter().find(|(name, _)| *name == key) {
-        return if value.is_empty() || value.eq_ignore_ascii_case(default) {
+        // For ZooKeeper, an empty switch is off.
+        return if value.is_empty() && *default != "true" || value.eq_ignore_ascii_case(default) {
             KeyCheck::Warn(format!("`{key}` has no effect: it is always {default}"))
         } else {
             KeyCheck::Refuse {
@@ -275,7 +277,9 @@ pub(super) fn check_unused(key: &str, value: &str) -> KeyCheck {
         };
     }
     if UNSUPPORTED_PROTECTION.contains(&key) {
-        return match parse_flag(value).or(value.is_empty().then_some(false)) {
+        // ZooKeeper does not start if one of the switches for SASL is empty.
+        let is_unset = value.is_empty() && !key.starts_with("quorum.auth.");
+        return match parse_flag(value).or(is_unset.then_some(false)) {
             Some(false) => KeyCheck::Warn(format!("`{key}` is off; quorate does not support it anyway")),
             _ => KeyCheck::Refuse {
                 error: "quorate does not support this, and ignoring it would weaken your security".to_owned(),
@@ -287,8 +291,13 @@ pub(super) fn check_unused(key: &str, value: &str) -> KeyCheck {
         return KeyCheck::Warn(format!("`{key}` has no effect: {why}"));
     }
     if let Some(name) = key.strip_prefix("zookeeper.") {
+        let fix = if UNSUPPORTED_PROTECTION.contains(&name) {
+            "remove it".to_owned()
+        } else {
+            format!("write `{name}`")
+        };
         return KeyCheck::Warn(format!(
-            "`{key}` has no effect: keys in this file have no `zookeeper.` prefix; write `{name}`"
+            "`{key}` has no effect: keys in this file have no `zookeeper.` prefix; {fix}"
         ));
     }
     KeyCheck::Warn(match nearest(key) {

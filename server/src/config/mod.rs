@@ -8,6 +8,7 @@
 mod additions;
 mod client;
 mod ensemble;
+mod flags;
 pub(crate) mod jaas;
 pub(crate) mod java;
 mod keys;
@@ -15,12 +16,17 @@ mod parse;
 mod plan;
 mod problem;
 mod properties;
+mod script;
 mod settings;
 mod stores;
 mod zoo_cfg;
 
 #[cfg(test)]
+mod flags_tests;
+#[cfg(test)]
 mod guide_tests;
+#[cfg(test)]
+mod switch_tests;
 #[cfg(test)]
 mod tests;
 

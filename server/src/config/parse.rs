@@ -1,19 +1,22 @@
 //! Parses and validates the settings of a `zoo.cfg`, both individually and for consistency with each other.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_zookeeper::words::{Word, WordSet};
 
+use super::java::JavaFlags;
 use super::properties::printable;
-use super::settings::Settings;
+use super::settings::{Settings, Spelling};
 use super::zoo_cfg::{
     BackupSettings, Clients, EnsembleServer, Listen, PeerSecurity, SecureListen, StorageSettings, ZooCfg,
 };
 use super::{
-    Additions, Entry, HostPort, InvalidConfig, Problem, Properties, Warning, additions, ensemble, stores,
+    Additions, Entry, HostPort, InvalidConfig, Problem, Properties, Warning, additions, ensemble, flags,
+    stores,
 };
 
 /// The default listen backlog. It is large because all clients connect at once when a server restarts. A client that
@@ -25,6 +28,8 @@ const DEFAULT_MAX_BUFFER: u32 = 0xf_ffff;
 const LARGEST_MAX_BUFFER: u32 = 4 << 20;
 /// The upper bound for `tickTime`, in milliseconds: one hour. A longer tick is surely a mistake.
 const MAX_TICK: i64 = 3_600_000;
+/// The numbers that ZooKeeper can read.
+const JAVA_INT: RangeInclusive<i64> = i32::MIN as i64..=i32::MAX as i64;
 
 impl ZooCfg {
     /// Returns `dynamicConfigFile`: the path of a separate file with the `server.` lines, if set.
@@ -46,7 +51,7 @@ impl ZooCfg {
         dynamic: Option<&Properties>,
     ) -> Result<(Self, Vec<Warning>), InvalidConfig> {
         let Parsed { cfg, additions, mut problems, mut warnings } =
-            Parsed::new(file, properties, dynamic, Vec::new());
+            Parsed::new(file, properties, dynamic, &JavaFlags::default());
         let is_lost = |entry: &&Entry| additions.is_only_here(&entry.key);
         let lost = properties.entries().iter().filter(is_lost);
         warnings.extend(lost.map(|Entry { key, place, .. }| Warning {
@@ -74,17 +79,17 @@ pub(crate) struct Parsed {
 }
 
 impl Parsed {
-    /// `flags` are Java properties. As in ZooKeeper, the file overrides them.
+    /// As in ZooKeeper, the file overrides the Java properties.
     pub(crate) fn new(
         file: &str,
         properties: &Properties,
         dynamic: Option<&Properties>,
-        flags: Vec<Entry>,
+        java: &JavaFlags,
     ) -> Self {
         let mut settings = Settings::new(file, properties);
-        settings.add_flags(flags);
+        flags::add(&mut settings, java);
         let cfg = parse_zoo_cfg(&mut settings, dynamic);
-        let additions = Additions::parse(&mut settings, &cfg);
+        let additions = Additions::parse(&mut settings, &cfg, java);
         let (problems, warnings) = settings.finish();
         Self { cfg, additions, problems, warnings }
     }
@@ -199,10 +204,10 @@ fn clients(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>) -> 
     Clients {
         plain,
         secure,
-        per_address: settings.count("maxClientCnxns", "a number of connections", 0..=u32::MAX).unwrap_or(60),
-        total: settings.count("maxCnxns", "a number of connections", 0..=u32::MAX).unwrap_or(0),
+        per_address: connection_limit(settings, "maxClientCnxns").unwrap_or(60),
+        total: connection_limit(settings, "maxCnxns").unwrap_or(0),
         backlog: settings
-            .number("clientPortListenBacklog", "a number of connections", -1..=i64::from(i32::MAX))
+            .number("clientPortListenBacklog", "a number of connections", JAVA_INT)
             .and_then(|(backlog, _)| u32::try_from(backlog).ok())
             .unwrap_or(DEFAULT_BACKLOG),
         max_buffer: max_buffer(settings),
@@ -212,6 +217,12 @@ fn clients(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>) -> 
         watched_kib: settings.count("maxWatchedPathsInKb", "KiB", 1..=u32::MAX),
         identities: settings.count("maxClientIdentities", "identities", 1..=1_024),
     }
+}
+
+/// Parses a limit for connections. As in ZooKeeper, a negative one is no limit, like 0.
+fn connection_limit(settings: &mut Settings, key: &str) -> Option<u32> {
+    let (limit, _) = settings.number(key, "a number of connections", *JAVA_INT.start()..=u32::MAX.into())?;
+    Some(u32::try_from(limit).unwrap_or(0))
 }
 
 /// Parses `jute.maxbuffer`. Installations often raise it far for long lists of children, which it does not limit here.
@@ -242,6 +253,13 @@ fn peers(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>, stand
     let is_trusted = settings.flag("quorumInsecureTrustedNetwork").unwrap_or(false);
     let tls = settings.entry("sslQuorum");
     let use_tls = settings.flag("sslQuorum").unwrap_or(false);
+    if let Some(entry) = settings.empty("sslQuorum") {
+        settings.problem(Problem::at(
+            &entry,
+            "the value is missing",
+            "write sslQuorum=true or sslQuorum=false",
+        ));
+    }
     let auth = settings.entry("ssl.quorum.clientAuth");
     let stores = stores::parse(settings, "ssl.quorum");
     if let (true, Some(tls)) = (use_tls, &tls) {
@@ -292,8 +310,8 @@ fn peer_type(settings: &mut Settings) -> Option<bool> {
 }
 
 fn storage(settings: &mut Settings) -> StorageSettings {
-    let kept = settings.number("autopurge.snapRetainCount", "a number of snapshots", 0..=100_000);
-    if let Some((0..3, entry)) = &kept {
+    let kept = settings.number("autopurge.snapRetainCount", "a number of snapshots", JAVA_INT);
+    if let Some((..3, entry)) = &kept {
         settings.warn(entry, "the value is raised to 3: at least 3 snapshots are kept, as in ZooKeeper");
     }
     // The value has no effect. ZooKeeper 3.10 allows a unit, as in `30m`.
@@ -305,15 +323,21 @@ fn storage(settings: &mut Settings) -> StorageSettings {
         );
     }
     StorageSettings {
-        snapshot_every: settings.count("snapCount", "transactions", 2..=u32::MAX).unwrap_or(100_000),
+        snapshot_every: settings.count("snapCount", "transactions", 0..=u32::MAX).unwrap_or(100_000).max(2),
         snapshot_kib: snapshot_kib(settings),
         snapshots_kept: kept.and_then(|(kept, _)| u32::try_from(kept).ok()).unwrap_or(3).max(3),
         preallocate_kib: settings
             .count("preAllocSize", "kibibytes", 1..=u32::MAX)
             .map(|kib| kib.min(1 << 20)),
         log_window: settings.count("commitLogCount", "entries", 0..=10_000_000).map(|entries| entries.max(1)),
-        autocreate: settings.flag("db.autocreate"),
+        autocreate: autocreate(settings),
     }
+}
+
+/// Parses `db.autocreate`. As in ZooKeeper, an empty value is false.
+fn autocreate(settings: &mut Settings) -> Option<bool> {
+    let key = "db.autocreate";
+    settings.has(key).then(|| settings.relaxed(key, Spelling::AnyCase("true")).is_some())
 }
 
 /// Parses `snapSizeLimitInKb`. As in ZooKeeper, 0 and negative numbers mean that there is no limit.
@@ -338,8 +362,7 @@ fn words(settings: &mut Settings, read_only_mode: bool) -> WordSet {
 
 fn listed_words(settings: &mut Settings) -> WordSet {
     let Some(entry) = settings.entry("4lw.commands.whitelist") else { return WordSet::default() };
-    let listed = entry.value.to_ascii_lowercase();
-    let (words, unknown) = WordSet::parse(&listed);
+    let (words, unknown) = WordSet::parse(&entry.value);
     for word in unknown {
         settings.warn(&entry, format!("there is no four-letter word `{word}`"));
     }

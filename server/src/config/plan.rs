@@ -166,7 +166,8 @@ fn own_id(cfg: &ZooCfg, data_dir: &DataDirState) -> Result<ServerId, InvalidConf
             ),
         );
     };
-    let Ok(id) = text.trim().parse::<u64>() else {
+    // ZooKeeper reads only the first line.
+    let Ok(id) = text.trim().lines().next().unwrap_or_default().trim().parse::<u64>() else {
         return refuse(
             format!(
                 "`{}` is not a server id",

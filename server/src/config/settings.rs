@@ -6,10 +6,17 @@ use super::properties::parse_flag;
 use super::{Entry, InvalidConfig, Problem, Properties, Warning, keys};
 
 /// How many settings a file may have.
-const MAX_SETTINGS: usize = 4_096;
+pub(super) const MAX_SETTINGS: usize = 4_096;
 
 /// How many problems are listed, and how many warnings.
 const MAX_MESSAGES: usize = 100;
+
+/// The value with which ZooKeeper takes a switch for on.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Spelling {
+    Exactly(&'static str),
+    AnyCase(&'static str),
+}
 
 /// The settings of a file while they are parsed. Reading a setting marks it as used; [`finish`](Self::finish) checks the unused ones.
 #[derive(Debug)]
@@ -47,17 +54,13 @@ impl Settings {
         Self { file: file.into(), entries, used: BTreeSet::new(), problems: Vec::from_iter(excess), warnings }
     }
 
-    /// Adds Java properties, except those whose keys the file has. A later one overrides an earlier one.
-    pub(super) fn add_flags(&mut self, flags: Vec<Entry>) {
-        for flag in flags.into_iter().rev().take(MAX_SETTINGS) {
-            if !self.entries.contains_key(&flag.key) {
-                if flag.value.contains(['$', '`']) {
-                    let fix = format!("write {}=VALUE into {}", flag.key, self.file);
-                    self.problem(Problem::at(&flag, "only a shell could compute this value", fix));
-                }
-                self.entries.insert(flag.key.clone(), flag);
-            }
-        }
+    pub(super) fn has(&self, key: &str) -> bool {
+        self.entries.contains_key(key)
+    }
+
+    /// Adds a setting that is not in the file.
+    pub(super) fn add(&mut self, entry: Entry) {
+        self.entries.insert(entry.key.clone(), entry);
     }
 
     /// Returns the settings as lines, without their secrets. An unknown one may be a mistyped secret, and is left out.
@@ -117,6 +120,24 @@ impl Settings {
         self.flag(key).filter(|is_on| *is_on).and_then(|_| self.entry(key))
     }
 
+    /// Like [`enabled`](Self::enabled), for a switch that removes a protection. ZooKeeper takes such a switch for on only with
+    /// one `spelling`, and so does this.
+    pub(super) fn relaxed(&mut self, key: &str, spelling: Spelling) -> Option<Entry> {
+        let entry = self.enabled(key)?;
+        let (word, is_on) = match spelling {
+            Spelling::Exactly(word) => (word, entry.value == word),
+            Spelling::AnyCase(word) => (word, entry.value.eq_ignore_ascii_case(word)),
+        };
+        if !is_on {
+            let value = &entry.value;
+            self.warn(
+                &entry,
+                format!("as in ZooKeeper, `{value}` leaves this off; to switch it on, write {key}={word}"),
+            );
+        }
+        is_on.then_some(entry)
+    }
+
     /// Returns all settings whose keys have the form `<prefix>.<suffix>`, each paired with its suffix.
     pub(super) fn family(&mut self, prefix: &str) -> Vec<(String, Entry)> {
         let rest = |key: &String| key.strip_prefix(prefix)?.strip_prefix('.').map(str::to_owned);
@@ -137,7 +158,7 @@ impl Settings {
         let entry = self.entry(key)?;
         let (min, max) = (*range.start(), *range.end());
         // Java reads its properties in hexadecimal too.
-        let hex = entry.value.strip_prefix("0x").filter(|_| key == "jute.maxbuffer");
+        let hex = entry.value.strip_prefix("0x");
         match hex.map_or_else(|| entry.value.parse(), |digits| i64::from_str_radix(digits, 16)) {
             Ok(number) if range.contains(&number) => Some((number, entry)),
             Ok(_) => {

@@ -46,6 +46,17 @@ fn defaults_are_those_of_zookeeper() {
 }
 
 #[test]
+fn odd_values_mean_what_they_mean_to_zookeeper() {
+    let cfg = accepted(&format!(
+        "{THREE}maxClientCnxns=-1\nmaxCnxns=-5\nsnapCount=1\nautopurge.snapRetainCount=-1\n"
+    ));
+    assert_eq!((cfg.clients.per_address, cfg.clients.total), (0, 0));
+    assert_eq!((cfg.storage.snapshot_every, cfg.storage.snapshots_kept), (2, 3));
+    assert_eq!(accepted(&format!("{THREE}maxCnxns=0x10\n")).clients.total, 16);
+    assert_eq!(plan(THREE, Some("2\r\n3\r\n")).unwrap().server(), ServerId::new(2));
+}
+
+#[test]
 fn invalid_value_is_refused_with_its_line_and_a_fix() {
     for (line, message) in [
         (
@@ -335,7 +346,8 @@ fn refused_secrets_are_not_printed() {
 #[test]
 fn mistyped_secrets_are_not_shown() {
     let text = format!("{THREE}ssl.keyStore.pasword=swordfish\nssl.keyStore.password=\nswordfish\n");
-    let parsed = Parsed::new("zoo.cfg", &Properties::parse("zoo.cfg", &text), None, Vec::new());
+    let parsed =
+        Parsed::new("zoo.cfg", &Properties::parse("zoo.cfg", &text), None, &java::JavaFlags::default());
     let shown = format!("{} {:?}", parsed.additions.text, parsed.warnings);
     assert!(
         shown.contains("server.1=") && parsed.warnings.len() == 2 && !shown.contains("swordfish"),

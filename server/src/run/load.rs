@@ -5,18 +5,14 @@ use std::path::Path;
 use quorate::node::entropy;
 
 use super::RunError;
+use crate::config::java::{JavaFlags, Surroundings};
 use crate::config::{
-    Additions, DataDirState, Entry, HAD_DATA, InvalidConfig, Parsed, Properties, ServerPlan, Warning, ZooCfg,
-    java,
+    Additions, DataDirState, HAD_DATA, InvalidConfig, Parsed, Properties, ServerPlan, Warning, ZooCfg,
 };
 use crate::input::{self, MAX_CONFIG_LEN, MAX_VALUE_LEN};
 
 /// ZooKeeper's own directory in `dataDir`.
 const ZOOKEEPER_DATA: &str = "version-2";
-
-/// Where ZooKeeper's scripts take the flags of the JVM from. A later setting overrides an earlier one.
-const JAVA_VARIABLES: [&str; 2] = ["SERVER_JVMFLAGS", "JVMFLAGS"];
-const JAVA_SCRIPTS: [&str; 2] = ["zookeeper-env.sh", "java.env"];
 
 /// A configuration, combined with the files in the data directory that affect it.
 #[derive(Clone, Debug)]
@@ -94,15 +90,28 @@ impl Setup {
 /// Reads a configuration and its Java properties, and continues after problems.
 pub(crate) fn parse(file: &Path) -> Result<Parsed, RunError> {
     let (properties, dynamic) = read_files(file)?;
-    let mut flags: Vec<Entry> = Vec::new();
-    for name in JAVA_VARIABLES {
-        flags.extend(java::settings(name, &std::env::var(name).unwrap_or_default()));
+    Ok(Parsed::new(&file.display().to_string(), &properties, dynamic.as_ref(), &java_flags(file)))
+}
+
+/// Finds the Java properties for the configuration in `file`.
+pub(crate) fn java_flags(file: &Path) -> JavaFlags {
+    let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
+    JavaFlags::find(file.parent().unwrap_or(&file), &ThisMachine)
+}
+
+struct ThisMachine;
+
+impl Surroundings for ThisMachine {
+    fn variable(&self, name: &str) -> Option<String> {
+        std::env::var_os(name).map(|value| value.to_string_lossy().into_owned())
     }
-    for script in JAVA_SCRIPTS.map(|name| file.with_file_name(name)) {
-        let text = read_if_exists(&script, MAX_CONFIG_LEN)?.unwrap_or_default();
-        flags.extend(java::settings(&script.display().to_string(), &text));
+
+    fn read(&self, file: &Path) -> Result<Option<String>, String> {
+        if file.is_dir() {
+            return Ok(None);
+        }
+        read_if_exists(file, MAX_CONFIG_LEN).map_err(|error| error.to_string())
     }
-    Ok(Parsed::new(&file.display().to_string(), &properties, dynamic.as_ref(), flags))
 }
 
 /// Returns whether ZooKeeper has written anything. A directory that cannot be read may have data.

@@ -4,23 +4,22 @@ use std::path::Path;
 
 use quorate_zookeeper::Access;
 
-use crate::config::jaas::{self, Options};
+use crate::config::jaas::{self, Options, Property};
 use crate::config::{LoginSettings, Properties};
 use crate::input::{self, MAX_STORE_LEN};
 use crate::run::RunError;
 
 /// Returns the options of one section of a JAAS file, if it has that section.
-pub(crate) fn read_jaas(file: &Path, section: &str) -> Result<Option<Options>, RunError> {
+pub(crate) fn read_jaas(
+    file: &Path,
+    section: &str,
+    property: Property<'_>,
+) -> Result<Option<Options>, RunError> {
     let text = Properties::decode(input::read(file, MAX_STORE_LEN)?);
-    let unusable = |cause| RunError::Unusable { file: file.to_owned(), cause };
-    let options = jaas::section(&text, section)
-        .map_err(|(line, expected)| unusable(format!("line {line} lacks {expected}")))?;
-    match options.iter().flatten().find(|(_, value)| value.contains("${")) {
-        Some((name, _)) => {
-            Err(unusable(format!("the option {name:?} refers to a Java property; write its value instead")))
-        }
-        None => Ok(options),
-    }
+    jaas::section(&text, section, property).map_err(|(line, expected)| RunError::Unusable {
+        file: file.to_owned(),
+        cause: format!("line {line} lacks {expected}"),
+    })
 }
 
 pub(crate) fn access(settings: &LoginSettings, warn: impl FnOnce(String)) -> Result<Access, RunError> {
@@ -35,7 +34,8 @@ pub(crate) fn access(settings: &LoginSettings, warn: impl FnOnce(String)) -> Res
         access = access.skipping_acls();
     }
     let Some((file, section)) = &settings.jaas else { return Ok(access) };
-    let options = read_jaas(file, section)?.unwrap_or_default();
+    let property = |name: &str| settings.properties.get(name).map(|value| value.0.clone());
+    let options = read_jaas(file, section, &property)?.unwrap_or_default();
     let users = options.iter().filter_map(|(name, password)| Some((name.strip_prefix("user_")?, password)));
     let users: Vec<_> =
         users.chain(settings.super_password.iter().map(|password| ("super", &password.0))).collect();

@@ -34,7 +34,7 @@ impl ClientSecurity {
         let ClientSettings { trusted, own, jaas } = ClientSettings::parse(file, &read_properties(file)?)?;
         let tls = trusted.map(|trusted| tls(&trusted, own.as_ref())).transpose()?;
         let login = jaas.map(|(file, section)| {
-            let mut options = read_jaas(&file, &section)?.unwrap_or_default();
+            let mut options = read_jaas(&file, &section, &|_| None)?.unwrap_or_default();
             let cause = format!(
                 "it has no section {section:?} with a username and a password; the shell cannot use Kerberos"
             );

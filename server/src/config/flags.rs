@@ -1,0 +1,138 @@
+//! Turns Java properties into settings. An uncertain one may add a protection, but never removes one.
+
+use std::collections::BTreeMap;
+
+use super::additions::JAAS;
+use super::java::JavaFlags;
+use super::keys::{KeyCheck, check_unused};
+use super::properties::parse_flag;
+use super::settings::{MAX_SETTINGS, Settings};
+use super::{Entry, Problem};
+
+/// The settings that have no `zookeeper.` in front. Like the following lists, it has beginnings of names.
+const UNPREFIXED: [&str; 4] = [JAAS, "jute.maxbuffer", "readonlymode.enabled", "znode.container."];
+
+/// The properties that only ZooKeeper's scripts, its logging and its clients read.
+const FOREIGN: [&str; 9] = [
+    "client.secure",
+    "clientCnxnSocket",
+    "console.",
+    "id.str",
+    "jmx.",
+    "log.",
+    "log4j",
+    "root.logger",
+    "sasl.client",
+];
+
+/// The settings that ZooKeeper reads only from its file.
+const FILE_ONLY: [&str; 16] = [
+    "autopurge.",
+    "clientPort",
+    "dataDir",
+    "dataLogDir",
+    "dynamicConfigFile",
+    "group.",
+    "initLimit",
+    "maxClientCnxns",
+    "maxSessionTimeout",
+    "minSessionTimeout",
+    "secureClientPort",
+    "server.",
+    "standaloneEnabled",
+    "syncLimit",
+    "tickTime",
+    "weight.",
+];
+
+/// Further such settings. They open something, so a flag for them is reported.
+const OPENING_IN_THE_FILE: [&str; 2] = ["quorumListenOnAllIPs", "reconfigEnabled"];
+
+/// The settings that can remove a protection, unless their value is false.
+const RELAXING: [&str; 13] = [
+    "4lw.",
+    "admin.serverAddress",
+    "allowSaslFailedClients",
+    "db.autocreate",
+    "DigestAuthenticationProvider.superDigest",
+    "kerberos.remove",
+    "quorumInsecureTrustedNetwork",
+    "SASLAuthenticationProvider.",
+    "security.auth_to_local",
+    "skipACL",
+    "ssl.clientAuth",
+    "superUser",
+    "X509AuthenticationProvider.",
+];
+
+/// The other settings that concern a protection.
+const PROTECTING: [&str; 10] = [
+    "admin.forceHttps",
+    "admin.needClientAuth",
+    "admin.users",
+    "audit.",
+    "enforce.auth.",
+    "quorum.auth.",
+    "sasl.",
+    "sessionRequireClientSASLAuth",
+    "ssl",
+    JAAS,
+];
+
+/// Adds the properties whose keys the file does not have.
+pub(super) fn add(settings: &mut Settings, java: &JavaFlags) {
+    java.problems.iter().for_each(|problem| settings.problem(problem.clone()));
+    let (file, mut chosen) = (settings.file().clone(), BTreeMap::<&str, Entry>::new());
+    for flag in java.flags.iter().rev() {
+        let Some(key) = key(&flag.name).filter(|key| !settings.has(key)) else { continue };
+        let entry = Entry { key: key.to_owned(), value: flag.value.0.clone(), place: flag.place.clone() };
+        let relaxes = has(&RELAXING, key) && parse_flag(&entry.value) != Some(false) && entry.value != "need";
+        let is_protection = has(&RELAXING, key) || has(&PROTECTING, key);
+        let error = match chosen.get(key) {
+            _ if OPENING_IN_THE_FILE.contains(&key) => {
+                settings.warn(&entry, format!("as in ZooKeeper, `{key}` has an effect only in {file}"));
+                continue;
+            }
+            Some(other) if flag.is_certain || !is_protection || other.value == entry.value => continue,
+            Some(other) => {
+                Some(format!("{} has another value, and only a shell knows which counts", other.place))
+            }
+            None if chosen.len() == MAX_SETTINGS => {
+                let error = format!("there are more than the limit of {MAX_SETTINGS} Java properties");
+                return settings.problem(Problem::at(&entry, error, "is it the right file?"));
+            }
+            // The key is refused with any value.
+            None if matches!(check_unused(key, &entry.value), KeyCheck::Refuse { .. }) => None,
+            None if flag.is_computed => Some("only a shell could compute this value".to_owned()),
+            None if flag.is_certain => None,
+            None if relaxes => {
+                Some("it weakens a protection, and may not reach ZooKeeper as written".to_owned())
+            }
+            None => {
+                settings
+                    .warn(&entry, format!("`{key}` counts, although it may not reach ZooKeeper as written"));
+                None
+            }
+        };
+        if let Some(error) = error {
+            let fix = format!("write {key}=VALUE into {file}, or remove the flag");
+            settings.problem(Problem::at(&entry, error, fix));
+        }
+        chosen.entry(key).or_insert(entry);
+    }
+    chosen.into_values().for_each(|entry| settings.add(entry));
+}
+
+fn has(beginnings: &[&str], key: &str) -> bool {
+    beginnings.iter().any(|beginning| key.starts_with(beginning))
+}
+
+/// Returns the name that a property has in `zoo.cfg`, if it is a setting of a server.
+fn key(property: &str) -> Option<&str> {
+    let is_setting =
+        |key: &&str| *key == "clientPortListenBacklog" || !has(&FOREIGN, key) && !has(&FILE_ONLY, key);
+    property
+        .strip_prefix("zookeeper.")
+        .filter(is_setting)
+        .or(Some(property).filter(|key| has(&UNPREFIXED, key)))
+}

@@ -1,0 +1,152 @@
+//! Java properties in variables and scripts.
+
+use std::path::Path;
+
+use super::java::{JavaFlags, Surroundings};
+use super::{Parsed, Properties};
+
+const AUDIT: &str = "-Dzookeeper.audit.enable=true";
+const SKIP: &str = "-Dzookeeper.skipACL=yes";
+
+/// Variables, and files below `/conf`, by their names.
+struct Given<'a>(&'a [(&'a str, &'a str)]);
+
+impl Surroundings for Given<'_> {
+    fn variable(&self, name: &str) -> Option<String> {
+        self.0.iter().find(|(given, _)| *given == name).map(|(_, text)| (*text).to_owned())
+    }
+
+    fn read(&self, file: &Path) -> Result<Option<String>, String> {
+        if file.ends_with("locked") {
+            return Err("it is locked".to_owned());
+        }
+        Ok(file.strip_prefix("/conf").ok().and_then(|name| self.variable(name.to_str()?)))
+    }
+}
+
+fn parse(lines: &str, given: &[(&str, &str)]) -> Parsed {
+    let properties = Properties::parse("zoo.cfg", &format!("dataDir=/data\nclientPort=2181\n{lines}"));
+    Parsed::new("zoo.cfg", &properties, None, &JavaFlags::find(Path::new("/conf"), &Given(given)))
+}
+
+fn problems(script: &str) -> String {
+    parse("", &[("java.env", script)]).problems.iter().map(ToString::to_string).collect()
+}
+
+#[test]
+fn flag_is_found_wherever_a_start_script_takes_it_from() {
+    let assigned = |name| format!("export {name}=\"-Xmx1g {SKIP}\"\n");
+    for given in [
+        &[("JVMFLAGS", SKIP)][..],
+        &[("KAFKA_OPTS", SKIP)],
+        &[("JAVA_TOOL_OPTIONS", SKIP)],
+        &[("environment", &assigned("JAVA_OPTS"))],
+        &[("zookeeper-env.sh", &assigned("SERVER_JVMFLAGS"))],
+        &[("java.env", ". \"$ZOOCFGDIR/a\""), ("a", "source ${ZOOCFGDIR}/b"), ("b", &assigned("JVMFLAGS"))],
+        &[(
+            "java.env",
+            &format!("\u{feff}# a comment\rOWN='{SKIP}'\rJVMFLAGS=\"$JVMFLAGS \\\r $OWN $UNSET\"\r"),
+        )],
+        &[("java.env", &format!("JVMFLAGS=${{OTHER:-{SKIP}}}; JVMFLAGS+=\" -Xmx$(memory)\""))],
+        &[(
+            "java.env",
+            &format!("JVMFLAGS={SKIP}\nif [ -n \"$A\" ]; then JVMFLAGS=\"$JVMFLAGS -Xmx1g\"; fi"),
+        )],
+        &[(
+            "java.env",
+            &format!("[ -f /conf/none ] && . /conf/none\ncase $A in a) B=1;; esac\nJVMFLAGS={SKIP}"),
+        )],
+    ] {
+        let parsed = parse("", given);
+        assert!(
+            parsed.problems.is_empty() && parsed.additions.login.skips_acls,
+            "{given:?}: {:?}",
+            parsed.problems
+        );
+    }
+}
+
+#[test]
+fn later_variable_overrides_an_earlier_one_and_the_file_overrides_both() {
+    let script = [("java.env", &*format!("JVMFLAGS=-Dzookeeper.skipACL=no\nSERVER_JVMFLAGS={SKIP}"))];
+    for (line, skips) in [("", false), ("skipACL=yes", true)] {
+        let parsed = parse(line, &script);
+        assert_eq!((parsed.problems, parsed.additions.login.skips_acls), (Vec::new(), skips));
+    }
+}
+
+#[test]
+fn comments_and_flags_of_others_are_left_out() {
+    let script = format!(
+        "# {SKIP}\nJVMFLAGS=\"-Dzookeeper.log.dir=$LOGS -Dzookeeper.tickTime=1 -Dhost=`hostname` \
+         -Dzookeeper.reconfigEnabled=true\" # {SKIP}\nCLIENT_JVMFLAGS=\"$CLIENT_JVMFLAGS \\\n {SKIP}\"\n"
+    );
+    let (parsed, plain) = (parse("", &[("java.env", &script)]), parse("", &[]));
+    assert_eq!(
+        (parsed.problems, parsed.cfg, parsed.additions.text),
+        (plain.problems, plain.cfg, plain.additions.text)
+    );
+}
+
+#[test]
+fn uncertain_flag_adds_a_protection_but_removes_none() {
+    for script in [
+        "if [ -n \"$A\" ]; then\n JVMFLAGS=\"FLAG\"\nfi",
+        "true\n[ -n \"$A\" ] && JVMFLAGS=FLAG",
+        "set() {\n JVMFLAGS=FLAG\n}",
+        "true\nUNUSED=FLAG",
+        "true\nJAVA_OPTS=FLAG",
+        "true\nJVMFLAGS=FLAG\nJVMFLAGS=-Xmx1g",
+        "true\nJVMFLAGS=FLAG\nunset JVMFLAGS",
+        "true\nJVMFLAGS=-Xmx1g FLAG",
+        "true\nJVMFLAGS=\"'FLAG'\"",
+        "[ -n \"$A\" ] || return\nJVMFLAGS=FLAG",
+    ] {
+        let with = |flag| script.replace("JVMFLAGS", "@").replace("FLAG", flag).replace('@', "JVMFLAGS");
+        let parsed = parse("", &[("java.env", &with(AUDIT))]);
+        assert!(parsed.problems.is_empty() && parsed.additions.audits, "{script}: {:?}", parsed.problems);
+        let problems = problems(&with(SKIP));
+        assert!(problems.starts_with("/conf/java.env:2: skipACL=yes"), "{script}: {problems}");
+        assert!(problems.contains("write skipACL=VALUE into zoo.cfg"), "{problems}");
+        assert_eq!(parse("skipACL=no", &[("java.env", &with(SKIP))]).problems, []);
+    }
+}
+
+#[test]
+fn line_that_could_hide_a_protection_is_refused() {
+    let many: String = (0..5_000).map(|number| format!(" -Dzookeeper.key{number}=1")).collect();
+    for (script, error) in [
+        ("JVMFLAGS=\"-Xmx1g $(cat /flags)\"", "could compute these flags"),
+        ("A=`cat /flags`; [ -n \"$B\" ] && A=-Xmx1g; JVMFLAGS=$A", "could compute these flags"),
+        ("JVMFLAGS=-Dzookeeper.audit.enable=$UNSET", "could compute this value"),
+        (
+            "A=true; [ -n \"$B\" ] && A=false; JVMFLAGS=-Dzookeeper.audit.enable=$A",
+            "could compute this value",
+        ),
+        (
+            &format!("JVMFLAGS=-Dzookeeper.audit.enable=false; true && JVMFLAGS+=' {AUDIT}'"),
+            "has another value",
+        ),
+        ("JVMFLAGS=@/conf/flags", "no file with further flags"),
+        (". $(dirname $0)/login.env", "could find the file"),
+        (". /conf/none", "does not exist"),
+        (". /conf/locked", "it is locked"),
+        (". /conf/java.env", "scripts are sourced"),
+        ("eval \"$A\"", "could run `eval`"),
+        ("JVMFLAGS=\"-Xmx1g\n", "is not closed"),
+        (&format!("A=a;{}", "A=$A$A;".repeat(40)), "beyond the limit"),
+        (&format!("JVMFLAGS=\"{AUDIT}{many}\""), "limit of 4096"),
+    ] {
+        let problems = problems(script);
+        assert!(
+            problems.starts_with("/conf/java.env:1: ") && problems.contains(error),
+            "{error}: {problems}"
+        );
+    }
+}
+
+#[test]
+fn refused_key_is_not_first_recommended() {
+    let problems = problems("JVMFLAGS=-Dzookeeper.ssl.crl=$UNSET");
+    assert!(problems.contains("does not support") && !problems.contains("=VALUE"), "{problems}");
+}
