@@ -21,6 +21,8 @@ pub use crate::platform::{Platform, StartingServer, substitute as substitute_pla
 #[cfg(feature = "tokio")]
 pub use crate::remote::connector::{Attempts, Dial, RemoteConnector};
 #[cfg(feature = "tokio")]
+pub use crate::transport::links::trust::explain_io as explain_tls;
+#[cfg(feature = "tokio")]
 pub use crate::transport::links::{Incoming, StreamNetwork, frames::Stream};
 #[cfg(feature = "tokio")]
 pub use crate::transport::links::{crypto::crypto_provider, trust::host_verifier, trust::own_certificate};
@@ -64,6 +66,31 @@ pub fn restore_from_bytes(
     founding: &FoundingOptions,
 ) -> Result<(), BackupError> {
     backup::restore_from_bytes(backup, into, options, founding)
+}
+
+/// Checks the certificates in `config`, and runs a handshake of its server with itself in memory.
+///
+/// # Errors
+///
+/// Returns an error if the server would not start. The inner error is why the handshake fails.
+#[cfg(feature = "tokio")]
+pub async fn try_handshake(
+    config: &crate::transport::tcp::TcpConfig,
+) -> Result<Result<(), String>, crate::transport::tcp::TransportError> {
+    config.try_handshake().await
+}
+
+/// Runs the server's side of a handshake with a client, on any stream. The result keeps the stream open.
+///
+/// # Errors
+///
+/// Returns why the handshake has failed.
+#[cfg(feature = "tokio")]
+pub async fn accept_stream(
+    tls: &crate::remote::ClientTls,
+    stream: Box<dyn Stream>,
+) -> std::io::Result<Box<dyn Stream>> {
+    Ok(tls.accept_any(stream).await?.0)
 }
 
 /// Returns the part of a log file's contents that consists of complete records.

@@ -15,6 +15,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::x509;
+use crate::transport::links::recheck::{CurrentTrust, Rechecked};
 use crate::transport::links::trust::{Trust, explain_io, own_certificate};
 use crate::transport::links::{HandshakeThreads, crypto_provider};
 use crate::types::Identity;
@@ -68,6 +69,8 @@ impl fmt::Debug for ClientTlsConfig {
 /// delay the node.
 pub struct ClientTls {
     current: RwLock<Arc<ServerConfig>>,
+    /// For the connections that are open.
+    trusted: Arc<CurrentTrust>,
     suites: Vec<SupportedCipherSuite>,
     threads: HandshakeThreads,
 }
@@ -97,19 +100,23 @@ impl ClientTls {
             let name = suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_");
             is_allowed(if suite.tls13().is_some() { "TLSv1.3" } else { "TLSv1.2" }, &name)
         });
-        let current = RwLock::new(Arc::new(server_config(config, &suites)?));
+        let ((server, trust), trusted) = (server_config(config, &suites)?, Arc::<CurrentTrust>::default());
+        trusted.set(trust);
         let threads = HandshakeThreads::start().map_err(unusable("the threads for handshakes"))?;
-        Ok(Self { current, suites, threads })
+        Ok(Self { current: RwLock::new(Arc::new(server)), trusted, suites, threads })
     }
 
-    /// Uses these certificates for new connections. Existing connections are not affected.
+    /// Uses these certificates for new connections. If an authority was removed, the open connections of its clients fail at
+    /// their next read or write.
     ///
     /// # Errors
     ///
     /// Returns an error if a certificate or the key cannot be used. Then nothing changes.
     pub fn replace(&self, config: &ClientTlsConfig) -> Result<(), TlsError> {
-        let config = Arc::new(server_config(config, &self.suites)?);
-        *self.current.write() = config;
+        let (server, trust) = server_config(config, &self.suites)?;
+        let mut current = self.current.write();
+        self.trusted.set(trust);
+        *current = Arc::new(server);
         Ok(())
     }
 
@@ -126,20 +133,21 @@ impl ClientTls {
         self.accept_any(stream).await
     }
 
-    pub(super) async fn accept_any<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
+    pub(crate) async fn accept_any<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
         &self,
         stream: S,
-    ) -> io::Result<(Box<TlsStream<S>>, Option<Identity>)> {
+    ) -> io::Result<(Box<Rechecked<TlsStream<S>>>, Option<Identity>)> {
         let config = Arc::clone(&self.current.read());
         let stream = self.threads.run(TlsAcceptor::from(config).accept(stream)).await?;
         let stream = stream.map_err(|error| io::Error::new(error.kind(), explain_io(&error)))?;
-        let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        let identity = certificate
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
+        let identity = chain
+            .first()
             .and_then(|certificate| x509::subject(certificate))
             // Ignore an empty subject. Otherwise all clients without a subject would share one identity.
             .filter(|subject| !subject.is_empty())
             .map(|subject| Identity::new("x509", &subject));
-        Ok((Box::new(stream), identity))
+        Ok((Box::new(self.trusted.watch(chain, stream)), identity))
     }
 }
 
@@ -152,25 +160,26 @@ impl fmt::Debug for ClientTls {
 fn server_config(
     config: &ClientTlsConfig,
     suites: &[SupportedCipherSuite],
-) -> Result<ServerConfig, TlsError> {
+) -> Result<(ServerConfig, Option<Arc<Trust>>), TlsError> {
     let mut provider = Arc::unwrap_or_clone(crypto_provider());
     provider.cipher_suites = suites.to_vec();
     let versions: Vec<_> = suites.iter().map(SupportedCipherSuite::version).collect();
     let builder = ServerConfig::builder_with_provider(Arc::new(provider)).with_protocol_versions(&versions);
     let none = "only TLS 1.2 and 1.3 are supported, with ECDHE, and with AES-GCM or ChaCha20";
     let builder = builder.map_err(|_| unusable("the allowed cipher suites")(none))?;
-    let builder = match &config.client_authorities {
+    let (builder, trust) = match &config.client_authorities {
         None if config.require_client_certificate => {
             return Err(TlsError {
                 part: "mandatory client certificates",
                 cause: "no certificate authorities are configured to verify them".to_owned(),
             });
         }
-        None => builder.with_no_client_auth(),
+        None => (builder.with_no_client_auth(), None),
         Some(authorities) => {
             let what = "the client authorities";
             let trust = Trust::new(certificates(what, authorities)?, config.require_client_certificate);
-            builder.with_client_cert_verifier(trust.map_err(unusable(what))?)
+            let trust = trust.map_err(unusable(what))?;
+            (builder.with_client_cert_verifier(trust.clone()), Some(trust))
         }
     };
     let chain = certificates("the certificate chain", &config.chain)?;
@@ -182,7 +191,7 @@ fn server_config(
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
     }
-    Ok(server)
+    Ok((server, trust))
 }
 
 fn certificates(part: &'static str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
@@ -228,6 +237,7 @@ mod tests {
         let server = ServerConfig::builder().with_no_client_auth().with_cert_resolver(name.clone());
         let tls = ClientTls {
             current: RwLock::new(Arc::new(server)),
+            trusted: Arc::default(),
             suites: Vec::new(),
             threads: HandshakeThreads::start().unwrap(),
         };

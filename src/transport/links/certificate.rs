@@ -1,120 +1,102 @@
-//! Reads the fields that a certificate of any version has (RFC 5280, section 4.1).
+//! The facts about a certificate that webpki does not report. `x509-cert` parses them.
 
-use der::asn1::{AnyRef, BitStringRef, GeneralizedTime, ObjectIdentifier, UtcTime};
-use der::{Decode as _, Reader as _, SliceReader, Tagged as _};
+use der::asn1::AnyRef;
+use der::oid::db::rfc4519::COMMON_NAME;
+use der::{Decode as _, Encode};
+use rustls::pki_types::SignatureVerificationAlgorithm;
+use x509_cert::Version;
+use x509_cert::certificate::{CertificateInner, Raw, TbsCertificateInner};
+use x509_cert::ext::pkix::name::GeneralName;
+use x509_cert::ext::pkix::{BasicConstraints, NameConstraints, SubjectAltName};
 
-const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
-const BASIC_CONSTRAINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.19");
+pub(super) type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 
-/// A certificate. Its names and algorithms are in DER, without the tag and length of their sequences.
-pub(super) struct Certificate<'a> {
-    pub(super) is_version_1: bool,
-    pub(super) issuer: &'a [u8],
-    subject: &'a [u8],
-    /// The validity, in seconds since 1970.
-    pub(super) valid_from: u64,
-    pub(super) valid_until: u64,
-    pub(super) key: PublicKey<'a>,
-    /// The key with its tag and length.
-    pub(super) key_info: &'a [u8],
-    /// What the issuer has signed, and how.
-    pub(super) signed: &'a [u8],
-    pub(super) algorithm: &'a [u8],
-    pub(super) signature: &'a [u8],
-    /// The last of the optional fields.
-    extensions: Option<&'a [u8]>,
-}
+/// A certificate of any version.
+pub(super) struct Certificate(CertificateInner<Raw>);
 
-pub(super) struct PublicKey<'a> {
-    pub(super) algorithm: &'a [u8],
-    pub(super) bits: &'a [u8],
-}
+impl Certificate {
+    pub(super) fn parse(der: &[u8]) -> Option<Self> {
+        let parsed = Self(CertificateInner::from_der(der).ok()?);
+        let is_consistent = parsed.fields().signature() == parsed.0.signature_algorithm()
+            && (!parsed.is_version_1() || parsed.fields().extensions().is_none());
+        is_consistent.then_some(parsed)
+    }
 
-impl<'a> Certificate<'a> {
-    pub(super) fn parse(der: &'a [u8]) -> Option<Self> {
-        let [signed, algorithm, signature] = items(value(der)?)?[..] else { return None };
-        let fields = items(value(signed)?)?;
-        let is_version_1 = !AnyRef::from_der(fields.first()?).ok()?.tag().is_context_specific();
-        let [_serial, inner, issuer, validity, subject, key_info, ref rest @ ..] =
-            *fields.get(usize::from(!is_version_1)..)?
-        else {
-            return None;
-        };
-        let [from, until] = items(value(validity)?)?[..] else { return None };
-        if inner != algorithm || is_version_1 && !rest.is_empty() {
-            return None;
-        }
-        Some(Self {
-            is_version_1,
-            issuer: value(issuer)?,
-            subject: value(subject)?,
-            valid_from: seconds(from)?,
-            valid_until: seconds(until)?,
-            key: PublicKey::parse(value(key_info)?)?,
-            key_info,
-            signed,
-            algorithm: value(algorithm)?,
-            signature: bits(signature)?,
-            extensions: rest.last().copied(),
-        })
+    fn fields(&self) -> &TbsCertificateInner<Raw> {
+        self.0.tbs_certificate()
+    }
+
+    pub(super) fn is_version_1(&self) -> bool {
+        self.fields().version() == Version::V1
+    }
+
+    /// Returns the first and the last second of the validity, since 1970.
+    pub(super) fn validity(&self) -> (u64, u64) {
+        let validity = self.fields().validity();
+        (validity.not_before.to_unix_duration().as_secs(), validity.not_after.to_unix_duration().as_secs())
+    }
+
+    /// Returns the `SubjectPublicKeyInfo` in DER.
+    pub(super) fn key_info(&self) -> Option<Vec<u8>> {
+        self.fields().subject_public_key_info().to_der().ok()
     }
 
     /// Returns whether the certificate says that it is not one of an authority.
     pub(super) fn is_end_entity(&self) -> bool {
-        let denies = |extension| match items(value(extension)?)?[..] {
-            [kind, .., content] if ObjectIdentifier::from_der(kind) == Ok(BASIC_CONSTRAINTS) => Some(
-                items(value(value(content)?)?)?.first().is_none_or(|flag| bool::from_der(flag) != Ok(true)),
-            ),
-            _ => None,
-        };
-        let extensions = self.extensions.and_then(|field| items(value(value(field)?)?));
-        extensions.into_iter().flatten().find_map(denies).unwrap_or(false)
+        matches!(self.fields().get_extension(), Ok(Some((_, BasicConstraints { ca: false, .. }))))
+    }
+
+    /// Returns whether its owner may issue certificates only for some names.
+    pub(super) fn has_name_constraints(&self) -> bool {
+        self.fields().filter_extensions::<NameConstraints>().next().is_some()
+    }
+
+    /// Returns the alternative names that are host names, with or without a wildcard. Returns `None` if they cannot be read.
+    pub(super) fn dns_names(&self) -> Option<Vec<String>> {
+        let names =
+            self.fields().get_extension::<SubjectAltName>().ok()?.into_iter().flat_map(|(_, names)| names.0);
+        let host = |name| if let GeneralName::DnsName(host) = name { Some(host.to_string()) } else { None };
+        Some(names.filter_map(host).collect())
     }
 
     /// Returns the most specific common name of the subject.
-    pub(super) fn common_name(&self) -> Option<&'a str> {
-        let attributes = items(self.subject)?.into_iter().filter_map(|part| items(value(part)?)).flatten();
-        let name = |attribute| match items(value(attribute)?)?[..] {
-            [kind, name] if ObjectIdentifier::from_der(kind) == Ok(COMMON_NAME) => {
-                str::from_utf8(value(name)?).ok()
-            }
-            _ => None,
+    pub(super) fn common_name(&self) -> Option<String> {
+        let name = self.fields().subject().iter().filter(|attribute| attribute.oid == COMMON_NAME).last()?;
+        str::from_utf8(name.value.value()).ok().map(str::to_owned)
+    }
+
+    /// Returns whether this certificate names the subject of `other` as its issuer.
+    pub(super) fn names_as_issuer(&self, other: &Self) -> bool {
+        self.fields().issuer() == other.fields().subject()
+    }
+
+    pub(super) fn is_signed_by(&self, issuer: &Self, algorithms: &[Algorithm]) -> bool {
+        let used = content(self.0.signature_algorithm());
+        let algorithms =
+            algorithms.iter().filter(|known| Some(&*known.signature_alg_id()) == used.as_deref());
+        let signed = self.fields().to_der().ok().zip(self.0.signature().as_bytes());
+        signed.is_some_and(|(message, signature)| issuer.has_signed(algorithms, &message, signature))
+    }
+
+    /// Returns whether the owner of this certificate has signed `message` with one of the `algorithms`.
+    pub(super) fn has_signed<'a>(
+        &self,
+        mut algorithms: impl Iterator<Item = &'a Algorithm>,
+        message: &[u8],
+        signature: &[u8],
+    ) -> bool {
+        let key = self.fields().subject_public_key_info();
+        let Some((kind, bits)) = content(&key.algorithm).zip(key.subject_public_key.as_bytes()) else {
+            return false;
         };
-        attributes.filter_map(name).next_back()
+        algorithms.any(|algorithm| {
+            *algorithm.public_key_alg_id() == *kind
+                && algorithm.verify_signature(bits, message, signature).is_ok()
+        })
     }
 }
 
-impl<'a> PublicKey<'a> {
-    /// Reads the content of a `SubjectPublicKeyInfo`.
-    pub(super) fn parse(content: &'a [u8]) -> Option<Self> {
-        let [algorithm, key] = items(content)?[..] else { return None };
-        Some(Self { algorithm: value(algorithm)?, bits: bits(key)? })
-    }
-}
-
-/// Splits the content of a sequence or set into its encoded items.
-fn items(content: &[u8]) -> Option<Vec<&[u8]>> {
-    let (mut reader, mut items) = (SliceReader::new(content).ok()?, Vec::new());
-    while !reader.is_finished() {
-        items.push(reader.tlv_bytes().ok()?);
-    }
-    Some(items)
-}
-
-fn value(item: &[u8]) -> Option<&[u8]> {
-    AnyRef::from_der(item).ok().map(AnyRef::value)
-}
-
-fn bits(item: &[u8]) -> Option<&[u8]> {
-    BitStringRef::from_der(item).ok()?.as_bytes()
-}
-
-fn seconds(item: &[u8]) -> Option<u64> {
-    let short = UtcTime::from_der(item).map(|time| time.to_unix_duration());
-    Some(
-        short
-            .or_else(|_| GeneralizedTime::from_der(item).map(|time| time.to_unix_duration()))
-            .ok()?
-            .as_secs(),
-    )
+/// Returns the DER of a sequence without its tag and length, as rustls names algorithms.
+fn content(sequence: &impl Encode) -> Option<Vec<u8>> {
+    Some(AnyRef::from_der(&sequence.to_der().ok()?).ok()?.value().to_vec())
 }

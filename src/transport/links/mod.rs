@@ -8,6 +8,8 @@ mod certificate;
 mod config;
 pub(crate) mod crypto;
 pub(super) mod dial;
+#[cfg(feature = "ecdsa-sha512")]
+mod ecdsa;
 mod endpoint;
 mod error;
 pub(crate) mod frames;
@@ -23,6 +25,7 @@ mod network;
 mod outbox;
 mod peers;
 mod port;
+pub(crate) mod recheck;
 mod secret;
 pub(super) mod tls;
 mod traffic;

@@ -1,6 +1,7 @@
 //! Decides which server a certificate belongs to.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use rustls::pki_types::{CertificateDer, ServerName};
 use webpki::EndEntityCert;
@@ -31,9 +32,11 @@ impl Names {
 
     /// Checks that a certificate is valid for `server`. One with a name below `.quorate` is valid only for the servers that it
     /// names. Any other must be for the server's host. If the server is not listed, it must be for the host of one that is.
+    /// `is_constrained` is whether an authority above the certificate has name constraints.
     pub(super) fn check(
         self,
         certificate: Option<&CertificateDer<'_>>,
+        is_constrained: bool,
         server: ServerId,
         addresses: &Addresses,
     ) -> Result<(), String> {
@@ -50,16 +53,38 @@ impl Names {
             |listed: &ServerId| is_per_host && (*listed == server || !addresses.contains_key(&server));
         let hosts: Vec<_> =
             addresses.iter().filter(|(listed, _)| may_be_at(listed)).map(|(_, at)| host(at)).collect();
-        if hosts.iter().any(|host| is_for_host(der, host)) {
+        if hosts.iter().any(|host| is_for_host(der, is_constrained, host)) {
             return Ok(());
         }
-        names.extend(common_name(der));
-        Err(format!("it is for {names:?}, not for {:?}", hosts.first().copied().unwrap_or(&own)))
+        let (common, wanted) = (common_name(der), hosts.first().copied().unwrap_or(&own));
+        if is_constrained && common.is_some() {
+            return Err(format!(
+                "its authority has name constraints, so it needs {wanted:?} as an alternative name"
+            ));
+        }
+        names.extend(common);
+        Err(format!("it is for {names:?}, not for {wanted:?}"))
     }
 }
 
-pub(super) fn is_for_host(der: &CertificateDer<'_>, host: &str) -> bool {
-    covers(der, host) || common_name(der).is_some_and(|name| name.eq_ignore_ascii_case(host))
+/// Returns whether a certificate is valid for `host`. webpki decides first. It ignores common names, and wildcards such as
+/// `*.service` and `zk*.example`, which ZooKeeper accepts. Name constraints do not cover these, so they count only without any.
+pub(super) fn is_for_host(der: &CertificateDer<'_>, is_constrained: bool, host: &str) -> bool {
+    let wildcards = || dns_names(der).into_iter().filter(|name| name.contains('*'));
+    covers(der, host)
+        || !is_constrained && wildcards().chain(common_name(der)).any(|name| matches(&name, host))
+}
+
+/// Compares as ZooKeeper's `ZKHostnameVerifier` does: one `*` stands for any text without a dot. An address needs its exact text.
+fn matches(name: &str, host: &str) -> bool {
+    let (name, host) = (name.to_ascii_lowercase(), host.to_ascii_lowercase());
+    match name.split_once('*').filter(|_| host.parse::<IpAddr>().is_err()) {
+        Some((start, end)) => host
+            .strip_prefix(start)
+            .and_then(|rest| rest.strip_suffix(end))
+            .is_some_and(|rest| !rest.contains('.')),
+        None => name == host,
+    }
 }
 
 fn covers(der: &CertificateDer<'_>, name: &str) -> bool {
@@ -67,14 +92,15 @@ fn covers(der: &CertificateDer<'_>, name: &str) -> bool {
     parsed.is_some_and(|(parsed, name)| parsed.verify_is_valid_for_subject_name(&name).is_ok())
 }
 
-/// Returns no names for version 1, which has only a subject.
-fn dns_names<'a>(der: &'a CertificateDer<'_>) -> Vec<&'a str> {
-    EndEntityCert::try_from(der).map_or_else(|_| Vec::new(), |parsed| parsed.valid_dns_names().collect())
+fn dns_names(der: &CertificateDer<'_>) -> Vec<String> {
+    let valid = || Some(EndEntityCert::try_from(der).ok()?.valid_dns_names().map(str::to_owned).collect());
+    Certificate::parse(der).and_then(|parsed| parsed.dns_names()).or_else(valid).unwrap_or_default()
 }
 
 /// As in Java, the common name counts only if there are no others.
-fn common_name<'a>(der: &'a CertificateDer<'_>) -> Option<&'a str> {
-    Certificate::parse(der)?.common_name().filter(|_| dns_names(der).is_empty())
+fn common_name(der: &CertificateDer<'_>) -> Option<String> {
+    let parsed = Certificate::parse(der)?;
+    parsed.common_name().filter(|_| parsed.dns_names().is_some_and(|names| names.is_empty()))
 }
 
 fn host(address: &str) -> &str {
@@ -95,6 +121,8 @@ mod tests {
             (&["*.a.test"], "", &[1, 2, 4]),
             (&["fd00::3"], "", &[3, 4]),
             (&[], "ZK2.a.test", &[2, 4]),
+            (&[], "*.a.test", &[1, 2, 4]),
+            (&[], "*.test", &[]),
             (&["worker.a.test"], "", &[]),
             (&["server-2.0000000000000001.quorate", "zk1.a.test"], "", &[2]),
             (&["server-1.0000000000000002.quorate", "zk1.a.test"], "", &[]),
@@ -106,7 +134,7 @@ mod tests {
             let certificate = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
             let rule = Names::PerServer(ClusterId::new(1), ServerId::new(1));
             let is_valid =
-                |id: &u64| rule.check(Some(certificate.der()), ServerId::new(*id), &addresses).is_ok();
+                |id: &u64| rule.check(Some(certificate.der()), false, ServerId::new(*id), &addresses).is_ok();
             assert_eq!(Vec::from_iter((1..=4).filter(is_valid)), servers, "{names:?}");
         }
     }

@@ -14,6 +14,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::frames::Stream;
 use super::names::{Addresses, Names};
+use super::recheck::CurrentTrust;
 use super::trust::{Trust, explain_io, is_wrong_purpose, own_certificate};
 use super::{CallError, HandshakeThreads, LinkError, TlsConfig, TransportError, crypto_provider, secret};
 use crate::types::ServerId;
@@ -26,6 +27,8 @@ pub(crate) struct Tls {
     names: Option<Names>,
     addresses: RwLock<Addresses>,
     current: RwLock<Credentials>,
+    /// For the connections that are open.
+    trusted: Arc<CurrentTrust>,
     /// Dedicated threads for incoming handshakes, so that a flood of handshakes cannot block the runtime.
     threads: Option<HandshakeThreads>,
 }
@@ -34,6 +37,8 @@ pub(crate) struct Tls {
 struct Credentials {
     /// The certificates that they were built from.
     config: Option<TlsConfig>,
+    /// `None` with a shared secret.
+    trust: Option<Arc<Trust>>,
     connector: TlsConnector,
     acceptor: TlsAcceptor,
 }
@@ -49,7 +54,15 @@ impl Tls {
     }
 
     fn new(names: Option<Names>, credentials: Credentials) -> Self {
-        Self { names, addresses: RwLock::default(), current: RwLock::new(credentials), threads: None }
+        let trusted = Arc::<CurrentTrust>::default();
+        trusted.set(credentials.trust.clone());
+        Self {
+            names,
+            addresses: RwLock::default(),
+            current: RwLock::new(credentials),
+            trusted,
+            threads: None,
+        }
     }
 
     /// Replaces the addresses of the other servers, whose hosts their certificates may name.
@@ -63,8 +76,42 @@ impl Tls {
 
     /// Returns whether the other side of an incoming connection may be `server`.
     pub(super) fn proves(&self, identity: &Identity, server: ServerId) -> bool {
-        self.names
-            .is_none_or(|names| names.check(identity.0.as_ref(), server, &self.addresses.read()).is_ok())
+        self.check_names(identity, server).is_ok()
+    }
+
+    fn check_names(
+        &self,
+        Identity { certificate, is_constrained }: &Identity,
+        server: ServerId,
+    ) -> Result<(), String> {
+        let check =
+            |names: Names| names.check(certificate.as_ref(), *is_constrained, server, &self.addresses.read());
+        self.names.map_or(Ok(()), check)
+    }
+
+    /// Returns who has presented `chain`, and the stream that stays open while that chain is trusted.
+    fn identify(
+        &self,
+        chain: Vec<CertificateDer<'static>>,
+        stream: impl Stream + 'static,
+    ) -> (Box<dyn Stream>, Identity) {
+        let (trust, certificate) = (self.current.read().trust.clone(), chain.first().cloned());
+        let Some((trust, (own, rest))) = trust.zip(chain.split_first()) else {
+            return (Box::new(stream), Identity { certificate, is_constrained: true });
+        };
+        let is_constrained = trust.is_constrained(own, rest);
+        (Box::new(self.trusted.watch(chain, stream)), Identity { certificate, is_constrained })
+    }
+
+    /// Runs a handshake in memory, with this server on both sides. Returns why it fails.
+    pub(crate) async fn try_with_itself(&self) -> Result<(), String> {
+        let (near, far) = tokio::io::duplex(1 << 20);
+        let (connecting, accepting) = {
+            let Credentials { connector, acceptor, .. } = &*self.current.read();
+            (connector.connect(server_name(TlsConfig::REPLICA_NAME.to_owned())?, near), acceptor.accept(far))
+        };
+        let (connected, accepted) = tokio::join!(connecting, accepting);
+        connected.map(drop).and(accepted.map(drop)).map_err(|error| explain_io(&error))
     }
 
     pub(crate) fn with_secret(secret: &[u8]) -> Result<Self, TransportError> {
@@ -83,7 +130,9 @@ impl Tls {
     pub(super) fn replace(&self, config: &TlsConfig) -> Result<bool, TransportError> {
         let new =
             Credentials::checked(config, self.names.ok_or(TransportError::NoTls)?, &self.addresses.read())?;
-        let old = std::mem::replace(&mut *self.current.write(), new);
+        let mut current = self.current.write();
+        self.trusted.set(new.trust.clone());
+        let old = std::mem::replace(&mut *current, new);
         Ok(old.config.as_ref() != Some(config))
     }
 
@@ -118,16 +167,14 @@ impl Tls {
             .connect(name, stream)
             .await
             .map_err(|error| CallError::of(&error, LinkError::Tls(explain_io(&error))))?;
-        if let Some(names) = self.names {
-            let checked =
-                names.check(end_entity(stream.get_ref().1.peer_certificates()), peer, &self.addresses.read());
-            checked.map_err(|reason| {
-                CallError::stranger(LinkError::Tls(format!(
-                    "its certificate is not that of server {peer}: {reason}"
-                )))
-            })?;
-        }
-        Ok(Box::new(stream))
+        let (stream, identity) =
+            self.identify(stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec(), stream);
+        self.check_names(&identity, peer).map_err(|reason| {
+            CallError::stranger(LinkError::Tls(format!(
+                "its certificate is not that of server {peer}: {reason}"
+            )))
+        })?;
+        Ok(stream)
     }
 
     /// Encrypts an incoming connection. Verifies only that the other side has the secret, or a certificate of a trusted
@@ -142,9 +189,7 @@ impl Tls {
             None => handshake.await,
         };
         let stream = stream.map_err(|error| LinkError::Tls(explain_io(&error)))?;
-        let certificate =
-            end_entity(stream.get_ref().1.peer_certificates()).map(|der| der.clone().into_owned());
-        Ok((Box::new(stream), Identity(certificate)))
+        Ok(self.identify(stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec(), stream))
     }
 }
 
@@ -153,7 +198,7 @@ impl Credentials {
         client.resumption = Resumption::disabled();
         server.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
-        Self { config, connector: Arc::new(client).into(), acceptor: Arc::new(server).into() }
+        Self { config, trust: None, connector: Arc::new(client).into(), acceptor: Arc::new(server).into() }
     }
 
     /// Parses `config`, and checks that its certificate is valid for this server.
@@ -163,8 +208,12 @@ impl Credentials {
         // A server that lists itself with a wildcard address does not know under which host the others list it.
         let is_anywhere = |at: &String| at.parse::<SocketAddr>().is_ok_and(|at| at.ip().is_unspecified());
         if !addresses.get(&own).is_some_and(is_anywhere) {
+            let trust = certificates("", &config.authorities).ok().and_then(|all| Trust::new(all, true).ok());
+            let is_constrained = trust
+                .zip(chain.split_first())
+                .is_some_and(|(trust, (own, rest))| trust.is_constrained(own, rest));
             let wrong = |reason| TransportError::OwnCertificate { expected: names.of(own), reason };
-            names.check(chain.first(), own, addresses).map_err(wrong)?;
+            names.check(chain.first(), is_constrained, own, addresses).map_err(wrong)?;
         }
         Self::with_chain(config, chain)
     }
@@ -184,9 +233,9 @@ impl Credentials {
         let server = ServerConfig::builder_with_provider(crypto_provider())
             .with_protocol_versions(&[&TLS13])
             .map_err(unusable("TLS 1.3"))?
-            .with_client_cert_verifier(trust)
+            .with_client_cert_verifier(trust.clone())
             .with_cert_resolver(own);
-        Ok(Self::new(Some(config.clone()), client, server))
+        Ok(Self { trust: Some(trust), ..Self::new(Some(config.clone()), client, server) })
     }
 }
 
@@ -210,10 +259,10 @@ fn check_purposes(trust: &Trust, chain: &[CertificateDer<'_>]) -> Result<(), Tra
 }
 
 /// The identity that the other side of an incoming connection has proven.
-pub(crate) struct Identity(Option<CertificateDer<'static>>);
-
-fn end_entity<'a>(chain: Option<&'a [CertificateDer<'static>]>) -> Option<&'a CertificateDer<'static>> {
-    chain.and_then(<[_]>::first)
+pub(crate) struct Identity {
+    certificate: Option<CertificateDer<'static>>,
+    /// Whether an authority above the certificate has name constraints.
+    is_constrained: bool,
 }
 
 fn server_name(name: String) -> Result<ServerName<'static>, String> {

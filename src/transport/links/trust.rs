@@ -13,9 +13,7 @@ use std::sync::Arc;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{
-    CertificateDer, PrivateKeyDer, ServerName, SignatureVerificationAlgorithm, UnixTime,
-};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -23,9 +21,16 @@ use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,
 };
 
-use super::certificate::{Certificate, PublicKey};
+use super::certificate::Certificate;
 use super::crypto_provider;
 use super::names::is_for_host;
+
+const UNSUPPORTED_SIGNATURE: &str = if cfg!(feature = "ecdsa-sha512") {
+    "its certificate has a signature that is not supported, such as one with SHA-1; issue it again with SHA-256"
+} else {
+    "its certificate has a signature that is not supported; issue it again with SHA-256. ECDSA with SHA-512 or P-521 needs the \
+     feature `ecdsa-sha512`"
+};
 
 /// A verifier for both sides of a connection.
 #[derive(Clone, Debug)]
@@ -64,11 +69,52 @@ impl Trust {
         is_mandatory: bool,
     ) -> Result<Arc<Self>, String> {
         let may_issue =
-            |der: &&CertificateDer<'_>| !Certificate::parse(der).is_some_and(|own| own.is_end_entity());
+            |der: &&CertificateDer<'_>| Certificate::parse(der).is_some_and(|own| !own.is_end_entity());
         let (all, issuers) =
             (Anchors::new(authorities.iter())?, Anchors::new(authorities.iter().filter(may_issue)).ok());
         let algorithms = crypto_provider().signature_verification_algorithms;
         Ok(Arc::new(Self { authorities, all, issuers, algorithms, is_mandatory, checks_host: false }))
+    }
+
+    /// Returns whether this has every authority of `other`.
+    pub(super) fn has_all_of(&self, other: &Self) -> bool {
+        other.authorities.iter().all(|authority| self.is_listed(authority))
+    }
+
+    /// Returns whether a chain was trusted at that time, for either side of a connection.
+    pub(super) fn leads_to_authority(&self, chain: &[CertificateDer<'_>], at: UnixTime) -> bool {
+        chain.split_first().is_some_and(|(own, rest)| {
+            self.verify_client_cert(own, rest, at).is_ok() || self.verify_server_chain(own, rest, at).is_ok()
+        })
+    }
+
+    /// Returns whether an authority that may be above the certificate `own` has name constraints. One that cannot be read counts
+    /// as such.
+    pub(super) fn is_constrained(
+        &self,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+    ) -> bool {
+        let chain: Option<Vec<_>> =
+            [own].into_iter().chain(intermediates).map(|der| Certificate::parse(der)).collect();
+        let Some(chain) = chain else { return true };
+        let mut roots = self.authorities.iter().filter_map(|der| Certificate::parse(der));
+        chain.iter().skip(1).any(Certificate::has_name_constraints)
+            || roots
+                .any(|root| root.has_name_constraints() && chain.iter().any(|own| own.names_as_issuer(&root)))
+    }
+
+    fn verify_server_chain(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        let verified = ParsedCertificate::try_from(certificate).and_then(|parsed| {
+            let roots = &self.anchors(certificate)?.roots;
+            verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, self.algorithms.all)
+        });
+        verified.or_else(|error| self.reconsider(certificate, now, error))
     }
 
     fn is_listed(&self, der: &CertificateDer<'_>) -> bool {
@@ -84,30 +130,27 @@ impl Trust {
     /// Decides on a certificate that webpki has refused with `error`.
     fn reconsider(&self, der: &CertificateDer<'_>, now: UnixTime, error: Error) -> Result<(), Error> {
         let is_listed = self.is_listed(der);
-        let Some(certificate) = Certificate::parse(der).filter(|parsed| is_listed || parsed.is_version_1)
+        let Some(certificate) = Certificate::parse(der).filter(|parsed| is_listed || parsed.is_version_1())
         else {
             return Err(error);
         };
-        let is_issuer = |root: &&rustls::pki_types::TrustAnchor<'_>| {
-            *root.subject == *certificate.issuer && root.name_constraints.is_none()
+        let is_issuer = |root: &Certificate| {
+            certificate.names_as_issuer(root) && !root.is_end_entity() && !root.has_name_constraints()
         };
-        let mut issuers = self.anchors(der)?.roots.roots.iter().filter(is_issuer).peekable();
-        let problem = if now.as_secs() > certificate.valid_until {
+        let mut issuers =
+            self.authorities.iter().filter_map(|der| Certificate::parse(der)).filter(is_issuer).peekable();
+        let (valid_from, valid_until) = certificate.validity();
+        let problem = if now.as_secs() > valid_until {
             CertificateError::Expired
-        } else if now.as_secs() < certificate.valid_from {
+        } else if now.as_secs() < valid_from {
             CertificateError::NotValidYet
         } else if is_listed {
             return if is_wrong_purpose(&error) { Err(error) } else { Ok(()) };
         } else if issuers.peek().is_none() {
             CertificateError::UnknownIssuer
+        } else if issuers.any(|issuer| certificate.is_signed_by(&issuer, self.algorithms.all)) {
+            return Ok(());
         } else {
-            let algorithms = self.algorithms.all.iter();
-            let algorithms = algorithms.filter(|known| *known.signature_alg_id() == *certificate.algorithm);
-            let mut keys = issuers.filter_map(|root| PublicKey::parse(&root.subject_public_key_info));
-            if keys.any(|key| has_signed(&key, algorithms.clone(), certificate.signed, certificate.signature))
-            {
-                return Ok(());
-            }
             CertificateError::BadSignature
         };
         Err(problem.into())
@@ -119,12 +162,12 @@ impl Trust {
         (message, der, signed): (&[u8], &CertificateDer<'_>, &DigitallySignedStruct),
         verify: HandshakeCheck,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let Some(certificate) = Certificate::parse(der).filter(|parsed| parsed.is_version_1) else {
+        let Some(certificate) = Certificate::parse(der).filter(Certificate::is_version_1) else {
             return verify(message, der, signed, &self.algorithms);
         };
         let schemes = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
         let algorithms = schemes.flat_map(|(_, algorithms)| *algorithms);
-        let is_valid = has_signed(&certificate.key, algorithms, message, signed.signature());
+        let is_valid = certificate.has_signed(algorithms, message, signed.signature());
         is_valid.then(HandshakeSignatureValid::assertion).ok_or(CertificateError::BadSignature.into())
     }
 }
@@ -135,18 +178,6 @@ type HandshakeCheck = fn(
     &DigitallySignedStruct,
     &WebPkiSupportedAlgorithms,
 ) -> Result<HandshakeSignatureValid, Error>;
-
-fn has_signed<'a>(
-    key: &PublicKey<'_>,
-    mut algorithms: impl Iterator<Item = &'a &'static dyn SignatureVerificationAlgorithm>,
-    message: &[u8],
-    signature: &[u8],
-) -> bool {
-    algorithms.any(|algorithm| {
-        *algorithm.public_key_alg_id() == *key.algorithm
-            && algorithm.verify_signature(key.bits, message, signature).is_ok()
-    })
-}
 
 pub(super) fn is_wrong_purpose(error: &Error) -> bool {
     matches!(
@@ -217,17 +248,9 @@ impl ServerCertVerifier for Trust {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let verified = ParsedCertificate::try_from(certificate).and_then(|parsed| {
-            verify_server_cert_signed_by_trust_anchor(
-                &parsed,
-                &self.anchors(certificate)?.roots,
-                intermediates,
-                now,
-                self.algorithms.all,
-            )
-        });
-        verified.or_else(|error| self.reconsider(certificate, now, error))?;
-        if self.checks_host && !is_for_host(certificate, &name.to_str()) {
+        self.verify_server_chain(certificate, intermediates, now)?;
+        let is_constrained = || self.is_constrained(certificate, intermediates);
+        if self.checks_host && !is_for_host(certificate, is_constrained(), &name.to_str()) {
             return Err(CertificateError::NotValidForName.into());
         }
         Ok(ServerCertVerified::assertion())
@@ -259,15 +282,20 @@ pub fn own_certificate(
     let key = crypto_provider().key_provider.load_private_key(key).map_err(|_| {
         "the key is not RSA with 2,048 bits or more, ECDSA with P-256 or P-384, or Ed25519".to_owned()
     })?;
-    let first = chain.first().and_then(|der| Certificate::parse(der)).ok_or("the certificate is damaged")?;
-    if key.public_key().is_some_and(|public| *public != *first.key_info) {
+    let key_info = |der: &CertificateDer<'_>| match ParsedCertificate::try_from(der) {
+        Ok(parsed) => Some(parsed.subject_public_key_info().to_vec()),
+        Err(_) => Certificate::parse(der)?.key_info(),
+    };
+    let key_info = chain.first().and_then(key_info).ok_or("the certificate is damaged")?;
+    if key.public_key().is_some_and(|public| *public != *key_info) {
         return Err("the key does not belong to the first certificate".to_owned());
     }
     Ok(Arc::new(CertifiedKey::new(chain, key).into()))
 }
 
 /// Returns why a handshake has failed, in an operator's words.
-pub(crate) fn explain_io(error: &io::Error) -> String {
+#[must_use]
+pub fn explain_io(error: &io::Error) -> String {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(error) => explain(error),
         None if error.kind() == io::ErrorKind::UnexpectedEof => {
@@ -286,7 +314,15 @@ fn explain(error: &Error) -> String {
         }
         Error::InvalidCertificate(Bad::UnknownIssuer) => "no trusted authority has issued its certificate",
         Error::InvalidCertificate(Bad::BadSignature) => {
-            "a signature is wrong: its certificate was altered, or is from another authority of the same name"
+            "a signature is wrong: its certificate was altered, or is from another authority of the same name, or that \
+             authority has an RSA key of less than 2,048 bits"
+        }
+        Error::InvalidCertificate(
+            Bad::UnsupportedSignatureAlgorithmContext { .. }
+            | Bad::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
+        ) => UNSUPPORTED_SIGNATURE,
+        Error::InvalidCertificate(Bad::Other(cause)) if cause.to_string() == "NameConstraintViolation" => {
+            "its certificate has a name that its authority may not issue"
         }
         Error::InvalidCertificate(Bad::BadEncoding) => "a certificate is damaged",
         _ if is_wrong_purpose(error) => {

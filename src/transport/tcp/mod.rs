@@ -47,7 +47,7 @@ pub use crate::deprecated::tcp::*;
 /// one. Frames that are in transit when a connection breaks are lost.
 ///
 /// The addresses of the peers and the certificates can be replaced while the transport runs. An open connection stays in use
-/// until its replacement is open. So a wrong address or certificate interrupts nothing, and is logged at once.
+/// until its replacement is open. So a wrong address or own certificate interrupts nothing, and is logged at once.
 ///
 /// The connections run on the tokio runtime in which the transport was created. The transport itself can be used from any
 /// executor. When that runtime ends, the transport is closed.
@@ -106,7 +106,10 @@ impl TcpTransport {
 
     /// Replaces the certificates and the key of this server, and the authorities. If they have changed, opens the outgoing connections again.
     /// Until a new connection is open, the old one stays in use, as when [`set_peers`](Transport::set_peers) changes an
-    /// address. Incoming connections stay open, and are not checked against the new authorities.
+    /// address.
+    ///
+    /// If an authority was removed, the connections with its certificates are closed, in both directions. So to change the
+    /// authority, first give all servers both the old and the new one.
     ///
     /// # Errors
     ///

@@ -19,6 +19,15 @@ impl TcpConfig {
         prepare(self).map(drop)
     }
 
+    /// Like [`check_certificates`](Self::check_certificates), and then runs a handshake of this server with itself in memory.
+    /// The inner error is why that fails.
+    pub(crate) async fn try_handshake(&self) -> Result<Result<(), String>, super::TransportError> {
+        Ok(match prepare(self)?.tls {
+            Some(tls) => tls.try_with_itself().await,
+            None => Ok(()),
+        })
+    }
+
     /// Checks that `server` of this cluster listens at `address`, which has the form `host:port`. Does not affect that
     /// server's connections. Call it within a tokio runtime that has I/O and time enabled.
     ///

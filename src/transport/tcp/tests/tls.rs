@@ -187,10 +187,11 @@ async fn certificates_are_replaced_one_server_after_the_other() {
     exchange(1).await;
 
     // Server 2 does not accept the new certificate yet, so the old connections are needed.
-    one.replace_certificates(&new.server(ONE)).unwrap();
-    wait_for_links(&one, TWO, |link| link.connected && matches!(link.error, Some(LinkError::Tls(_)))).await;
+    let authorities = Bytes::from(old.0.pem() + &new.0.pem());
+    one.replace_certificates(&TlsConfig { authorities: authorities.clone(), ..new.server(ONE) }).unwrap();
+    wait_for_links(&one, TWO, |link| link.connected && link.error.is_some()).await;
     exchange(2).await;
-    two.replace_certificates(&new.server(TWO)).unwrap();
+    two.replace_certificates(&TlsConfig { authorities, ..new.server(TWO) }).unwrap();
     let three = start(&ports, THREE, new.server(THREE));
     for server in [&one, &two] {
         wait_for_links(server, THREE, |link| link.connected).await;
