@@ -102,7 +102,10 @@ impl Acl {
             }
             None => self.0.all.iter().any(allows),
         };
-        is_allowed || caller.iter().any(Identity::is_super)
+        // The index finds only the entries with a caller's own name.
+        is_allowed
+            || caller.iter().any(Identity::is_super)
+            || caller.iter().any(Identity::is_sasl_super) && self.0.all.iter().any(allows)
     }
 
     /// Returns whether both ACLs point to the same allocation. Unlike `==`, this takes constant time.

@@ -40,6 +40,12 @@ impl Identity {
         &*self.scheme == "super"
     }
 
+    /// Returns whether this is `sasl:super`. As in ZooKeeper's `SASLAuthenticationProvider`, every entry of the scheme `sasl`
+    /// applies to that user.
+    pub(super) fn is_sasl_super(&self) -> bool {
+        &*self.scheme == "sasl" && &*self.id == "super"
+    }
+
     /// Returns whether this is `world:anyone`.
     #[must_use]
     pub fn is_anyone(&self) -> bool {
@@ -52,6 +58,7 @@ impl Identity {
         match &*self.scheme {
             "world" => self.is_anyone(),
             "ip" => &*caller.scheme == "ip" && network_contains(&self.id, &caller.id),
+            "sasl" if caller.is_sasl_super() => true,
             _ => self == caller,
         }
     }

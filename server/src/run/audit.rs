@@ -131,18 +131,18 @@ impl Client {
             }
             _ => return,
         };
-        let user = self
-            .identities
-            .iter()
-            .filter(|identity| !identity.is_super())
-            .map(user_of)
+        let named = || self.identities.iter().filter(|identity| !identity.is_super());
+        let user = named().map(user_of).collect::<Vec<_>>().join(",");
+        // Anyone can claim any name with the scheme `digest`. Such a name has no colon, so it cannot pass for another scheme.
+        let identities = named()
+            .map(|identity| format!("{}:{}", identity.scheme, user_of(identity)))
             .collect::<Vec<_>>()
             .join(",");
         let ip =
             self.identities.iter().find(|identity| &*identity.scheme == "ip").map(|identity| &*identity.id);
         for Operation { name: operation, znode, znode_type, acl } in operations {
             // Text is logged with quotes and escapes, so a client cannot forge a field or a line.
-            tracing::info!(target: TARGET, session = %self.session, user, ip, operation, znode, znode_type, acl, result);
+            tracing::info!(target: TARGET, session = %self.session, user, identities, ip, operation, znode, znode_type, acl, result);
         }
     }
 }

@@ -72,7 +72,8 @@ impl DigestAlgorithm {
 }
 
 impl Access {
-    /// Adds a user who logs in by SASL with DIGEST-MD5, and then has the identity `sasl:NAME`.
+    /// Adds a user who logs in by SASL with DIGEST-MD5, and then has the identity `sasl:NAME`. As in ZooKeeper, the user
+    /// `super` passes every ACL entry of the scheme `sasl`.
     #[must_use]
     pub fn with_user(mut self, name: impl Into<String>, password: impl Into<String>) -> Self {
         self.passwords.insert(name.into(), password.into());
@@ -101,7 +102,8 @@ impl Access {
         self
     }
 
-    /// Adds a name of this ensemble. A client that expects another one, by the scheme `ensemble`, is disconnected.
+    /// Adds a name of this ensemble. A client that expects another one, by the scheme `ensemble`, is disconnected without an
+    /// answer, so that it tries its other addresses.
     #[must_use]
     pub fn with_ensemble_name(mut self, name: impl Into<String>) -> Self {
         self.ensemble_names.insert(name.into());

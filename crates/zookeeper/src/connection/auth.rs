@@ -74,7 +74,15 @@ impl Auth {
             // There is nothing to add for these schemes: the client got these identities when it connected.
             "ip" => true,
             "x509" => self.identities.iter().any(|identity| &*identity.scheme == "x509"),
-            "ensemble" => access.is_ensemble(&String::from_utf8_lossy(credentials)),
+            "ensemble" if access.is_ensemble(&String::from_utf8_lossy(credentials)) => true,
+            // A refusal would end the client for good.
+            "ensemble" => {
+                tracing::warn!(
+                    client = self.address(),
+                    "a client was disconnected, because it expects another ensemble"
+                );
+                return (Vec::new(), true);
+            }
             _ => false,
         };
         if is_accepted {

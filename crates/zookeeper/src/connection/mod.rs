@@ -5,6 +5,7 @@ mod auth;
 mod node_request;
 mod options;
 mod output;
+mod reconfig;
 mod reply;
 #[cfg(test)]
 mod tests;
@@ -30,6 +31,7 @@ use super::words::Word;
 use auth::Auth;
 use node_request::NodeRequest;
 use output::Output;
+use reconfig::VersionCheck;
 use reply::{ReplyKind, encode_reply};
 
 pub use options::ConnectionOptions;
@@ -69,7 +71,7 @@ pub enum ConnectionEvent {
 /// This type reads no clock, never blocks and does no I/O. The same bytes and deliveries always give the same events
 /// and output, however the bytes are split. Its memory is bounded: it holds the received part of one frame, the
 /// unprocessed rest of the host's last read, at most [`ConnectionOptions::outstanding`] requests (a superuser's auth
-/// packet may add one more), and the output. In a session, the output grows only when the host passes in deliveries.
+/// packet or a `reconfig` may add one more), and the output. In a session, the output grows only when the host passes in deliveries.
 ///
 /// The host is the code that owns the network connection. It
 ///
@@ -84,6 +86,7 @@ pub enum ConnectionEvent {
 pub struct ClientConnection {
     options: Arc<ConnectionOptions>,
     auth: Auth,
+    version_check: VersionCheck,
     frames: Frames,
     phase: ConnectionPhase,
     /// The unanswered requests, in the order of their arrival. Replies are sent in the same order, except for replies to pings.
@@ -135,6 +138,7 @@ impl ClientConnection {
             frames: Frames::new(options.max_frame.min(MAX_CONNECT_FRAME)),
             options,
             auth: Auth::new(identities),
+            version_check: VersionCheck::default(),
             phase: ConnectionPhase::New,
             outstanding: VecDeque::new(),
             outstanding_len: 0,
@@ -482,6 +486,7 @@ impl ClientConnection {
         if reply_kind.is_silent() && reply.result.is_ok() {
             return;
         }
+        let Some(reply) = self.version_check.filter(reply, &reply_kind) else { return };
         let auth_failed = reply_kind.is_auth() && reply.result.is_err();
         self.activity.auth_failed += u64::from(auth_failed || reply_kind.is_auth_refusal());
         encode_reply(&mut self.output, xid, reply, reply_kind);

@@ -132,13 +132,22 @@ pub(super) fn node_requests(body: RequestBody, options: &ConnectionOptions) -> T
         RequestBody::SetWatches2(request) => set_watches(request),
         RequestBody::Reconfig(_) if !options.reconfig => NodeRequest::refuse(ErrorCode::ReconfigDisabled),
         RequestBody::Reconfig(request) => match member_change(&request) {
-            Some(change) => {
-                NodeRequest { request: Request::ChangeMembers(change), reply_kind: ReplyKind::Data }
-            }
+            Some(change) => return (reconfig_requests(change), false),
             None => NodeRequest::refuse(ErrorCode::BadArguments),
         },
     };
     (vec![node_request], false)
+}
+
+/// Returns the requests for a change of the members. If it expects a version, a read of the current one comes first.
+fn reconfig_requests(change: MemberChange) -> Vec<NodeRequest> {
+    let read = |expected| {
+        NodeRequest::read(Read::Get { path: "/zookeeper/config".into() }, false, ReplyKind::Version(expected))
+    };
+    let read = change.expected.map(read);
+    read.into_iter()
+        .chain([NodeRequest { request: Request::ChangeMembers(change), reply_kind: ReplyKind::Data }])
+        .collect()
 }
 
 fn expected(version: i32) -> ExpectedVersion {

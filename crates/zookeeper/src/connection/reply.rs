@@ -56,6 +56,8 @@ pub(super) enum ReplyKind {
     Token(Option<Bytes>),
     /// The refusal of a client that has failed to log in. Java's client reads a token from every answer to `sasl`.
     AuthRefusal { err: i32, has_token: bool },
+    /// No reply. The answer has the version of the members, and the next request is a `reconfig` that expects this one.
+    Version(Zxid),
     /// The results of a multi with these opcodes.
     Multi(Box<[OpCode]>),
     /// The results of a multiRead.

@@ -5,7 +5,9 @@ use quorate::peer::Request;
 use quorate::types::{Identity, Now, Time, WallTime};
 
 use super::host::{Host, connect_request};
-use crate::record::{AuthPacket, Decoder, Record as _, RequestBody, SaslRequest, SaslResponse, frame_of};
+use crate::record::{
+    AuthPacket, Decoder, ReconfigRequest, Record as _, RequestBody, SaslRequest, SaslResponse, frame_of,
+};
 use crate::{Access, ConnectionEvent, ConnectionOptions, DigestAlgorithm, DigestResponse};
 
 fn open(access: Access, seed: u8) -> Host {
@@ -86,12 +88,41 @@ fn request_is_refused_until_the_client_has_a_required_scheme() {
 }
 
 #[test]
-fn client_that_expects_another_ensemble_is_refused() {
-    for (name, err) in [("blue", 0), ("green", -115)] {
-        assert_eq!(
-            add_auth(&mut open(Access::default().with_ensemble_name("blue"), 1), "ensemble", name),
-            err
-        );
+fn client_that_expects_another_ensemble_is_disconnected_without_an_answer() {
+    let mut host = open(Access::default().with_ensemble_name("blue"), 1);
+    assert_eq!(add_auth(&mut host, "ensemble", "blue"), 0);
+    host.call(
+        -4,
+        &RequestBody::Auth(AuthPacket { kind: 0, scheme: "ensemble".into(), auth: Some("green".into()) }),
+    );
+    assert!(host.connection.is_closing() && host.replies().len() == 1);
+}
+
+#[test]
+fn sasl_user_super_passes_only_the_entries_of_its_scheme() {
+    use quorate::{Acl, AclEntry, Permissions};
+    let entry = |permissions, scheme| AclEntry { permissions, identity: Identity::new(scheme, "bob") };
+    let (read, write) = (entry(Permissions::READ, "sasl"), entry(Permissions::WRITE, "x509"));
+    for acl in [Acl::new([read.clone()]), Acl::new([read, write])] {
+        let permits = |wanted, scheme| acl.permits(wanted, &[Identity::new(scheme, "super")]);
+        assert!(permits(Permissions::READ, "sasl"));
+        assert!(!permits(Permissions::WRITE, "sasl") && !permits(Permissions::READ, "x509"));
+    }
+}
+
+#[test]
+fn reconfig_without_permission_reports_a_stale_version_first() {
+    use quorate::peer::Answer;
+    use quorate::types::{ErrorCode, ReadResult};
+    for (current, err) in [(0x1f, -102), (0x20, -103)] {
+        let mut host = Host::open_with(ConnectionOptions { reconfig: true, ..ConnectionOptions::default() });
+        host.is_silent = true;
+        let request = ReconfigRequest { joining: None, leaving: Some("2".into()), members: None, current };
+        host.call(7, &RequestBody::Reconfig(request));
+        let data = Some("server.1=a:1:2\nversion=1f".into());
+        host.reply(0, Ok(Answer::Found(ReadResult::Data { data, stat: super::host::stat() })));
+        host.reply(1, Err(ErrorCode::NoAuth.into()));
+        assert_eq!(host.headers(), [(7, err)]);
     }
 }
 
