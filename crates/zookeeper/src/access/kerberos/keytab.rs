@@ -3,7 +3,7 @@
 use bytes::Buf as _;
 use thiserror::Error;
 
-use super::Key;
+use super::cipher::Key;
 use super::message::Principal;
 
 /// Why a keytab cannot be used.
@@ -14,9 +14,7 @@ pub enum KeytabError {
     #[error("it is not a keytab, or is damaged")]
     Damaged,
     /// There is no key of the principal that can be used. The field lists the principals that have one.
-    #[error(
-        "it has no key of that principal for aes256-cts-hmac-sha1-96 or aes128-cts-hmac-sha1-96; it has some for {0:?}"
-    )]
+    #[error("it has no key of that principal for AES, and RC4 is not supported; it has such keys for {0:?}")]
     NoKey(Vec<String>),
 }
 

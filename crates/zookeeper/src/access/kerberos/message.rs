@@ -5,7 +5,8 @@ use std::fmt;
 use der::asn1::{AnyRef, GeneralizedTime};
 use der::{Decode as _, Encode as _, Length, Reader as _, SliceReader};
 
-use super::{Key, REPLY};
+use super::REPLY;
+use super::cipher::Key;
 
 /// The object identifier of Kerberos 5, with its tag and length.
 pub(super) const MECHANISM: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x12\x01\x02\x02";
@@ -191,6 +192,5 @@ pub(super) fn message(number: u8, fields: &[(u8, &[u8])]) -> Option<Vec<u8>> {
 
 /// Returns `EncryptedData`.
 pub(super) fn encrypt(key: &Key, usage: i32, plain: &[u8]) -> Option<Vec<u8>> {
-    let encrypted = key.suite.cipher().encrypt(&key.bytes, usage, plain).ok()?;
-    sequence(&[(0, &u8::from(&key.suite).to_der().ok()?), (2, &item(4, &encrypted)?)])
+    sequence(&[(0, &(key.kind as u8).to_der().ok()?), (2, &item(4, &key.encrypt(usage, plain)?)?)])
 }

@@ -1,8 +1,9 @@
 //! The server's side of the SASL mechanism GSSAPI (RFC 4752), on Kerberos 5 (RFC 4120 and 4121).
 //!
-//! A server needs only its keytab, and never calls the KDC. `picky-krb` has the ciphers. The system's GSSAPI library would keep the
-//! program from being static.
+//! A server needs only its keytab, and never calls the KDC. The system's GSSAPI library would keep the program from being
+//! static. The messages of `picky-krb` allow only ASCII in names, so `message` reads them with `der`.
 
+mod cipher;
 mod keytab;
 mod message;
 #[cfg(test)]
@@ -11,13 +12,14 @@ mod tests;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 
-use parking_lot::Mutex;
-use picky_krb::crypto::CipherSuite;
+use parking_lot::{Mutex, RwLock};
 use quorate::types::WallTime;
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 
+use self::cipher::{Key, Kind};
 use self::message::{Authenticator, Encrypted, Principal, Request, Ticket};
 
 pub use self::keytab::KeytabError;
@@ -40,23 +42,24 @@ const NO_LAYER: u8 = 1;
 
 /// The keys of a service, for the log-ins of its clients.
 ///
-/// A client's identity is `sasl:name/host@REALM`. Tickets must use AES with SHA-1, the default of MIT Kerberos and of Active
-/// Directory. A replayed log-in is recognised only by this value. So give each server its own principal.
+/// A client's identity is `sasl:name/host@REALM`. Tickets must use AES, with SHA-1 or SHA-2. A replayed log-in is recognised only
+/// by this value and its clones, which also share the keys. So give each server its own principal.
+#[derive(Clone)]
 pub struct Kerberos {
-    keys: Vec<(Principal, Key)>,
+    shared: Arc<AssertUnwindSafe<Shared>>,
+    principal: String,
     keeps_host: bool,
     keeps_realm: bool,
-    seen: AssertUnwindSafe<Mutex<Seen>>,
+    short_name: Option<Arc<AssertUnwindSafe<ShortName>>>,
 }
 
-/// The time and the hash of each recent authenticator.
-type Seen = BTreeSet<(u64, [u8; 32])>;
-
-#[derive(Clone)]
-struct Key {
-    suite: CipherSuite,
-    bytes: Vec<u8>,
+struct Shared {
+    keys: RwLock<Vec<(Principal, Key)>>,
+    /// The time and the hash of each recent authenticator.
+    seen: Mutex<BTreeSet<(u64, [u8; 32])>>,
 }
+
+type ShortName = Box<dyn Fn(&[&str], &str) -> Option<String> + Send + Sync>;
 
 /// A log-in whose ticket was accepted.
 pub(super) struct Exchange {
@@ -73,17 +76,38 @@ impl Kerberos {
     ///
     /// Returns an error if the keytab is damaged, or has no such key.
     pub fn new(keytab: &[u8], principal: &str) -> Result<Self, KeytabError> {
-        let keys = keytab::read(keytab, principal)?;
-        Ok(Self { keys, keeps_host: true, keeps_realm: true, seen: AssertUnwindSafe::default() })
+        let shared = Shared { keys: RwLock::new(keytab::read(keytab, principal)?), seen: Mutex::default() };
+        let (shared, principal) = (Arc::new(AssertUnwindSafe(shared)), principal.to_owned());
+        Ok(Self { shared, principal, keeps_host: true, keeps_realm: true, short_name: None })
     }
 
-    /// Leaves the host out of the identities of clients in the service's realm.
+    /// Uses the keys in this keytab from now on, also in all clones.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`new`](Self::new). Then the old keys stay in use.
+    pub fn replace_keytab(&self, keytab: &[u8]) -> Result<(), KeytabError> {
+        *self.shared.keys.write() = keytab::read(keytab, &self.principal)?;
+        Ok(())
+    }
+
+    /// Replaces the first part of clients' names, like ZooKeeper's `auth_to_local`. `rules` gets the realm and the one or two
+    /// parts of a name, and the realm of the service. If it returns `None`, the client keeps its whole name.
+    #[must_use]
+    pub fn with_short_names(
+        self,
+        rules: impl Fn(&[&str], &str) -> Option<String> + Send + Sync + 'static,
+    ) -> Self {
+        Self { short_name: Some(Arc::new(AssertUnwindSafe(Box::new(rules)))), ..self }
+    }
+
+    /// Leaves the host out of the identities of clients in the service's realm, or of those with a short name.
     #[must_use]
     pub fn without_host(self) -> Self {
         Self { keeps_host: false, ..self }
     }
 
-    /// Leaves the realm out of the identities of clients in the service's realm.
+    /// Leaves the realm out of the identities of clients in the service's realm, or of those with a short name.
     #[must_use]
     pub fn without_realm(self) -> Self {
         Self { keeps_realm: false, ..self }
@@ -115,17 +139,15 @@ impl Kerberos {
 
     /// Decrypts a ticket, and checks that it is valid now.
     fn open(&self, service: &Principal, ticket: &Encrypted<'_>, now: u64) -> Result<Ticket, String> {
-        let suite = suite(ticket.kind).ok_or_else(|| {
-            format!(
-                "its ticket has the encryption type {}, but only 17 and 18 (AES) are supported",
-                ticket.kind
-            )
-        })?;
-        let keys = self.keys.iter().filter(|(owner, key)| owner == service && key.suite == suite);
+        let kind =
+            Kind::of(ticket.kind).map_err(|reason| format!("its ticket is encrypted with {reason}"))?;
+        let keys = self.shared.keys.read();
+        let keys = keys.iter().filter(|(owner, key)| owner == service && key.kind == kind);
         let plain = keys.filter_map(|(_, key)| key.decrypt(TICKET, ticket.bytes)).next();
         let plain = plain.ok_or_else(|| format!("no key in the keytab opens its ticket for {service:?}"))?;
-        let ticket =
-            Ticket::parse(&plain).ok_or("its ticket is malformed, or its session key is not one of AES")?;
+        let ticket = Ticket::parse(&plain).ok_or(
+            "its ticket is malformed, or its session key is not one of AES but, for example, of RC4",
+        )?;
         if ticket.is_invalid || ticket.valid_from > now + SKEW {
             return Err(format!("the ticket of {:?} is not valid yet", ticket.client));
         }
@@ -136,7 +158,7 @@ impl Kerberos {
     }
 
     fn remember(&self, now: u64, time: u64, authenticator: &[u8]) -> Result<(), &'static str> {
-        let mut seen = self.seen.lock();
+        let mut seen = self.shared.seen.lock();
         while seen.first().is_some_and(|(time, _)| time + SKEW < now) {
             seen.pop_first();
         }
@@ -146,11 +168,19 @@ impl Kerberos {
         seen.insert((time, Sha256::digest(authenticator).into())).then_some(()).ok_or("is a replay")
     }
 
-    /// Returns the id for ACLs. A client of another realm keeps its whole name, so that it cannot pass for a local one.
+    /// Returns the id for ACLs. Unless a rule shortens it, a client of another realm keeps its whole name, so that it cannot
+    /// pass for a local one.
     fn user(&self, client: &Principal, service: &Principal) -> String {
-        let is_local = client.realm == service.realm;
-        let parts = if is_local && !self.keeps_host { 1 } else { client.names.len() };
-        client.text(parts, self.keeps_realm || !is_local)
+        let name: Vec<_> = [&client.realm].into_iter().chain(&client.names).map(String::as_str).collect();
+        let short = match &self.short_name {
+            _ if client.names.len() > 2 => None,
+            Some(rules) => rules(&name, &service.realm),
+            None => client.names.first().filter(|_| client.realm == service.realm).cloned(),
+        };
+        let Some(short) = short else { return client.text(client.names.len(), true) };
+        let names = [short].into_iter().chain(client.names.iter().skip(1).cloned()).collect();
+        let shortened = Principal { names, realm: client.realm.clone() };
+        shortened.text(if self.keeps_host { 2 } else { 1 }, self.keeps_realm)
     }
 }
 
@@ -181,19 +211,10 @@ impl Exchange {
 }
 
 impl Key {
-    fn new(kind: u32, bytes: &[u8]) -> Option<Self> {
-        let suite = suite(kind).filter(|suite| suite.cipher().key_size() == bytes.len())?;
-        Some(Self { suite, bytes: bytes.to_vec() })
-    }
-
-    fn decrypt(&self, usage: i32, bytes: &[u8]) -> Option<Vec<u8>> {
-        self.suite.cipher().decrypt(&self.bytes, usage, bytes).ok()
-    }
-
     /// Signs a wrap token. Its two counts are not signed (RFC 4121, section 4.2.4).
     fn sign(&self, usage: i32, payload: &[u8], flags: u8, sequence: &[u8]) -> Option<Vec<u8>> {
         let signed = [payload, &[5, 4, flags, 0xff, 0, 0, 0, 0], sequence].concat();
-        self.suite.cipher().checksum_type().hasher().checksum(&self.bytes, usage, &signed).ok()
+        self.checksum(usage, &signed)
     }
 
     /// Returns a wrap token without encryption.
@@ -218,13 +239,5 @@ impl Key {
         rest.rotate_left(rotation);
         let signature = rest.split_off(rest.len().checked_sub(signature_len.into())?);
         bool::from(self.sign(CLIENT_WRAP, &rest, 0, sequence)?.ct_eq(&signature)).then_some(rest)
-    }
-}
-
-fn suite(kind: u32) -> Option<CipherSuite> {
-    match kind {
-        17 => Some(CipherSuite::Aes128CtsHmacSha196),
-        18 => Some(CipherSuite::Aes256CtsHmacSha196),
-        _ => None,
     }
 }

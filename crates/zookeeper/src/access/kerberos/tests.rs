@@ -1,4 +1,4 @@
-//! Tickets that no KDC would issue. `tests/interop/sasl.py` uses a real KDC and ZooKeeper's Java client.
+//! Tickets that no KDC would issue. `tests/interop/security.py` uses a real KDC and ZooKeeper's Java client.
 
 use std::time::Duration;
 
@@ -77,6 +77,45 @@ fn only_names_of_the_own_realm_are_shortened() {
     assert_eq!(log_in(&service(), &GOOD.token(), 2).unwrap(), "ann/pc@HERE");
     assert_eq!(log_in(&short(), &GOOD.token(), 2).unwrap(), "ann");
     assert_eq!(log_in(&short(), &Attempt { realm: "THERE", ..GOOD }.token(), 2).unwrap(), "ann/pc@THERE");
+}
+
+#[test]
+fn rules_shorten_the_names_of_other_realms_too() {
+    let rules =
+        |name: &[&str], own: &str| (name == ["THERE", "ann", "pc"]).then(|| format!("guest-of-{own}"));
+    let short = || service().with_short_names(rules).without_realm();
+    assert_eq!(log_in(&short(), &Attempt { realm: "THERE", ..GOOD }.token(), 2).unwrap(), "guest-of-HERE/pc");
+    assert_eq!(log_in(&short(), &GOOD.token(), 2).unwrap(), "ann/pc@HERE");
+}
+
+#[test]
+fn replaced_keytab_reaches_all_clones() {
+    let (service, renewed) = (service(), Attempt { service_key: 3, ..GOOD });
+    let mut keytab = keytab();
+    keytab.iter_mut().rev().take(32).for_each(|byte| *byte = 3);
+    assert!(service.replace_keytab(&keytab[..9]).is_err() && log_in(&service, &renewed.token(), 2).is_err());
+    service.clone().replace_keytab(&keytab).unwrap();
+    assert!(log_in(&service, &renewed.token(), 2).is_ok() && log_in(&service, &GOOD.token(), 2).is_err());
+}
+
+#[test]
+fn every_cipher_opens_its_own_messages_and_no_altered_ones() {
+    for (kind, len) in [(17, 16), (18, 32), (19, 16), (20, 32)] {
+        let key = Key::new(kind, &vec![7; len]).unwrap();
+        for plain in [1, 16, 17, 40].map(|len| vec![9; len]) {
+            let message = key.encrypt(TICKET, &plain).unwrap();
+            assert_eq!((key.decrypt(TICKET, &message), key.decrypt(REPLY, &message)), (Some(plain), None));
+            for at in 0..message.len() {
+                let mut altered = message.clone();
+                altered[at] ^= 1;
+                assert_eq!(
+                    (key.decrypt(TICKET, &altered), key.decrypt(TICKET, &message[..at])),
+                    (None, None)
+                );
+            }
+        }
+    }
+    assert!(Kind::of(23).unwrap_err().starts_with("RC4"));
 }
 
 #[test]
