@@ -72,8 +72,8 @@ enum Command {
     Container(Logging),
     /// List everything that would keep a server from starting, or from importing ZooKeeper's data
     ///
-    /// Reads the configuration, the Java properties, the certificates and ZooKeeper's data, and changes nothing. ZooKeeper may
-    /// still run.
+    /// Reads the configuration, the Java properties and ZooKeeper's data, and tries the certificates with handshakes in memory.
+    /// Names its sources, and ends with the protections that the server will have. Changes nothing. ZooKeeper may still run.
     Check(ConfigFile),
     /// Start a server in the background
     ///
@@ -238,7 +238,7 @@ async fn dispatch(command: Command) -> ExitCode {
             run::main_with(&start.config_file.config, logging.log_format, detached, start.flags).await
         }
         Command::Container(logging) => container::main(logging.log_format).await,
-        Command::Check(file) => check::main(&file.config),
+        Command::Check(file) => check::main(&file.config).await,
         Command::Top(options) => top::main(&options),
         Command::Start(start) => process::start_with(&start.config_file.config, start.flags).await,
         Command::Stop(file) => process::stop(&file.config).await,

@@ -1,5 +1,7 @@
 //! `quorate check`: finds everything that would keep a server from starting or from importing ZooKeeper's data. Changes nothing.
 
+mod summary;
+
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::Ipv4Addr;
@@ -7,34 +9,45 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use jiff::Timestamp;
-use quorate::transport::tcp::TcpConfig;
+use quorate::hooks::try_handshake;
+use quorate::transport::tcp::{Security, TcpConfig};
 
 use crate::backup::import;
-use crate::config::{Additions, Parsed, Stores, ZooCfg};
+use crate::config::{Additions, ClientTlsSettings, Parsed, ServerPlan, Store, Stores, ZooCfg};
 use crate::console;
 use crate::run::{self, RunError, Setup};
-use crate::security::login;
-use crate::security::stores::Pem;
+use crate::security::stores::{Pem, read_authorities};
+use crate::security::{login, trial};
 
 /// What was found, as lines.
 #[derive(Default)]
 struct Report {
+    /// The files and variables that were read.
+    read: Vec<String>,
     lines: Vec<String>,
     problems: usize,
+    /// The protections that the server will have.
+    summary: Vec<String>,
 }
 
-pub(crate) fn main(file: &Path) -> ExitCode {
+pub(crate) async fn main(file: &Path) -> ExitCode {
     let mut report = Report::default();
     if let Some(parsed) = report.check(run::parse(file)) {
-        report.check_all(parsed);
+        report.check_sources(file, &parsed.additions);
+        report.check_all(parsed).await;
     }
     let verdict = match report.problems {
         0 => "no problems".to_owned(),
         1 => "1 problem".to_owned(),
         count => format!("{count} problems"),
     };
-    report.lines.push(format!("{}: {verdict}. Nothing was changed.\n", file.display()));
-    let printed = console::result(&report.lines.join("\n"));
+    let mut lines: Vec<_> =
+        report.read.iter().map(|source| format!("read: {source}")).chain(report.lines).collect();
+    if report.problems == 0 {
+        lines.extend(report.summary.iter().map(|line| format!("result: {line}")));
+    }
+    lines.push(format!("{}: {verdict}. Nothing was changed.\n", file.display()));
+    let printed = console::result(&lines.join("\n"));
     if report.problems == 0 { printed } else { ExitCode::from(2) }
 }
 
@@ -48,7 +61,17 @@ impl Report {
     }
 
     fn note(&mut self, text: impl Display) {
-        self.lines.push(format!("note: {text}"));
+        let line = format!("note: {text}");
+        if !self.lines.contains(&line) {
+            self.lines.push(line);
+        }
+    }
+
+    fn has_read(&mut self, file: &Path) {
+        let name = file.display().to_string();
+        if !self.read.contains(&name) {
+            self.read.push(name);
+        }
     }
 
     fn check<T>(&mut self, result: Result<T, RunError>) -> Option<T> {
@@ -62,43 +85,86 @@ impl Report {
         result.ok()
     }
 
-    fn check_all(&mut self, Parsed { cfg, additions, problems, warnings }: Parsed) {
+    fn check_sources(&mut self, file: &Path, additions: &Additions) {
+        self.has_read(file);
+        additions.dynamic_file.iter().for_each(|file| self.has_read(file));
+        let java = run::java_flags(file);
+        java.read.iter().for_each(|source| self.has_read(source.as_ref()));
+        self.lines.extend(java.unread.iter().map(|source| format!("not read: {source}")));
+        self.lines.push("not read: the unit or command line that starts ZooKeeper; if it has -D flags, pass them in JVMFLAGS".to_owned());
+    }
+
+    async fn check_all(&mut self, Parsed { mut cfg, additions, problems, warnings }: Parsed) {
         problems.iter().for_each(|problem| self.problem(problem));
         warnings.iter().for_each(|warning| self.note(warning));
-        let access = login::access(&additions.login, |text| self.note(text));
-        self.check(access);
-        self.check_ports(&cfg);
+        let logins = login::read(&additions.login, |text| self.note(text));
+        let logins = self.check(logins);
+        if let Some(logins) = &logins {
+            additions.login.jaas.iter().for_each(|(file, _)| self.has_read(file));
+            logins.keytab.iter().for_each(|keytab| self.has_read(&keytab.file));
+        }
         if let Some(backups) = cfg.backups.as_ref().filter(|backups| !backups.dir.is_dir()) {
             self.problem(format!(
                 "backup.dir={}: there is no such directory; create it",
                 backups.dir.display()
             ));
         }
-        for tls in additions.client_tls.iter().chain(&additions.admin.tls) {
-            if let Some(pem) = self.check_stores(&tls.stores) {
-                self.check(pem.acceptor(tls));
-            }
+        let mut hosts = Vec::new();
+        if let Some(tls) = &additions.client_tls {
+            hosts = self.check_port(tls).await;
+        }
+        if let Some(tls) = &additions.admin.tls {
+            self.check_port(tls).await;
         }
         let peer_pem = additions.peer_stores.as_ref().and_then(|stores| self.check_stores(stores));
-        if peer_pem.as_ref().is_some_and(Pem::has_other_issuer) {
-            self.problem("no authority in ssl.quorum.trustStore has issued the certificate in ssl.quorum.keyStore; add it to the trust store, or the missing certificates to the key store");
-        }
         if cfg.data_dir.as_os_str().is_empty() {
-            return;
+            return self.check_ports(&cfg);
         }
         if let Some(Setup { plan, .. }) = self.check(Setup::new(cfg.clone(), additions.clone(), Vec::new())) {
             plan.warnings.iter().for_each(|warning| self.note(warning));
-            if let Some(peers) = plan.peers.as_ref().filter(|_| peer_pem.is_some()) {
-                let (cluster, unused) = (plan.node.peer.cluster, (Ipv4Addr::LOCALHOST, 0).into());
-                self.check(run::peer_security(peers, additions.peer_stores.as_ref()).and_then(|security| {
-                    Ok(TcpConfig::new(cluster, plan.server(), unused, peers.addresses.clone(), security)
-                        .check_certificates()?)
-                }));
-            }
+            Some(cfg.data_dir.join("myid"))
+                .filter(|file| file.exists())
+                .iter()
+                .for_each(|file| self.has_read(file));
+            self.check_peers(&plan, peer_pem).await;
+            cfg.clients = plan.clients;
         }
+        self.check_ports(&cfg);
         if run::has_zookeeper_data(&cfg) {
             self.check_data(&cfg, &additions);
         }
+        self.summary =
+            logins.map(|logins| summary::lines(&cfg, &additions, &logins, &hosts)).unwrap_or_default();
+    }
+
+    /// Runs the handshake between servers, with this server's stores on both sides.
+    async fn check_peers(&mut self, plan: &ServerPlan, pem: Option<Pem>) {
+        let Some((peers, pem)) = plan.peers.as_ref().zip(pem) else { return };
+        let (cluster, unused) = (plan.node.peer.cluster, (Ipv4Addr::LOCALHOST, 0).into());
+        let security = Security::MutualTls(pem.for_peers());
+        let config = TcpConfig::new(cluster, plan.server(), unused, peers.addresses.clone(), security);
+        match self.check(try_handshake(&config).await.map_err(RunError::from)) {
+            Some(Err(reason)) if reason.starts_with("no trusted authority") => self.problem(
+                "no authority in ssl.quorum.trustStore has issued the certificate in ssl.quorum.keyStore; add it to the trust \
+                 store, or the missing certificates to the key store",
+            ),
+            Some(Err(reason)) => self.problem(format!(
+                "a server with ssl.quorum.keyStore is refused by one with ssl.quorum.trustStore: {reason}"
+            )),
+            _ => {}
+        }
+    }
+
+    /// Runs the handshakes of a port for clients. Returns the names in its certificate.
+    async fn check_port(&mut self, tls: &ClientTlsSettings) -> Vec<String> {
+        let Some(pem) = self.check_stores(&tls.stores) else { return Vec::new() };
+        if self.check(pem.clone().acceptor(tls)).is_none() {
+            return Vec::new();
+        }
+        let trial = trial::run(&pem, tls).await;
+        trial.problems.iter().for_each(|text| self.problem(text));
+        trial.notes.iter().for_each(|text| self.note(text));
+        trial.hosts
     }
 
     fn check_ports(&mut self, cfg: &ZooCfg) {
@@ -118,13 +184,24 @@ impl Report {
 
     fn check_stores(&mut self, stores: &Stores) -> Option<Pem> {
         let Some(pem) = self.check(Pem::read(stores)) else {
-            self.check(stores.trusted.as_ref().map(crate::security::stores::read_authorities).transpose());
+            self.check(stores.trusted.as_ref().map(read_authorities).transpose());
             return None;
         };
-        let now = Timestamp::now().as_second();
+        for Store { file, password_file, .. } in [&stores.own].into_iter().chain(&stores.trusted) {
+            [file].into_iter().chain(password_file).chain(&stores.key).for_each(|file| self.has_read(file));
+        }
+        let (now, file) = (Timestamp::now().as_second(), stores.own.file.display());
+        if now < pem.own_validity.0 {
+            self.problem(format!("the certificate in {file} is not valid yet; check the clocks"));
+        }
         if let Some(warning) = run::expiry_warning(pem.validity, now) {
-            let text = format!("the certificate in {} {warning}; renew it", stores.own.file.display());
-            if pem.validity.1 < now { self.problem(text) } else { self.note(text) }
+            let which = if pem.validity == pem.own_validity {
+                "the certificate"
+            } else {
+                "an authority of the certificate"
+            };
+            let text = format!("{which} in {file} {warning}; renew it");
+            if pem.own_validity.1 < now { self.problem(text) } else { self.note(text) }
         }
         Some(pem)
     }
@@ -132,6 +209,7 @@ impl Report {
     fn check_data(&mut self, cfg: &ZooCfg, additions: &Additions) {
         let read = import::read_directory(&cfg.data_dir, cfg.data_log_dir.as_deref(), false, false);
         let Some((imported, findings)) = self.check(read) else { return };
+        cfg.data_log_dir.iter().chain([&cfg.data_dir]).for_each(|dir| self.has_read(&dir.join("version-2")));
         self.note(format!(
             "ZooKeeper's data has {} nodes and {} sessions, and can be imported",
             imported.nodes, imported.sessions

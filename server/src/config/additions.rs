@@ -5,7 +5,9 @@ use std::path::PathBuf;
 
 use quorate_zookeeper::DigestAlgorithm;
 
+use super::auth_to_local::Rules;
 use super::java::JavaFlags;
+use super::properties::{parse_flag, printable};
 use super::settings::{Settings, Spelling};
 use super::stores::{self, Secret, Stores};
 use super::{ClientAuth, Entry, PeerSecurity, Problem, ZooCfg};
@@ -57,6 +59,8 @@ pub(crate) struct LoginSettings {
     pub(crate) keeps_failed_clients: bool,
     pub(crate) removes_host: bool,
     pub(crate) removes_realm: bool,
+    /// The text of valid [`Rules`].
+    pub(crate) name_rules: Option<String>,
     pub(crate) digest_algorithm: DigestAlgorithm,
     pub(crate) ensemble_names: Vec<String>,
     pub(crate) skips_acls: bool,
@@ -131,6 +135,7 @@ impl Additions {
             || self.has_unified_port
             || *admin != AdminSettings::default()
             || login.needs_sasl.is_some()
+            || login.name_rules.is_some()
             || !login.required_schemes.is_empty()
             || login.digest_algorithm != DigestAlgorithm::Sha1
     }
@@ -201,6 +206,7 @@ fn login(settings: &mut Settings, java: &JavaFlags) -> LoginSettings {
         removes_realm: settings
             .relaxed("kerberos.removeRealmFromPrincipal", Spelling::Exactly("true"))
             .is_some(),
+        name_rules: name_rules(settings),
         digest_algorithm: digest_algorithm(settings),
         ensemble_names: settings.list("ensembleAuthName"),
         skips_acls: settings
@@ -208,6 +214,21 @@ fn login(settings: &mut Settings, java: &JavaFlags) -> LoginSettings {
             .map(|entry| settings.warn(&entry, "every client passes all ACLs"))
             .is_some(),
     }
+}
+
+fn name_rules(settings: &mut Settings) -> Option<String> {
+    // An earlier release took `false` for no rules.
+    let entry =
+        settings.entry("security.auth_to_local").filter(|entry| parse_flag(&entry.value) != Some(false))?;
+    if let Err(rest) = Rules::parse(&entry.value) {
+        let fix = "write DEFAULT, or rules such as RULE:[1:$1@$0](.*@EXAMPLE)s/@.*//";
+        settings.problem(Problem::at(
+            &entry,
+            format!("the rules cannot be read from `{}` on", printable(rest)),
+            fix,
+        ));
+    }
+    Some(entry.value)
 }
 
 pub(super) fn digest_algorithm(settings: &mut Settings) -> DigestAlgorithm {

@@ -6,6 +6,7 @@
 //! feature which quorate does not have is refused.
 
 mod additions;
+pub(crate) mod auth_to_local;
 mod client;
 mod ensemble;
 mod flags;

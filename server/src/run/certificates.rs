@@ -1,6 +1,7 @@
-//! Keeps the certificates of the ports current.
+//! Keeps the certificates of the ports current, and the keytab.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -14,6 +15,8 @@ use tokio::time::timeout;
 use super::RunError;
 use crate::config::{ClientTlsSettings, Stores};
 use crate::input::{self, MAX_STORE_LEN};
+use crate::security::chain::Validity;
+use crate::security::login::Keytab;
 use crate::security::stores::Pem;
 
 /// How often the files are compared with what was read. Their times would miss a swapped link, as Kubernetes makes one.
@@ -23,7 +26,11 @@ const DAY: i64 = 24 * 60 * 60;
 
 /// The certificates of all ports.
 #[derive(Default)]
-pub(super) struct Certificates(Vec<Port>);
+pub(super) struct Certificates {
+    ports: Vec<Port>,
+    /// The keytab, and a hash of its file when it was last read.
+    keytab: Option<(Keytab, Option<u64>)>,
+}
 
 struct Port {
     /// The name that log messages use for the other side, such as "clients".
@@ -33,7 +40,7 @@ struct Port {
     replace: Box<dyn Fn(Pem) -> Result<(), RunError> + Send>,
     /// A hash of the files when they were last read.
     hash: u64,
-    validity: (i64, i64),
+    validity: Validity,
     last_warning: i64,
 }
 
@@ -48,7 +55,7 @@ impl Certificates {
         let (hash, pem) = (hash(stores), Pem::read(stores)?);
         let validity = pem.validity;
         let (opened, replace) = open(pem)?;
-        self.0.push(Port {
+        self.ports.push(Port {
             peers,
             stores: stores.clone(),
             replace: Box::new(replace),
@@ -70,6 +77,24 @@ impl Certificates {
         })
     }
 
+    pub(super) fn set_keytab(&mut self, keytab: Option<Keytab>) {
+        self.keytab = keytab.map(|keytab| (keytab, None));
+    }
+
+    fn check_keytab(&mut self) {
+        let Some((Keytab { file, reload }, known)) = &mut self.keytab else { return };
+        let hash = hash_of([&*file]);
+        match known.replace(hash) {
+            Some(old) if old == hash => {}
+            // The first check repeats the read of the start, because the file may have changed since then.
+            old => match reload() {
+                Ok(()) if old.is_none() => {}
+                Ok(()) => tracing::info!("the keytab was read again"),
+                Err(failure) => tracing::error!("cannot reload the keytab, keeping the old keys: {failure}"),
+            },
+        }
+    }
+
     /// Reads the files again when they change, and at each SIGHUP. Keeps the first time at which a certificate expires in
     /// `expiry`. The signal is handled from this call on, even without certificates, because it would end the process.
     pub(super) fn keep_current(mut self, expiry: Arc<AtomicI64>) -> impl Future<Output = ()> {
@@ -80,14 +105,18 @@ impl Certificates {
             let mut is_forced = false;
             loop {
                 let check = move || {
-                    self.0.iter_mut().for_each(|port| port.check(is_forced));
+                    self.ports.iter_mut().for_each(|port| port.check(is_forced));
+                    self.check_keytab();
                     self
                 };
                 let Ok(checked) = spawn_blocking(check).await else { return };
                 self = checked;
-                expiry.store(self.0.iter().map(|port| port.validity.1).min().unwrap_or(0), Ordering::Relaxed);
+                expiry.store(
+                    self.ports.iter().map(|port| port.validity.1).min().unwrap_or(0),
+                    Ordering::Relaxed,
+                );
                 is_forced = timeout(CHECK_INTERVAL, next(hangup.as_mut())).await.is_ok();
-                if is_forced && self.0.is_empty() {
+                if is_forced && self.ports.is_empty() && self.keytab.is_none() {
                     tracing::info!("SIGHUP has no effect: there are no certificates");
                 }
             }
@@ -105,7 +134,15 @@ async fn next(signal: Option<&mut Signal>) {
 impl Port {
     fn check(&mut self, is_forced: bool) {
         let (peers, hash) = (self.peers, hash(&self.stores));
-        if std::mem::replace(&mut self.hash, hash) != hash || is_forced {
+        let now = Timestamp::now().as_second();
+        // The store may have another key, which is still valid.
+        let has_successor = || {
+            self.validity.1 < now
+                && Pem::read(&self.stores)
+                    .is_ok_and(|pem| pem.own_validity.1 >= now && pem.validity != self.validity)
+        };
+        if self.hash != hash || is_forced || has_successor() {
+            self.hash = hash;
             match Pem::read(&self.stores).and_then(|pem| (self.replace)(pem.clone()).map(|()| pem.validity)) {
                 Ok(validity) => {
                     (self.validity, self.last_warning) = (validity, 0);
@@ -116,16 +153,18 @@ impl Port {
                 ),
             }
         }
-        let now = Timestamp::now().as_second();
         if let Some(warning) = expiry_warning(self.validity, now).filter(|_| self.last_warning + DAY <= now) {
             self.last_warning = now;
-            tracing::warn!("the certificate for {peers} {warning}; renew {}", self.stores.own.file.display());
+            tracing::warn!(
+                "a certificate in the chain for {peers} {warning}; renew {}",
+                self.stores.own.file.display()
+            );
         }
     }
 }
 
 /// Returns a warning if a certificate is in the last fifth of its life, and has less than 30 days left.
-pub(crate) fn expiry_warning((from, until): (i64, i64), now: i64) -> Option<String> {
+pub(crate) fn expiry_warning((from, until): Validity, now: i64) -> Option<String> {
     let verb = if until < now { "has expired" } else { "expires" };
     (until - now < (30 * DAY).min((until - from) / 5))
         .then(|| format!("{verb} at {}", Timestamp::from_second(until).unwrap_or_default()))
@@ -133,9 +172,12 @@ pub(crate) fn expiry_warning((from, until): (i64, i64), now: i64) -> Option<Stri
 
 fn hash(Stores { own, key, trusted }: &Stores) -> u64 {
     let stores = trusted.iter().chain([own]);
-    let files = stores.flat_map(|store| store.password_file.iter().chain([&store.file])).chain(key);
+    hash_of(stores.flat_map(|store| store.password_file.iter().chain([&store.file])).chain(key))
+}
+
+fn hash_of<'a>(files: impl IntoIterator<Item = &'a PathBuf>) -> u64 {
     let mut hasher = DefaultHasher::new();
-    files.for_each(|file| input::read(file, MAX_STORE_LEN).ok().hash(&mut hasher));
+    files.into_iter().for_each(|file| input::read(file, MAX_STORE_LEN).ok().hash(&mut hasher));
     hasher.finish()
 }
 

@@ -18,7 +18,7 @@ use super::host::Host;
 use super::limits;
 use super::load::Setup;
 use crate::config::{ClientAddress, Clients, Listen};
-use crate::security::login;
+use crate::security::login::{self, Logins};
 
 /// The ports for clients: bound, but not listening yet.
 pub(crate) struct Ports {
@@ -85,7 +85,8 @@ pub(super) fn rules(
         host: Arc::new(host),
         ..ServeOptions::default()
     };
-    let access = login::access(&additions.login, |text| tracing::warn!("{text}"))?;
+    let Logins { access, keytab, .. } = login::read(&additions.login, |text| tracing::warn!("{text}"))?;
+    certificates.set_keytab(keytab);
     let has_unified_port = additions.has_unified_port;
     let tls = additions.client_tls.as_ref().map(|tls| certificates.acceptor("clients", tls)).transpose()?;
     Ok(PortRules { options, access: Arc::new(access), tls, has_unified_port, backlog: clients.backlog })

@@ -32,7 +32,7 @@ pub(crate) use clients::hold_client_ports;
 pub use error::RunError;
 pub(crate) use files::file_system;
 pub use load::{LoadedConfig, load};
-pub(crate) use load::{Setup, has_zookeeper_data, parse, read_properties};
+pub(crate) use load::{Setup, has_zookeeper_data, java_flags, parse, read_properties};
 pub use logging::LogFormat;
 pub(crate) use peers::security as peer_security;
 pub(crate) use pid_file::pid_file_contains;

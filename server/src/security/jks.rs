@@ -27,22 +27,20 @@ pub(super) fn read(file: &[u8], password: &str) -> Result<Content, &'static str>
 }
 
 fn entries(mut rest: &[u8]) -> Option<Content> {
-    let mut content = Content::default();
+    let (mut keys, mut others) = (Vec::new(), Vec::new());
     for _ in 0..rest.try_get_u32().ok()? {
         let has_key = rest.try_get_u32().ok()? == 1;
         skip_text(&mut rest)?;
         let _created = rest.try_get_u64().ok()?;
         if !has_key {
-            content.others.push(certificate(&mut rest)?);
+            others.push(certificate(&mut rest)?);
             continue;
         }
         let key = counted(&mut rest)?;
         let chain = (0..rest.try_get_u32().ok()?).map(|_| certificate(&mut rest)).collect::<Option<_>>()?;
-        if content.key.is_none() {
-            (content.key, content.chain) = (Some(key), chain);
-        }
+        keys.push((key, chain));
     }
-    rest.is_empty().then_some(content)
+    rest.is_empty().then(|| Content::with_keys(keys, others))
 }
 
 fn certificate(rest: &mut &[u8]) -> Option<Vec<u8>> {

@@ -1,6 +1,6 @@
 //! Turns the settings for log-ins, and their JAAS file, into the rules of the client ports.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use quorate_zookeeper::Access;
 
@@ -22,7 +22,22 @@ pub(crate) fn read_jaas(
     })
 }
 
-pub(crate) fn access(settings: &LoginSettings, warn: impl FnOnce(String)) -> Result<Access, RunError> {
+/// How clients log in.
+pub(crate) struct Logins {
+    pub(crate) access: Access,
+    /// The number of users with a password.
+    pub(crate) users: usize,
+    pub(crate) keytab: Option<Keytab>,
+}
+
+/// The keytab of a server.
+pub(crate) struct Keytab {
+    pub(crate) file: PathBuf,
+    /// Reads the file again. On error, the old keys stay in use.
+    pub(crate) reload: Box<dyn Fn() -> Result<(), RunError> + Send>,
+}
+
+pub(crate) fn read(settings: &LoginSettings, warn: impl FnOnce(String)) -> Result<Logins, RunError> {
     let mut access = Access::default().with_digest_algorithm(settings.digest_algorithm);
     access = settings.superusers.iter().fold(access, Access::with_superuser);
     access = settings.required_schemes.iter().fold(access, Access::requiring);
@@ -33,16 +48,19 @@ pub(crate) fn access(settings: &LoginSettings, warn: impl FnOnce(String)) -> Res
     if settings.skips_acls {
         access = access.skipping_acls();
     }
-    let Some((file, section)) = &settings.jaas else { return Ok(access) };
+    let Some((file, section)) = &settings.jaas else { return Ok(Logins { access, users: 0, keytab: None }) };
     let property = |name: &str| settings.properties.get(name).map(|value| value.0.clone());
     let options = read_jaas(file, section, &property)?.unwrap_or_default();
     let users = options.iter().filter_map(|(name, password)| Some((name.strip_prefix("user_")?, password)));
     let users: Vec<_> =
         users.chain(settings.super_password.iter().map(|password| ("super", &password.0))).collect();
     let unusable = |cause| RunError::Unusable { file: file.clone(), cause };
+    let mut keytab = None;
     match (options.get("keyTab"), options.get("principal")) {
-        (Some(keytab), Some(principal)) => {
-            access = with_kerberos(access, settings, keytab.as_ref(), principal)?
+        (Some(file), Some(principal)) => {
+            let file = Path::new(file.strip_prefix("file:").unwrap_or(file));
+            let (with, used) = with_kerberos(access, settings, file, principal)?;
+            (access, keytab) = (with, Some(used));
         }
         (None, None) if users.is_empty() => {
             let error = unusable(format!(
@@ -60,7 +78,8 @@ pub(crate) fn access(settings: &LoginSettings, warn: impl FnOnce(String)) -> Res
             )));
         }
     }
-    Ok(users.into_iter().fold(access, |access, (name, password)| access.with_user(name, password)))
+    let access = users.iter().fold(access, |access, (name, password)| access.with_user(*name, *password));
+    Ok(Logins { access, users: users.len(), keytab })
 }
 
 #[cfg(feature = "kerberos")]
@@ -69,16 +88,36 @@ fn with_kerberos(
     settings: &LoginSettings,
     keytab: &Path,
     principal: &str,
-) -> Result<Access, RunError> {
-    let service = quorate_zookeeper::Kerberos::new(&input::read(keytab, MAX_STORE_LEN)?, principal);
-    let service =
-        service.map_err(|error| RunError::Unusable { file: keytab.to_owned(), cause: error.to_string() })?;
-    let service = if settings.removes_host { service.without_host() } else { service };
-    Ok(access.with_kerberos(if settings.removes_realm { service.without_realm() } else { service }))
+) -> Result<(Access, Keytab), RunError> {
+    use quorate_zookeeper::{Kerberos, KeytabError};
+    let unusable = |file: &Path, error: KeytabError| RunError::Unusable {
+        file: file.to_owned(),
+        cause: error.to_string(),
+    };
+    let mut service = Kerberos::new(&input::read(keytab, MAX_STORE_LEN)?, principal)
+        .map_err(|error| unusable(keytab, error))?;
+    if settings.removes_host {
+        service = service.without_host();
+    }
+    if settings.removes_realm {
+        service = service.without_realm();
+    }
+    if let Some(rules) = settings
+        .name_rules
+        .as_deref()
+        .and_then(|rules| crate::config::auth_to_local::Rules::parse(rules).ok())
+    {
+        service = service.with_short_names(move |name, own_realm| rules.apply(name, own_realm));
+    }
+    let (access, file) = (access.with_kerberos(service.clone()), keytab.to_owned());
+    let reload = move || {
+        service.replace_keytab(&input::read(&file, MAX_STORE_LEN)?).map_err(|error| unusable(&file, error))
+    };
+    Ok((access, Keytab { file: keytab.to_owned(), reload: Box::new(reload) }))
 }
 
 #[cfg(not(feature = "kerberos"))]
-fn with_kerberos(_: Access, _: &LoginSettings, keytab: &Path, _: &str) -> Result<Access, RunError> {
+fn with_kerberos(_: Access, _: &LoginSettings, keytab: &Path, _: &str) -> Result<(Access, Keytab), RunError> {
     let cause = "this program has no Kerberos; build it with --features kerberos".to_owned();
     Err(RunError::Unusable { file: keytab.to_owned(), cause })
 }

@@ -1,8 +1,10 @@
 //! Reads the files that the settings for TLS and for log-ins name.
 
+pub(crate) mod chain;
 mod jks;
 pub(crate) mod login;
 pub(crate) mod stores;
+pub(crate) mod trial;
 
 const DAMAGED: &str = "it is damaged, or is not a file of PEM, PKCS12 or JKS";
 const WRONG_PASSWORD: &str = "its password is wrong or missing";
@@ -16,4 +18,15 @@ struct Content {
     chain: Vec<Vec<u8>>,
     /// The certificates that are trusted, if this is a trust store.
     others: Vec<Vec<u8>>,
+}
+
+impl Content {
+    /// Chooses among the keys of a store, each with its chain. As in Java, one that is valid now is preferred, and the
+    /// certificates of all of them are trusted.
+    fn with_keys(mut keys: Vec<(Vec<u8>, Vec<Vec<u8>>)>, mut others: Vec<Vec<u8>>) -> Self {
+        others.extend(keys.iter().filter_map(|(_, chain)| chain.first().cloned()));
+        keys.sort_by_cached_key(|(_, chain)| !chain.first().is_some_and(|own| chain::is_valid_now(own)));
+        let (key, chain) = keys.into_iter().next().unzip();
+        Self { key, key_label: None, chain: chain.unwrap_or_default(), others }
+    }
 }

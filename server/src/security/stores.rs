@@ -1,6 +1,5 @@
 //! Reads key stores and trust stores of PEM, PKCS12 and JKS, and converts them to the PEM that the library takes.
 
-use std::net::IpAddr;
 use std::path::Path;
 
 use base64::Engine as _;
@@ -8,14 +7,10 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
 use pkcs8::EncryptedPrivateKeyInfoRef;
-use quorate::hooks::host_verifier;
 use quorate::transport::tcp::TlsConfig;
 use quorate_zookeeper::{ClientTls, ClientTlsConfig};
-use rustls::CertificateError;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, UnixTime};
-use x509_parser::parse_x509_certificate;
 
+use super::chain::{self, Validity};
 use super::{Content, DAMAGED, WRONG_PASSWORD, jks};
 use crate::config::{ClientAuth, ClientTlsSettings, Properties, Store, Stores};
 use crate::input::{self, MAX_STORE_LEN};
@@ -30,8 +25,9 @@ pub(crate) struct Pem {
     pub(crate) chain: Bytes,
     pub(crate) key: Bytes,
     pub(crate) authorities: Option<Bytes>,
-    /// When the own certificate became valid and when it expires, in seconds since 1970.
-    pub(crate) validity: (i64, i64),
+    /// That of the certificate that expires first, among the own one and those above it.
+    pub(crate) validity: Validity,
+    pub(crate) own_validity: Validity,
 }
 
 impl Pem {
@@ -46,30 +42,19 @@ impl Pem {
                 format!("it has no private key; if that is in another file, write {}.keyLocation", own.name);
             return Err(unusable(stores.key.as_ref().unwrap_or(&own.file), cause));
         };
-        let first = content.chain.first().and_then(|der| parse_x509_certificate(der).ok());
-        let (_, first) = first.ok_or_else(|| unusable(&own.file, "it has no certificate for its key"))?;
+        let authorities = stores.trusted.as_ref().map(trusted_certificates).transpose()?;
+        let validity = chain::shortest_validity(&content.chain, authorities.as_deref().unwrap_or_default());
+        let validities =
+            validity.zip(content.chain.get(..1).and_then(|own| chain::shortest_validity(own, &[])));
+        let (validity, own_validity) =
+            validities.ok_or_else(|| unusable(&own.file, "it has no certificate for its key"))?;
         Ok(Self {
             chain: encode(CERTIFICATE, &content.chain),
             key: encode(content.key_label.as_deref().unwrap_or(KEY), std::slice::from_ref(key)),
-            authorities: stores.trusted.as_ref().map(read_authorities).transpose()?,
-            validity: (first.validity().not_before.timestamp(), first.validity().not_after.timestamp()),
+            authorities: authorities.map(|all| encode(CERTIFICATE, &all)),
+            validity,
+            own_validity,
         })
-    }
-
-    /// Returns whether the own certificate does not lead to one of the authorities.
-    pub(crate) fn has_other_issuer(&self) -> bool {
-        let read = |pem| Vec::from_iter(CertificateDer::pem_slice_iter(pem).flatten());
-        let (chain, verifier) =
-            (read(&self.chain), host_verifier(read(self.authorities.as_deref().unwrap_or_default())));
-        let (Some((own, rest)), Ok(verifier)) = (chain.split_first(), verifier) else { return false };
-        let verified =
-            verifier.verify_server_cert(own, rest, &IpAddr::from([0; 4]).into(), &[], UnixTime::now());
-        matches!(
-            verified,
-            Err(rustls::Error::InvalidCertificate(
-                CertificateError::UnknownIssuer | CertificateError::BadSignature
-            ))
-        )
     }
 
     pub(crate) fn for_peers(self) -> TlsConfig {
@@ -91,15 +76,12 @@ impl Pem {
 }
 
 pub(crate) fn read_authorities(store: &Store) -> Result<Bytes, RunError> {
-    let Content { chain, others: mut all, .. } = read(store, &store.file)?;
-    // As in Java, the certificate of a key is trusted too.
-    let own = chain.into_iter().next().filter(|own| !all.contains(own));
-    all.extend(own);
-    if all.is_empty() {
-        Err(unusable(&store.file, "it has no certificate"))
-    } else {
-        Ok(encode(CERTIFICATE, &all))
-    }
+    Ok(encode(CERTIFICATE, &trusted_certificates(store)?))
+}
+
+fn trusted_certificates(store: &Store) -> Result<Vec<Vec<u8>>, RunError> {
+    let all = read(store, &store.file)?.others;
+    if all.is_empty() { Err(unusable(&store.file, "it has no certificate")) } else { Ok(all) }
 }
 
 fn read(store: &Store, file: &Path) -> Result<Content, RunError> {
@@ -136,21 +118,23 @@ fn pkcs12(bytes: &[u8], password: &str) -> Result<Content, &'static str> {
             _ => DAMAGED,
         })
     };
-    let (mut store, mut content) = (open(Pkcs12ImportPolicy::Strict)?, Content::default());
-    match store.private_key_chain() {
-        Some((_, own)) => {
-            content.key = Some(own.key().as_der().to_vec());
-            content.chain = own.certs().iter().map(|certificate| certificate.as_der().to_vec()).collect();
-        }
-        // Only keytool marks certificates as trusted.
-        None => store = open(Pkcs12ImportPolicy::Raw)?,
+    let mut store = open(Pkcs12ImportPolicy::Strict)?;
+    // Only keytool marks certificates as trusted.
+    if store.private_key_chain().is_none() {
+        store = open(Pkcs12ImportPolicy::Raw)?;
     }
+    let (mut keys, mut others) = (Vec::new(), Vec::new());
     for (_, entry) in store.entries() {
-        if let KeyStoreEntry::Certificate(certificate) = entry {
-            content.others.push(certificate.as_der().to_vec());
+        match entry {
+            KeyStoreEntry::Certificate(certificate) => others.push(certificate.as_der().to_vec()),
+            KeyStoreEntry::PrivateKeyChain(own) => {
+                let chain = own.certs().iter().map(|certificate| certificate.as_der().to_vec()).collect();
+                keys.push((own.key().as_der().to_vec(), chain));
+            }
+            _ => {}
         }
     }
-    Ok(content)
+    Ok(Content::with_keys(keys, others))
 }
 
 /// Reads the blocks of PEM, however their lines are broken or indented.
