@@ -4,7 +4,9 @@ use std::io::{self, BufRead, BufReader};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use quorate::tree::TreeLimits;
 use quorate::types::Write;
 use quorate::{Client, CreateMode, ErrorCode};
 use thiserror::Error;
@@ -76,8 +78,11 @@ async fn store_all(options: &LoadOptions) -> Result<String, Box<dyn Error>> {
         None => Box::new(io::stdin().lock()),
     };
     let client = options.server.connect().await?;
-    let Loaded { created, replaced, ignored } =
-        load_from(&client, progress("loading", megabytes).wrap_read(input)).await?;
+    let total = options.file.as_ref().and_then(|file| file.metadata().ok()).filter(|file| file.is_file());
+    let total = total.map(|file| format!(" of {}", megabytes(file.len()))).unwrap_or_default();
+    let bar = progress("loading", move |read| megabytes(read) + &total);
+    let Loaded { created, replaced, ignored } = load_from(&client, bar.wrap_read(input)).await?;
+    drop(bar);
     drop(client.close().await);
     Ok(format!("{created} nodes were created, {replaced} replaced, and {ignored} ephemeral ones ignored"))
 }
@@ -131,9 +136,10 @@ async fn store(client: &Client, line: &Line) -> Result<Stored, String> {
     if line.ephemeral.is_some() {
         return Ok(Stored::Ignored);
     }
-    let (data, acl) = (line.data()?.map(Into::into), line.acl()?);
+    let (data, acl) = (line.data()?.map(Bytes::from), line.acl()?);
     let path = line.path.as_str();
-    let to_error = |error| format!("{path}: {error}");
+    let limit = exceeded_limit(data.as_ref().map_or(0, Bytes::len), acl.entries().len());
+    let to_error = |error| format!("{path}: {error}{limit}");
     let create = Write::Create {
         path: path.into(),
         data: data.clone(),
@@ -150,5 +156,19 @@ async fn store(client: &Client, line: &Line) -> Result<Stored, String> {
             Ok(Stored::Replaced)
         }
         Err(error) => Err(to_error(error)),
+    }
+}
+
+/// Returns the end of an error message, if a node with that much data and that many ACL entries is beyond a limit.
+fn exceeded_limit(data_len: usize, acl_entries: usize) -> String {
+    let limits = TreeLimits::default();
+    if acl_entries > limits.acl_entries {
+        format!(". Its ACL has {acl_entries} entries, and the limit is {}", limits.acl_entries)
+    } else if data_len >= limits.data_len {
+        format!(
+            ". Its data has {data_len} bytes, but `load` sends at most 1 MiB, and jute.maxbuffer applies; use a backup"
+        )
+    } else {
+        String::new()
     }
 }

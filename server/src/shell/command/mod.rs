@@ -1,4 +1,4 @@
-//! The shell's commands: all commands of zkCli 3.8, plus `ls2` and `rmr` from older versions of zkCli.
+//! The shell's commands: all commands of zkCli 3.8, the options of 3.9 for binary data, and `ls2` and `rmr` from older versions of zkCli.
 
 mod acls;
 mod ensemble;
@@ -158,7 +158,7 @@ pub(super) const COMMANDS: &[Command] = &[
             quotas::delete,
         )
     },
-    remote("get", "[-s] [-w] path", &[switch("s"), switch("w")], 1, nodes::get),
+    remote("get", "[-s] [-w] path", &[switch("s"), switch("w"), switch("b"), switch("x")], 1, nodes::get),
     remote("getAcl", "[-s] path", &[switch("s")], 1, acls::get),
     remote("getAllChildrenNumber", "path", &[], 1, nodes::count),
     remote("getEphemerals", "path", &[], 0, sessions::ephemerals),
@@ -186,7 +186,7 @@ pub(super) const COMMANDS: &[Command] = &[
         watches::remove,
     ),
     remote("rmr", "path", &[valued("b")], 1, nodes::delete_all),
-    remote("set", "[-s] [-v version] path data", &[switch("s"), valued("v")], 2, nodes::set),
+    remote("set", "[-s] [-v version] path data", &[switch("s"), valued("v"), switch("b")], 2, nodes::set),
     remote(
         "setAcl",
         "[-s] [-v version] [-R] path acl",

@@ -1,6 +1,8 @@
 use std::collections::VecDeque;
 use std::io::Write as _;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, STANDARD_PAD_INDIFFERENT};
 use bytes::Bytes;
 use quorate::Acl;
 
@@ -87,7 +89,12 @@ pub(super) fn delete_all(call: &mut CommandCall<'_>) -> CommandResult {
 pub(super) fn get(call: &mut CommandCall<'_>) -> CommandResult {
     let watch = watch(call, "path [watch]", "[-s] [-w] path")?;
     let found = call.client.data(call.arg(0), watch)?;
-    call.out.data(found.data.as_deref())?;
+    let encoded = found.data.as_deref().and_then(|data| match (call.args.has("x"), call.args.has("b")) {
+        (true, _) => Some(hex_dump(data)),
+        (_, true) => Some(STANDARD.encode(data)),
+        _ => None,
+    });
+    call.out.data(encoded.as_ref().map(String::as_bytes).or(found.data.as_deref()))?;
     if call.args.has("s") {
         call.out.stat(&found.stat)?;
     }
@@ -96,7 +103,12 @@ pub(super) fn get(call: &mut CommandCall<'_>) -> CommandResult {
 
 pub(super) fn set(call: &mut CommandCall<'_>) -> CommandResult {
     let version = call.number("v", -1)?;
-    let data = Bytes::copy_from_slice(call.arg(1).as_bytes());
+    let data = if call.args.has("b") {
+        let invalid = |_| CommandError::Malformed("with -b, the data must be Base64".to_owned());
+        STANDARD_PAD_INDIFFERENT.decode(call.arg(1)).map_err(invalid)?.into()
+    } else {
+        Bytes::copy_from_slice(call.arg(1).as_bytes())
+    };
     let stat = call.client.set_data(call.arg(0), Some(data), version)?;
     if call.args.has("s") {
         call.out.stat(&stat)?;
@@ -226,4 +238,23 @@ fn parse_old_version(text: &str) -> Result<i32, CommandError> {
 
 fn child_path(path: &str, name: &str) -> String {
     format!("{}/{name}", path.trim_end_matches('/'))
+}
+
+/// Returns the table that zkCli prints for `get -x`.
+fn hex_dump(data: &[u8]) -> String {
+    if data.is_empty() {
+        return String::new();
+    }
+    let (hex, text) = ("-".repeat(49), "-".repeat(16));
+    let (rule, columns) = (
+        format!("+--------+{hex}+{text}+"),
+        (0..16).map(|column| format!("{column:>3x}")).collect::<String>(),
+    );
+    let rows = data.chunks(16).enumerate().map(|(row, bytes)| {
+        let digits: String = bytes.iter().map(|byte| format!(" {byte:02x}")).collect();
+        let text: String =
+            bytes.iter().map(|byte| if (32..127).contains(byte) { char::from(*byte) } else { '.' }).collect();
+        format!("|{:08x}|{digits:<48} |{text:<16}|\n", row * 16)
+    });
+    format!("         +{hex}+\n         |{columns} |\n{rule}\n{}{rule}", rows.collect::<String>())
 }
