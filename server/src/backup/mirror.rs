@@ -23,7 +23,7 @@ use super::replace::{ensure_no_data, replace_data};
 use crate::config::Directories;
 use crate::console::errln;
 use crate::run::{RunError, Setup, signals};
-use crate::shell::client::{Client, ClientSecurity, ConnectString};
+use crate::shell::client::{Client, ClientSecurity, ConnectString, KeeperCode};
 
 /// The timeout of the session that reads ZooKeeper's list of servers.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,6 +31,8 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The read timeout of the connection to the leader, which sends pings at least twice in each `tickTime`.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long to search until a leader has answered for the first time.
+const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long to wait before the next search for a leader.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a leader may take to end, after it has closed the connection.
@@ -48,6 +50,9 @@ pub struct MirrorOptions {
     /// The configuration file of the new server
     #[arg(value_name = "ZOO_CFG")]
     config: PathBuf,
+    /// The properties of zkCli, if ZooKeeper's clients need TLS or a log-in
+    #[arg(long, value_name = "FILE")]
+    client_configuration: Option<PathBuf>,
     #[command(flatten)]
     founding: FoundingFlags,
 }
@@ -64,7 +69,8 @@ pub fn mirror(options: &MirrorOptions) -> ExitCode {
     let create = |setup: &Setup, new: &Directories| {
         ensure_no_data(&setup.plan)?;
         let clock = SystemClock::new().map_err(|source| RunError::System { what: "clock", source })?;
-        let ensemble = ZooKeeper::find(&options.servers)?;
+        let security = options.client_configuration.as_deref().map(ClientSecurity::read).transpose()?;
+        let ensemble = ZooKeeper::find(&options.servers, &security.unwrap_or_default())?;
         let copy = ensemble.follow(&clock, &signal)?;
         let (findings, imported) = (copy.findings(), copy.finish(clock.now().wall)?);
         if imported.digest_matches == Some(false) {
@@ -90,13 +96,22 @@ struct ZooKeeper {
 
 impl ZooKeeper {
     /// Reads the ensemble's voters from the first of `servers` that answers.
-    fn find(servers: &ConnectString) -> Result<Self, MirrorError> {
+    fn find(servers: &ConnectString, security: &ClientSecurity) -> Result<Self, MirrorError> {
         for server in &servers.servers {
             let client = server.parse().ok().and_then(|one| {
-                Client::open(one, SESSION_TIMEOUT, false, ClientSecurity::default(), Arc::new(|_| {})).ok()
+                Client::open(one, SESSION_TIMEOUT, false, security.clone(), Arc::new(|_| {})).ok()
             });
-            let Some(config) = client.and_then(|client| client.configuration(false).ok()) else { continue };
-            return Self::parse(server, &String::from_utf8_lossy(&config.data.unwrap_or_default()));
+            match client.map(|client| client.configuration(false).map_err(|error| error.code())) {
+                Some(Ok(config)) => {
+                    return Self::parse(server, &String::from_utf8_lossy(&config.data.unwrap_or_default()));
+                }
+                Some(Err(Some(
+                    KeeperCode::LOGIN_REQUIRED | KeeperCode::AUTH_FAILED | KeeperCode::NO_AUTH,
+                ))) => {
+                    return Err(MirrorError::LoginRequired(server.clone()));
+                }
+                _ => {}
+            }
         }
         Err(MirrorError::Unreachable(servers.text.clone()))
     }
@@ -133,7 +148,7 @@ impl ZooKeeper {
     ) -> Result<ZooKeeperMirror, MirrorError> {
         let mut copy = None;
         let mut gaps = Gaps::new(clock.now().time);
-        let (mut last_error, mut lost) = (String::new(), None);
+        let (mut last_error, mut lost, began) = (String::new(), None, clock.now().time);
         loop {
             for (id, leader, stream) in self
                 .voters
@@ -175,6 +190,9 @@ impl ZooKeeper {
                         last_error = error.to_string();
                     }
                 }
+            }
+            if lost.is_none() && clock.now().time.since(began) > FIRST_ANSWER_TIMEOUT && !self.is_stopped() {
+                return Err(MirrorError::NoLeader);
             }
             // A leader that stops closes its quorum port before its election port.
             let stopping =

@@ -10,7 +10,8 @@ use thiserror::Error;
 pub enum MirrorError {
     /// None of the given ZooKeeper servers returned the ensemble's list of servers (`/zookeeper/config`).
     #[error(
-        "{0} does not answer as a ZooKeeper server; check the address, and whether the ensemble has a quorum"
+        "{0} does not answer as a ZooKeeper server; check the address, and whether the ensemble has a quorum. If its clients \
+         need TLS, add --client-configuration"
     )]
     Unreachable(String),
     /// The list of servers is missing or empty.
@@ -45,4 +46,15 @@ pub enum MirrorError {
          run quorate import for the one that is right"
     )]
     Differs,
+    /// ZooKeeper requires its clients to log in, or has refused the log-in.
+    #[error(
+        "{0} requires a log-in by SASL, or has refused it; name a file with a valid one with --client-configuration"
+    )]
+    LoginRequired(String),
+    /// No leader has answered at its port for other servers.
+    #[error(
+        "ZooKeeper's leader does not answer at its quorum port. If its servers use TLS (sslQuorum) or SASL with each other, stop \
+         ZooKeeper and run quorate import. Otherwise check that this machine reaches both ports of their `server.` lines"
+    )]
+    NoLeader,
 }

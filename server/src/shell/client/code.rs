@@ -21,6 +21,7 @@ impl KeeperCode {
     pub(crate) const AUTH_FAILED: Self = Self(-115);
     pub(crate) const NOT_READ_ONLY: Self = Self(-119);
     pub(crate) const NO_WATCHER: Self = Self(-121);
+    pub(crate) const LOGIN_REQUIRED: Self = Self(-124);
     pub(crate) const QUOTA_EXCEEDED: Self = Self(-125);
 
     /// Returns the name that ZooKeeper's own clients print after `KeeperErrorCode =`.
