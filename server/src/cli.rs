@@ -68,8 +68,9 @@ enum Command {
     /// Run a server that is configured by the variables of ZooKeeper's official image
     ///
     /// Writes zoo.cfg to $ZOO_CONF_DIR, unless another one is mounted there, and writes myid. With ZOO_MY_ID=hostname, the id is
-    /// that of the line in ZOO_SERVERS that has this machine's name.
-    Container(Logging),
+    /// that of the line in ZOO_SERVERS that has this machine's name. With QUORATE_PAUSED=true, it only waits, so that commands
+    /// such as `restore` can run in the container. All commands read the variables if they are given $ZOO_CONF_DIR/zoo.cfg.
+    Container(container::ContainerOptions),
     /// List everything that would keep a server from starting, or from importing ZooKeeper's data
     ///
     /// Reads the configuration, the Java properties and ZooKeeper's data, and tries the certificates with handshakes in memory.
@@ -122,9 +123,14 @@ enum Command {
     /// The backup is a point-in-time copy of all nodes, ACLs and sessions. Run this on a server's machine, as the OS
     /// user that runs the server. Only that user can read the file. For scheduled backups, set backup.dir in zoo.cfg.
     Backup(BackupOptions),
+    /// Move the data of a stopped server away, and keep it under another name
+    ///
+    /// The server can then be restored, or get the data from the others. It does not vote until it has. ZooKeeper's data stays where
+    /// it is.
+    MoveAway(ConfigFile),
     /// Restore a backup as the data of a new ensemble
     ///
-    /// Stop all servers, and move their data away. Then restore the same backup for one server or for all. The new ensemble
+    /// Stop all servers, and run `move-away` for each. Then restore the same backup for one server or for all. The new ensemble
     /// serves once a majority of its voters runs. Servers without data get it from the others.
     Restore(RestoreOptions),
     /// Start a new ensemble from the data of one server, after most of the others were lost
@@ -237,7 +243,7 @@ async fn dispatch(command: Command) -> ExitCode {
         Command::Server(Server { start, logging, detached }) => {
             run::main_with(&start.config_file.config, logging.log_format, detached, start.flags).await
         }
-        Command::Container(logging) => container::main(logging.log_format).await,
+        Command::Container(options) => container::main(&options).await,
         Command::Check(file) => check::main(&file.config).await,
         Command::Top(options) => top::main(&options),
         Command::Start(start) => process::start_with(&start.config_file.config, start.flags).await,
@@ -249,6 +255,7 @@ async fn dispatch(command: Command) -> ExitCode {
         Command::Remove(options) => members::remove(options).await,
         Command::Replace(options) => members::replace(options).await,
         Command::Backup(options) => backup::main(options).await,
+        Command::MoveAway(file) => backup::move_away(&file.config),
         Command::Restore(options) => backup::restore(&options),
         Command::Recover(options) => backup::recover(&options),
         Command::Skip(options) => skip::main(&options),

@@ -43,7 +43,12 @@ fn text(TopOptions { config, path }: &TopOptions) -> Result<String, Box<dyn Erro
     let cfg = Setup::load(config)?.cfg;
     let escaped: String =
         ZnodePath::parse(path)?.as_str().bytes().map(|byte| format!("%{byte:02X}")).collect();
-    let (largest, facts) = (ask(&cfg, &format!("/api/largest?path={escaped}"))?, ask(&cfg, "/api/facts")?);
+    let largest = match ask(&cfg, &format!("/api/sizes?path={escaped}"))? {
+        // The server still runs an earlier release.
+        Value::Null => ask(&cfg, &format!("/api/largest?path={escaped}"))?,
+        sizes => sizes,
+    };
+    let facts = ask(&cfg, "/api/facts")?;
     let cell = |row: &Value, name| {
         row.get(name)
             .filter(|value| !value.is_null())
@@ -53,6 +58,10 @@ fn text(TopOptions { config, path }: &TopOptions) -> Result<String, Box<dyn Erro
     let mut text = format!("{:>12}  subtree\n", "nodes");
     for row in rows(&largest, "subtrees") {
         writeln!(text, "{:>12}  {}", cell(&row, "nodes"), cell(&row, "path"))?;
+    }
+    writeln!(text, "\n{:>12}  subtree", "bytes")?;
+    for row in rows(&largest, "by_bytes") {
+        writeln!(text, "{:>12}  {}", cell(&row, "bytes"), cell(&row, "path"))?;
     }
     writeln!(
         text,
@@ -73,6 +82,7 @@ fn text(TopOptions { config, path }: &TopOptions) -> Result<String, Box<dyn Erro
 fn ask(cfg: &ZooCfg, path: &str) -> Result<Value, Box<dyn Error>> {
     match command::ask(cfg, &format!("GET {path}"), &[])? {
         (200, body) => Ok(serde_json::from_reader(body.take(MAX_STORE_LEN))?),
+        (404, _) if path.starts_with("/api/sizes") => Ok(Value::Null),
         (_, body) => {
             let text = command::text(body)?;
             let answer: Value = serde_json::from_str(&text).unwrap_or_default();

@@ -23,7 +23,7 @@ impl fmt::Display for MissingVoters {
             return f.write_str(
                 "no server can be elected, because each has no data or may have lost some. If the ensemble is new, format the \
                  directory of each server: with `FileStorage::format`, or for the program `quorate` by creating a file \
-                 `initialize` in dataDir. If there was data, restore it. If the servers were started without a vote, restart them with one",
+                 `initialize` in dataDir, or with db.autocreate=true for one start. If there was data, restore it. If the servers were started without a vote, restart them with one",
             );
         }
         f.write_str("there is no leader")?;

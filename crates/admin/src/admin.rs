@@ -5,7 +5,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate::node::{Monitor, Node, NodeConnector, NodeStopped};
 use quorate::peer::{Detail, EnsembleProblem, Input, Output, Status};
-use quorate::{Now, Time};
+use quorate::{Now, Time, Zxid};
 use tokio::time::timeout;
 
 use crate::browser::{BrowseError, Browser};
@@ -161,6 +161,10 @@ fn reason(status: &Status, problems: &[EnsembleProblem]) -> String {
     match (problems.first(), &status.missing, status.leader) {
         _ if status.serving => "this replica waits until it votes, or all voters serve".to_owned(),
         (Some(problem), ..) => problem.to_string(),
+        (.., None) if status.members.member(status.server).is_none() && status.logged > Zxid::ZERO => {
+            "this server is not a member; if it was removed, stop it, add it again, or move its data away"
+                .to_owned()
+        }
         (_, Some(missing), _) => missing.to_string(),
         (.., Some(leader)) if leader == status.server => {
             "this server was elected, and synchronises the others".to_owned()

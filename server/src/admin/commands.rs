@@ -22,6 +22,7 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
     ("dirs", &[], "the sizes of the directories, in bytes"),
     ("dump", &[], "the sessions and their ephemeral nodes"),
     ("environment", &["env", "envi"], "the program, the operating system and the machine"),
+    ("get_trace_mask", &["gtmk"], "always 0, because RUST_LOG decides what is logged"),
     ("hash", &[], "the digest of the state, which is the same on all servers at the same zxid"),
     (
         "initial_configuration",
@@ -33,9 +34,14 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
     ("leader", &["lead"], "the leader"),
     ("monitor", &["mntr"], "all metrics"),
     ("observers", &["obsr"], "the observers of this leader"),
-    ("ruok", &[], "an empty reply, which shows that the server is running"),
+    ("ruok", &[], "an empty reply, which shows that the server serves clients"),
     ("server_stats", &["srvr"], "the statistics of this server"),
     ("stats", &["stat"], "the statistics of this server and its connections"),
+    (
+        "system_properties",
+        &["sysp"],
+        "the environment, and the settings as Java properties, without their secrets",
+    ),
     ("voting_view", &[], "the servers that vote"),
     ("watches", &["wchc"], "the watched paths of each session"),
     ("watches_by_path", &["wchp"], "the sessions that watch each path"),
@@ -79,16 +85,19 @@ async fn run(State(admin): State<Arc<Admin>>, Path(requested): Path<String>) -> 
     let always_available = [
         "configuration",
         "environment",
+        "get_trace_mask",
         "initial_configuration",
         "is_read_only",
         "last_snapshot",
-        "ruok",
+        "system_properties",
         "zabstate",
         "dirs",
     ];
     if !facts.status.serving && !facts.status.read_only && !always_available.contains(name) {
         let error = "This ZooKeeper instance is not currently serving requests".to_owned();
-        return response(name, StatusCode::SERVICE_UNAVAILABLE, Err(error));
+        // As in ZooKeeper, `ruok` has the error only in its body. Liveness probes use its status, and readiness probes its body.
+        let status = if *name == "ruok" { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+        return response(name, status, Err(error));
     }
     response(name, StatusCode::OK, Ok(fields(&admin, &facts, name)))
 }
@@ -115,7 +124,8 @@ fn fields(admin: &Admin, facts: &Facts, name: &str) -> Map<String, Value> {
             json!({"datadir_size": disk::size(snapshots), "logdir_size": disk::size(log)})
         }
         "dump" => dump(facts),
-        "environment" => environment(),
+        "environment" => Value::Object(environment()),
+        "get_trace_mask" => json!({"tracemask": 0}),
         "hash" => json!({"digests": [{
             "zxid": status.applied.as_u64(), "digest": status.digest, "digestVersion": 1,
         }]}),
@@ -149,6 +159,11 @@ fn fields(admin: &Admin, facts: &Facts, name: &str) -> Map<String, Value> {
                 stats.extend(lists);
             }
             stats
+        }
+        "system_properties" => {
+            let settings = admin.additions.text.lines().filter_map(|line| line.split_once('='));
+            let property = |(key, value)| (format!("zookeeper.{key}"), json!(value));
+            Value::Object(settings.map(property).chain(environment()).collect())
         }
         "voting_view" => voting_view(&status.members),
         "watches" => {
@@ -257,7 +272,7 @@ fn dump(facts: &Facts) -> Value {
     json!({"timeout_to_session_ids": by_timeout, "session_id_to_ephemeral_paths": ephemerals})
 }
 
-fn environment() -> Value {
+fn environment() -> Map<String, Value> {
     let mut fields = Map::new();
     for (name, value) in [
         ("quorate.version", VERSION.to_owned()),
@@ -272,7 +287,7 @@ fn environment() -> Value {
             .into_iter()
             .map(|(name, value)| (name.to_owned(), json!(value))),
     );
-    Value::Object(fields)
+    fields
 }
 
 fn leader(facts: &Facts) -> Value {

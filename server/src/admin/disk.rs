@@ -9,6 +9,14 @@ pub(crate) fn size(dir: &Path) -> u64 {
     files.filter(fs::Metadata::is_file).map(|file| file.len()).sum()
 }
 
+/// Returns how many bytes this process has read, or `None` if the system does not report it.
+pub(crate) fn bytes_read() -> Option<u64> {
+    fs::read_to_string("/proc/self/io")
+        .ok()?
+        .lines()
+        .find_map(|line| line.strip_prefix("rchar: ")?.parse().ok())
+}
+
 /// Returns how many bytes the server may still write to the disk of a directory.
 pub(super) fn free(dir: &Path) -> Option<u64> {
     rustix::fs::statvfs(dir).ok().map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))

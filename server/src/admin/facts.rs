@@ -20,6 +20,7 @@ pub(super) struct Facts {
     /// Two times in seconds since 1970, or 0.
     pub(super) certificate_expiry: i64,
     pub(super) last_backup: i64,
+    pub(super) backup_failures: u32,
     /// The free bytes on the fuller one of the two disks.
     pub(super) free_disk: u64,
 }
@@ -54,10 +55,20 @@ impl Facts {
         };
         let members_differ = common.status.members.differs_from(&admin.plan.node.peer.ensemble);
         let [certificate_expiry, last_backup] =
-            [&admin.certificate_expiry, &admin.last_backup].map(|time| time.load(Ordering::Relaxed));
+            [&*admin.certificate_expiry, &admin.backups.last].map(|time| time.load(Ordering::Relaxed));
+        let backup_failures = admin.backups.failures.load(Ordering::Relaxed);
         let free_disk = admin.directories.iter().filter_map(|dir| disk::free(dir)).min().unwrap_or(0);
         let standalone = admin.cfg.standalone;
-        Ok(Self { common, report, standalone, members_differ, certificate_expiry, last_backup, free_disk })
+        Ok(Self {
+            common,
+            report,
+            standalone,
+            members_differ,
+            certificate_expiry,
+            last_backup,
+            backup_failures,
+            free_disk,
+        })
     }
 
     /// Returns ZooKeeper's name for the server's current mode.

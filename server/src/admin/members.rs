@@ -5,17 +5,16 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use quorate::client::{Client, ClientError, ClientOptions};
-use quorate::node::entropy;
+use quorate::client::ClientError;
 use quorate::peer::{Ensemble, MemberChange};
-use quorate::types::{ErrorCode, Identity};
+use quorate::types::ErrorCode;
 
 use super::Admin;
 use quorate_admin::parts::metrics::lag;
 
 /// How long an HTTP request waits for a membership change to complete. After this timeout, the subcommand (such as `quorate
 /// join`) retries.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How the `Authorization` header of a subcommand begins.
 const KEY_SCHEME: &[u8] = b"Bearer ";
@@ -93,7 +92,7 @@ pub(super) async fn change(
         Ok(members) if members == *status.members => return members.to_string().into_response(),
         Ok(_) => return unavailable("this server is not a member; run the command on a member"),
     }
-    match as_superuser(&admin, change).await {
+    match admin.change_members(change).await {
         Ok(members) => members.to_string().into_response(),
         Err(ClientError::TimedOut)
             if admin.node.status().await.is_ok_and(|status| status.leader.is_none()) =>
@@ -126,14 +125,6 @@ fn describe(code: ErrorCode) -> String {
         }
         _ => code.to_string(),
     }
-}
-
-async fn as_superuser(admin: &Admin, change: MemberChange) -> Result<Ensemble, ClientError> {
-    let seed = entropy().map_err(|_| ClientError::Stopped)?;
-    let options = ClientOptions { identities: vec![Identity::new("super", "")], ..ClientOptions::new(seed) };
-    let (client, driver) = Client::new([&admin.node], Arc::clone(&admin.clock), options)?;
-    tokio::spawn(driver);
-    client.with_timeout(ANSWER_TIMEOUT).change_members(change).await
 }
 
 fn unavailable(reason: &str) -> Response {

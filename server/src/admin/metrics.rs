@@ -44,13 +44,18 @@ pub(super) fn collect(facts: &Facts) -> Vec<Metric> {
         ),
         gauge(
             "certificate_expiry",
-            "When the first certificate of this server expires, in seconds since 1970; 0 without any",
+            "When the first certificate of this server or of its authorities expires, in seconds since 1970; 0 without any",
             facts.certificate_expiry as f64,
         ),
         gauge(
             "last_backup",
             "When this server saved its last scheduled backup, in seconds since 1970; 0 without any",
             facts.last_backup as f64,
+        ),
+        gauge(
+            "backup_failures",
+            "Scheduled backups that have failed since the last one that was saved",
+            f64::from(facts.backup_failures),
         ),
     ];
     all.extend(file_metrics());

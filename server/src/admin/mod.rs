@@ -35,6 +35,7 @@ mod members;
 mod metrics;
 mod other_servers;
 pub(crate) mod settings;
+mod sizes;
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -48,7 +49,10 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
-use quorate::node::{Clock, Node};
+use quorate::Identity;
+use quorate::client::{Client, ClientError, ClientOptions};
+use quorate::node::{Clock, Node, entropy};
+use quorate::peer::{Ensemble, MemberChange};
 use quorate_zookeeper::{ClientTls, Service};
 use tokio::net::TcpListener;
 use tokio::time::sleep;
@@ -56,6 +60,7 @@ use tokio::time::sleep;
 use self::guard::{AdminListener, Caller};
 use self::key::Key;
 use self::other_servers::OtherServers;
+use crate::backup::ScheduleState;
 use crate::config::{Additions, ServerPlan, ZooCfg};
 use crate::observe::{Counters, History};
 use crate::run::Setup;
@@ -75,9 +80,9 @@ pub struct Admin {
     key: Option<Key>,
     additions: Additions,
     tls: Option<Arc<ClientTls>>,
-    /// Two times in seconds since 1970, or 0.
+    /// In seconds since 1970, or 0.
     pub(crate) certificate_expiry: Arc<AtomicI64>,
-    pub(crate) last_backup: Arc<AtomicI64>,
+    pub(crate) backups: Arc<ScheduleState>,
 }
 
 impl Admin {
@@ -119,7 +124,7 @@ impl Admin {
             additions,
             tls,
             certificate_expiry: Arc::default(),
-            last_backup: Arc::default(),
+            backups: Arc::default(),
         })
     }
 
@@ -139,11 +144,27 @@ impl Admin {
         self.key.as_ref().is_some_and(|key| key.matches_header(authorization.unwrap_or_default()))
     }
 
+    /// Opens a session that passes every ACL.
+    fn superuser(&self) -> Result<Client, ClientError> {
+        let seed = entropy().map_err(|_| ClientError::Stopped)?;
+        let options =
+            ClientOptions { identities: vec![Identity::new("super", "")], ..ClientOptions::new(seed) };
+        let (client, driver) = Client::new([&self.node], Arc::clone(&self.clock), options)?;
+        tokio::spawn(driver);
+        Ok(client)
+    }
+
+    /// Changes the members as the superuser. Times out if that takes long.
+    pub(crate) async fn change_members(&self, change: MemberChange) -> Result<Ensemble, ClientError> {
+        self.superuser()?.with_timeout(members::ANSWER_TIMEOUT).change_members(change).await
+    }
+
     /// Returns all routes.
     pub fn router(self: &Arc<Self>) -> Router {
         Router::new()
             .merge(api::router())
             .merge(commands::router())
+            .route("/api/sizes", get(sizes::show))
             .route("/backup", get(backup::send))
             .route("/members", get(members::show).post(members::change))
             .route("/metrics", get(metrics::show))

@@ -8,6 +8,7 @@ use quorate_zookeeper::files::{self, Findings, Imported};
 
 use super::new_data::{FoundingFlags, report};
 use super::replace::{ensure_no_data, replace_data, show_progress};
+use crate::admin::disk;
 use crate::config::{Additions, Directories, JAAS, ZooCfg};
 use crate::console::errln;
 use crate::run::{RunError, Setup, file_system, hold_client_ports};
@@ -47,8 +48,15 @@ pub async fn import(options: &ImportOptions) -> ExitCode {
     };
     let create = |setup: &Setup, new: &Directories| {
         ensure_no_data(&setup.plan)?;
-        let _progress = show_progress("importing", new);
-        write(read(options, &setup.plan.directories)?, setup, new, &options.founding)
+        let (data, log) = sources(options, &setup.plan.directories);
+        let total = [data]
+            .into_iter()
+            .chain(log)
+            .map(|dir| disk::size(dir) + disk::size(&dir.join("version-2")))
+            .sum();
+        let _progress = show_progress("importing", total, new);
+        let imported = read_directory(data, log, options.log.is_some(), options.accept_difference)?;
+        write(imported, setup, new, &options.founding)
     };
     report(replace_data(&options.config, create))
 }
@@ -87,13 +95,13 @@ pub(super) fn write(
     Ok(text)
 }
 
-fn read(options: &ImportOptions, own: &Directories) -> Result<(Imported, Findings), RunError> {
+/// Returns ZooKeeper's `dataDir` and `dataLogDir`.
+fn sources<'a>(options: &'a ImportOptions, own: &'a Directories) -> (&'a Path, Option<&'a Path>) {
     let own_log = own.log.as_deref().and_then(Path::parent);
-    let (data, log) = match &options.from {
-        Some(from) => (&**from, options.log.as_deref()),
-        None => (&*own.data, options.log.as_deref().or(own_log)),
-    };
-    read_directory(data, log, options.log.is_some(), options.accept_difference)
+    match &options.from {
+        Some(from) => (from, options.log.as_deref()),
+        None => (&own.data, options.log.as_deref().or(own_log)),
+    }
 }
 
 /// Reads the directories of a ZooKeeper server. `is_named` is whether the operator has named `log` for this import.

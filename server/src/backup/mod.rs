@@ -16,9 +16,10 @@ pub use command::{BackupOptions, main};
 pub use import::{ImportOptions, import};
 pub use mirror::{MirrorOptions, mirror};
 pub use mirror_error::MirrorError;
+pub(crate) use new_data::move_away;
 pub use new_data::{RecoverOptions, RestoreOptions, recover, restore};
-pub(crate) use replace::ensure_not_interrupted;
-pub(crate) use schedule::run_schedule;
+pub(crate) use replace::{ensure_not_interrupted, finish_interrupted, move_away_removed};
+pub(crate) use schedule::{ScheduleState, run_schedule};
 
 use jiff::Timestamp;
 use quorate::backup::BackupFacts;

@@ -1,5 +1,8 @@
-//! `quorate restore` and `quorate recover`, and what all commands share that give a server new data.
+//! `quorate restore`, `recover` and `move-away`, and what all commands share that give a server new data.
 
+use std::fs;
+use std::io::{self, IsTerminal as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -7,7 +10,7 @@ use quorate::backup::{self, FoundingOptions, Survivor};
 use quorate::{Epoch, ServerId};
 
 use super::describe;
-use super::replace::{ensure_no_data, ensure_not_interrupted, replace_data, show_progress};
+use super::replace::{ensure_no_data, ensure_not_interrupted, move_data_away, replace_data, show_progress};
 use crate::config::{Directories, ServerPlan};
 use crate::console::{errln, out};
 use crate::run::{RunError, Setup, file_system};
@@ -37,7 +40,7 @@ pub struct RestoreOptions {
     /// The configuration file of the new server
     #[arg(value_name = "ZOO_CFG")]
     config: PathBuf,
-    /// The backup
+    /// The backup, or - for standard input
     file: PathBuf,
     #[command(flatten)]
     founding: FoundingFlags,
@@ -63,11 +66,45 @@ pub struct RecoverOptions {
 pub fn restore(options: &RestoreOptions) -> ExitCode {
     let create = |Setup { plan, .. }: &Setup, new: &Directories| {
         ensure_no_data(plan)?;
-        let (founding, _progress) = (options.founding.options(plan), show_progress("restoring", new));
-        let facts = backup::restore_with(&options.file, file_system(new)?, &plan.storage, &founding)?;
+        let received = (options.file == Path::new("-")).then(|| Received::read(&new.data)).transpose()?;
+        let file = received.as_ref().map_or(&options.file, |received| &received.0);
+        // The file is read twice: it is checked first.
+        let _progress = show_progress("restoring", 2 * fs::metadata(file).map_or(0, |file| file.len()), new);
+        let facts =
+            backup::restore_with(file, file_system(new)?, &plan.storage, &options.founding.options(plan))?;
         Ok(format!("Restored {}.\n", describe(&facts)))
     };
     report(replace_data(&options.config, create))
+}
+
+/// A copy of standard input, which is deleted when this is dropped.
+struct Received(PathBuf);
+
+impl Received {
+    fn read(dir: &Path) -> Result<Self, RunError> {
+        if io::stdin().is_terminal() {
+            let cause = "standard input is a terminal; name a file, or use a pipe".to_owned();
+            return Err(RunError::Unusable { file: "-".into(), cause });
+        }
+        let received = Self(dir.join("quorate.received"));
+        // An interrupted command may have left the file behind.
+        drop(fs::remove_file(&received.0));
+        let file = fs::File::options().write(true).create_new(true).mode(0o600).open(&received.0);
+        let copied = file.and_then(|mut file| io::copy(&mut io::stdin().lock(), &mut file));
+        copied.map_err(|source| RunError::DataDirectory { dir: dir.to_owned(), source })?;
+        Ok(received)
+    }
+}
+
+impl Drop for Received {
+    fn drop(&mut self) {
+        drop(fs::remove_file(&self.0));
+    }
+}
+
+/// Moves the data of a stopped server away.
+pub(crate) fn move_away(config: &Path) -> ExitCode {
+    report(Setup::load(config).and_then(|setup| move_data_away(&setup.plan.directories)))
 }
 
 /// Creates a new ensemble from the data of a stopped server. Without `--accept-loss`, only describes the data, and

@@ -1,5 +1,6 @@
 //! Replaces the data directories of a stopped server, and keeps the old ones.
 
+use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -7,17 +8,18 @@ use jiff::Timestamp;
 use quorate::storage::fs::{FileSystem as _, OsFileSystem};
 
 use crate::admin::disk;
-use crate::config::{Directories, ServerPlan};
+use crate::config::{Directories, HAD_DATA, ServerPlan};
 use crate::console::{megabytes, progress};
-use crate::run::{PidFile, RunError, Setup};
+use crate::run::{PidFile, RunError, Setup, pid_file_path, write_had_data};
 
 /// The file in `dataDir` that exists while [`replace_data`] renames directories.
 const RENAMING: &str = "quorate.renaming";
 
 /// What an operator does after the data of one server of an ensemble was replaced.
-const NEXT_STEPS: &str = "The new ensemble serves once a majority of its voters runs. Stop the other servers, and move their old data \
-                          away. Set db.autocreate=false on those without data, or they may found an empty ensemble. Then \
-                          start all: they get the data from this server.\n";
+const NEXT_STEPS: &str = "The new ensemble serves once a majority of its voters runs. Stop the other servers. Run `quorate move-away` \
+                          on those that have older data of quorate; ZooKeeper's data stays, as the way back. Set db.autocreate=false on \
+                          those that never had data, or they may found an empty ensemble. Then start all: they get the data from \
+                          this server.\n";
 
 /// Replaces the data of a stopped server. `create` writes the new data to directories beside the current ones. Then the
 /// new directories are renamed to take the place of the current ones. The old data is kept. Returns a message for the
@@ -29,7 +31,7 @@ pub(super) fn replace_data(
     let setup = Setup::load(config)?;
     let plan = &setup.plan;
     let current = &plan.directories;
-    let _pid = PidFile::hold(&current.data)?;
+    let _pid = hold(current)?;
     ensure_not_interrupted(current)?;
     let new = with_suffix(current, "new");
     // An interrupted attempt may have left the marker and the directories behind.
@@ -37,19 +39,10 @@ pub(super) fn replace_data(
     remove(&new)?;
     // If the disk is full, the unfinished directories would keep it so. The first error is the one to report.
     let mut text = create(&setup, &new).inspect_err(|_| drop(remove(&new)))?;
+    each(&new).try_for_each(|dir| give_to_owner(&dir))?;
     let old = unused_name(current);
     set_renaming(&current.data, true)?;
-    for ((current, old), new) in each(current).zip(each(&old)).zip(each(&new)) {
-        let exchange = || {
-            if current.exists() {
-                fs::rename(&current, old)?;
-            }
-            fs::rename(new, &current)?;
-            current.parent().map_or(Ok(()), |parent| OsFileSystem::new(parent)?.sync_dir())
-        };
-        exchange().map_err(|source| RunError::DataDirectory { dir: current.clone(), source })?;
-    }
-    set_renaming(&current.data, false)?;
+    exchange(current, &old, &new)?;
     if each(&old).any(|dir| has_data(&dir)) {
         for dir in each(&old).filter(|dir| dir.exists()) {
             text += &format!("The old data is in {}. It was not changed.\n", dir.display());
@@ -63,10 +56,98 @@ pub(super) fn replace_data(
     Ok(text)
 }
 
-/// Shows on a terminal how much was written to `new`, until it is dropped.
-pub(super) fn show_progress(what: &'static str, new: &Directories) -> impl Sized + use<> {
-    let dirs: Vec<_> = each(new).collect();
-    progress(what, move |_| format!("{} written", megabytes(dirs.iter().map(|dir| disk::size(dir)).sum())))
+/// Renames each directory of `current` to its name in `old`, and that of `new` to its place. Leaves out those that are in place.
+fn exchange(current: &Directories, old: &Directories, new: &Directories) -> Result<(), RunError> {
+    for ((current, old), new) in each(current).zip(each(old)).zip(each(new)).filter(|(_, new)| new.exists()) {
+        rename(&current, &old)?;
+        rename(&new, &current)?;
+    }
+    set_renaming(&current.data, false)
+}
+
+/// Renames a directory durably, if it exists.
+fn rename(from: &Path, to: &Path) -> Result<(), RunError> {
+    if !from.exists() {
+        return Ok(());
+    }
+    let renamed = fs::rename(from, to)
+        .and_then(|()| to.parent().map_or(Ok(()), |parent| OsFileSystem::new(parent)?.sync_dir()));
+    renamed.map_err(|source| RunError::DataDirectory { dir: from.to_owned(), source })
+}
+
+/// Completes the renames of an interrupted command, if there was one.
+pub(crate) fn finish_interrupted(current: &Directories) -> Result<(), RunError> {
+    if ensure_not_interrupted(current).is_ok() {
+        return Ok(());
+    }
+    let _pid = hold(current)?;
+    tracing::warn!("completing a command that was interrupted while it replaced this server's data");
+    exchange(current, &unused_name(current), &with_suffix(current, "new"))
+}
+
+/// Moves the data of a stopped server away. Returns a message for the operator.
+pub(super) fn move_data_away(current: &Directories) -> Result<String, RunError> {
+    finish_interrupted(current)?;
+    let _pid = hold(current)?;
+    if !each(current).any(|dir| has_data(&dir)) {
+        return Ok("This server has no data of quorate. Nothing was changed.\n".to_owned());
+    }
+    let old = unused_name(current);
+    move_to(current, &old)?;
+    let moved = each(&old).filter(|dir| dir.exists());
+    Ok(moved.map(|dir| format!("The data is now in {}.\n", dir.display())).collect())
+}
+
+/// Moves the data of a removed server away, in place of that of an earlier removal. Returns the new name.
+pub(crate) fn move_away_removed(current: &Directories) -> Result<PathBuf, RunError> {
+    let (_pid, old) = (hold(current)?, with_suffix(current, "removed"));
+    remove(&old)?;
+    move_to(current, &old)?;
+    Ok(old.snapshots)
+}
+
+fn move_to(current: &Directories, old: &Directories) -> Result<(), RunError> {
+    // Without the marker, the server would take itself for a new one, and vote.
+    write_had_data(&current.data);
+    give_to_owner(&current.data.join(HAD_DATA))?;
+    each(current).zip(each(old)).try_for_each(|(current, old)| rename(&current, &old))
+}
+
+/// Locks the data directory.
+fn hold(directories: &Directories) -> Result<PidFile, RunError> {
+    let pid = PidFile::hold(&directories.data)?;
+    give_to_owner(&pid_file_path(&directories.data))?;
+    Ok(pid)
+}
+
+/// If root runs this command, gives a file, or a directory with its files, to the owner of the directory that it is in. The
+/// server could not open them otherwise.
+fn give_to_owner(path: &Path) -> Result<(), RunError> {
+    let owner = path.parent().and_then(|parent| fs::metadata(parent).ok()).filter(|owner| owner.uid() != 0);
+    let Some(owner) = owner.filter(|_| rustix::process::geteuid().is_root()) else { return Ok(()) };
+    let give = || {
+        if fs::symlink_metadata(path)?.is_dir() {
+            fs::read_dir(path)?
+                .try_for_each(|file| lchown(file?.path(), Some(owner.uid()), Some(owner.gid())))?;
+        }
+        lchown(path, Some(owner.uid()), Some(owner.gid()))
+    };
+    give().map_err(|source| RunError::DataDirectory { dir: path.to_owned(), source })
+}
+
+/// Shows on a terminal how much was read of at most `total` bytes, and how much was written to `new`, until it is dropped.
+pub(super) fn show_progress(what: &'static str, total: u64, new: &Directories) -> impl Sized + use<> {
+    let (dirs, before): (Vec<_>, _) = (each(new).collect(), disk::bytes_read());
+    progress(what, move |_| {
+        let written = megabytes(dirs.iter().map(|dir| disk::size(dir)).sum());
+        match disk::bytes_read()
+            .zip(before)
+            .map(|(now, before)| megabytes(now.saturating_sub(before).min(total)))
+        {
+            Some(read) => format!("{read} of at most {} read, and {written} written", megabytes(total)),
+            None => format!("{written} written"),
+        }
+    })
 }
 
 /// Fails if the server has data.

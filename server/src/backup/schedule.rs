@@ -1,7 +1,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -20,17 +20,30 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// The format of the time in the name of a backup.
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 
+/// How the scheduled backups of a server fare.
+#[derive(Debug, Default)]
+pub(crate) struct ScheduleState {
+    /// The time of the newest backup in seconds since 1970, or 0.
+    pub(crate) last: AtomicI64,
+    /// How many attempts have failed since the last one that succeeded.
+    pub(crate) failures: AtomicU32,
+}
+
 /// Saves backups on a schedule, and removes old ones. Returns when the server has stopped.
 ///
-/// The age of the newest file decides when the next backup is due, so a restart does not shift the schedule. Keeps its time in `last`.
-pub(crate) async fn run_schedule(node: Node, settings: BackupSettings, last: Arc<AtomicI64>) {
+/// The age of the newest file decides when the next backup is due, so a restart does not shift the schedule.
+pub(crate) async fn run_schedule(node: Node, settings: BackupSettings, state: Arc<ScheduleState>) {
     let files = BackupFiles::new(&settings.dir, node.server().number());
     while node.until(|status| status.serving).await.is_ok() {
         let pause = match save_if_due(&node, &settings, &files).await {
-            Ok(pause) => pause,
+            Ok(pause) => {
+                state.failures.store(0, Ordering::Relaxed);
+                pause
+            }
             // A new leader may begin another epoch just after it has begun to serve.
             Err(BackupError::NotServing) => Duration::from_secs(1),
             Err(error) => {
+                state.failures.fetch_add(1, Ordering::Relaxed);
                 let minutes = RETRY_INTERVAL.as_secs() / 60;
                 tracing::error!(
                     "the scheduled backup has failed: {error}; trying again in {minutes} minutes"
@@ -39,7 +52,7 @@ pub(crate) async fn run_schedule(node: Node, settings: BackupSettings, last: Arc
             }
         };
         let newest = files.list("backup", Timestamp::now()).pop();
-        last.store(newest.map_or(0, |(time, _)| time.as_second()), Ordering::Relaxed);
+        state.last.store(newest.map_or(0, |(time, _)| time.as_second()), Ordering::Relaxed);
         sleep(pause).await;
     }
 }

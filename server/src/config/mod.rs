@@ -10,6 +10,7 @@ pub(crate) mod auth_to_local;
 mod client;
 mod ensemble;
 mod flags;
+pub(crate) mod image;
 pub(crate) mod jaas;
 pub(crate) mod java;
 mod keys;

@@ -63,7 +63,7 @@ pub enum RunError {
     #[error(
         "there is no data in {dir}, but this server had data before, or db.autocreate is false: check whether its disk is mounted. If \
          dataDir has the data of ZooKeeper (version-2), run quorate import. To start with an empty database, create a file named \
-         initialize in dataDir; it applies to one start. Nothing was changed"
+         initialize in dataDir, which applies to one start, or write db.autocreate=true for one start. Nothing was changed"
     )]
     DataMissing {
         /// The directory.
@@ -74,7 +74,7 @@ pub enum RunError {
     Storage(#[from] StorageError),
     /// The server already has data, which the command refuses to overwrite. Nothing was changed.
     #[error(
-        "{dir} contains the data of a server; move this directory away, then run the command again. Nothing was changed"
+        "{dir} contains the data of a server; move it away with `quorate move-away`, then run the command again. Nothing was changed"
     )]
     DataExists {
         /// The directory.

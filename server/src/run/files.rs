@@ -90,7 +90,7 @@ fn remove_initialize(data_dir: &Path, is_new: bool) -> Result<(), RunError> {
 
 /// Writes the marker file `HAD_DATA`. The marker matters only if the data is lost later, so a failure does not keep the server
 /// from starting.
-fn write_had_data(data_dir: &Path) {
+pub(crate) fn write_had_data(data_dir: &Path) {
     let file = data_dir.join(HAD_DATA);
     let text = "This server has had data. If the data is lost, the server does not vote until it has received the data from other \
                 servers. To start a new, empty ensemble instead, create a file named initialize beside this one, on every server.\n";

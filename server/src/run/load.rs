@@ -7,7 +7,7 @@ use quorate::node::entropy;
 use super::RunError;
 use crate::config::java::{JavaFlags, Surroundings};
 use crate::config::{
-    Additions, DataDirState, HAD_DATA, InvalidConfig, Parsed, Properties, ServerPlan, Warning, ZooCfg,
+    Additions, DataDirState, HAD_DATA, InvalidConfig, Parsed, Properties, ServerPlan, Warning, ZooCfg, image,
 };
 use crate::input::{self, MAX_CONFIG_LEN, MAX_VALUE_LEN};
 
@@ -66,8 +66,12 @@ impl Setup {
         let real = |dir: &Path| fs::canonicalize(dir).ok();
         cfg.data_log_dir.take_if(|log| real(log).is_some_and(|log| Some(log) == real(&cfg.data_dir)));
         let has_zookeeper_data = has_zookeeper_data(&cfg);
+        let my_id = match read_if_exists(&cfg.data_dir.join("myid"), MAX_VALUE_LEN)? {
+            None if is_of_image(Path::new(&*cfg.file)) => Some(id_from_variables(&cfg, None)?),
+            stored => stored,
+        };
         let data_dir = DataDirState {
-            my_id: read_if_exists(&cfg.data_dir.join("myid"), MAX_VALUE_LEN)?,
+            my_id,
             initialize: cfg.data_dir.join("initialize").exists(),
             had_data: cfg.data_dir.join(HAD_DATA).exists() || has_zookeeper_data,
         };
@@ -114,6 +118,26 @@ impl Surroundings for ThisMachine {
     }
 }
 
+/// Returns a variable of the image, unless it is empty.
+pub(crate) fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
+}
+
+/// Returns whether the image's variables stand for this configuration and its `myid`, until `quorate container` has written them.
+fn is_of_image(file: &Path) -> bool {
+    variable("ZOO_CONF_DIR").is_some_and(|dir| Path::new(&dir).join("zoo.cfg") == file)
+}
+
+/// Returns the id that `ZOO_MY_ID` and the text of `myid` give together.
+pub(crate) fn id_from_variables(cfg: &ZooCfg, stored: Option<&str>) -> Result<String, InvalidConfig> {
+    image::server_id(
+        cfg,
+        variable("ZOO_MY_ID"),
+        stored,
+        &rustix::system::uname().nodename().to_string_lossy(),
+    )
+}
+
 /// Returns whether ZooKeeper has written anything. A directory that cannot be read may have data.
 pub(crate) fn has_zookeeper_data(cfg: &ZooCfg) -> bool {
     cfg.data_log_dir.iter().chain([&cfg.data_dir]).any(|dir| match fs::read_dir(dir.join(ZOOKEEPER_DATA)) {
@@ -123,7 +147,11 @@ pub(crate) fn has_zookeeper_data(cfg: &ZooCfg) -> bool {
 }
 
 fn read_files(file: &Path) -> Result<(Properties, Option<Properties>), RunError> {
-    let properties = read_properties(file)?;
+    let properties = if is_of_image(file) && !file.exists() {
+        Properties::parse(&file.display().to_string(), &image::configuration(variable))
+    } else {
+        read_properties(file)?
+    };
     let dynamic = ZooCfg::dynamic_file(&properties).map(|file| read_properties(&file)).transpose()?;
     Ok((properties, dynamic))
 }

@@ -30,13 +30,15 @@ use crate::console::errln;
 pub(crate) use certificates::expiry_warning;
 pub(crate) use clients::hold_client_ports;
 pub use error::RunError;
-pub(crate) use files::file_system;
+pub(crate) use files::{file_system, write_had_data};
 pub use load::{LoadedConfig, load};
-pub(crate) use load::{Setup, has_zookeeper_data, java_flags, parse, read_properties};
+pub(crate) use load::{
+    Setup, has_zookeeper_data, id_from_variables, java_flags, parse, read_properties, variable,
+};
 pub use logging::LogFormat;
 pub(crate) use peers::security as peer_security;
-pub(crate) use pid_file::pid_file_contains;
 pub use pid_file::{Holder, PidFile, find_holder};
+pub(crate) use pid_file::{path as pid_file_path, pid_file_contains};
 pub(crate) use quorum_thread::EVENT_INTERVAL;
 pub use server::RunningServer;
 
@@ -57,19 +59,36 @@ pub(crate) struct StartFlags {
 }
 
 pub(crate) async fn main_with(file: &Path, format: LogFormat, detached: bool, flags: StartFlags) -> ExitCode {
-    logging::start(format);
+    prepare_process(format);
     if detached {
         signals::leave_terminal();
     }
+    exit_code(serve(file, flags, detached).await)
+}
+
+/// Starts the log, and raises the limits of the process.
+pub(crate) fn prepare_process(format: LogFormat) {
+    logging::start(format);
     limits::raise();
-    match serve(file, flags, detached).await {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => {
-            // The log may be JSON, or go elsewhere, so print the reason as plain text too.
-            tracing::error!("{failure}");
-            errln!("quorate: {failure}");
-            failure.exit_code()
-        }
+}
+
+/// Reports why a server has failed, if it has.
+pub(crate) fn exit_code(result: Result<(), RunError>) -> ExitCode {
+    let Err(failure) = result else { return ExitCode::SUCCESS };
+    // The log may be JSON, or go elsewhere, so print the reason as plain text too.
+    tracing::error!("{failure}");
+    errln!("quorate: {failure}");
+    failure.exit_code()
+}
+
+/// Logs the warnings, and starts the server. Returns `None` if `stop` resolves first.
+pub(crate) async fn start(setup: Setup, stop: impl Future) -> Result<Option<RunningServer>, RunError> {
+    for warning in &setup.warnings {
+        tracing::warn!("{warning}");
+    }
+    tokio::select! {
+        server = RunningServer::start_with(setup) => server.map(Some),
+        _ = stop => Ok(None),
     }
 }
 
@@ -78,17 +97,11 @@ async fn serve(file: &Path, flags: StartFlags, detached: bool) -> Result<(), Run
     let mut stop = pin!(signals::stop());
     let mut setup = Setup::load(file)?;
     setup.plan.node.peer.set_waits_for_sync(flags.no_vote);
-    for warning in &setup.warnings {
-        tracing::warn!("{warning}");
-    }
     if detached {
         tokio::spawn(log_file::keep_short(log_file::path(&setup.cfg.data_dir)));
     }
     let patience = setup.cfg.tick * setup.cfg.init_limit;
-    let server = tokio::select! {
-        server = RunningServer::start_with(setup) => server?,
-        _ = &mut stop => return Ok(()),
-    };
-    tokio::spawn(supervisor::report(server.node().clone(), patience));
-    server.run(stop).await
+    let Some(server) = start(setup, &mut stop).await? else { return Ok(()) };
+    let node = server.node().clone();
+    server.run(supervisor::report_until(node, patience, stop)).await
 }

@@ -122,7 +122,7 @@ fn has_open(pid: u32, file: &Metadata) -> bool {
 }
 
 /// Returns the path of the pid file of `data_dir`.
-fn path(data_dir: &Path) -> PathBuf {
+pub(crate) fn path(data_dir: &Path) -> PathBuf {
     data_dir.join(NAME)
 }
 

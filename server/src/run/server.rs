@@ -99,7 +99,7 @@ impl RunningServer {
         tasks.spawn(Arc::clone(&admin).record_history());
         tasks.spawn(files::record_first_data(node.clone(), plan.directories.data.clone()));
         if let Some(settings) = cfg.backups.clone() {
-            tasks.spawn(run_schedule(node.clone(), settings, Arc::clone(&admin.last_backup)));
+            tasks.spawn(run_schedule(node.clone(), settings, Arc::clone(&admin.backups)));
         }
         if let Some(file) = additions.dynamic_file.clone().filter(|_| !cfg.standalone) {
             tasks.spawn(dynamic_file::keep(node.clone(), file));
