@@ -5,18 +5,14 @@ use std::path::Path;
 use quorate::node::entropy;
 
 use super::RunError;
+use crate::config::java::{JavaFlags, Surroundings};
 use crate::config::{
-    Additions, DataDirState, Entry, HAD_DATA, InvalidConfig, Parsed, Properties, ServerPlan, Warning, ZooCfg,
-    java,
+    Additions, DataDirState, HAD_DATA, InvalidConfig, Parsed, Properties, ServerPlan, Warning, ZooCfg, image,
 };
 use crate::input::{self, MAX_CONFIG_LEN, MAX_VALUE_LEN};
 
 /// ZooKeeper's own directory in `dataDir`.
 const ZOOKEEPER_DATA: &str = "version-2";
-
-/// Where ZooKeeper's scripts take the flags of the JVM from. A later setting overrides an earlier one.
-const JAVA_VARIABLES: [&str; 2] = ["SERVER_JVMFLAGS", "JVMFLAGS"];
-const JAVA_SCRIPTS: [&str; 2] = ["zookeeper-env.sh", "java.env"];
 
 /// A configuration, combined with the files in the data directory that affect it.
 #[derive(Clone, Debug)]
@@ -70,8 +66,12 @@ impl Setup {
         let real = |dir: &Path| fs::canonicalize(dir).ok();
         cfg.data_log_dir.take_if(|log| real(log).is_some_and(|log| Some(log) == real(&cfg.data_dir)));
         let has_zookeeper_data = has_zookeeper_data(&cfg);
+        let my_id = match read_if_exists(&cfg.data_dir.join("myid"), MAX_VALUE_LEN)? {
+            None if is_of_image(Path::new(&*cfg.file)) => Some(id_from_variables(&cfg, None)?),
+            stored => stored,
+        };
         let data_dir = DataDirState {
-            my_id: read_if_exists(&cfg.data_dir.join("myid"), MAX_VALUE_LEN)?,
+            my_id,
             initialize: cfg.data_dir.join("initialize").exists(),
             had_data: cfg.data_dir.join(HAD_DATA).exists() || has_zookeeper_data,
         };
@@ -94,15 +94,48 @@ impl Setup {
 /// Reads a configuration and its Java properties, and continues after problems.
 pub(crate) fn parse(file: &Path) -> Result<Parsed, RunError> {
     let (properties, dynamic) = read_files(file)?;
-    let mut flags: Vec<Entry> = Vec::new();
-    for name in JAVA_VARIABLES {
-        flags.extend(java::settings(name, &std::env::var(name).unwrap_or_default()));
+    Ok(Parsed::new(&file.display().to_string(), &properties, dynamic.as_ref(), &java_flags(file)))
+}
+
+/// Finds the Java properties for the configuration in `file`.
+pub(crate) fn java_flags(file: &Path) -> JavaFlags {
+    let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
+    JavaFlags::find(file.parent().unwrap_or(&file), &ThisMachine)
+}
+
+struct ThisMachine;
+
+impl Surroundings for ThisMachine {
+    fn variable(&self, name: &str) -> Option<String> {
+        std::env::var_os(name).map(|value| value.to_string_lossy().into_owned())
     }
-    for script in JAVA_SCRIPTS.map(|name| file.with_file_name(name)) {
-        let text = read_if_exists(&script, MAX_CONFIG_LEN)?.unwrap_or_default();
-        flags.extend(java::settings(&script.display().to_string(), &text));
+
+    fn read(&self, file: &Path) -> Result<Option<String>, String> {
+        if file.is_dir() {
+            return Ok(None);
+        }
+        read_if_exists(file, MAX_CONFIG_LEN).map_err(|error| error.to_string())
     }
-    Ok(Parsed::new(&file.display().to_string(), &properties, dynamic.as_ref(), flags))
+}
+
+/// Returns a variable of the image, unless it is empty.
+pub(crate) fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
+}
+
+/// Returns whether the image's variables stand for this configuration and its `myid`, until `quorate container` has written them.
+fn is_of_image(file: &Path) -> bool {
+    variable("ZOO_CONF_DIR").is_some_and(|dir| Path::new(&dir).join("zoo.cfg") == file)
+}
+
+/// Returns the id that `ZOO_MY_ID` and the text of `myid` give together.
+pub(crate) fn id_from_variables(cfg: &ZooCfg, stored: Option<&str>) -> Result<String, InvalidConfig> {
+    image::server_id(
+        cfg,
+        variable("ZOO_MY_ID"),
+        stored,
+        &rustix::system::uname().nodename().to_string_lossy(),
+    )
 }
 
 /// Returns whether ZooKeeper has written anything. A directory that cannot be read may have data.
@@ -114,7 +147,11 @@ pub(crate) fn has_zookeeper_data(cfg: &ZooCfg) -> bool {
 }
 
 fn read_files(file: &Path) -> Result<(Properties, Option<Properties>), RunError> {
-    let properties = read_properties(file)?;
+    let properties = if is_of_image(file) && !file.exists() {
+        Properties::parse(&file.display().to_string(), &image::configuration(variable))
+    } else {
+        read_properties(file)?
+    };
     let dynamic = ZooCfg::dynamic_file(&properties).map(|file| read_properties(&file)).transpose()?;
     Ok((properties, dynamic))
 }
