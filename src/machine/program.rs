@@ -1,5 +1,7 @@
 //! What a server states about its machines, and how a machine can get from one version to another.
 
+use std::ops::RangeInclusive;
+
 use serde::{Deserialize, Serialize};
 
 /// A type of a machine that a server has.
@@ -38,15 +40,24 @@ pub(crate) enum Step {
 impl Program {
     /// Returns the type that runs this version. Of several, that is the oldest.
     pub(crate) fn offer_for(&self, name: &str, version: u16) -> Option<&Offer> {
-        let runs = |(index, offer): &(usize, &Offer)| {
-            *offer.name == *name
-                && (*self.oldest.get(*index).unwrap_or(&offer.version)..=offer.version).contains(&version)
-        };
-        self.offers.iter().enumerate().filter(runs).map(|(_, offer)| offer).min_by_key(|offer| offer.version)
+        let able = self.ranges(name).filter(|(_, versions)| versions.contains(&version));
+        able.map(|(offer, _)| offer).min_by_key(|offer| offer.version)
     }
 
     pub(crate) fn offers_of(&self, name: &str) -> impl Iterator<Item = &Offer> {
         self.offers.iter().filter(move |offer| *offer.name == *name)
+    }
+
+    /// Returns the lowest version of a machine that this program runs.
+    pub(crate) fn lowest(&self, name: &str) -> Option<u16> {
+        self.ranges(name).map(|(_, versions)| *versions.start()).min()
+    }
+
+    /// Returns the types of a machine, each with the versions that it can run.
+    fn ranges(&self, name: &str) -> impl Iterator<Item = (&Offer, RangeInclusive<u16>)> {
+        let offers = self.offers.iter().enumerate().filter(move |(_, offer)| *offer.name == *name);
+        offers
+            .map(|(index, offer)| (offer, *self.oldest.get(index).unwrap_or(&offer.version)..=offer.version))
     }
 
     /// Returns how this program gets from the version `from` to `to`, if it can in one step.
@@ -76,10 +87,11 @@ impl Program {
     pub(crate) fn offers_for_older(&self, in_effect: impl Fn(&str) -> Option<u16>) -> Vec<Offer> {
         let mut offers = Vec::new();
         for offer in &self.offers {
-            let now = in_effect(&offer.name);
+            let is_held = self.holds(&offer.name);
+            let now = in_effect(&offer.name).or(self.lowest(&offer.name).filter(|_| is_held));
             if let Some(version) = now.filter(|now| self.offer_for(&offer.name, *now) == Some(offer)) {
                 offers.push(Offer { version, ..offer.clone() });
-            } else if !self.removes(&offer.name) && (now.is_none() || !self.holds(&offer.name)) {
+            } else if !self.removes(&offer.name) && !is_held {
                 offers.push(offer.clone());
             }
         }

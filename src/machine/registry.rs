@@ -74,7 +74,7 @@ impl Machines {
     }
 
     /// Keeps the version in effect until a client [asks](crate::client::MachineClient::upgrade) for a higher one. Until then, the
-    /// servers can go back to the program before.
+    /// servers can go back to the program before. A new ensemble begins with the lowest version that the program runs.
     #[must_use]
     pub fn holding(mut self, name: &str) -> Self {
         self.program.held.push(name.into());

@@ -17,7 +17,8 @@ impl Leader {
             return;
         };
         let is_permitted = || {
-            let ((_, acl), write) = core.state.tree.lookup(path).zip(request.as_write())?;
+            let ((_, acl), write) =
+                core.state.tree.lookup(path).zip(request.as_write().filter(|it| !it.is_misunderstood))?;
             let name = name_in(path).filter(|_| acl.permits(Permissions::WRITE, &write.caller.identities))?;
             core.config.machines.decode_command(name, self.versions.of(core, name)?, command)
         };

@@ -112,7 +112,6 @@ impl Leader {
         from: ServerId,
         request: LeaderRequest,
     ) -> Option<LeaderRequest> {
-        self.raise_level_for(core, &request);
         let is_urgent = matches!(
             request,
             LeaderRequest::Touch(_) | LeaderRequest::Heartbeats { .. } | LeaderRequest::Answers(_)
@@ -171,6 +170,7 @@ impl Leader {
 
     /// Handles a request that does not have to wait for a new epoch or in the queue of expensive writes.
     pub(super) fn handle_request(&mut self, core: &mut Core, from: ServerId, request: LeaderRequest) {
+        self.raise_level_for(core, &request);
         match request {
             LeaderRequest::Open { client, number, timeout_millis } => {
                 if !self.open_session(core, Origin { server: from, client, number }, timeout_millis) {

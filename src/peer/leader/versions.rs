@@ -224,12 +224,15 @@ impl Leader {
                 .filter(|_| programs.iter().all(|program| program.removes(name)))
                 .map(|_| Change::Remove);
         }
-        let versions: BTreeSet<_> =
-            programs.iter().flat_map(|it| it.offers_of(name)).map(|it| it.version).collect();
-        let is_free = now.is_none() || !programs.iter().any(|program| program.holds(name));
+        // A machine that is held begins with the lowest version that all programs run.
+        let first = programs.iter().filter_map(|it| it.lowest(name)).max().filter(|_| now.is_none());
+        let offered = programs.iter().flat_map(|it| it.offers_of(name)).map(|it| it.version);
+        let versions: BTreeSet<_> = offered.chain(first).collect();
+        let is_held = programs.iter().any(|program| program.holds(name));
         let is_requested =
             |version: &u16| core.state.tree.lookup(&request_for(&node_of(name), *version)).is_some();
-        let allowed = versions.into_iter().rev().skip_while(|version| !is_free && !is_requested(version));
+        let allowed =
+            versions.into_iter().rev().skip_while(|it| is_held && !is_requested(it) && Some(*it) != first);
         let has_failed = |version: u16| {
             let failure = self.versions.failures.get(&(name.into(), version));
             failure.is_some_and(|(_, at)| core.now.time < *at + RETRY_DELAY)

@@ -287,6 +287,7 @@ fn held_version_can_be_rolled_back_and_takes_effect_on_request() {
         roll_out(&mut cluster, program);
         assert_eq!((add(&mut cluster, 12), cluster.status(sid(1)).feature_level), (sum, 4));
     }
+    assert_eq!(status(&running([held; 3]), 1).version, Some(1), "a new ensemble can go back too");
     let client = cluster.connect(sid(1));
     cluster.create(client, &format!("{NODE}/2"), CreateMode::PERSISTENT);
     cluster.run_until("version 2", |c| status(c, 2).version == Some(2));

@@ -13,7 +13,7 @@ use quorate::peer::Limits;
 use quorate::types::{SeededRng, ServerId, Time};
 
 use super::release::{Caller, Release, fail};
-use crate::{Case, FinalFaults, Plan, Process, Swarm, SwarmReport, World};
+use crate::{Case, FinalFaults, Latency, Plan, Process, Swarm, SwarmReport, World};
 
 /// How many processes send commands.
 const SENDERS: usize = 3;
@@ -38,6 +38,8 @@ impl Swarm {
         if is_calm {
             let final_faults = FinalFaults::healed((1..=case.config.voters).map(ServerId::new).collect());
             case = Case { plan: Plan::default(), final_faults, until: Time::from_millis(2_000), ..case };
+            // Under this load, a server with a slow disk never catches up, so the operator would wait for ever.
+            case.config.disk_latency = Latency::default();
         }
         let (faults_end, work_end) =
             (case.until, if is_calm { Time::from_micros(u64::MAX) } else { case.work_until });
