@@ -17,14 +17,19 @@ use crate::zab::Zab;
 
 pub use crate::load::Pacer;
 pub use crate::load::limits::ZOOKEEPER_DECODING;
+pub use crate::node::host_state::ShardEvent;
 #[cfg(feature = "tokio")]
-pub use crate::platform::{Platform, StartingServer, substitute as substitute_platform};
+pub use crate::platform::{
+    Platform, StartingServer, simulated as simulated_platform, substitute as substitute_platform,
+};
 #[cfg(feature = "tokio")]
 pub use crate::remote::connector::{Attempts, Dial, RemoteConnector};
 #[cfg(feature = "tokio")]
+pub use crate::remote::{operator::Operator, questions::MemberReport, questions::MemberState};
+#[cfg(feature = "tokio")]
 pub use crate::transport::links::trust::explain_io as explain_tls;
 #[cfg(feature = "tokio")]
-pub use crate::transport::links::{Incoming, StreamNetwork, frames::Stream};
+pub use crate::transport::links::{Incoming, StreamNetwork, connect_in_turn, frames::Stream};
 #[cfg(feature = "tokio")]
 pub use crate::transport::links::{crypto::crypto_provider, trust::host_verifier, trust::own_certificate};
 pub use crate::tree::memory_faults::MemoryFault;
@@ -32,6 +37,18 @@ pub use crate::tree::memory_faults::MemoryFault;
 /// Flips a bit in the server's memory, as a hardware fault could.
 pub fn flip_bit(node: &Node, fault: MemoryFault) {
     node.flip_bit(fault);
+}
+
+/// Returns why the service around a server is not ready.
+#[must_use]
+pub fn why_unready(node: &Node) -> Option<&'static str> {
+    node.host_state().why_unready()
+}
+
+/// Returns how often something has happened to the shards of a server's own clients.
+#[must_use]
+pub fn shard_events(node: &Node, event: ShardEvent) -> u64 {
+    node.host_state().count(event)
 }
 
 /// Lets the client of `relay` read directly from the server of `requests`. The relay must pass on all deliveries in order.

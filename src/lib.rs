@@ -79,6 +79,8 @@ pub mod recipes;
 pub mod remote;
 #[cfg(feature = "tokio")]
 mod server;
+#[cfg(feature = "tokio")]
+pub mod service;
 pub mod session;
 pub mod storage;
 pub mod transport;

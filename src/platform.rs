@@ -80,7 +80,7 @@ pub(crate) fn current() -> Arc<dyn Platform> {
 }
 
 /// Returns the platform of this thread, unless that is the operating system.
-pub(crate) fn simulated() -> Option<Arc<dyn Platform>> {
+pub fn simulated() -> Option<Arc<dyn Platform>> {
     SUBSTITUTE.with_borrow(Clone::clone)
 }
 

@@ -29,6 +29,7 @@ const MODULES: &[(&str, u8)] = &[
     ("remote", 9),
     ("hooks", 10),
     ("server", 10),
+    ("service", 11),
 ];
 
 /// The highest layer of the core. Core modules must be pure functions of their inputs.

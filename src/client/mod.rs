@@ -47,13 +47,14 @@ mod tests;
 use std::fmt;
 use std::future::IntoFuture;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::channel::mpsc::{self, UnboundedSender};
 use futures::future::{BoxFuture, select};
 
+pub(crate) use crate::node::ShardEvent;
 pub use crate::types::digest_identity;
 pub(crate) use background::Background;
 pub use call::Call;
@@ -80,7 +81,7 @@ use subscription::Subscription;
 use watch::Dropped;
 
 use crate::load::Load;
-use crate::node::{Clock, Connector};
+use crate::node::{Clock, Connector, HostState};
 use crate::peer::{Answer, Request};
 use crate::types::{
     Acl, Conditions, Credentials, ExpectedVersion, Identity, Read, ReadResult, RequestPath, SessionId, Stat,
@@ -122,6 +123,8 @@ struct Handle {
     clock: Arc<dyn Clock>,
     dropped: UnboundedSender<Dropped>,
     background: UnboundedSender<BoxFuture<'static, ()>>,
+    /// That of the server that has started this client.
+    host_state: OnceLock<Arc<HostState>>,
 }
 
 impl Drop for Handle {
@@ -168,7 +171,8 @@ impl Client {
             dropped_receiver,
             tasks,
         );
-        let handle = Arc::new(Handle { shared, options, clock, dropped, background });
+        let handle =
+            Arc::new(Handle { shared, options, clock, dropped, background, host_state: OnceLock::new() });
         Ok((Self { handle, timeout: None, default_acl: None, keeps_parents: false }, driver))
     }
 
@@ -272,6 +276,21 @@ impl Client {
                 None => drop(states.next().await),
             }
         }
+    }
+
+    /// Returns whether the session certainly lives.
+    pub(crate) fn has_lease(&self) -> bool {
+        self.valid_until().is_some_and(|until| self.clock().now().time < until)
+    }
+
+    /// Lets the recipes of this client count in the metrics of a server.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn report_to(&self, server: &Arc<HostState>) {
+        self.handle.host_state.get_or_init(|| Arc::clone(server));
+    }
+
+    pub(crate) fn report(&self, event: ShardEvent) {
+        self.handle.host_state.get().into_iter().for_each(|server| server.record(event));
     }
 
     /// Returns the clock that the client was created with.

@@ -18,6 +18,7 @@ mod entropy;
 mod error;
 mod events;
 mod executable;
+pub(crate) mod host_state;
 mod idle;
 #[cfg(test)]
 pub(crate) mod manual_clock;
@@ -53,6 +54,9 @@ pub use embed::EmbedError;
 pub use entropy::entropy;
 pub use error::{NodeError, NodeStopped};
 pub use events::Events;
+#[cfg(feature = "tokio")]
+pub(crate) use host_state::Readiness;
+pub(crate) use host_state::{HostState, ShardEvent};
 pub use monitor::Monitor;
 pub(crate) use stored_state::{StatePart, StateReader, StoredState};
 
@@ -110,6 +114,7 @@ struct Shared {
     awaits_readiness: AtomicBool,
     /// The problems that a replica with seeds has found outside its server.
     problems: Mutex<Vec<EnsembleProblem>>,
+    host_state: Arc<HostState>,
     /// Counts and limits the unsent bytes, summed over all clients.
     unsent: Arc<Budget>,
     idle: Arc<IdleDriver>,
@@ -171,6 +176,7 @@ impl Node {
             forbids_remote_member_changes: AtomicBool::new(false),
             awaits_readiness: AtomicBool::new(config.peer.list_is_only_initial),
             problems: Mutex::default(),
+            host_state: Arc::default(),
             unsent: Budget::new(config.unsent_len),
             idle: Arc::default(),
             config,
@@ -240,13 +246,20 @@ impl Node {
     /// recovered.
     ///
     /// A server with a fixed list is ready while it [serves](Status::serving). A replica with seeds becomes ready once it serves,
-    /// and either it votes or all voters serve. From then on, it too is ready while it serves.
+    /// and either it votes or all voters serve. From then on, it too is ready while it serves. The server of a `ServiceHandle` also needs
+    /// that service's session.
     ///
     /// # Errors
     ///
     /// Returns an error if the server has stopped.
     pub async fn is_ready(&self) -> Result<bool, NodeStopped> {
-        Ok(self.status().await?.serving && !self.shared.awaits_readiness.load(Ordering::Relaxed))
+        Ok(self.status().await?.serving
+            && !self.shared.awaits_readiness.load(Ordering::Relaxed)
+            && self.shared.host_state.why_unready().is_none())
+    }
+
+    pub(crate) fn host_state(&self) -> &Arc<HostState> {
+        &self.shared.host_state
     }
 
     #[cfg(feature = "tokio")]

@@ -57,8 +57,8 @@ pub enum RecipeError {
     },
     /// The other users of the path have another number of shards. Nothing was changed.
     #[error(
-        "{path} has {stored} shards, but this process was given {own}; correct the number. To change it, use a new path, \
-         because keys then belong to other shards"
+        "{path} has {stored} shards, but this process was given {own}; correct the number. To change it, stop all \
+         processes that use the path, delete it, and start them with the new number. A rollout would give some keys two owners"
     )]
     #[non_exhaustive]
     OtherShardCount {

@@ -79,5 +79,5 @@ pub use sessions::across_sessions;
 #[cfg(feature = "tokio")]
 pub(crate) use sessions::{ENDING_PATIENCE, across_sessions_with};
 pub use several::{MultiGuard, MultiLock};
-pub use shards::{Router, Shard, Shards, balance};
+pub use shards::{Route, Router, Shard, Shards, balance};
 pub use value::{Counter, SharedValue};

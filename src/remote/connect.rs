@@ -1,17 +1,20 @@
+use std::fmt;
 use std::sync::Arc;
 
 use futures::FutureExt as _;
-use futures::future::select;
+use futures::future::{BoxFuture, select};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::connector::Protection;
 use super::serve::WAITING_KIB;
 use super::server_list::ServerList;
 use super::{ClientCertificates, ConnectError, Servers};
 use crate::client::{Client, ClientOptions};
 use crate::platform;
 use crate::transport::links::StreamNetwork;
+use crate::transport::links::secret::CallerSide;
 use crate::transport::streams::Streams;
 
 /// How [`Client::connect_with`] connects.
@@ -72,7 +75,7 @@ impl Client {
     ///
     /// Returns the same errors as [`connect`](Self::connect).
     pub async fn connect_with(servers: &str, options: ConnectOptions) -> Result<Self, ConnectError> {
-        Self::connect_on(platform::current().network(), servers, options).await
+        Self::builder(servers).options(options).await
     }
 
     /// Like [`connect_with`](Self::connect_with), over streams that the host opens. The servers pass them to
@@ -86,15 +89,70 @@ impl Client {
         servers: &str,
         options: ConnectOptions,
     ) -> Result<Self, ConnectError> {
-        Self::connect_on(Arc::new(streams.clone()), servers, options).await
+        Self::builder(servers).streams(streams.clone()).options(options).await
     }
 
-    async fn connect_on(
-        network: Arc<dyn StreamNetwork>,
-        servers: &str,
-        options: ConnectOptions,
-    ) -> Result<Self, ConnectError> {
-        let system = |error: &dyn std::fmt::Display| ConnectError::System(error.to_string());
+    /// Like [`connect`](Self::connect), with further settings.
+    ///
+    /// ```no_run
+    /// # async fn example(secret: String) -> Result<(), Box<dyn std::error::Error>> {
+    /// let client = quorate::Client::builder("app:7100").secret(secret).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn builder(servers: impl Into<String>) -> ClientBuilder {
+        ClientBuilder { servers: servers.into(), secret: None, streams: None, options: None }
+    }
+}
+
+/// The settings of a remote client, from [`Client::builder`]. Awaiting it connects, as [`Client::connect`] does.
+#[derive(Clone)]
+#[must_use = "nothing is connected until this is awaited"]
+pub struct ClientBuilder {
+    pub(super) servers: String,
+    secret: Option<Vec<u8>>,
+    streams: Option<Streams>,
+    options: Option<ConnectOptions>,
+}
+
+impl ClientBuilder {
+    /// Connects with a [worker's secret](super::worker_secret). The servers are then the replicas' own addresses or their seeds.
+    /// With the replicas' own secret, no ACL applies to the client.
+    pub fn secret(self, secret: impl AsRef<[u8]>) -> Self {
+        Self { secret: Some(secret.as_ref().to_vec()), ..self }
+    }
+
+    /// Opens the connections with these streams, instead of TCP.
+    pub fn streams(self, streams: Streams) -> Self {
+        Self { streams: Some(streams), ..self }
+    }
+
+    /// Sets the session timeout and the other options. A [`secret`](Self::secret) takes the place of their certificates.
+    pub fn options(self, options: ConnectOptions) -> Self {
+        Self { options: Some(options), ..self }
+    }
+
+    pub(super) fn network(&self) -> Arc<dyn StreamNetwork> {
+        let system = platform::current().network();
+        match &self.streams {
+            Some(streams) => Arc::new(streams.with_names(system)),
+            None => system,
+        }
+    }
+
+    pub(super) fn protection(&self) -> Result<Protection, ConnectError> {
+        match (&self.secret, self.options.as_ref().and_then(|options| options.certificates.clone())) {
+            (Some(secret), _) => CallerSide::new(secret)
+                .map(Protection::Secret)
+                .map_err(|error| ConnectError::InvalidSecret(error.to_string())),
+            (None, certificates) => Ok(certificates.map_or(Protection::None, Protection::Certificates)),
+        }
+    }
+
+    async fn connect(self) -> Result<Client, ConnectError> {
+        let (network, protection, servers) = (self.network(), self.protection()?, self.servers);
+        let options = self.options.map_or_else(ConnectOptions::new, Ok)?;
+        let system = |error: &dyn fmt::Display| ConnectError::System(error.to_string());
         let Servers { mut addresses, root } = servers.parse()?;
         addresses.sort_unstable();
         addresses.dedup();
@@ -106,7 +164,7 @@ impl Client {
             given: addresses,
             learned,
             network,
-            certificates: options.certificates,
+            protection,
             options: ClientOptions { window_len, ..options.client },
             attempts: Arc::default(),
             clock: platform::current().clock().map_err(|error| system(&error))?,
@@ -127,5 +185,21 @@ impl Client {
             }
         }
         Ok(client)
+    }
+}
+
+impl IntoFuture for ClientBuilder {
+    type Output = Result<Client, ConnectError>;
+    type IntoFuture = BoxFuture<'static, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        self.connect().boxed()
+    }
+}
+
+/// Hides the secret.
+impl fmt::Debug for ClientBuilder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClientBuilder").field("servers", &self.servers).finish_non_exhaustive()
     }
 }

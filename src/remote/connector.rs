@@ -20,8 +20,9 @@ use super::{ClientCertificates, ConnectError, greet};
 use crate::codec;
 use crate::node::{Connection, Connector, Delivery, Inbound, OpenError, Outbound, ServerEnd};
 use crate::peer::{CloseReason, Reply, Request, SessionRequest};
-use crate::transport::links::StreamNetwork;
 use crate::transport::links::frames::{FrameReader, Stream};
+use crate::transport::links::secret::CallerSide;
+use crate::transport::links::{StreamNetwork, connect_in_turn};
 use crate::types::{ClientId, ErrorCode, ZnodePath, Zxid};
 
 /// How many requests may be unanswered. A server reads this many requests from the network even if it cannot process them yet.
@@ -62,34 +63,29 @@ pub trait Dial: Send + Sync {
 
     /// Runs a connection in the background.
     fn spawn(&self, connection: BoxFuture<'static, ()>);
+
+    /// Returns what a failed greeting means for this server.
+    fn explain(&self, error: ConnectError) -> ConnectError {
+        error
+    }
 }
 
-/// A server on a network, which is reached over TLS if there are certificates.
+/// How the connections of a client are encrypted.
+#[derive(Clone)]
+pub(super) enum Protection {
+    None,
+    Certificates(ClientCertificates),
+    Secret(CallerSide),
+}
+
+/// A server on a network.
 pub(super) struct NetworkServer {
     pub(super) address: String,
     pub(super) network: Arc<dyn StreamNetwork>,
-    pub(super) certificates: Option<ClientCertificates>,
+    pub(super) protection: Protection,
     pub(super) runtime: Handle,
-    /// Counts the attempts, from a random number. Each begins at the next address of the name, because the last one may lead to a
-    /// server that accepts connections and does not serve.
+    /// Counts the attempts, from a random number.
     pub(super) turn: AtomicUsize,
-}
-
-impl NetworkServer {
-    async fn connect(&self) -> io::Result<Box<dyn Stream>> {
-        let mut addresses = self.network.resolve(&self.address).await?;
-        addresses.sort_unstable();
-        let first = self.turn.fetch_add(1, Ordering::Relaxed).checked_rem(addresses.len()).unwrap_or(0);
-        addresses.rotate_left(first);
-        let mut error = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-        for address in addresses {
-            match self.network.connect(&address).await {
-                Ok(stream) => return Ok(stream),
-                Err(cause) => error = cause,
-            }
-        }
-        Err(error)
-    }
 }
 
 impl Dial for NetworkServer {
@@ -103,10 +99,18 @@ impl Dial for NetworkServer {
                 server: self.address.clone(),
                 reason: error.to_string(),
             };
-            let stream = self.connect().await.map_err(unreachable)?;
-            match &self.certificates {
-                Some(certificates) => certificates.connect(stream, &self.address).await,
-                None => Ok(stream),
+            let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+            let stream = connect_in_turn(&*self.network, &self.address, turn).await.map_err(unreachable)?;
+            match &self.protection {
+                Protection::None => Ok(stream),
+                Protection::Certificates(certificates) => certificates.connect(stream, &self.address).await,
+                Protection::Secret(secret) => secret.connect(stream).await.map_err(|error| {
+                    let server = self.address.clone();
+                    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+                        Some(rustls::Error::InvalidCertificate(_)) => ConnectError::OtherSecret { server },
+                        _ => ConnectError::NoReplica { server },
+                    }
+                }),
             }
         }
         .boxed()
@@ -114,6 +118,17 @@ impl Dial for NetworkServer {
 
     fn spawn(&self, connection: BoxFuture<'static, ()>) {
         self.runtime.spawn(connection);
+    }
+
+    /// A server that has proved the secret is a replica, so it may serve later.
+    fn explain(&self, error: ConnectError) -> ConnectError {
+        match (error, &self.protection) {
+            (ConnectError::NotQuorate { server }, Protection::Secret(_)) => {
+                let reason = "it still waits for the other replicas, or runs an older release".to_owned();
+                ConnectError::Unreachable { server, reason }
+            }
+            (error, _) => error,
+        }
     }
 }
 
@@ -209,7 +224,8 @@ impl RemoteConnector {
     /// Returns the connection, and the version of its protocol.
     async fn connect(&self) -> Result<(Box<dyn Stream>, u16), ConnectError> {
         let mut stream = self.server.dial().await?;
-        let version = greet(&mut stream, self.server.address()).await?;
+        let version =
+            greet(&mut stream, self.server.address()).await.map_err(|error| self.server.explain(error))?;
         Ok((stream, version))
     }
 

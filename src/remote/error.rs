@@ -22,7 +22,7 @@ pub enum ConnectError {
     },
     /// The server uses another protocol, for example only ZooKeeper's.
     #[error(
-        "{server} is not a quorate server, or does not accept remote clients, or requires SASL; check the address and the port"
+        "{server} is not a quorate server, or does not accept remote clients, or requires SASL, TLS or a secret; check the address and the port"
     )]
     NotQuorate {
         /// The server.
@@ -50,6 +50,25 @@ pub enum ConnectError {
     /// Getting entropy or spawning a thread failed, or the call was made outside a tokio runtime.
     #[error("the client could not be started: {0}")]
     System(String),
+    /// The secret is too short, or damaged.
+    #[error("{0}")]
+    InvalidSecret(String),
+    /// The server has another secret.
+    #[error("{server} has another secret; check the secret and the address")]
+    #[non_exhaustive]
+    OtherSecret {
+        /// The server.
+        server: String,
+    },
+    /// The client has a secret, but nothing at this address asks for one.
+    #[error(
+        "{server} does not answer like a replica with a secret; use the address by which the replicas reach each other"
+    )]
+    #[non_exhaustive]
+    NoReplica {
+        /// The server.
+        server: String,
+    },
 }
 
 impl ConnectError {

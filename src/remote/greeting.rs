@@ -3,6 +3,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use super::{ConnectError, Refused, ServeError};
 use crate::transport::links::describe;
 use crate::transport::links::greeting::{ANSWER_LEN, GREETING_LEN, Greeting};
+use crate::transport::links::visitors::CLIENT_MAGIC;
 use crate::types::VersionRange;
 
 /// The first bytes that a client sends. Neither a ZooKeeper client nor a TLS client starts a connection with these
@@ -10,7 +11,7 @@ use crate::types::VersionRange;
 pub const GREETING_START: [u8; 4] = *b"QRT-";
 
 /// The protocol for clients. Version 2 allows more items in a request, writes with conditions, and queries.
-const PROTOCOL: Greeting = Greeting { magic: *b"QRT-user", versions: VersionRange::new(1, 2) };
+const PROTOCOL: Greeting = Greeting { magic: CLIENT_MAGIC, versions: VersionRange::new(1, 2) };
 
 /// Sends the greeting of a client, and waits until the server has accepted it. Returns the version that both use.
 pub(super) async fn greet(

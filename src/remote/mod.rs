@@ -16,6 +16,8 @@ pub(crate) mod connector;
 mod error;
 mod greeting;
 mod message;
+pub(crate) mod operator;
+pub(crate) mod questions;
 mod serve;
 mod server_list;
 mod tls;
@@ -26,9 +28,10 @@ mod formats_tests;
 #[cfg(test)]
 mod tests;
 
+pub use crate::transport::links::secret::worker_secret;
 pub use accept_tls::{ClientTls, ClientTlsConfig, TlsError};
 pub use address::{InvalidServers, Servers};
-pub use connect::ConnectOptions;
+pub use connect::{ClientBuilder, ConnectOptions};
 pub use error::{ConnectError, Refused, ServeError};
 pub use greeting::GREETING_START;
 pub(crate) use serve::CONNECTIONS;

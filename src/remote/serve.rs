@@ -78,6 +78,8 @@ pub struct RemoteClients {
     node: Node,
     connections: usize,
     tls: Option<Arc<ClientTls>>,
+    /// Whether the accepted streams have proved that they come from an operator.
+    are_superusers: bool,
     /// Throttles requests that are slow to decode. After one such request, a client holds this lock while its next long
     /// request is decoded, and during the pause that follows. The pause is three times the decoding time, up to
     /// `LONGEST_PAUSE`. So these clients together use about a quarter of one thread for decoding.
@@ -89,7 +91,7 @@ impl RemoteClients {
     #[must_use]
     pub fn new(node: &Node) -> Self {
         let long_requests = tokio::sync::Mutex::default();
-        Self { node: node.clone(), connections: CONNECTIONS, tls: None, long_requests }
+        Self { node: node.clone(), connections: CONNECTIONS, tls: None, are_superusers: false, long_requests }
     }
 
     /// Sets how many clients [`accept`](Self::accept) serves at once; 500 by default. Each client needs a file
@@ -104,6 +106,10 @@ impl RemoteClients {
     #[must_use]
     pub fn with_tls(self, tls: impl Into<Arc<ClientTls>>) -> Self {
         Self { tls: Some(tls.into()), ..self }
+    }
+
+    pub(crate) fn of_superusers(self) -> Self {
+        Self { are_superusers: true, ..self }
     }
 
     /// Accepts clients at `listener` until the future is dropped. Dropping it disconnects the clients; their sessions
@@ -177,6 +183,7 @@ impl RemoteClients {
     ) -> Result<(), ServeError> {
         let identity = |address: SocketAddr| Identity::ip(address.ip().to_canonical());
         let mut identities = Vec::from_iter(address.parse().map(identity));
+        identities.extend(self.are_superusers.then(|| Identity::new("super", "")));
         let Some(tls) = &self.tls else { return self.serve(stream, identities, opened).await };
         let encrypted = timeout(HANDSHAKE_TIMEOUT, tls.accept_any(stream)).await;
         let (stream, identity) = encrypted.map_err(|_| ServeError::Silent)??;
@@ -269,7 +276,7 @@ impl RemoteClients {
                     }
                 }
                 // This request adds an identity without proof, so a remote client must not send it.
-                Request::AddIdentity(_) => {
+                Request::AddIdentity(_) if !self.are_superusers => {
                     return Err(ServeError::Invalid("an identity without credentials".to_owned()));
                 }
                 mut request => {

@@ -7,8 +7,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::ClientCertificates;
-use super::connector::{Attempts, NetworkServer, RemoteConnector};
+use super::connector::{Attempts, NetworkServer, Protection, RemoteConnector};
 use crate::client::{Client, ClientError, ClientOptions};
 use crate::node::{Clock, Connector};
 use crate::peer::{CONFIG, Ensemble};
@@ -22,7 +21,7 @@ pub(super) struct ServerList {
     pub(super) given: Vec<String>,
     pub(super) learned: watch::Receiver<Vec<String>>,
     pub(super) network: Arc<dyn StreamNetwork>,
-    pub(super) certificates: Option<ClientCertificates>,
+    pub(super) protection: Protection,
     pub(super) options: ClientOptions,
     pub(super) attempts: Arc<Attempts>,
     pub(super) clock: Arc<dyn Clock>,
@@ -59,9 +58,9 @@ impl ServerList {
         connectors.retain(|address, _| addresses.contains(address));
         for address in addresses {
             connectors.entry(address.clone()).or_insert_with(|| {
-                let (certificates, runtime) = (self.certificates.clone(), self.runtime.clone());
+                let (protection, runtime) = (self.protection.clone(), self.runtime.clone());
                 let (network, turn) = (Arc::clone(&self.network), (rng.next_u64() as usize).into());
-                let server = Arc::new(NetworkServer { address, network, certificates, runtime, turn });
+                let server = Arc::new(NetworkServer { address, network, protection, runtime, turn });
                 Arc::new(RemoteConnector::new(server, root.clone(), Arc::clone(&self.attempts)))
             });
         }

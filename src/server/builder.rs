@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::local_options;
 use crate::client::ClientOptions;
 use crate::machine::{Machine, Machines};
-use crate::node::{Monitor, NodeConfig};
+use crate::node::{Monitor, NodeConfig, Readiness};
 use crate::peer::{Limits, Timing};
 use crate::remote::{CONNECTIONS, ClientTlsConfig};
 use crate::storage::Storage;
@@ -45,6 +45,7 @@ pub struct ServerBuilder {
     pub(super) waits_for_recovery: bool,
     pub(super) listen: Option<SocketAddr>,
     pub(super) secret: Option<Vec<u8>>,
+    pub(super) other_secret: Option<Vec<u8>>,
     pub(super) security: Option<Security>,
     pub(super) streams: Option<Streams>,
     pub(super) link_limits: TcpLimits,
@@ -56,6 +57,10 @@ pub struct ServerBuilder {
     pub(super) monitors: Vec<Arc<dyn Monitor>>,
     pub(super) client_options: ClientOptions,
     pub(super) clients: Option<String>,
+    /// Whether the host knows that anyone may connect to `clients`.
+    pub(super) clients_are_open: bool,
+    /// A further condition for readiness.
+    pub(crate) readiness: Option<Readiness>,
     pub(super) client_tls: Option<ClientTlsConfig>,
     pub(super) connections: usize,
 }
@@ -83,6 +88,7 @@ impl ServerBuilder {
             waits_for_recovery: true,
             listen: None,
             secret: None,
+            other_secret: None,
             security: None,
             streams: None,
             link_limits: TcpLimits::default(),
@@ -94,6 +100,8 @@ impl ServerBuilder {
             monitors: Vec::new(),
             client_options: local_options(),
             clients: None,
+            clients_are_open: false,
+            readiness: None,
             client_tls: None,
             connections: CONNECTIONS,
         }
@@ -208,9 +216,17 @@ impl ServerBuilder {
     /// Authenticates and encrypts the links with a secret that all servers share: at least 32 random bytes. White space around a
     /// text is ignored. Anyone who has the secret can read and change all data.
     ///
+    /// The same port then also serves [workers](crate::remote::worker_secret), and the tools of the program `quorate`.
+    ///
     /// Without a secret or another [`security`](Self::security), the servers use only loopback addresses.
     pub fn secret(self, secret: impl AsRef<[u8]>) -> Self {
         Self { secret: Some(secret.as_ref().to_vec()), ..self }
+    }
+
+    /// Also accepts servers, workers and tools that have this secret. That lets the [`secret`](Self::secret) change without an
+    /// outage, in three rollouts: add the new one here, swap the two, and remove the old one.
+    pub fn other_secret(self, secret: impl AsRef<[u8]>) -> Self {
+        Self { other_secret: Some(secret.as_ref().to_vec()), ..self }
     }
 
     /// Uses certificates or a trusted network, in place of a secret. With seeds, each certificate must have the name
@@ -302,8 +318,16 @@ impl ServerBuilder {
     }
 
     /// Accepts clients in other processes at `host:port`; see [`Client::connect`](crate::Client::connect).
+    ///
+    /// The [`secret`](Self::secret) does not protect this port; workers with a secret need none. Outside loopback, the server logs
+    /// a warning unless [`client_tls`](Self::client_tls) requires certificates.
     pub fn clients(self, address: impl Into<String>) -> Self {
         Self { clients: Some(address.into()), ..self }
+    }
+
+    /// Like [`clients`](Self::clients), without the warning. Everyone who reaches this port can read and change the data.
+    pub fn open_clients(self, address: impl Into<String>) -> Self {
+        Self { clients_are_open: true, ..self.clients(address) }
     }
 
     /// Encrypts the connections of those clients.
@@ -311,7 +335,7 @@ impl ServerBuilder {
         Self { client_tls: Some(certificates), ..self }
     }
 
-    /// Sets how many of those clients may be connected; see
+    /// Sets how many of those clients may be connected, and how many workers with a secret; see
     /// [`RemoteClients::with_limit`](crate::remote::RemoteClients::with_limit).
     pub fn connections(self, connections: usize) -> Self {
         Self { connections, ..self }

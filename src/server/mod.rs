@@ -8,6 +8,7 @@ mod replicas;
 mod start;
 #[cfg(test)]
 mod tests;
+mod visitors;
 
 use std::fmt;
 use std::future::ready;
@@ -52,7 +53,7 @@ pub struct Server {
     links: Weak<Links>,
     /// `None` with a fixed list of members.
     replica: Option<Replica>,
-    /// Accepts remote clients.
+    /// Accepts remote clients, and visitors.
     accepting: Option<Task>,
     client_tls: Option<Arc<ClientTls>>,
     client_options: ClientOptions,
@@ -161,8 +162,8 @@ impl Server {
     ///
     /// Returns an error if the server was started without seeds, or the number is not from 1 to 31.
     pub async fn set_voters(&self, voters: usize) -> Result<(), ReplicaError> {
-        let replica = self.replica.as_ref().ok_or(ReplicaError::NoSeeds)?;
-        self.unless_stopped(replica.set_voters(&self.node, voters)).await
+        self.replica.as_ref().ok_or(ReplicaError::NoSeeds)?;
+        self.unless_stopped(replicas::set_voters(&self.node, voters)).await
     }
 
     async fn unless_stopped(
@@ -224,6 +225,7 @@ impl fmt::Debug for Server {
 /// Starts a client that does not keep `node` running.
 fn start_client(node: &Node, options: ClientOptions) -> Result<Client, ClientError> {
     let (client, driver) = Client::new([node], node.clock(), options)?;
+    client.report_to(node.host_state());
     tokio::spawn(driver);
     Ok(client)
 }

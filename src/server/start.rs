@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture, join};
 use tokio::sync::watch;
 
 use super::replicas::{self, Joined, Replica};
+use super::visitors::Visitors;
 use super::{ReplicaError, Server, ServerBuilder, StartError, StopReason, dropped, monitors};
 use crate::node::{EmbedError, Node, NodeConfig, NodeConnector, NodeDriver};
 use crate::peer::{Ensemble, PeerConfig};
@@ -95,6 +97,9 @@ impl ServerBuilder {
             let problem = "anyone who reaches the host's port could join through `streams`; set a `secret`, or a `security`";
             return Err(StartError::Settings(problem.to_owned()));
         }
+        if self.other_secret.is_some() && !secret.1 {
+            return Err(StartError::Settings("`other_secret` needs a `secret`; set both".to_owned()));
+        }
         let first_set =
             |settings: &[(&'static str, bool)]| settings.iter().find(|(_, is_set)| *is_set).map(|set| set.0);
         match exclusive.iter().find_map(|(some, others)| first_set(some).zip(first_set(others))) {
@@ -125,6 +130,10 @@ impl Start {
             self.platform.observe(StartingServer { config: &config.peer, list, dir, storage: &mut storage });
         let monitor = monitors::combine(settings.monitors.iter().cloned().chain(observer).collect());
         let (node, driver) = Node::start_with(config, transport, storage, clock, monitor)?;
+        settings
+            .readiness
+            .iter()
+            .for_each(|readiness| node.host_state().set_readiness(Arc::clone(readiness)));
         let (replica, companion) = replica.unzip();
         let (end, ended) = watch::channel(None);
         let (connector, server) = (node.connector(), node.server());
@@ -136,7 +145,8 @@ impl Start {
             end.send_replace(Some(reason));
         });
         let Self { settings, platform } = self;
-        let ServerBuilder { dir, client_options, connections, waits_for_recovery, .. } = settings;
+        let ServerBuilder { dir, client_options, connections, waits_for_recovery, zone, secret, .. } =
+            settings;
         let mut server = Server {
             node,
             links,
@@ -151,12 +161,20 @@ impl Start {
         if waits_for_recovery && server.node.status().await.is_err() {
             return Err(server.stopped().await.into());
         }
-        server.accepting = listener.map(|listener| {
+        let clients = listener.map(|listener| {
             let clients = RemoteClients::new(&server.node).with_limit(connections);
             let clients =
                 if let Some(tls) = server.client_tls.clone() { clients.with_tls(tls) } else { clients };
-            Task(tokio::spawn(clients.accept_from(listener)))
+            clients.accept_from(listener)
         });
+        let visitors = server.links.upgrade().filter(|_| secret.is_some()).map(|links| {
+            Visitors { node: server.node.clone(), zone, list: list.cloned(), connections }
+                .receive(links.port())
+        });
+        if clients.is_some() || visitors.is_some() {
+            let accepting = join(OptionFuture::from(clients), OptionFuture::from(visitors));
+            server.accepting = Some(Task(tokio::spawn(accepting.map(drop))));
+        }
         Ok(server)
     }
 
@@ -164,10 +182,21 @@ impl Start {
         let failed = |source| StartError::Clients { address: address.to_owned(), source };
         let mut error = io::Error::from(io::ErrorKind::AddrNotAvailable);
         let found = self.platform.network().resolve(address).await.map_err(failed)?;
-        for resolved in found.iter().filter_map(|resolved| resolved.parse().ok()) {
+        for resolved in found.iter().filter_map(|resolved| resolved.parse::<SocketAddr>().ok()) {
             match self.platform.listen(resolved) {
                 Err(TransportError::Listen { source, .. }) => error = source,
-                listening => return Ok(listening?),
+                listening => {
+                    let ServerBuilder { clients_are_open, client_tls, .. } = &self.settings;
+                    let is_guarded = client_tls.as_ref().is_some_and(|tls| tls.require_client_certificate);
+                    if !resolved.ip().is_loopback() && !is_guarded && !clients_are_open {
+                        tracing::warn!(
+                            %address,
+                            "everyone who reaches the port for clients can read and change all data. Remove `clients`, and give \
+                             the workers a `worker_secret`. If the network is trusted, use `open_clients`"
+                        );
+                    }
+                    return Ok(listening?);
+                }
             }
         }
         Err(failed(error))
@@ -285,7 +314,7 @@ impl Start {
         settings.link_limits.validate()?;
         self.security().check_address(listen)?;
         let tls = match (&settings.secret, &settings.security) {
-            (Some(secret), _) => Some(Tls::with_secret(secret)?),
+            (Some(secret), _) => Some(Tls::with_secret(secret, settings.other_secret.as_deref())?),
             (None, Some(Security::MutualTls(certificates))) => {
                 let own =
                     if let Names::PerServer(_, own) = names { Some((own, address.to_owned())) } else { None };

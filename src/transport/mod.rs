@@ -102,6 +102,8 @@ pub(crate) mod links;
 pub mod streams;
 #[cfg(feature = "tokio")]
 pub mod tcp;
+#[cfg(feature = "http")]
+mod upgrade;
 
 use std::collections::BTreeMap;
 

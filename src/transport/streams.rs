@@ -48,7 +48,9 @@ const WRITE_LEN: usize = 16 << 10;
 
 type Queue = mpsc::Sender<Box<dyn Stream>>;
 
-type Open = dyn Fn(String) -> BoxFuture<'static, io::Result<Box<dyn Stream>>> + Send + Sync;
+/// Opens a stream to an address. It may use the network of the platform.
+pub(super) type Open =
+    dyn Fn(String, Arc<dyn StreamNetwork>) -> BoxFuture<'static, io::Result<Box<dyn Stream>>> + Send + Sync;
 
 /// The host's way to open byte streams, and the place where it hands over those that it accepts. Cheap to clone.
 #[derive(Clone)]
@@ -56,7 +58,7 @@ pub struct Streams {
     open: Arc<Open>,
     /// The queue of the server that uses these streams now.
     accepted: Arc<Mutex<Option<Queue>>>,
-    /// Resolves seeds, which may stand for several servers.
+    /// The network of the platform. It resolves seeds, which may stand for several servers.
     names: Arc<dyn StreamNetwork>,
 }
 
@@ -70,7 +72,10 @@ impl Streams {
         F: Future<Output = io::Result<S>> + Send + 'static,
         S: AsyncRead + AsyncWrite + Send + 'static,
     {
-        let open = Arc::new(move |address| open(address).map(|opened| opened.map(boxed)).boxed());
+        Self::opened_by(Arc::new(move |address, _| open(address).map(|opened| opened.map(boxed)).boxed()))
+    }
+
+    pub(super) fn opened_by(open: Arc<Open>) -> Self {
         Self { open, accepted: Arc::default(), names: Arc::new(TcpNetwork) }
     }
 
@@ -82,7 +87,7 @@ impl Streams {
         }
     }
 
-    /// Returns the same streams, with the name service of `names`.
+    /// Returns the same streams, with the network `names`.
     pub(crate) fn with_names(&self, names: Arc<dyn StreamNetwork>) -> Self {
         Self { names, ..self.clone() }
     }
@@ -119,7 +124,7 @@ impl StreamNetwork for Streams {
     }
 
     async fn connect(&self, resolved: &str) -> io::Result<Box<dyn Stream>> {
-        (self.open)(resolved.to_owned()).await
+        (self.open)(resolved.to_owned(), Arc::clone(&self.names)).await
     }
 }
 

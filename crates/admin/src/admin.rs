@@ -74,7 +74,9 @@ impl AdminService {
         if self.is_starting() {
             return Ok(metrics::text(&[metrics::serving(false)]));
         }
-        Ok(metrics::text(&metrics::collect(&self.facts(Detail::Counts).await?)))
+        let mut all = metrics::collect(&self.facts(Detail::Counts).await?);
+        all.extend(metrics::shard_metrics(&self.server()?.0));
+        Ok(metrics::text(&all))
     }
 
     /// Returns the counters of the server.
@@ -135,7 +137,9 @@ impl AdminService {
             Ok::<_, NodeStopped>(if node.is_ready().await? {
                 Health::Ready
             } else {
-                Health::NotReady(reason(&node.status().await?, &node.problems().await?))
+                let (status, problems) = (node.status().await?, node.problems().await?);
+                let of_service = quorate::hooks::why_unready(&node).filter(|_| status.serving);
+                Health::NotReady(of_service.map_or_else(|| reason(&status, &problems), str::to_owned))
             })
         };
         timeout(STATUS_TIMEOUT, ask).await.ok().and_then(Result::ok).unwrap_or(Health::Silent)

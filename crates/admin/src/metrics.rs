@@ -1,8 +1,9 @@
 use std::fmt::Write as _;
 
-use quorate::ServerId;
+use quorate::hooks::{ShardEvent, shard_events};
 use quorate::machine::MachineStatus;
 use quorate::peer::{EnsembleProblem, LearnerLag, Status};
+use quorate::{Node, ServerId};
 use serde_json::{Map, Value, json};
 
 use crate::facts::Facts;
@@ -116,6 +117,22 @@ fn machine_metrics(Facts { machines, problems, .. }: &Facts) -> Vec<Metric> {
             "Calls of machines that took 20 ms or longer",
             sum(|one| one.slow_calls),
         ),
+    ]
+}
+
+/// Returns the metrics of the shards that the server's own clients serve, or none if they have never served any.
+pub(crate) fn shard_metrics(node: &Node) -> Vec<Metric> {
+    use ShardEvent::{Claimed, Ended, Failed, Joined, Lost};
+    let [joined, ended, claimed, lost, failed] =
+        [Joined, Ended, Claimed, Lost, Failed].map(|it| shard_events(node, it));
+    if joined == 0 {
+        return Vec::new();
+    }
+    vec![
+        gauge("shards_owned", "Shards that this process owns", claimed.saturating_sub(ended) as f64),
+        counter("shard_move_count", "Shards that have moved to this process", claimed),
+        counter("shard_loss_count", "Shards that this process lost without handing them over", lost),
+        counter("shard_failure_count", "Errors and panics of the work for a shard", failed),
     ]
 }
 

@@ -10,31 +10,35 @@
 //!
 //! Only the nodes in `owners` grant anything. So a wrong target can leave a shard without an owner, but cannot give it two.
 
+mod member;
 mod owner;
 mod planner;
 mod router;
 mod strategy;
 mod target;
+#[cfg(feature = "tokio")]
+mod tasks;
 
-use std::convert::Infallible;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt as _;
 use futures::future::{Either, select};
+use futures::{FutureExt as _, TryFutureExt as _};
+use parking_lot::Mutex;
 use twox_hash::XxHash3_64;
 
 use super::RecipeError;
-use super::place::{MEMBER, Place, retry_if_overloaded, wait_until_deleted};
+use super::place::retry_if_overloaded;
 use super::sessions::{ENDING_PATIENCE, disconnected_for};
-use crate::client::Client;
-use crate::types::{PathError, SessionId, ZnodePath};
+use crate::client::{Client, ShardEvent};
+use crate::types::{ErrorCode, PathError, SessionId, ZnodePath};
 
 pub use owner::Shard;
-pub use router::Router;
+pub use router::{Route, Router};
 pub use strategy::balance;
 
 /// A function that assigns the shards; see [`Shards::strategy`].
@@ -66,6 +70,16 @@ pub struct Shards {
     count: u32,
     grace: Duration,
     strategy: Arc<Strategy>,
+    /// Whether a shard that moves waits for its work, which observes the grace itself.
+    awaits_work: bool,
+    local: Arc<Mutex<Local>>,
+}
+
+/// What is served through a handle and its clones.
+#[derive(Default)]
+struct Local {
+    addresses: BTreeSet<String>,
+    owned: BTreeMap<u32, Shard>,
 }
 
 impl Shards {
@@ -82,14 +96,22 @@ impl Shards {
             return Err(RecipeError::ShardCount { count, max: Self::MAX_COUNT });
         }
         let (client, path) = (client.without_timeout(), ZnodePath::parse(path)?);
-        Ok(Self { client, path, count, grace: Duration::ZERO, strategy: Arc::new(balance) })
+        Ok(Self {
+            client,
+            path,
+            count,
+            grace: Duration::ZERO,
+            strategy: Arc::new(balance),
+            awaits_work: false,
+            local: Arc::default(),
+        })
     }
 
     /// Replaces the function that assigns the shards; by default it is [`balance`]. Give all members the same one.
     ///
     /// It gets the addresses of the members, at least one, and for each shard the index of the member that has it so far. It
     /// returns the index of the new member for each shard. It is called whenever the members or the target have changed, so it must
-    /// return a satisfactory assignment unchanged.
+    /// return a satisfactory assignment unchanged. The client's driver runs it, and sends no heartbeats meanwhile.
     #[must_use]
     pub fn strategy(
         self,
@@ -117,6 +139,9 @@ impl Shards {
     /// The future of `work` is dropped when its shard moves or is lost. A shard stays with this member if its work ends earlier.
     /// Work that blocks its thread or was paused can outlast the ownership; [`Shard::write`] and [`Shard::token`] protect
     /// against that.
+    ///
+    /// All work runs within this future. If that is blocked, and does not claim a further shard within five seconds, all its
+    /// shards are planned for the others until it runs again. `serve_in_tasks` gives each shard a task of its own.
     ///
     /// Dropping this future gives up all shards at once, and the others take them without waiting for a timeout.
     ///
@@ -150,31 +175,44 @@ impl Shards {
             Either::Left(_) => return Ok(()),
             Either::Right((session, _)) => session?,
         };
+        self.client.report(ShardEvent::Joined);
+        self.local.lock().addresses.insert(address.clone());
         let member = target::Member { session, address };
-        let membership = async {
-            match select(stop, pin!(self.stay_member(&member.address))).await {
-                Either::Left(_) => Ok(()),
-                Either::Right((failed, _)) => failed.map(|never| match never {}),
-            }
-        };
-        let left = membership.shared();
-        let owning = pin!(self.own_shards(&member, left.clone().map(drop), &work));
+        let (attendance, plans, _duties) = self.start_member(&member);
+        let left = stop.map(|()| drop(attendance)).shared();
+        let owning = pin!(self.own_shards(&member, plans, left.clone(), &work));
         let cut_off = pin!(async {
-            left.await?;
+            left.await;
             let is_cut_off = disconnected_for(&self.client, self.grace.max(ENDING_PATIENCE));
             select(pin!(self.client.session_lost()), pin!(is_cut_off)).await;
             Ok(())
         });
-        let planning = pin!(self.plan(&member.address).map(|failed| failed.map(|never| match never {})));
-        let serving = select(cut_off, owning).map(|ended| ended.factor_first().0);
-        select(serving, planning).await.factor_first().0
+        select(cut_off, owning).await.factor_first().0
+    }
+
+    /// Repeats `attempt` while the servers are overloaded, and creates the nodes again if someone has deleted them.
+    async fn persist<T, F: Future<Output = Result<T, RecipeError>>>(
+        &self,
+        attempt: impl Fn() -> F,
+    ) -> Result<T, RecipeError> {
+        loop {
+            match retry_if_overloaded(&self.client, &attempt).await {
+                Err(RecipeError::Client(error)) if error.is(ErrorCode::NoNode) => {
+                    tracing::warn!(path = ?self.path.as_str(), "nodes of the shards were deleted; they are created again");
+                    // A second deletion can come between its steps.
+                    self.prepare().or_else(|_| self.prepare()).await?;
+                }
+                result => return result,
+            }
+        }
     }
 
     /// Creates the nodes that are missing, and checks the count. Returns the session.
     async fn prepare(&self) -> Result<SessionId, RecipeError> {
         let count = self.node("count")?;
         self.create(&count, &self.count.to_string()).await?;
-        let stored = self.client.get(&count).await?;
+        let stored =
+            retry_if_overloaded(&self.client, || async { Ok(self.client.get(&count).await?) }).await?;
         let stored = stored.text().ok().and_then(|text| text.trim().parse().ok());
         match stored.ok_or(RecipeError::ForeignData(count))? {
             stored if stored == self.count => {}
@@ -201,18 +239,6 @@ impl Shards {
             Ok(())
         };
         retry_if_overloaded(&self.client, create).await
-    }
-
-    /// Keeps this member's node in place, also if someone deletes it.
-    async fn stay_member(&self, address: &str) -> Result<Infallible, RecipeError> {
-        let members = self.node("members")?;
-        let stay = || async {
-            let place = Place::join(&self.client, &members, MEMBER, address).await?;
-            Ok(wait_until_deleted(&self.client, place.path()).await?)
-        };
-        loop {
-            retry_if_overloaded(&self.client, stay).await?;
-        }
     }
 
     fn node(&self, name: &str) -> Result<ZnodePath, PathError> {

@@ -1,20 +1,21 @@
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::future::pending;
+use std::panic::resume_unwind;
 use std::pin::pin;
 
-use futures::channel::oneshot;
+use futures::channel::{mpsc, oneshot};
 use futures::future::{Either, Shared, select};
-use futures::stream::{self, FuturesUnordered, Stream};
+use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 
-use super::super::guard::HasNode;
-use super::super::guard::{run_while_held, write_while_held};
+use super::super::guard::{HasNode, run_while_held, write_while_held};
 use super::super::place::{Place, retry_if_overloaded, wait_until_deleted};
-use super::super::recheck::changed;
 use super::super::{Guard, RecipeError};
 use super::Shards;
-use super::target::{Member, Target};
-use crate::client::{Client, Created, Multi};
+use super::member::Notice;
+use super::target::Member;
+use crate::client::{Client, ClientError, Created, Multi, ShardEvent};
 use crate::types::{WriteResult, Zxid};
 
 /// Completes when a shard is no longer meant for this member.
@@ -62,54 +63,82 @@ impl Shard {
     pub async fn moving(&self) {
         let _never_sent = self.moving.clone().await;
     }
+
+    /// Returns whether the shard is neither to be handed over, nor has its lease run out.
+    pub(super) fn stays(&self) -> bool {
+        self.moving.clone().now_or_never().is_none() && self.client.has_lease()
+    }
+}
+
+/// Lists a shard among those that are owned, until it is dropped.
+struct Listed<'a>(&'a Shards, Shard);
+
+impl<'a> Listed<'a> {
+    fn new(shards: &'a Shards, shard: &Shard) -> Self {
+        tracing::debug!(path = ?shards.path.as_str(), shard = shard.number, token = %shard.token(), "claimed a shard");
+        shards.client.report(ShardEvent::Claimed);
+        shards.local.lock().owned.insert(shard.number, shard.clone());
+        Self(shards, shard.clone())
+    }
+}
+
+impl Drop for Listed<'_> {
+    fn drop(&mut self) {
+        let Self(shards, shard) = self;
+        shards.client.report(ShardEvent::Ended);
+        let owned = &mut shards.local.lock().owned;
+        // Another member in this process may have claimed it since.
+        if owned.get(&shard.number).is_some_and(|listed| listed.token() == shard.token()) {
+            owned.remove(&shard.number);
+        }
+    }
 }
 
 impl Shards {
-    /// Owns the shards that the target gives to `member`. Returns once the member has `left`, and has released them all.
+    /// Owns the shards that the plans give to `member`. Returns once the member has `left`, and has released them all.
     pub(super) async fn own_shards<F: Future<Output = ()>>(
         &self,
         member: &Member,
+        mut notices: mpsc::UnboundedReceiver<Notice>,
         left: impl Future<Output = ()>,
         work: &impl Fn(Shard) -> F,
     ) -> Result<(), RecipeError> {
-        let (mut targets, mut left) = (pin!(self.targets(member).fuse()), pin!(left.fuse()));
+        let mut left = pin!(left.fuse());
         let (mut wanted, mut owners, mut has_left) = (BTreeMap::new(), FuturesUnordered::new(), false);
         while !(has_left && owners.is_empty()) {
-            futures::select_biased! {
-                () = left => has_left = true,
-                shards = targets.select_next_some() => {
-                    let shards = shards?;
-                    wanted.retain(|number, _| shards.contains(number));
-                    for number in shards.into_iter().filter(|_| !has_left) {
-                        wanted.entry(number).or_insert_with(|| {
-                            let (stays, moving) = oneshot::channel();
-                            owners.push(self.own(number, &member.address, moving.shared(), work));
-                            stays
-                        });
-                    }
+            let shards = futures::select_biased! {
+                () = left => {
+                    has_left = true;
+                    continue;
                 }
-                released = owners.select_next_some() => released?,
+                notice = notices.next().fuse() => match notice {
+                    Some(Notice::Plan(shards, _seen)) => shards,
+                    Some(Notice::Failed(error)) => return Err(error),
+                    Some(Notice::Panicked(panic)) => resume_unwind(panic),
+                    // The driver has ended, and with it the duties.
+                    None => return Err(self.client.connected().await.err().unwrap_or(ClientError::Stopped).into()),
+                },
+                released = owners.select_next_some() => {
+                    released?;
+                    continue;
+                }
+            };
+            let before = wanted.len();
+            wanted.retain(|number, _| shards.contains(number));
+            let kept = wanted.len();
+            for number in shards.into_iter().filter(|_| !has_left) {
+                wanted.entry(number).or_insert_with(|| {
+                    let (stays, moving) = oneshot::channel();
+                    owners.push(self.own(number, &member.address, moving.shared(), work));
+                    stays
+                });
+            }
+            let (path, gives, gets) = (self.path.as_str(), before - kept, wanted.len() - kept);
+            if gives + gets > 0 {
+                tracing::info!(?path, gives, gets, keeps = kept, "shards of this member move");
             }
         }
         Ok(())
-    }
-
-    /// Returns the shards of `member`, now and after each change of the target.
-    fn targets(&self, member: &Member) -> impl Stream<Item = Result<BTreeSet<u32>, RecipeError>> {
-        stream::try_unfold(None, move |mut watch| async move {
-            let path = self.node("target")?;
-            loop {
-                if let Some(watch) = watch {
-                    changed(&self.client, watch).await?;
-                }
-                let read = || async { Ok(self.client.get(&path).watch().await?) };
-                let found = retry_if_overloaded(&self.client, read).await?;
-                watch = Some(found.watch);
-                if let Some(target) = Target::decode(&found.value) {
-                    return Ok(Some((target.shards_of(member, self.count), watch)));
-                }
-            }
-        })
     }
 
     /// Owns one shard until it is `moving`. Claims it again if it is lost.
@@ -133,6 +162,9 @@ impl Shards {
                 moving: moving.clone(),
             };
             let grace_over = async {
+                if self.awaits_work {
+                    return pending().await;
+                }
                 shard.moving().await;
                 let clock = self.client.clock();
                 clock.sleep_until(clock.now().time + self.grace).await;
@@ -141,9 +173,14 @@ impl Shards {
                 select(pin!(work(shard.clone())), pin!(grace_over)).await;
                 shard.moving().await;
             };
-            if run_while_held(&guard, holding).await.is_some() {
+            let listed = Listed::new(self, &shard);
+            let is_handed_over = run_while_held(&guard, holding).await.is_some();
+            drop(listed);
+            if is_handed_over {
                 return guard.release().await;
             }
+            tracing::warn!(path = ?self.path.as_str(), shard = number, "lost a shard, and claims it again");
+            self.client.report(ShardEvent::Lost);
         }
     }
 

@@ -5,7 +5,7 @@ use std::pin::pin;
 
 use futures::future::{join_all, select};
 
-use super::super::place::{MEMBER, if_exists, retry_if_overloaded, sorted};
+use super::super::place::{MEMBER, if_exists, sorted};
 use super::super::recheck::changed;
 use super::super::{Leadership, RecipeError, Term};
 use super::Shards;
@@ -20,7 +20,7 @@ impl Shards {
     pub(super) async fn plan(&self, address: &str) -> Result<Infallible, RecipeError> {
         let planner = Leadership::new(&self.client, self.node("planner")?)?.named(address);
         let plan = |term: Term| async move {
-            match retry_if_overloaded(&self.client, || self.plan_in(&term)).await {
+            match self.persist(|| self.plan_in(&term)).await {
                 // The term ends as soon as the leadership notices this too.
                 Err(RecipeError::Removed(_)) => pending().await,
                 failed => failed,

@@ -1,20 +1,32 @@
 use std::sync::Arc;
 
 use super::super::{Mirror, RecipeError};
-use super::Shards;
+use super::{Shard, Shards};
 use crate::client::Background;
 use crate::types::ZnodePath;
 
 /// A local copy of who owns each shard. It keeps itself up to date as long as the session lives, and a look-up sends no
 /// request. Cheap to clone.
 ///
-/// The copy lags a moment behind. So a process must check that it still owns the shard of a request that it receives.
+/// The copy lags a moment behind. So a process that receives a request asks [`route`](Self::route) again.
 #[derive(Clone, Debug)]
 pub struct Router {
     shards: Shards,
     path: ZnodePath,
     owners: Mirror,
     _updating: Arc<Background>,
+}
+
+/// Where a request for a key belongs.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Route {
+    /// This process owns the shard. Write through it, because the shard can move at any time.
+    Mine(Shard),
+    /// The process at this address owned the shard a moment ago.
+    There(String),
+    /// The shard is moving, or the owners are unknown. Try again soon.
+    Nobody,
 }
 
 impl Shards {
@@ -39,6 +51,22 @@ impl Shards {
 }
 
 impl Router {
+    /// Returns where a request for this key belongs. It is [`Mine`](Route::Mine) if the shard is served through the [`Shards`] that
+    /// made this router, or through a clone of those.
+    #[must_use]
+    pub fn route(&self, key: impl AsRef<[u8]>) -> Route {
+        let (number, client) = (self.shards.shard_of(key), &self.shards.client);
+        let (other, local) = (self.owner(number).filter(|_| client.has_lease()), self.shards.local.lock());
+        match local.owned.get(&number) {
+            Some(shard) if shard.stays() => Route::Mine(shard.clone()),
+            Some(_) => Route::Nobody,
+            // A node with the own address is just being claimed or released, or is that of an earlier process.
+            None => {
+                other.filter(|other| !local.addresses.contains(other)).map_or(Route::Nobody, Route::There)
+            }
+        }
+    }
+
     /// Returns the address of the process that owns the [shard of this key](Shards::shard_of), like [`owner`](Self::owner).
     #[must_use]
     pub fn owner_of(&self, key: impl AsRef<[u8]>) -> Option<String> {

@@ -47,11 +47,12 @@ impl Replica {
         let result = departed.wait_for(Option::is_some).await;
         result.ok().and_then(|result| result.clone()).unwrap_or(Err(ReplicaError::Stopped))
     }
+}
 
-    pub(super) async fn set_voters(&self, node: &Node, voters: usize) -> Result<(), ReplicaError> {
-        let voters = settings::checked_voters(voters)?;
-        let client = requests::privileged_client(node)?;
-        requests::set_voters(&client, node.cluster(), voters).await?;
-        Ok(client.close().await?)
-    }
+/// Stores the number of voters of an ensemble with seeds.
+pub(super) async fn set_voters(node: &Node, voters: usize) -> Result<(), ReplicaError> {
+    let voters = settings::checked_voters(voters)?;
+    let client = requests::privileged_client(node)?;
+    requests::set_voters(&client, node.cluster(), voters).await?;
+    Ok(client.close().await?)
 }

@@ -18,6 +18,7 @@ use super::guests::{MAX_GUESTS, may_be_guest};
 use super::hello::{self, Hello};
 use super::tls::Identity;
 use super::traffic::receive_frames;
+use super::visitors::{Rank, Reception, Visit, unread};
 use super::{ConnectionRefusal, Endpoint, Incoming, LinkError, Shared, Task, calls};
 use crate::types::{Lane, ServerId, VersionRange};
 
@@ -36,6 +37,8 @@ pub(super) struct Listener {
     /// Takes the connections of peers. Until it is set, they are closed.
     pub(super) links: Mutex<Weak<Shared>>,
     pub(super) answerer: OnceLock<Answerer>,
+    /// Until it is set, the connections of visitors are closed.
+    pub(super) reception: OnceLock<Reception>,
     pub(super) refused: AtomicU64,
 }
 
@@ -82,7 +85,7 @@ impl Acceptor {
                     match (done, self.listener.links()) {
                         (Ok(Ok(Some(connection))), Some(shared)) => start_reader(&shared, connection),
                         (Ok(Err(rejected)), _) => self.log_rejected(rejected),
-                        // It was a call, or the handshake was aborted to make room for a newer one.
+                        // It was a call or a visit, or the handshake was aborted to make room for a newer one.
                         _ => {}
                     }
                 }
@@ -107,10 +110,12 @@ impl Acceptor {
         let listener = Arc::clone(&self.listener);
         self.order.push_back(self.handshakes.spawn(async move {
             let mut problem = None;
-            let outcome =
-                timeout(listener.endpoint.limits.handshake, listener.handshake(stream, &mut problem))
-                    .await
-                    .unwrap_or(Err(LinkError::Timeout("the handshake")));
+            let outcome = timeout(
+                listener.endpoint.limits.handshake,
+                listener.handshake(stream, &address, &mut problem),
+            )
+            .await
+            .unwrap_or(Err(LinkError::Timeout("the handshake")));
             outcome.map_err(|error| {
                 listener.refused.fetch_add(1, Ordering::Relaxed);
                 RejectedConnection { address, error, problem }
@@ -182,6 +187,7 @@ impl Listener {
     async fn handshake(
         &self,
         stream: Box<dyn Stream>,
+        address: &str,
         problem: &mut Option<String>,
     ) -> Result<Option<PeerConnection>, LinkError> {
         let (mut stream, identity) = match &self.endpoint.tls {
@@ -190,6 +196,16 @@ impl Listener {
         };
         let mut greeting = [0; GREETING_LEN];
         stream.read_exact(&mut greeting).await.map_err(LinkError::in_handshake)?;
+        let rank =
+            self.endpoint.tls.as_ref().zip(identity.as_ref()).and_then(|(tls, it)| tls.visitor_rank(it));
+        if let Some(visit) = rank.and_then(|rank| Visit::of(rank, &greeting)) {
+            if let Some(receive) = self.reception.get() {
+                receive(visit, unread(greeting, stream), address.to_owned());
+            }
+            return Ok(None);
+        } else if rank == Some(Rank::Worker) {
+            return Err(LinkError::Handshake("it has only the secret of a worker".to_owned()));
+        }
         if let (Some(versions), Some(answerer)) = (calls::PROTOCOL.decode(&greeting), self.answerer.get()) {
             if !is_proven(&self.endpoint, identity.as_ref(), ServerId::new(0)) {
                 return Err(LinkError::Refused(ConnectionRefusal::WrongCertificate));

@@ -32,6 +32,31 @@ pub trait StreamNetwork: Send + Sync {
     async fn connect(&self, resolved: &str) -> io::Result<Box<dyn Stream>>;
 }
 
+/// Connects to the first address of a name that accepts. Each `turn` begins at the next one, because the last one may lead to a
+/// server that accepts connections and does not serve.
+///
+/// # Errors
+///
+/// Returns the error of the last address.
+pub async fn connect_in_turn(
+    network: &dyn StreamNetwork,
+    name: &str,
+    turn: usize,
+) -> io::Result<Box<dyn Stream>> {
+    let mut addresses = network.resolve(name).await?;
+    addresses.sort_unstable();
+    let first = turn.checked_rem(addresses.len()).unwrap_or(0);
+    addresses.rotate_left(first);
+    let mut error = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    for address in addresses {
+        match network.connect(&address).await {
+            Ok(stream) => return Ok(stream),
+            Err(cause) => error = cause,
+        }
+    }
+    Err(error)
+}
+
 /// The streams that others open, each with the address that it comes from.
 pub type Incoming = BoxStream<'static, io::Result<(Box<dyn Stream>, String)>>;
 

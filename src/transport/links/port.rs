@@ -8,6 +8,8 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use super::accept::{Acceptor, Listener};
+use super::frames::Stream;
+use super::visitors::Visit;
 use super::{Endpoint, Incoming, Task};
 
 /// An [`Endpoint`] that also accepts streams. Dropping it frees the port at once.
@@ -28,6 +30,7 @@ impl Port {
             incoming: Mutex::new(Some(incoming)),
             links: Mutex::default(),
             answerer: OnceLock::new(),
+            reception: OnceLock::new(),
             refused: AtomicU64::new(0),
         });
         let runtime = Handle::current();
@@ -38,6 +41,14 @@ impl Port {
     /// Answers all calls from now on with `answer`. If that returns `None`, the caller gets no answer.
     pub(crate) fn answer_calls(&self, answer: impl Fn(Bytes) -> Option<Bytes> + Send + Sync + 'static) {
         self.listener.answerer.get_or_init(|| Box::new(answer));
+    }
+
+    /// Passes the streams of all visitors from now on to `receive`, each with the address that it comes from.
+    pub(crate) fn receive_visitors(
+        &self,
+        receive: impl Fn(Visit, Box<dyn Stream>, String) + Send + Sync + 'static,
+    ) {
+        self.listener.reception.get_or_init(|| Box::new(receive));
     }
 
     /// Returns how many connections were refused so far.

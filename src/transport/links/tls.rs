@@ -15,8 +15,10 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use super::frames::Stream;
 use super::names::{Addresses, Names};
 use super::recheck::CurrentTrust;
+use super::secret::{PublicKey, ServerSide};
 use super::trust::{Trust, explain_io, is_wrong_purpose, own_certificate};
-use super::{CallError, HandshakeThreads, LinkError, TlsConfig, TransportError, crypto_provider, secret};
+use super::visitors::Rank;
+use super::{CallError, HandshakeThreads, LinkError, TlsConfig, TransportError, crypto_provider};
 use crate::types::ServerId;
 
 /// TLS for all connections of a server. Certificates can be replaced while it is in use.
@@ -25,6 +27,8 @@ use crate::types::ServerId;
 pub(crate) struct Tls {
     /// `None` with a shared secret.
     names: Option<Names>,
+    /// With a shared secret: the keys that are accepted, but prove no server.
+    workers: Vec<PublicKey>,
     addresses: RwLock<Addresses>,
     current: RwLock<Credentials>,
     /// For the connections that are open.
@@ -58,6 +62,7 @@ impl Tls {
         trusted.set(credentials.trust.clone());
         Self {
             names,
+            workers: Vec::new(),
             addresses: RwLock::default(),
             current: RwLock::new(credentials),
             trusted,
@@ -77,6 +82,12 @@ impl Tls {
     /// Returns whether the other side of an incoming connection may be `server`.
     pub(super) fn proves(&self, identity: &Identity, server: ServerId) -> bool {
         self.check_names(identity, server).is_ok()
+    }
+
+    /// Returns which secret the other side of an incoming connection has, or `None` if there are certificates.
+    pub(super) fn visitor_rank(&self, identity: &Identity) -> Option<Rank> {
+        let key = identity.certificate.as_ref().filter(|_| self.names.is_none())?;
+        Some(if self.workers.iter().any(|worker| **key == **worker) { Rank::Worker } else { Rank::Operator })
     }
 
     fn check_names(
@@ -114,9 +125,10 @@ impl Tls {
         connected.map(drop).and(accepted.map(drop)).map_err(|error| explain_io(&error))
     }
 
-    pub(crate) fn with_secret(secret: &[u8]) -> Result<Self, TransportError> {
-        let (client, server) = secret::configs(secret)?;
-        Ok(Self::new(None, Credentials::new(None, client, server)))
+    /// Uses `secret`, and also accepts `other`.
+    pub(crate) fn with_secret(secret: &[u8], other: Option<&[u8]>) -> Result<Self, TransportError> {
+        let ServerSide { client, server, workers } = ServerSide::new(secret, other)?;
+        Ok(Self { workers, ..Self::new(None, Credentials::new(None, client, server)) })
     }
 
     /// Moves incoming handshakes to threads of their own.

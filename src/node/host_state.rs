@@ -1,0 +1,51 @@
+//! What the code around a server reports to it, for its health checks and its metrics.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+/// Returns why the service is not ready, or `None` if it is.
+pub(crate) type Readiness = Arc<dyn Fn() -> Option<&'static str> + Send + Sync>;
+
+/// The reports of a server's service, and of the recipes of its clients.
+#[derive(Default)]
+pub(crate) struct HostState {
+    readiness: OnceLock<Readiness>,
+    /// One for each `ShardEvent`.
+    shard_events: [AtomicU64; 5],
+}
+
+/// Something that happens to a member of shards.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ShardEvent {
+    /// It has begun to serve.
+    Joined,
+    /// It has become the owner of a shard.
+    Claimed,
+    /// It has stopped being the owner, for any reason.
+    Ended,
+    /// It has lost a shard without handing it over.
+    Lost,
+    /// The work for a shard has failed.
+    Failed,
+}
+
+impl HostState {
+    #[cfg(feature = "tokio")]
+    pub(crate) fn set_readiness(&self, readiness: Readiness) {
+        self.readiness.get_or_init(|| readiness);
+    }
+
+    pub(crate) fn why_unready(&self) -> Option<&'static str> {
+        self.readiness.get()?()
+    }
+
+    pub(crate) fn record(&self, event: ShardEvent) {
+        if let Some(count) = self.shard_events.get(event as usize) {
+            count.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn count(&self, event: ShardEvent) -> u64 {
+        self.shard_events.get(event as usize).map_or(0, |count| count.load(Ordering::Relaxed))
+    }
+}

@@ -1,0 +1,122 @@
+//! A member's duties that must go on while its work blocks: its node, the planning, and following the plan. The client's driver
+//! runs them.
+
+use std::any::Any;
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::future::pending;
+use std::panic::AssertUnwindSafe;
+use std::pin::pin;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::channel::{mpsc, oneshot};
+use futures::future::{Either, Shared, select};
+
+use super::super::RecipeError;
+use super::super::place::{MEMBER, Place, retry_if_overloaded, wait_until_deleted, within};
+use super::super::recheck::changed;
+use super::Shards;
+use super::target::{Member, Target};
+use crate::client::{Background, OneShotWatch};
+
+/// How long a member may ignore a further shard before it is passed over.
+const STALL: Duration = Duration::from_secs(5);
+
+/// Does something when it is dropped.
+pub(super) type Signal = oneshot::Sender<Infallible>;
+
+/// What the duties tell the future that serves.
+pub(super) enum Notice {
+    /// The shards of this member. The receiver drops the signal once it has seen them.
+    Plan(BTreeSet<u32>, Signal),
+    Failed(RecipeError),
+    /// The strategy has panicked.
+    Panicked(Box<dyn Any + Send>),
+}
+
+impl Shards {
+    /// Starts the duties. The member leaves when the signal is dropped, and the duties end when the last value is.
+    pub(super) fn start_member(
+        &self,
+        member: &Member,
+    ) -> (Signal, mpsc::UnboundedReceiver<Notice>, Background) {
+        let ((attendance, left), (notices, received)) = (oneshot::channel(), mpsc::unbounded());
+        let (shards, member) = (self.clone(), member.clone());
+        let duties = async move {
+            let failed = {
+                let attending = pin!(shards.attend(&member, left.shared(), &notices));
+                let planning = pin!(shards.plan(&member.address));
+                let both = select(attending, planning).map(|ended| ended.factor_first().0);
+                AssertUnwindSafe(both).catch_unwind().await
+            };
+            let notice = failed.map_or_else(Notice::Panicked, |Err(error)| Notice::Failed(error));
+            drop(notices.unbounded_send(notice));
+        };
+        (attendance, received, self.client.in_background(duties))
+    }
+
+    /// Passes each plan on. Is a member until it has `left`, except while it does not look at its plans.
+    async fn attend(
+        &self,
+        member: &Member,
+        left: Shared<oneshot::Receiver<Infallible>>,
+        notices: &mpsc::UnboundedSender<Notice>,
+    ) -> Result<Infallible, RecipeError> {
+        loop {
+            let unseen = {
+                let presence = pin!(async {
+                    match select(left.clone(), pin!(self.stay_member(&member.address))).await {
+                        Either::Left(_) => {}
+                        Either::Right((Err(error), _)) => return Err(error),
+                    }
+                    pending().await
+                });
+                select(presence, pin!(self.pass_plans_on(member, notices))).await.factor_first().0?
+            };
+            let path = self.path.as_str();
+            tracing::warn!(?path, "this member is blocked, so its shards are planned for the others");
+            let _dropped = unseen.await;
+            tracing::info!(?path, "this member runs again, and gets shards");
+        }
+    }
+
+    /// Returns once a plan with a further shard has stayed unseen for too long. The result completes when it is seen.
+    async fn pass_plans_on(
+        &self,
+        member: &Member,
+        notices: &mpsc::UnboundedSender<Notice>,
+    ) -> Result<oneshot::Receiver<Infallible>, RecipeError> {
+        let mut before = BTreeSet::new();
+        loop {
+            let (target, watch) = self.read_target().await?;
+            if let Some(shards) = target.map(|target| target.shards_of(member, self.count)) {
+                let ((signal, mut seen), has_more) = (oneshot::channel(), !shards.is_subset(&before));
+                drop(notices.unbounded_send(Notice::Plan(shards.clone(), signal)));
+                if has_more && within(&self.client, STALL, &mut seen).await == Ok(None) {
+                    return Ok(seen);
+                }
+                before = shards;
+            }
+            changed(&self.client, watch).await?;
+        }
+    }
+
+    async fn read_target(&self) -> Result<(Option<Target>, OneShotWatch), RecipeError> {
+        let path = self.node("target")?;
+        let found = self.persist(|| async { Ok(self.client.get(&path).watch().await?) }).await?;
+        Ok((Target::decode(&found.value), found.watch))
+    }
+
+    /// Keeps this member's node in place, also if someone deletes it.
+    async fn stay_member(&self, address: &str) -> Result<Infallible, RecipeError> {
+        let members = self.node("members")?;
+        let stay = || async {
+            let place = Place::join(&self.client, &members, MEMBER, address).await?;
+            Ok(wait_until_deleted(&self.client, place.path()).await?)
+        };
+        loop {
+            retry_if_overloaded(&self.client, stay).await?;
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Runs the work for each shard as a tokio task, and starts it again when it fails.
+
+use std::error::Error;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::{join, select};
+use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::super::RecipeError;
+use super::{Shard, Shards};
+use crate::client::ShardEvent;
+
+/// The first and the longest pause before failed work starts again. Work that has run for the longest one starts afresh.
+const BACK_OFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
+
+/// How long a member that stops waits for a task that is blocked.
+const LINGER: Duration = Duration::from_secs(1);
+
+impl Shards {
+    /// Like [`serve_until`](Self::serve_until), but the work for each shard is a tokio task. So shards run in parallel, and one
+    /// that blocks its thread holds up no other. Requires the feature `tokio`.
+    ///
+    /// Work that returns an error or panics is logged, and starts again after a pause. That begins at 0.1 seconds, and doubles up
+    /// to 30. Work that returns `Ok` is done, and the shard stays. The task is aborted when its shard moves or is lost.
+    /// If it is blocked then, the next owner waits for it. After `stop`, that wait ends a second after the grace.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`serve`](Self::serve).
+    pub async fn serve_in_tasks<F>(
+        &self,
+        address: impl Into<String>,
+        stop: impl Future<Output = ()>,
+        work: impl Fn(Shard) -> F + Send + Sync + 'static,
+    ) -> Result<(), RecipeError>
+    where
+        F: Future<Output = Result<(), Box<dyn Error + Send + Sync>>> + Send + 'static,
+    {
+        let (work, stop, shards) =
+            (Arc::new(work), stop.shared(), Self { awaits_work: true, ..self.clone() });
+        let serving = shards.serve_until(address, stop.clone(), |shard| {
+            let (work, stop) = (Arc::clone(&work), stop.clone());
+            async move {
+                let gives_up = async {
+                    join(stop, shard.moving()).await;
+                    sleep(self.grace.saturating_add(LINGER)).await;
+                };
+                select(pin!(self.supervise(shard.clone(), work)), pin!(gives_up)).await;
+            }
+        });
+        serving.await
+    }
+
+    /// Returns once no task runs for the shard, and none will.
+    async fn supervise<F>(&self, shard: Shard, work: Arc<impl Fn(Shard) -> F + Send + Sync + 'static>)
+    where
+        F: Future<Output = Result<(), Box<dyn Error + Send + Sync>>> + Send + 'static,
+    {
+        let mut pause = BACK_OFF.0;
+        loop {
+            let (began, client, work, own) =
+                (Instant::now(), self.client.clone(), Arc::clone(&work), shard.clone());
+            let mut task = AbortOnDropHandle::new(tokio::spawn(async move {
+                tokio::select! {
+                    // After a pause of the process, this task may run before the one that would abort it.
+                    biased;
+                    () = client.session_lost() => Err("its lease has run out".into()),
+                    ended = async { work(own).await } => ended,
+                }
+            }));
+            let ended = tokio::select! {
+                biased;
+                ended = &mut task => ended,
+                () = async { shard.moving().await; sleep(self.grace).await } => {
+                    task.abort();
+                    return drop(task.await);
+                }
+            };
+            let Err(error) = ended.unwrap_or_else(|panic| Err(panic.into())) else { return };
+            pause = if began.elapsed() >= BACK_OFF.1 { BACK_OFF.0 } else { pause };
+            let (path, error) = (self.path.as_str(), error.to_string());
+            tracing::warn!(
+                ?path,
+                shard = shard.number(),
+                ?error,
+                ?pause,
+                "the work for a shard has failed, and starts again"
+            );
+            self.client.report(ShardEvent::Failed);
+            select(pin!(shard.moving()), pin!(sleep(pause))).await;
+            if !shard.stays() && self.client.has_lease() {
+                return;
+            }
+            pause = BACK_OFF.1.min(pause * 2);
+        }
+    }
+}

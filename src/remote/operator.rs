@@ -1,0 +1,103 @@
+//! The side of the program's tools, when they reach an embedded ensemble.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use tokio::io::AsyncWriteExt as _;
+use tokio::runtime::Handle;
+use tokio::time::timeout;
+
+use super::connector::{Dial, NetworkServer, Protection, RemoteConnector};
+use super::questions::{MemberReport, Question};
+use super::{ClientBuilder, ConnectError, Servers, greet};
+use crate::transport::links::frames::Stream;
+use crate::types::ZnodePath;
+
+/// How long a tool waits for the connection to one server.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Asks the servers of a [`ClientBuilder`], until one answers. Each error is one line for a person.
+#[derive(Clone, Debug)]
+pub struct Operator(pub ClientBuilder);
+
+impl Operator {
+    /// Returns all members, each with what it says of itself.
+    pub async fn members(&self) -> Result<Vec<MemberReport>, String> {
+        Ok(self.ask(Question::Members).await?.0)
+    }
+
+    /// Like `Server::set_voters`.
+    pub async fn set_voters(&self, voters: usize) -> Result<(), String> {
+        self.ask::<()>(Question::SetVoters(voters)).await.map(drop)
+    }
+
+    /// Returns the bytes of a backup. The caller must check that they are complete.
+    pub async fn backup(&self) -> Result<Box<dyn Stream>, String> {
+        let ((), mut stream) = self.ask(Question::Backup).await?;
+        let begun = async { stream.write_u8(0).await.and(stream.flush().await) };
+        begun.await.map_err(|error| error.to_string())?;
+        Ok(stream)
+    }
+
+    /// Returns a connector to a server that has answered a client's greeting.
+    pub async fn connector(&self) -> Result<RemoteConnector, String> {
+        let greeted = |server: Arc<NetworkServer>, mut stream: Box<dyn Stream>| async move {
+            let greeted = timeout(CONNECT_TIMEOUT, greet(&mut stream, &server.address)).await;
+            greeted
+                .unwrap_or_else(|_| Err(silent(&server)))
+                .map_err(|error| server.explain(error).to_string())?;
+            Ok(RemoteConnector::new(server, ZnodePath::root(), Arc::default()))
+        };
+        self.with_any_server(greeted).await
+    }
+
+    async fn ask<T: DeserializeOwned>(&self, question: Question) -> Result<(T, Box<dyn Stream>), String> {
+        let protection = self.0.protection().map_err(|error| error.to_string())?;
+        if !matches!(protection, Protection::Secret(secret) if !secret.is_worker) {
+            return Err("this needs the replicas' own secret, not a worker's".to_owned());
+        }
+        let ask = |server: Arc<NetworkServer>, mut stream: Box<dyn Stream>| async move {
+            let result = question.ask(&mut *stream).await;
+            Ok((result.map_err(|error| format!("{}: {error}", server.address))?, stream))
+        };
+        self.with_any_server(ask).await
+    }
+
+    /// Returns the first success of `work`, or else the last failure.
+    async fn with_any_server<T, F: Future<Output = Result<T, String>>>(
+        &self,
+        work: impl Fn(Arc<NetworkServer>, Box<dyn Stream>) -> F,
+    ) -> Result<T, String> {
+        let (network, protection) =
+            (self.0.network(), self.0.protection().map_err(|error| error.to_string())?);
+        let mut failure = String::new();
+        for name in self.0.servers.parse::<Servers>().map_err(|error| error.to_string())?.addresses {
+            let found = timeout(CONNECT_TIMEOUT, network.resolve_each(&name)).await;
+            let several = found.ok().and_then(Result::ok).filter(|addresses| addresses.len() > 1);
+            for address in several.unwrap_or_else(|| vec![name]) {
+                let (network, protection, runtime) =
+                    (Arc::clone(&network), protection.clone(), Handle::current());
+                let server =
+                    Arc::new(NetworkServer { address, network, protection, runtime, turn: 0.into() });
+                let dialled =
+                    timeout(CONNECT_TIMEOUT, server.dial()).await.unwrap_or_else(|_| Err(silent(&server)));
+                failure = match dialled {
+                    Ok(stream) => match work(server, stream).await {
+                        Ok(result) => return Ok(result),
+                        Err(error) => error,
+                    },
+                    Err(error) => error.to_string(),
+                };
+            }
+        }
+        Err(failure)
+    }
+}
+
+fn silent(server: &NetworkServer) -> ConnectError {
+    ConnectError::Unreachable {
+        server: server.address.clone(),
+        reason: "it did not answer in time".to_owned(),
+    }
+}

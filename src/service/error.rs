@@ -1,0 +1,38 @@
+use std::error::Error;
+
+use thiserror::Error;
+
+use crate::server::{StartError, StopReason};
+
+/// Any error of the host's code.
+pub type BoxError = Box<dyn Error + Send + Sync>;
+
+/// A [service](super::ServiceHandle) has no session at the moment. Another replica may have one.
+///
+/// With the feature `http`, `?` turns this into the status 503.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
+#[error("the service starts, stops or has no quorum; try again, or try another replica")]
+#[non_exhaustive]
+pub struct Unavailable;
+
+/// Why a [service](super::ServiceHandle) has ended before its shutdown.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum ServiceError {
+    /// The server was not started.
+    #[error(transparent)]
+    Start(#[from] StartError),
+    /// The server has stopped.
+    #[error(transparent)]
+    Stopped(#[from] StopReason),
+    /// The set-up of a session has failed, or one of its tasks.
+    #[error(transparent)]
+    Failed(BoxError),
+}
+
+#[cfg(feature = "http")]
+impl From<Unavailable> for http::StatusCode {
+    fn from(Unavailable: Unavailable) -> Self {
+        Self::SERVICE_UNAVAILABLE
+    }
+}

@@ -1,0 +1,99 @@
+//! Carries [`Streams`] over upgrades of HTTP/1.1. Requires the feature `http`.
+
+use std::convert::Infallible;
+use std::future::{Ready, ready};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Poll};
+
+use futures::FutureExt as _;
+use http::header::{CONNECTION, HOST, UPGRADE};
+use http::{HeaderValue, Request, Response, StatusCode};
+use hyper::upgrade::Upgraded;
+use hyper_util::rt::TokioIo;
+use tokio_util::compat::TokioAsyncReadCompatExt as _;
+use tower_service::Service;
+
+use super::links::connect_in_turn;
+use super::links::frames::Stream;
+use super::streams::{Streams, boxed};
+
+/// The name of the protocol in the header `Upgrade`.
+const PROTOCOL: &str = "quorate";
+
+impl Streams {
+    /// Returns streams that are opened by an upgrade of HTTP/1.1 at `path`, such as `/quorum`. Requires the feature `http`.
+    ///
+    /// `Streams` is also the `tower` service that accepts them, so mount a clone at that path. The HTTP is not encrypted, but the
+    /// [secret](crate::ServerBuilder::secret) encrypts what it carries. Set `TCP_NODELAY` on the connections that you accept.
+    #[must_use]
+    pub fn over_http(path: impl Into<String>) -> Self {
+        let (path, turns) = (Arc::<str>::from(path.into()), AtomicUsize::new(0));
+        Self::opened_by(Arc::new(move |address, network| {
+            let (path, turn) = (Arc::clone(&path), turns.fetch_add(1, Ordering::Relaxed));
+            // The servers replace a leader at once if its port refuses connections, so the kind of that error must stay.
+            let open = async move {
+                let stream = connect_in_turn(&*network, &address, turn).await?;
+                let upgraded = upgrade(stream, &address, &path).await.map_err(io::Error::other)?;
+                Ok(boxed(TokioIo::new(upgraded).compat()))
+            };
+            open.boxed()
+        }))
+    }
+}
+
+async fn upgrade(
+    stream: Box<dyn Stream>,
+    address: &str,
+    path: &str,
+) -> Result<Upgraded, Box<dyn std::error::Error + Send + Sync>> {
+    let request =
+        Request::get(path).header(HOST, address).header(CONNECTION, "upgrade").header(UPGRADE, PROTOCOL);
+    let request = request.body(String::new()).map_err(|error| format!("cannot request {path:?}: {error}"))?;
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    let exchange = async {
+        let response = sender.send_request(request).await?;
+        match response.status() {
+            StatusCode::SWITCHING_PROTOCOLS => Ok(hyper::upgrade::on(response).await?),
+            status => Err(format!("{path:?} answers with {status}; are the streams mounted there?").into()),
+        }
+    };
+    // The connection ends with the upgrade, and `exchange` reports its errors.
+    let connection = connection.with_upgrades().then(|_| std::future::pending());
+    tokio::select! {
+        biased;
+        upgraded = exchange => upgraded,
+        never = connection => never,
+    }
+}
+
+/// Accepts the upgrades that [`Streams::over_http`] requests. Any other request gets the status 426.
+impl<Body> Service<Request<Body>> for Streams {
+    type Response = Response<String>;
+    type Error = Infallible;
+    type Future = Ready<Result<Response<String>, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let mut response = Response::new(String::new());
+        let headers = [(CONNECTION, "upgrade"), (UPGRADE, PROTOCOL)];
+        response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
+        *response.status_mut() = StatusCode::UPGRADE_REQUIRED;
+        if request
+            .headers()
+            .get(UPGRADE)
+            .is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(PROTOCOL.as_bytes()))
+        {
+            *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+            let (streams, upgrade) = (self.clone(), hyper::upgrade::on(request));
+            tokio::spawn(
+                async move { upgrade.await.map(|stream| streams.accept(TokioIo::new(stream).compat())) },
+            );
+        }
+        ready(Ok(response))
+    }
+}
