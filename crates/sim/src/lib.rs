@@ -46,6 +46,8 @@ mod faults;
 mod host;
 mod machine;
 pub mod model;
+#[cfg(feature = "tokio")]
+pub mod net;
 mod releases;
 #[cfg(feature = "tokio")]
 mod replicas;

@@ -95,7 +95,7 @@ impl World {
     ///
     /// There, [`Server::builder`](quorate::Server::builder) and [`Client::connect`](quorate::Client::connect) use a simulated
     /// clock, disk and network. `tokio::spawn`, `tokio::time`, `tokio::sync` and `select!` work as usual. `tokio::net`,
-    /// `tokio::fs` and threads do not.
+    /// `tokio::fs` and threads do not; [`net`](crate::net) has connections.
     ///
     /// `main` is called at each start, with the IP address of that start. While the process runs, `name` resolves to this
     /// address. The part of a name after its first dot resolves to all hosts that share it, and those must form one ensemble.

@@ -8,6 +8,8 @@ mod mistakes;
 mod neighbours;
 mod random_worlds;
 mod replicas;
+mod secrets;
+mod service;
 mod support;
 mod surroundings;
 mod tokio_code;

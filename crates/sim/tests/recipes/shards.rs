@@ -151,6 +151,46 @@ fn wrong_target_and_deleted_nodes_are_repaired_without_a_second_owner() {
 }
 
 #[test]
+fn deleted_path_is_created_again() {
+    check(FEW_SEEDS, async |world: World| {
+        let (operator, tokens) = (world.client(), Arc::new(Mutex::new(BTreeMap::new())));
+        let _members = ["a", "b"].map(|address| {
+            let (shards, tokens) =
+                (Shards::new(&world.client(), "/shards", COUNT).unwrap(), Arc::clone(&tokens));
+            world.spawn(async move {
+                let work = |shard: Shard| {
+                    future::ready(_ = tokens.lock().unwrap().insert(shard.number(), shard.token()))
+                };
+                shards.serve(address, work).await.unwrap();
+            })
+        });
+        world.sleep(TIMEOUT).await;
+        let before = operator.sync().await.unwrap();
+        operator.delete_tree("/shards").await.unwrap();
+        world.sleep(TIMEOUT).await;
+        assert_eq!(tokens.lock().unwrap().values().filter(|token| **token > before).count(), COUNT as usize);
+        assert_eq!(operator.get("/shards/count").await.unwrap().text().unwrap(), "10");
+    });
+}
+
+#[test]
+fn blocked_planner_goes_on_planning_and_is_passed_over_until_it_runs_again() {
+    check(FEW_SEEDS, async |world: World| {
+        let (owners, shards) = (Owners::default(), Shards::new(&world.client(), "/shards", COUNT).unwrap());
+        let mut blocked = Box::pin(shards.serve("a", |shard| owners.clone().work("a", shard)));
+        future::select(&mut blocked, Box::pin(owners.settle(&world, &[10]))).await;
+        let [_healthy, dying] = ["b", "c"].map(|address| start(&world, &owners, address));
+        future::select(&mut blocked, Box::pin(owners.settle(&world, &[3, 3, 4]))).await;
+
+        // From here, nothing polls the first member.
+        let kept = owners.0.lock().unwrap().running.values().filter(|owner| *owner == "a").count();
+        dying.process.kill();
+        owners.settle(&world, &[kept, 10 - kept]).await;
+        future::select(&mut blocked, Box::pin(owners.settle(&world, &[5, 5]))).await;
+    });
+}
+
+#[test]
 fn router_follows_the_owners_until_its_session_ends() {
     check(FEW_SEEDS, async |world: World| {
         let (owners, client) = (Owners::default(), world.client());
