@@ -6,8 +6,9 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 
 use crate::backup::{self, BackupOptions, ImportOptions, MirrorOptions, RecoverOptions, RestoreOptions};
-use crate::console::errln;
+use crate::console::{self, errln};
 use crate::dump::{self, DumpOptions, LoadOptions};
+use crate::embedded::SecretOptions;
 use crate::holders::{self, Contested};
 use crate::members::{self, JoinOptions, RemoveOptions, ReplaceOptions};
 use crate::process;
@@ -15,7 +16,7 @@ use crate::run::{self, LogFormat, StartFlags};
 use crate::shell::{self, ShellArgs};
 use crate::skip::{self, SkipOptions};
 use crate::top::{self, TopOptions};
-use crate::{check, container, up};
+use crate::{check, container, shards, up};
 
 /// A coordination server: ZooKeeper's model and protocol, without a JVM
 #[derive(Parser, Debug)]
@@ -94,14 +95,15 @@ enum Command {
     ///
     /// Options come before the command and have one dash, as in zkCli: -server host:port (default localhost:2181;
     /// separate several servers with commas; a trailing path is the chroot), -timeout in milliseconds (default
-    /// 30000), -r to accept a read-only server, and -client-configuration FILE for TLS and SASL. Without a command, the shell reads commands from the terminal or
+    /// 30000), -r to accept a read-only server, and -client-configuration FILE for TLS and SASL.
+    /// --secret-file FILE or $QUORATE_SECRET has the secret of embedded servers. Without a command, the shell reads commands from the terminal or
     /// a pipe; `help` lists them.
     Shell(ShellArgs),
     /// Show the servers of the running ensemble
     ///
     /// Prints them as in ZooKeeper's dynamic configuration. If a server is being added or replaced, prints the new list
-    /// too.
-    Members(ConfigFile),
+    /// too. With the address of an embedded server and its secret, prints roles, zones and problems.
+    Members(members::MembersOptions),
     /// Add servers to the running ensemble, or change their roles or addresses
     ///
     /// First start the new server, with a zoo.cfg that lists the new server and all current members. Then run this command on a
@@ -175,6 +177,13 @@ enum Command {
     ///
     /// Prints the clients in order, with their names, the time at which they joined, and their fencing tokens.
     Leader(holders::HoldersOptions),
+    /// Show which process owns which shards
+    Shards(shards::ShardsOptions),
+    /// Print the secret for the workers of an embedded ensemble
+    ///
+    /// It is derived from the replicas' secret. It can read and write data, but cannot join the quorum, save a backup or change the
+    /// members.
+    WorkerSecret(SecretOptions),
     /// Run a whole ensemble on this machine, for development
     ///
     /// Prints the connection string and the status of the servers, until Ctrl-C. Each server is a process of its own. To watch
@@ -245,12 +254,12 @@ async fn dispatch(command: Command) -> ExitCode {
         }
         Command::Container(options) => container::main(&options).await,
         Command::Check(file) => check::main(&file.config).await,
-        Command::Top(options) => top::main(&options),
+        Command::Top(options) => top::main(&options).await,
         Command::Start(start) => process::start_with(&start.config_file.config, start.flags).await,
         Command::Stop(file) => process::stop(&file.config).await,
         Command::Restart(file) => process::restart(&file.config).await,
         Command::Status(file) => process::status(&file.config).await,
-        Command::Members(file) => members::show(file.config).await,
+        Command::Members(options) => members::main(options).await,
         Command::Join(options) => members::join(options).await,
         Command::Remove(options) => members::remove(options).await,
         Command::Replace(options) => members::replace(options).await,
@@ -266,6 +275,8 @@ async fn dispatch(command: Command) -> ExitCode {
         Command::Shell(args) => shell::main(&args),
         Command::Lock(options) => holders::main(Contested::Lock, options).await,
         Command::Leader(options) => holders::main(Contested::Leadership, options).await,
+        Command::Shards(options) => shards::main(&options).await,
+        Command::WorkerSecret(options) => console::outcome(options.for_workers().map(|secret| secret + "\n")),
         Command::Up(options) => up::main(options).await,
         Command::UpServer(file) => up::server::main(&file.config).await,
     }

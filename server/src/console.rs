@@ -89,3 +89,14 @@ pub(crate) fn write(mut stream: impl Write, text: fmt::Arguments<'_>) -> io::Res
     stream.write_fmt(text)?;
     stream.flush()
 }
+
+/// Prints the result of a command, or its error as one line.
+pub(crate) fn outcome(text: Result<String, Box<dyn std::error::Error>>) -> ExitCode {
+    match text {
+        Ok(text) => result(&text),
+        Err(error) => {
+            errln!("quorate: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}

@@ -15,7 +15,7 @@ use crate::dump::AccessOptions;
 use crate::json;
 
 /// How long the command waits for the servers.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The options of `quorate lock` and `quorate leader`.
 #[derive(clap::Args, Clone, Debug)]
@@ -99,7 +99,7 @@ fn text(contested: Contested, path: &str, found: &[Contender], zone: &TimeZone) 
 
 /// Returns a name without characters that could control the terminal. Clients choose their own names, so a name is
 /// untrusted input.
-fn printable(name: &str) -> String {
+pub(crate) fn printable(name: &str) -> String {
     if name.is_empty() { "-".to_owned() } else { name.replace(char::is_control, "\u{fffd}") }
 }
 

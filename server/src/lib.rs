@@ -14,7 +14,8 @@
 //! | [`holders`] | shows who holds a lock or leads, and who waits |
 //! | [`process`] | controls servers in the background: `start`, `stop`, `restart`, `status` |
 //! | [`shell`] | zkCli's commands, interactive or one at a time |
-//! | `check`, `container`, `skip`, `top` | one command each |
+//! | `check`, `container`, `shards`, `skip`, `top` | one command each |
+//! | `embedded` | reaches the servers inside a service, with their secret |
 //! | `security` | reads key stores and JAAS files |
 
 // These macros panic if the text cannot be written. `console` has replacements.
@@ -30,12 +31,14 @@ mod container;
 #[doc(hidden)]
 mod deprecated;
 pub mod dump;
+mod embedded;
 pub mod holders;
 mod input;
 pub mod members;
 pub mod process;
 pub mod run;
 mod security;
+mod shards;
 pub mod shell;
 mod skip;
 mod top;

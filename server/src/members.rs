@@ -1,6 +1,6 @@
 //! `quorate members`, `join`, `remove` and `replace`: show and change the members of the running ensemble.
 //!
-//! These commands send their requests to the admin server of a running member.
+//! These commands send their requests to the admin server of a running member. `members` also reaches embedded servers.
 
 use std::error::Error;
 use std::net::Ipv4Addr;
@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use quorate::ServerId;
+use quorate::hooks::MemberReport;
 use quorate::peer::{Ensemble, MemberChange};
 use quorate::transport::tcp::{LinkError, TcpConfig};
 use tokio::runtime::Handle;
@@ -16,7 +17,22 @@ use tokio::task::spawn_blocking;
 use crate::admin::{PENDING, command};
 use crate::config::ZooCfg;
 use crate::console::{self, errln, outln};
+use crate::embedded::SecretOptions;
+use crate::holders::printable;
 use crate::run::{Setup, peer_security};
+
+/// The options of `quorate members`.
+#[derive(clap::Args, Clone, Debug)]
+pub(crate) struct MembersOptions {
+    /// The configuration file of a running member, or the address of an embedded server
+    #[arg(value_name = "ZOO_CFG")]
+    config: PathBuf,
+    #[command(flatten)]
+    secret: SecretOptions,
+    /// Set how many replicas of an embedded ensemble vote
+    #[arg(long, value_name = "NUMBER")]
+    voters: Option<usize>,
+}
 
 /// The options of `quorate join`.
 #[derive(clap::Args, Clone, Debug)]
@@ -52,6 +68,53 @@ pub struct ReplaceOptions {
     /// The new server, as in the configuration: server.4=zk4.example:2888:3888
     #[arg(value_name = "SERVER")]
     new: String,
+}
+
+/// Prints the members, or sets the number of voters.
+pub(crate) async fn main(MembersOptions { config, secret, voters }: MembersOptions) -> ExitCode {
+    console::outcome(match (secret.operator(&config), voters) {
+        (Ok(None), None) => return show(config).await,
+        (Ok(None), Some(_)) => Err("--voters is for embedded servers; use `join` and `remove`".into()),
+        (Ok(Some(operator)), None) => {
+            operator.members().await.map(|members| table(&members)).map_err(Into::into)
+        }
+        (Ok(Some(operator)), Some(voters)) => {
+            let text = format!("The ensemble will have {voters} voters, as soon as enough replicas run.\n");
+            operator.set_voters(voters).await.map(|()| text).map_err(Into::into)
+        }
+        (Err(error), _) => Err(error),
+    })
+}
+
+/// Returns a line for each member of an embedded ensemble, and then one for each problem.
+fn table(members: &[MemberReport]) -> String {
+    let row = |cells: [&str; 5]| {
+        let [server, address, role, zone, state] = cells.map(printable);
+        format!("{server:>6}  {address:<24}  {role:<8}  {zone:<12}  {state}\n")
+    };
+    let (mut text, mut problems) = (row(["server", "address", "role", "zone", "state"]), String::new());
+    for MemberReport { server, address, votes, state } in members {
+        let (server, own) = (server.number().to_string(), state.as_ref().ok());
+        let role = match own {
+            Some(own) if own.leads => "leader",
+            _ if *votes => "voter",
+            _ => "observer",
+        };
+        let state = state
+            .as_ref()
+            .map_or_else(String::as_str, |own| if own.is_ready { "ready" } else { "not ready" });
+        text += &row([
+            &server,
+            address,
+            role,
+            own.and_then(|own| own.zone.as_deref()).unwrap_or_default(),
+            state,
+        ]);
+        for problem in own.iter().flat_map(|own| &own.problems) {
+            problems += &format!("problem of server {server}: {}\n", printable(problem));
+        }
+    }
+    text + &problems
 }
 
 /// Prints the members.

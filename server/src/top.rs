@@ -9,11 +9,12 @@ use std::process::ExitCode;
 use quorate::ZnodePath;
 use serde_json::Value;
 
-use crate::admin::command;
+use crate::admin::{command, sizes};
 use crate::config::ZooCfg;
-use crate::console::{self, errln};
+use crate::embedded::SecretOptions;
 use crate::input::MAX_STORE_LEN;
 use crate::run::Setup;
+use crate::{console, dump};
 
 /// How many clients are shown.
 const CLIENTS: usize = 20;
@@ -21,34 +22,44 @@ const CLIENTS: usize = 20;
 /// The options of `quorate top`.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct TopOptions {
-    /// The configuration file of the running server
+    /// The configuration file of the running server, or the address of an embedded one
     #[arg(value_name = "ZOO_CFG")]
     config: PathBuf,
     /// The node whose children are compared
     #[arg(default_value = "/")]
     path: String,
+    #[command(flatten)]
+    secret: SecretOptions,
 }
 
-pub(crate) fn main(options: &TopOptions) -> ExitCode {
-    match text(options) {
-        Ok(text) => console::result(&text),
-        Err(error) => {
-            errln!("quorate: {error}");
-            ExitCode::FAILURE
-        }
+pub(crate) async fn main(options: &TopOptions) -> ExitCode {
+    console::outcome(read(options).await.and_then(|(largest, facts)| text(&largest, facts.as_ref())))
+}
+
+/// Returns the largest subtrees, and the facts of the server unless it is embedded.
+async fn read(
+    TopOptions { config, path, secret }: &TopOptions,
+) -> Result<(Value, Option<Value>), Box<dyn Error>> {
+    let path = ZnodePath::parse(path)?;
+    if let Some(operator) = secret.operator(config)? {
+        operator.connector().await?;
+        let client = dump::connect(operator.0, &config.to_string_lossy()).await?;
+        let largest = sizes::measure(&client, path.as_str()).await.map_err(|(_, why)| why)?;
+        // The result is complete, and the session would expire.
+        drop(client.close().await);
+        return Ok((largest, None));
     }
-}
-
-fn text(TopOptions { config, path }: &TopOptions) -> Result<String, Box<dyn Error>> {
     let cfg = Setup::load(config)?.cfg;
-    let escaped: String =
-        ZnodePath::parse(path)?.as_str().bytes().map(|byte| format!("%{byte:02X}")).collect();
+    let escaped: String = path.as_str().bytes().map(|byte| format!("%{byte:02X}")).collect();
     let largest = match ask(&cfg, &format!("/api/sizes?path={escaped}"))? {
         // The server still runs an earlier release.
         Value::Null => ask(&cfg, &format!("/api/largest?path={escaped}"))?,
         sizes => sizes,
     };
-    let facts = ask(&cfg, "/api/facts")?;
+    Ok((largest, Some(ask(&cfg, "/api/facts")?)))
+}
+
+fn text(largest: &Value, facts: Option<&Value>) -> Result<String, Box<dyn Error>> {
     let cell = |row: &Value, name| {
         row.get(name)
             .filter(|value| !value.is_null())
@@ -56,22 +67,17 @@ fn text(TopOptions { config, path }: &TopOptions) -> Result<String, Box<dyn Erro
     };
     let rows = |answer: &Value, name| answer.get(name).and_then(Value::as_array).cloned().unwrap_or_default();
     let mut text = format!("{:>12}  subtree\n", "nodes");
-    for row in rows(&largest, "subtrees") {
+    for row in rows(largest, "subtrees") {
         writeln!(text, "{:>12}  {}", cell(&row, "nodes"), cell(&row, "path"))?;
     }
     writeln!(text, "\n{:>12}  subtree", "bytes")?;
-    for row in rows(&largest, "by_bytes") {
+    for row in rows(largest, "by_bytes") {
         writeln!(text, "{:>12}  {}", cell(&row, "bytes"), cell(&row, "path"))?;
     }
-    writeln!(
-        text,
-        "{}\n{:>12}  {:>12}  {:<18}  client",
-        cell(&largest, "note"),
-        "requests",
-        "sent",
-        "session"
-    )?;
-    for row in rows(&facts, "connections").iter().take(CLIENTS) {
+    writeln!(text, "{}", cell(largest, "note"))?;
+    let Some(facts) = facts else { return Ok(text) };
+    writeln!(text, "{:>12}  {:>12}  {:<18}  client", "requests", "sent", "session")?;
+    for row in rows(facts, "connections").iter().take(CLIENTS) {
         let [received, sent, session, address] =
             ["received", "sent", "session", "address"].map(|name| cell(row, name));
         writeln!(text, "{received:>12}  {sent:>12}  {session:<18}  {address}")?;

@@ -35,7 +35,7 @@ mod members;
 mod metrics;
 mod other_servers;
 pub(crate) mod settings;
-mod sizes;
+pub(crate) mod sizes;
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};

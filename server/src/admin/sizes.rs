@@ -46,16 +46,23 @@ pub(super) async fn show(
     if !admin.has_valid_key(&headers) {
         return failure(StatusCode::UNAUTHORIZED, "run `quorate top` as the server's user");
     }
+    match admin.superuser() {
+        Ok(client) => measure(&client, &path)
+            .await
+            .map_or_else(|(code, why)| failure(code, &why), |it| json_response(Ok(it))),
+        Err(error) => failure(StatusCode::BAD_REQUEST, &error.to_string()),
+    }
+}
+
+/// Returns the largest subtrees below `path`.
+pub(crate) async fn measure(client: &Client, path: &str) -> Result<Value, (StatusCode, String)> {
     let mut subtrees = Vec::new();
-    let counted = timeout(PATIENCE, async { count(&admin.superuser()?, &path, &mut subtrees).await }).await;
-    let note = match counted {
+    let note = match timeout(PATIENCE, count(client, path, &mut subtrees)).await {
         Ok(Ok(())) => String::new(),
-        Ok(Err(error)) => return failure(StatusCode::BAD_REQUEST, &error.to_string()),
+        Ok(Err(error)) => return Err((StatusCode::BAD_REQUEST, error.to_string())),
         Err(_) if subtrees.is_empty() => {
-            return failure(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "the server did not answer in time; does it have a quorum?",
-            );
+            let late = "the server did not answer in time; does it have a quorum?";
+            return Err((StatusCode::SERVICE_UNAVAILABLE, late.to_owned()));
         }
         Err(_) => format!(
             "Only what was reached within {} s is counted; name a path further down.",
@@ -68,11 +75,11 @@ pub(super) async fn show(
             |Subtree { path, nodes, bytes }: &Subtree| json!({"path": path, "nodes": nodes, "bytes": bytes});
         subtrees.iter().take(SHOWN).map(row).collect()
     };
-    json_response(Ok(json!({
+    Ok(json!({
         "subtrees": largest(|subtree| subtree.nodes),
         "by_bytes": largest(|subtree| subtree.bytes),
         "note": note,
-    })))
+    }))
 }
 
 /// Adds the children of `top` to `subtrees`, and counts what is below them, level by level.

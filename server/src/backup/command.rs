@@ -5,11 +5,14 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use quorate::backup::{BackupError, BackupFacts, BackupFile, check_stream};
+use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
+use tokio_util::io::SyncIoBridge;
 
 use super::describe;
 use crate::admin::command;
 use crate::console::{errln, megabytes, outln, progress};
+use crate::embedded::SecretOptions;
 use crate::run::Setup;
 
 /// The name that stands for standard output.
@@ -21,11 +24,13 @@ const PIECE_LEN: usize = 256 << 10;
 /// The options of `quorate backup`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct BackupOptions {
-    /// The configuration file of the running server
+    /// The configuration file of the running server, or the address of an embedded one
     #[arg(value_name = "ZOO_CFG")]
     config: PathBuf,
     /// The file to write, or - for standard output. An existing backup is replaced only when the new backup is complete
     file: PathBuf,
+    #[command(flatten)]
+    secret: SecretOptions,
 }
 
 /// Saves a backup of the running ensemble to a file.
@@ -66,10 +71,7 @@ fn save(options: &BackupOptions) -> Result<BackupFacts, Box<dyn Error>> {
         )
         .into());
     }
-    let (code, response) = command::ask(&Setup::load(&options.config)?.cfg, "GET /backup", &[])?;
-    if code != 200 {
-        return Err(command::text(response)?.into());
-    }
+    let response = request(options)?;
     let bar = progress("saving the backup", megabytes);
     let mut response = bar.wrap_read(response);
     if options.file == Path::new(STDOUT) {
@@ -85,6 +87,17 @@ fn save(options: &BackupOptions) -> Result<BackupFacts, Box<dyn Error>> {
             0 => return Ok(file.finish()?),
             len => file.write(piece.get(..len).unwrap_or_default())?,
         }
+    }
+}
+
+/// Asks the server for the bytes of a backup.
+fn request(BackupOptions { config, secret, .. }: &BackupOptions) -> Result<Box<dyn Read>, Box<dyn Error>> {
+    if let Some(operator) = secret.operator(config)? {
+        return Ok(Box::new(SyncIoBridge::new(Handle::current().block_on(operator.backup())?)));
+    }
+    match command::ask(&Setup::load(config)?.cfg, "GET /backup", &[])? {
+        (200, response) => Ok(Box::new(response)),
+        (_, refusal) => Err(command::text(refusal)?.into()),
     }
 }
 

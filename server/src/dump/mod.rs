@@ -16,9 +16,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use quorate::Client;
+use quorate::hooks::Operator;
+use quorate::remote::ClientBuilder;
 use tokio::time::timeout;
 
 use crate::console::errln;
+use crate::embedded::{self, SecretOptions};
 
 pub use load::{LoadError, LoadOptions, Loaded, load, load_from};
 pub use write::{DumpError, DumpOptions, Dumped, dump, dump_to};
@@ -32,35 +35,46 @@ const QUOTAS: &str = "/zookeeper/quota";
 /// How a command reaches the servers.
 #[derive(clap::Args, Clone, Debug)]
 pub struct AccessOptions {
-    /// Servers to use, separated by commas; a trailing path is the chroot
+    /// Servers to use, separated by commas; a trailing path is the chroot. Or http://host:port/path, for embedded servers
     #[arg(long, value_name = "HOST:PORT", default_value = "localhost:2181")]
     server: String,
     /// A file with digest credentials (user:password), for nodes that are protected by ACLs
     #[arg(long, value_name = "FILE")]
     auth: Option<PathBuf>,
+    #[command(flatten)]
+    secret: SecretOptions,
 }
 
 impl AccessOptions {
     /// Returns whether the list of servers ends with a path other than `/`.
     fn has_chroot(&self) -> bool {
-        self.server.split_once('/').is_some_and(|(_, path)| !path.is_empty())
+        !embedded::is_url(&self.server)
+            && self.server.split_once('/').is_some_and(|(_, path)| !path.is_empty())
     }
 
     pub(crate) async fn connect(&self) -> Result<Client, Box<dyn Error>> {
         let credentials = self.auth.as_deref().map(crate::input::read_secret).transpose()?;
-        let connecting = timeout(CONNECT_TIMEOUT, Client::connect(&self.server)).await;
-        let client = connecting.map_err(|_| {
-            let seconds = CONNECT_TIMEOUT.as_secs();
-            format!(
-                "{} has not answered within {seconds} s; is the address correct, and is there a quorum?",
-                self.server
-            )
-        })??;
+        let secret = self.secret.read()?;
+        let builder = embedded::builder(&self.server, secret.as_deref());
+        if secret.is_some() || embedded::is_url(&self.server) {
+            // A client would try again for some seconds.
+            Operator(builder.clone()).connector().await?;
+        }
+        let client = connect(builder, &self.server).await?;
         if let Some(credentials) = credentials {
             client.add_auth("digest", credentials.trim_end()).await?;
         }
         Ok(client)
     }
+}
+
+/// Connects to the `servers` of this builder, but does not wait long.
+pub(crate) async fn connect(builder: ClientBuilder, servers: &str) -> Result<Client, Box<dyn Error>> {
+    let seconds = CONNECT_TIMEOUT.as_secs();
+    let late = format!(
+        "{servers} has not answered within {seconds} s; is the address correct, and is there a quorum?"
+    );
+    Ok(timeout(CONNECT_TIMEOUT, builder).await.map_err(|_| late)??)
 }
 
 fn report(result: Result<String, Box<dyn Error>>) -> ExitCode {

@@ -32,7 +32,7 @@ pub struct ShellArgs {
         value_name = "OPTIONS AND COMMAND",
         trailing_var_arg = true,
         allow_hyphen_values = true,
-        help = "[-server host:port[,host:port…][/path]] [-timeout ms] [-r] [-client-configuration file] [--quiet] [--json] [command …]"
+        help = "[-server host:port[,host:port…][/path]] [-timeout ms] [-r] [-client-configuration file] [--secret-file file] [--quiet] [--json] [command …]"
     )]
     words: Vec<String>,
 }
@@ -61,6 +61,7 @@ pub fn main(args: &ShellArgs) -> ExitCode {
 }
 
 fn run(options: ShellOptions) -> io::Result<bool> {
+    options.security.check(&options.connect.servers)?;
     let is_zkcli = options.style == Style::ZkCli;
     if is_zkcli {
         writeln!(io::stdout(), "Connecting to {}", options.connect.text)?;

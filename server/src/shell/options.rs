@@ -3,7 +3,8 @@ use std::time::Duration;
 use thiserror::Error;
 
 use super::answer::Style;
-use super::client::{BadConnectString, ClientSecurity, ConnectString};
+use super::client::{BadConnectString, ClientSecurity, ConnectString, Embedded};
+use crate::embedded::{self, SecretOptions};
 
 /// The parsed command line of the shell: zkCli's options, and optionally one command.
 #[derive(Clone, Debug)]
@@ -25,7 +26,7 @@ pub(super) enum BadOption {
     #[error("{0:?} is not a valid timeout; write a number of milliseconds after -timeout")]
     Timeout(String),
     #[error(
-        "unknown option {0}; the options are -server host:port[,host:port...][/path], -timeout ms, -r, -client-configuration file, --quiet and --json"
+        "unknown option {0}; the options are -server host:port[,host:port...][/path], -timeout ms, -r, -client-configuration file, --secret-file file, --quiet and --json"
     )]
     Unknown(String),
     #[error("{0}")]
@@ -40,7 +41,7 @@ impl ShellOptions {
         let mut server = "localhost:2181";
         let mut timeout = "30000";
         let mut read_only = false;
-        let mut security = ClientSecurity::default();
+        let (mut security, mut secret) = (None, SecretOptions::default());
         let mut style = Style::ZkCli;
         let mut command = None;
         let mut remaining = words.iter();
@@ -51,9 +52,10 @@ impl ShellOptions {
                 "-server" | "--server" => server = value()?,
                 "-timeout" | "--timeout" => timeout = value()?,
                 "-client-configuration" | "--client-configuration" => {
-                    security = ClientSecurity::read(value()?.as_ref())
-                        .map_err(|error| BadOption::Configuration(error.to_string()))?;
+                    let read = ClientSecurity::read(value()?.as_ref());
+                    security = Some(read.map_err(|error| BadOption::Configuration(error.to_string()))?);
                 }
+                "-secret-file" | "--secret-file" => secret.secret_file = Some(value()?.into()),
                 "-r" => read_only = true,
                 "-quiet" | "--quiet" if style == Style::ZkCli => style = Style::Quiet,
                 "-quiet" | "--quiet" => {}
@@ -70,8 +72,15 @@ impl ShellOptions {
         }
         let millis =
             timeout.parse().ok().filter(|millis| (1..=i32::MAX.unsigned_abs().into()).contains(millis));
+        let secret = secret.read().map_err(|error| BadOption::Configuration(error.to_string()))?;
+        let address = embedded::split_url(server).map(|(address, _)| address);
+        let security =
+            security.unwrap_or_else(|| match (address.as_ref().map(|_| server.to_owned()), secret) {
+                (None, None) => ClientSecurity::of(Embedded::Maybe),
+                (url, secret) => ClientSecurity::of(Embedded::Yes { url, secret }),
+            });
         Ok(Self {
-            connect: server.parse()?,
+            connect: address.as_deref().unwrap_or(server).parse()?,
             session_timeout: Duration::from_millis(
                 millis.ok_or_else(|| BadOption::Timeout(timeout.to_owned()))?,
             ),

@@ -14,6 +14,7 @@ mod check;
 mod client;
 mod container;
 mod dump;
+mod embedded;
 mod ensemble;
 mod harness;
 mod holders;

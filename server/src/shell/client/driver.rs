@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::code::KeeperCode;
 use super::event::{ConnectionState, Event};
-use super::security::{ClientSecurity, send_and_receive};
+use super::security::{ClientSecurity, NeedsTls, send_and_receive};
 use super::status::{ClientState, Status};
 use super::watches::WatchTarget;
 use super::wire::{AnswerSender, ConnectOutcome, ProtocolError, Wire};
@@ -161,6 +161,10 @@ impl Driver {
                     // The error of rustls. Trying again would not help.
                     Ok(Err(error)) if error.get_ref().is_some_and(|inner| inner.is::<rustls::Error>()) => {
                         errln!("TLS with {server} has failed: {error}");
+                        return ControlFlow::Break(ConnectionState::AuthFailed);
+                    }
+                    Ok(Err(error)) if error.get_ref().is_some_and(|inner| inner.is::<NeedsTls>()) => {
+                        errln!("{server}: {error}");
                         return ControlFlow::Break(ConnectionState::AuthFailed);
                     }
                     Ok(Err(error)) => {
@@ -352,8 +356,18 @@ async fn handshake(
     server: &str,
     connect_request: &[u8],
 ) -> io::Result<(Box<dyn Stream>, Frames, Option<Bytes>)> {
-    let (mut stream, mut frames) = (security.connect(server).await?, Frames::new(MAX_FRAME_LEN));
-    let response = send_and_receive(&mut *stream, &mut frames, connect_request).await?;
+    let open = async |security: &ClientSecurity| {
+        let (mut stream, mut frames) = (security.connect(server).await?, Frames::new(MAX_FRAME_LEN));
+        let response = send_and_receive(&mut *stream, &mut frames, connect_request).await?;
+        Ok::<_, io::Error>((stream, frames, response))
+    };
+    let was_closed = |error: &io::Error| {
+        [io::ErrorKind::UnexpectedEof, io::ErrorKind::ConnectionReset].contains(&error.kind())
+    };
+    let (mut stream, mut frames, response) = match (open(security).await, security.as_embedded()) {
+        (Err(error), Some(embedded)) if was_closed(&error) => open(&embedded).await?,
+        (opened, _) => opened?,
+    };
     let has_session = ConnectResponse::decode(&mut Decoder::new(response.clone()))
         .is_ok_and(|response| response.timeout > 0);
     let is_accepted = !has_session || security.log_in(&mut *stream, &mut frames).await?;

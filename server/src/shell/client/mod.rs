@@ -1,6 +1,7 @@
 //! A blocking client of ZooKeeper's protocol. A thread keeps one session alive and connects to one of several servers. After a lost
 //! connection it resumes the session, and sends the credentials and watches again.
 
+mod bridge;
 mod calls;
 mod code;
 mod driver;
@@ -30,7 +31,7 @@ pub(crate) use calls::{CallError, CreateKind};
 pub(crate) use code::KeeperCode;
 pub(crate) use event::Event;
 pub(crate) use path::BadPath;
-pub(crate) use security::ClientSecurity;
+pub(crate) use security::{ClientSecurity, Embedded};
 pub(crate) use servers::{BadConnectString, ConnectString};
 pub(crate) use status::{ClientState, Listener};
 pub(crate) use watches::WatchTarget;

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate::hooks::Stream;
+use quorate::hooks::{Operator, Stream};
 use quorate_zookeeper::DigestResponse;
 use quorate_zookeeper::record::{
     Decoder, Frames, Record as _, ReplyHeader, RequestBody, RequestHeader, SaslRequest, SaslResponse,
@@ -17,19 +17,55 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use super::bridge;
 use crate::config::{ClientSettings, Secret, Store, Stores};
+use crate::embedded;
 use crate::run::{RunError, read_properties};
 use crate::security::login::read_jaas;
 use crate::security::stores::{Pem, read_authorities};
+
+/// The start of an alert of TLS, and its length in bytes.
+const TLS_ALERT: [u8; 2] = [21, 3];
+const TLS_ALERT_LEN: usize = 7;
 
 /// How a client protects its connections, and who it is. By default it does neither.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClientSecurity {
     tls: Option<Arc<ClientConfig>>,
     login: Option<(String, Secret)>,
+    embedded: Embedded,
+}
+
+/// Whether the servers are embedded in a service.
+#[derive(Clone, Default)]
+pub(crate) enum Embedded {
+    #[default]
+    No,
+    /// They are if they refuse ZooKeeper's protocol, and accept quorate's own.
+    Maybe,
+    Yes {
+        url: Option<String>,
+        secret: Option<Vec<u8>>,
+    },
+}
+
+/// A server has answered plain bytes with an alert.
+#[derive(Debug, thiserror::Error)]
+#[error("it needs a secret or TLS; use --secret-file, or -client-configuration")]
+pub(super) struct NeedsTls;
+
+/// Hides the secret.
+impl std::fmt::Debug for Embedded {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Embedded")
+    }
 }
 
 impl ClientSecurity {
+    pub(crate) fn of(embedded: Embedded) -> Self {
+        Self { embedded, ..Self::default() }
+    }
+
     pub(crate) fn read(file: &Path) -> Result<Self, RunError> {
         let ClientSettings { trusted, own, jaas } = ClientSettings::parse(file, &read_properties(file)?)?;
         let tls = trusted.map(|trusted| tls(&trusted, own.as_ref())).transpose()?;
@@ -43,16 +79,38 @@ impl ClientSecurity {
                 .zip(options.remove("password").map(Secret))
                 .ok_or(RunError::Unusable { file, cause })
         });
-        Ok(Self { tls, login: login.transpose()? })
+        Ok(Self { tls, login: login.transpose()?, embedded: Embedded::No })
     }
 
     pub(super) async fn connect(&self, server: &str) -> io::Result<Box<dyn Stream>> {
+        if let Embedded::Yes { url, secret } = &self.embedded {
+            let operator = Operator(embedded::builder(url.as_deref().unwrap_or(server), secret.as_deref()));
+            return bridge::open(&operator).await.map_err(io::Error::other);
+        }
         let stream = TcpStream::connect(server).await?;
         stream.set_nodelay(true)?;
         let Some(tls) = &self.tls else { return Ok(Box::new(stream)) };
         let host = server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         Ok(Box::new(TlsConnector::from(Arc::clone(tls)).connect(name, stream).await?))
+    }
+
+    /// Returns the settings for a second attempt, after a server has closed the connection without an answer.
+    pub(super) fn as_embedded(&self) -> Option<Self> {
+        matches!(self.embedded, Embedded::Maybe).then(|| Self::of(Embedded::Yes { url: None, secret: None }))
+    }
+
+    /// Checks that a server with a secret or a URL can be reached. The driver would only report a lost connection.
+    pub(crate) fn check(&self, servers: &[String]) -> io::Result<()> {
+        let Embedded::Yes { url, secret } = &self.embedded else { return Ok(()) };
+        let servers = url.clone().unwrap_or_else(|| servers.join(","));
+        let operator = Operator(embedded::builder(&servers, secret.as_deref()));
+        // The caller may be within a runtime, which it blocks.
+        let check = std::thread::spawn(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            runtime.block_on(operator.connector()).map(drop).map_err(io::Error::other)
+        });
+        check.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
 
     /// Logs in with DIGEST-MD5, if there is a user. Returns `false` if the server refuses, or does not know the password.
@@ -109,14 +167,19 @@ pub(super) async fn send_and_receive(
 ) -> io::Result<bytes::Bytes> {
     stream.write_all(request).await?;
     stream.flush().await?;
-    let mut chunk = [0; 4096];
+    let (mut chunk, mut is_first) = ([0; 4096], true);
     loop {
         if let Some(frame) = frames.next_frame().map_err(io::Error::other)? {
             return Ok(frame);
         }
         match stream.read(&mut chunk).await? {
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+            // No frame begins like an alert of TLS, because it would be too long.
+            len if is_first && len <= TLS_ALERT_LEN && chunk.starts_with(&TLS_ALERT) => {
+                return Err(io::Error::other(NeedsTls));
+            }
             len => frames.push(chunk.get(..len).unwrap_or_default()),
         }
+        is_first = false;
     }
 }

@@ -1,0 +1,96 @@
+//! How a command reaches servers that are embedded in a service: with an address, and the secret of the replicas.
+
+use std::env;
+use std::error::Error;
+use std::path::{Path, PathBuf};
+
+use quorate::Client;
+use quorate::hooks::Operator;
+use quorate::remote::{ClientBuilder, worker_secret};
+use quorate::transport::streams::Streams;
+
+use crate::input::{self, MAX_VALUE_LEN};
+
+/// The variable with the secret.
+const VARIABLE: &str = "QUORATE_SECRET";
+
+/// Where a command finds the secret. It is never an argument, because all users of a machine can read those.
+#[derive(clap::Args, Clone, Debug, Default)]
+pub(crate) struct SecretOptions {
+    /// A file with the secret of embedded servers; without it, $QUORATE_SECRET is used
+    #[arg(long, value_name = "FILE")]
+    pub(crate) secret_file: Option<PathBuf>,
+}
+
+impl SecretOptions {
+    /// Returns the bytes as they are, like a service that reads the file. The library ignores white space around them.
+    pub(crate) fn read(&self) -> Result<Option<Vec<u8>>, Box<dyn Error>> {
+        Ok(match &self.secret_file {
+            Some(file) => Some(input::read(file, MAX_VALUE_LEN)?),
+            None => {
+                env::var_os(VARIABLE).filter(|secret| !secret.is_empty()).map(|it| it.into_encoded_bytes())
+            }
+        })
+    }
+
+    /// Returns the way to the embedded servers at `target`, or `None` if that is the path of a configuration.
+    pub(crate) fn operator(&self, target: &Path) -> Result<Option<Operator>, Box<dyn Error>> {
+        let has_port =
+            |text: &&str| text.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+        let address = target.to_str().filter(|text| !target.exists() && (has_port(text) || is_url(text)));
+        match address {
+            Some(address) => Ok(Some(Operator(builder(address, Some(&self.required()?))))),
+            None if self.secret_file.is_some() => Err(format!(
+                "--secret-file needs an address, host:port, in the place of {}",
+                target.display()
+            )
+            .into()),
+            None => Ok(None),
+        }
+    }
+
+    /// Returns the secret for workers.
+    pub(crate) fn for_workers(&self) -> Result<String, Box<dyn Error>> {
+        Ok(worker_secret(self.required()?)?)
+    }
+
+    fn required(&self) -> Result<Vec<u8>, Box<dyn Error>> {
+        Ok(self
+            .read()?
+            .ok_or(format!("this needs the replicas' secret; use --secret-file, or set {VARIABLE}"))?)
+    }
+}
+
+/// Returns whether the servers are named as `http://host:port/path`, so that they are reached by an upgrade of HTTP.
+pub(crate) fn is_url(servers: &str) -> bool {
+    servers.starts_with("http://")
+}
+
+/// Returns the settings of a client for a connection string, or for a URL.
+pub(crate) fn builder(servers: &str, secret: Option<&[u8]>) -> ClientBuilder {
+    let builder = match split_url(servers) {
+        Some((address, path)) => Client::builder(address).streams(Streams::over_http(path)),
+        None => Client::builder(servers),
+    };
+    secret.into_iter().fold(builder, ClientBuilder::secret)
+}
+
+/// Returns the address and the path of a URL.
+pub(crate) fn split_url(url: &str) -> Option<(String, &str)> {
+    let rest = url.strip_prefix("http://")?;
+    let (host, path) = rest.find('/').map_or((rest, "/"), |slash| rest.split_at(slash));
+    let has_port = host.rsplit_once(':').is_some_and(|(_, port)| !port.ends_with(']'));
+    Some((if has_port { host.to_owned() } else { format!("{host}:80") }, path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn url_has_the_port_80_and_the_root_by_default() {
+        assert_eq!(split_url("http://app:8080/a/quorum"), Some(("app:8080".to_owned(), "/a/quorum")));
+        assert_eq!(split_url("http://[::1]"), Some(("[::1]:80".to_owned(), "/")));
+        assert_eq!(split_url("app:7100/app"), None);
+    }
+}
