@@ -9,6 +9,9 @@ mod guide {
     struct Package;
     #[doc = include_str!("../docs/guide/replicas.md")]
     struct Replicas;
+    #[cfg(feature = "axum")]
+    #[doc = include_str!("../docs/guide/service.md")]
+    struct Service;
     #[doc = include_str!("../docs/guide/shards.md")]
     struct Shards;
     #[doc = include_str!("../docs/guide/testing-your-service.md")]

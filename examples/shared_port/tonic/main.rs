@@ -11,6 +11,8 @@ use tokio::net::TcpListener;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 
+use glue::streams;
+
 include!(concat!(env!("OUT_DIR"), "/app.Quorum.rs"));
 
 #[derive(Clone, prost::Message)]
@@ -19,13 +21,51 @@ pub struct Chunk {
     data: bytes::Bytes,
 }
 
-async fn serve(listener: TcpListener, streams: Streams, _: AdminService) -> demo::Result {
+async fn serve(
+    listener: TcpListener,
+    streams: Streams,
+    _: AdminService,
+    shutdown: demo::Shutdown,
+) -> demo::Result {
     // Add the service's own gRPC services here.
     let router = Server::builder().add_service(quorum_server::QuorumServer::new(streams));
-    Ok(router.serve_with_incoming(TcpIncoming::from(listener).with_nodelay(Some(true))).await?)
+    let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
+    // tonic waits for all calls, and the quorum's last as long as its server runs. So stop that first.
+    Ok(router.serve_with_incoming_shutdown(incoming, shutdown).await?)
 }
 
 #[tokio::main]
 async fn main() -> demo::Result {
     demo::run().await
+}
+
+#[cfg(test)]
+mod tests {
+    use hyper_util::rt::TokioIo;
+    use quorate_sim::{World, WorldConfig, check_with, net};
+    use tonic::transport::{Endpoint, Uri};
+
+    use super::*;
+
+    #[test]
+    fn call_crosses_the_network_of_the_simulator() {
+        check_with(0..1, &WorldConfig::without_servers(), async |world: World| {
+            world.host("server", |_| async {
+                let router = Server::builder().add_service(quorum_server::QuorumServer::new(streams()));
+                demo::Result::Ok(router.serve_with_incoming(net::listen(80)?).await?)
+            });
+            let client = world.host("client", |_| async {
+                let connect =
+                    |uri: Uri| async move { net::connect(uri.authority().unwrap()).await.map(TokioIo::new) };
+                let endpoint = Endpoint::from_static("http://server:80");
+                let channel = endpoint.connect_with_connector(tower::service_fn(connect)).await?;
+                let mut call =
+                    quorum_client::QuorumClient::new(channel).carry(futures::stream::empty()).await?;
+                // No server of a quorum runs there, so the call ends at once.
+                assert!(call.get_mut().message().await?.is_none());
+                demo::Result::Ok(())
+            });
+            client.exited().await;
+        });
+    }
 }

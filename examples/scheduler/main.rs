@@ -1,0 +1,40 @@
+//! A service that runs jobs. Any replica takes a job, and the owner of its shard runs it. Each replica has one port.
+//!
+//! ```sh
+//! openssl rand -hex 32 > secret
+//! cargo run --features axum --example scheduler -- 127.0.0.1:8081 127.0.0.1:8081   # the same with 8082 and 8083 in front
+//! curl -X PUT -d hello 127.0.0.1:8082/jobs/first
+//! ```
+
+mod app;
+mod service;
+
+use std::sync::Arc;
+
+use axum::serve::ListenerExt as _;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::signal::unix::{SignalKind, signal};
+
+use app::App;
+
+#[tokio::main]
+async fn main() -> Result<(), quorate::service::BoxError> {
+    tracing_subscriber::fmt::init();
+    let mut arguments = std::env::args().skip(1);
+    let address =
+        arguments.next().ok_or("usage: scheduler ADDRESS SEED… [with the secret in the file `secret`]")?;
+    let listener = TcpListener::bind(std::env::var("LISTEN").unwrap_or(address.clone())).await?;
+    let app = App {
+        dir: format!("data/{}", address.replace(':', "-")).into(),
+        address,
+        seeds: arguments.collect(),
+        secret: std::fs::read("secret").map_err(|error| format!("the file `secret`: {error}"))?,
+        connect: |address| Box::pin(async { Ok(Box::new(TcpStream::connect(address).await?) as _) }),
+        runner: Arc::new(|name, job| println!("job {name}: {}", job.escape_ascii())),
+    };
+    let mut sigterm = signal(SignalKind::terminate())?;
+    // Nagle's algorithm would delay the quorum's small frames.
+    let listener = listener.tap_io(|tcp| drop(tcp.set_nodelay(true)));
+    let serve = |routes| drop(tokio::spawn(axum::serve(listener, routes).into_future()));
+    service::run(app, serve, async { _ = sigterm.recv().await }).await
+}
