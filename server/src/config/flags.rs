@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::additions::JAAS;
 use super::java::JavaFlags;
-use super::keys::{KeyCheck, check_unused};
+use super::keys::{KeyCheck, check_unused, is_property};
 use super::properties::parse_flag;
 use super::settings::{MAX_SETTINGS, Settings};
 use super::{Entry, Problem};
@@ -25,27 +25,7 @@ const FOREIGN: [&str; 9] = [
     "sasl.client",
 ];
 
-/// The settings that ZooKeeper reads only from its file.
-const FILE_ONLY: [&str; 16] = [
-    "autopurge.",
-    "clientPort",
-    "dataDir",
-    "dataLogDir",
-    "dynamicConfigFile",
-    "group.",
-    "initLimit",
-    "maxClientCnxns",
-    "maxSessionTimeout",
-    "minSessionTimeout",
-    "secureClientPort",
-    "server.",
-    "standaloneEnabled",
-    "syncLimit",
-    "tickTime",
-    "weight.",
-];
-
-/// Further such settings. They open something, so a flag for them is reported.
+/// The settings that ZooKeeper reads only from its file, and that open something. A flag for them is reported.
 const OPENING_IN_THE_FILE: [&str; 2] = ["quorumListenOnAllIPs", "reconfigEnabled"];
 
 /// The settings that can remove a protection, unless their value is false.
@@ -129,8 +109,7 @@ fn has(beginnings: &[&str], key: &str) -> bool {
 
 /// Returns the name that a property has in `zoo.cfg`, if it is a setting of a server.
 fn key(property: &str) -> Option<&str> {
-    let is_setting =
-        |key: &&str| *key == "clientPortListenBacklog" || !has(&FOREIGN, key) && !has(&FILE_ONLY, key);
+    let is_setting = |key: &&str| !has(&FOREIGN, key) && is_property(key);
     property
         .strip_prefix("zookeeper.")
         .filter(is_setting)

@@ -247,6 +247,31 @@ pub(super) enum KeyCheck {
     },
 }
 
+/// The beginnings of the keys that ZooKeeper reads only from its file.
+const FILE_ONLY: [&str; 16] = [
+    "autopurge.",
+    "clientPort",
+    "dataDir",
+    "dataLogDir",
+    "dynamicConfigFile",
+    "group.",
+    "initLimit",
+    "maxClientCnxns",
+    "maxSessionTimeout",
+    "minSessionTimeout",
+    "secureClientPort",
+    "server.",
+    "standaloneEnabled",
+    "syncLimit",
+    "tickTime",
+    "weight.",
+];
+
+/// Returns whether the key can also be a Java property.
+pub(super) fn is_property(key: &str) -> bool {
+    key == "clientPortListenBacklog" || !FILE_ONLY.iter().any(|beginning| key.starts_with(beginning))
+}
+
 /// Returns an example value for the key.
 pub(super) fn example(key: &str) -> Option<&'static str> {
     IMPLEMENTED.iter().find(|(name, _)| *name == key).map(|(_, example)| *example)

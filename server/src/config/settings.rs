@@ -158,7 +158,7 @@ impl Settings {
         let entry = self.entry(key)?;
         let (min, max) = (*range.start(), *range.end());
         // Java reads its properties in hexadecimal too.
-        let hex = entry.value.strip_prefix("0x");
+        let hex = entry.value.strip_prefix("0x").filter(|_| keys::is_property(key));
         match hex.map_or_else(|| entry.value.parse(), |digits| i64::from_str_radix(digits, 16)) {
             Ok(number) if range.contains(&number) => Some((number, entry)),
             Ok(_) => {
