@@ -15,7 +15,7 @@
 //! | [`process`] | controls servers in the background: `start`, `stop`, `restart`, `status` |
 //! | [`shell`] | zkCli's commands, interactive or one at a time |
 //! | `check`, `container`, `skip`, `top` | one command each |
-//! | `security` | reads key stores and JAAS files |
+//! | `security` | reads key stores, keytabs and JAAS files, and tries handshakes |
 
 // These macros panic if the text cannot be written. `console` has replacements.
 #![warn(clippy::print_stdout, clippy::print_stderr)]

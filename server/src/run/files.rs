@@ -6,9 +6,10 @@ use quorate::storage::fs::{FileSystem, OsFileSystem};
 use quorate::storage::{FileStorage, FileStorageOptions, StorageError};
 
 use super::RunError;
+use super::had_data::write_had_data;
 use super::split::SplitFileSystem;
 use crate::backup::ensure_not_interrupted;
-use crate::config::{Directories, HAD_DATA, ServerPlan};
+use crate::config::{Directories, ServerPlan};
 
 /// Opens the storage of a server, in one directory or in two.
 pub(super) fn open(plan: &ServerPlan) -> Result<FileStorage, RunError> {
@@ -85,21 +86,5 @@ fn remove_initialize(data_dir: &Path, is_new: bool) -> Result<(), RunError> {
         }
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
         Err(source) => Err(RunError::DataDirectory { dir: data_dir.to_owned(), source }),
-    }
-}
-
-/// Writes the marker file `HAD_DATA`. The marker matters only if the data is lost later, so a failure does not keep the server
-/// from starting.
-pub(crate) fn write_had_data(data_dir: &Path) {
-    let file = data_dir.join(HAD_DATA);
-    let text = "This server has had data. If the data is lost, the server does not vote until it has received the data from other \
-                servers. To start a new, empty ensemble instead, create a file named initialize beside this one, on every server.\n";
-    if !file.exists()
-        && let Err(error) = std::fs::write(&file, text)
-    {
-        tracing::warn!(
-            "{} could not be written: {error}; if the data is ever lost, set db.autocreate=false before the next start",
-            file.display()
-        );
     }
 }

@@ -7,6 +7,7 @@ mod dynamic_file;
 pub(crate) mod environment;
 mod error;
 mod files;
+mod had_data;
 mod host;
 mod limits;
 mod load;
@@ -30,7 +31,8 @@ use crate::console::errln;
 pub(crate) use certificates::expiry_warning;
 pub(crate) use clients::hold_client_ports;
 pub use error::RunError;
-pub(crate) use files::{file_system, write_had_data};
+pub(crate) use files::file_system;
+pub(crate) use had_data::write_had_data;
 pub use load::{LoadedConfig, load};
 pub(crate) use load::{
     Setup, has_zookeeper_data, id_from_variables, java_flags, parse, read_properties, variable,
@@ -38,7 +40,7 @@ pub(crate) use load::{
 pub use logging::LogFormat;
 pub(crate) use peers::security as peer_security;
 pub use pid_file::{Holder, PidFile, find_holder};
-pub(crate) use pid_file::{path as pid_file_path, pid_file_contains};
+pub(crate) use pid_file::{pid_file_contains, pid_file_path};
 pub(crate) use quorum_thread::EVENT_INTERVAL;
 pub use server::RunningServer;
 

@@ -79,7 +79,7 @@ pub enum Holder {
 /// Returns an error if a file cannot be read.
 pub fn find_holder(data_dir: &Path) -> io::Result<Holder> {
     // Check the storage's lock file too, to detect a running server whose pid file was removed.
-    for path in [path(data_dir), data_dir.join("quorate").join("lock")] {
+    for path in [pid_file_path(data_dir), data_dir.join("quorate").join("lock")] {
         let mut file = match File::open(path) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
@@ -97,7 +97,7 @@ pub fn find_holder(data_dir: &Path) -> io::Result<Holder> {
 /// Returns whether the pid file in `data_dir` contains this process id. Does not lock the file, because holding the lock could
 /// make a starting server fail to acquire it.
 pub(crate) fn pid_file_contains(data_dir: &Path, pid: u32) -> bool {
-    fs::read_to_string(path(data_dir)).is_ok_and(|text| text.trim().parse() == Ok(pid))
+    fs::read_to_string(pid_file_path(data_dir)).is_ok_and(|text| text.trim().parse() == Ok(pid))
 }
 
 /// Returns the process that has locked the file.
@@ -122,12 +122,12 @@ fn has_open(pid: u32, file: &Metadata) -> bool {
 }
 
 /// Returns the path of the pid file of `data_dir`.
-pub(crate) fn path(data_dir: &Path) -> PathBuf {
+pub(crate) fn pid_file_path(data_dir: &Path) -> PathBuf {
     data_dir.join(NAME)
 }
 
 fn open(data_dir: &Path) -> io::Result<File> {
-    OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path(data_dir))
+    OpenOptions::new().read(true).write(true).create(true).truncate(false).open(pid_file_path(data_dir))
 }
 
 fn content(file: &mut File) -> io::Result<String> {
@@ -153,7 +153,7 @@ mod tests {
         // Simulates a server in a container: outside of the container, its process id belongs to another process.
         let other_process = std::process::Command::new("sleep").arg("60").spawn();
         let mut other_process = other_process.unwrap();
-        fs::write(path(&dir), format!("{}\n", other_process.id())).unwrap();
+        fs::write(pid_file_path(&dir), format!("{}\n", other_process.id())).unwrap();
         let found = find_holder(&dir);
         other_process.kill().unwrap();
         other_process.wait().unwrap();
