@@ -31,7 +31,8 @@ impl VersionCheck {
 
 fn version(reply: &Reply) -> Option<Zxid> {
     let Ok(Answer::Found(ReadResult::Data { data, .. })) = &reply.result else { return None };
-    let digits =
-        str::from_utf8(data.as_ref()?).ok()?.lines().find_map(|line| line.strip_prefix("version="))?;
+    let text = str::from_utf8(data.as_deref().unwrap_or_default()).ok()?;
+    // A new ensemble has no list yet.
+    let digits = text.lines().find_map(|line| line.strip_prefix("version=")).unwrap_or("0");
     u64::from_str_radix(digits, 16).ok().map(Zxid::from_u64)
 }

@@ -114,12 +114,13 @@ fn sasl_user_super_passes_only_the_entries_of_its_scheme() {
 fn reconfig_without_permission_reports_a_stale_version_first() {
     use quorate::peer::Answer;
     use quorate::types::{ErrorCode, ReadResult};
-    for (current, err) in [(0x1f, -102), (0x20, -103)] {
+    let list = "server.1=a:1:2\nversion=1f";
+    for (list, current, err) in [(list, 0x1f, -102), (list, 0x20, -103), ("", 0, -102), ("", 0x20, -103)] {
         let mut host = Host::open_with(ConnectionOptions { reconfig: true, ..ConnectionOptions::default() });
         host.is_silent = true;
         let request = ReconfigRequest { joining: None, leaving: Some("2".into()), members: None, current };
         host.call(7, &RequestBody::Reconfig(request));
-        let data = Some("server.1=a:1:2\nversion=1f".into());
+        let data = Some(list.into());
         host.reply(0, Ok(Answer::Found(ReadResult::Data { data, stat: super::host::stat() })));
         host.reply(1, Err(ErrorCode::NoAuth.into()));
         assert_eq!(host.headers(), [(7, err)]);
