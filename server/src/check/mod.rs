@@ -148,6 +148,10 @@ impl Report {
                 "no authority in ssl.quorum.trustStore has issued the certificate in ssl.quorum.keyStore; add it to the trust \
                  store, or the missing certificates to the key store",
             ),
+            Some(Err(reason)) if reason.starts_with("a signature is wrong") => self.problem(
+                "no authority in ssl.quorum.trustStore confirms the certificate in ssl.quorum.keyStore, though one has the \
+                 name of its issuer; add the right one, which needs at least 2,048 bits if its key is RSA",
+            ),
             Some(Err(reason)) => self.problem(format!(
                 "a server with ssl.quorum.keyStore is refused by one with ssl.quorum.trustStore: {reason}"
             )),

@@ -30,7 +30,7 @@ pub(super) fn lines(cfg: &ZooCfg, additions: &Additions, logins: &Logins, hosts:
         PeerSecurity::Tls(_) => {
             "the port for other servers is encrypted, and they need a certificate".to_owned()
         }
-        _ => "the port for other servers is not encrypted; whoever reaches it can read and change all data"
+        _ => "the port for other servers is not encrypted; any process that reaches it can read and change all data"
             .to_owned(),
     });
     if let Some(address) = &cfg.admin {

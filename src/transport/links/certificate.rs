@@ -46,6 +46,13 @@ impl Certificate {
         matches!(self.fields().get_extension(), Ok(Some((_, BasicConstraints { ca: false, .. }))))
     }
 
+    /// Returns the issuer in DER, unless the certificate is self-issued or marked as an authority.
+    pub(super) fn issuer_of_leaf(&self) -> Option<Vec<u8>> {
+        let is_authority =
+            matches!(self.fields().get_extension(), Ok(Some((_, BasicConstraints { ca: true, .. }))));
+        if is_authority || self.names_as_issuer(self) { None } else { self.fields().issuer().to_der().ok() }
+    }
+
     /// Returns whether its owner may issue certificates only for some names.
     pub(super) fn has_name_constraints(&self) -> bool {
         self.fields().filter_extensions::<NameConstraints>().next().is_some()

@@ -39,6 +39,8 @@ pub(crate) struct Trust {
     all: Anchors,
     /// Those that may issue certificates, if there are any.
     issuers: Option<Anchors>,
+    /// The issuers whose certificates a client is asked for.
+    hints: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
     is_mandatory: bool,
     checks_host: bool,
@@ -73,7 +75,13 @@ impl Trust {
         let (all, issuers) =
             (Anchors::new(authorities.iter())?, Anchors::new(authorities.iter().filter(may_issue)).ok());
         let algorithms = crypto_provider().signature_verification_algorithms;
-        Ok(Arc::new(Self { authorities, all, issuers, algorithms, is_mandatory, checks_host: false }))
+        let mut hints = all.of_clients.root_hint_subjects().to_vec();
+        if is_mandatory {
+            // Java presents a certificate only if it is asked for one of that issuer, even if the certificate itself is listed.
+            let listed = authorities.iter().filter_map(|der| Certificate::parse(der));
+            hints.extend(listed.filter_map(|own| own.issuer_of_leaf()).map(DistinguishedName::from));
+        }
+        Ok(Arc::new(Self { authorities, all, issuers, hints, algorithms, is_mandatory, checks_host: false }))
     }
 
     /// Returns whether this has every authority of `other`.
@@ -220,7 +228,7 @@ impl ClientCertVerifier for Trust {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.all.of_clients.root_hint_subjects()
+        &self.hints
     }
 
     fn verify_client_cert(
