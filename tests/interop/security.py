@@ -169,9 +169,16 @@ def check_kerberos():
                     assert java_identity(port, section, flags) == "sasl:ann/pc@TEST"
                 assert not Wire(server.client).accepts(tokens)
                 logs_once(server, "is a replay")
+                # Each time, the KDC gets a new key of this type, and the keytab too.
+                for count, kind in enumerate(["aes256-cts-hmac-sha384-192", "aes128-cts-hmac-sha256-128"], 1):
+                    sh(f"kadmin.local setstr zookeeper/localhost session_enctypes {kind}")
+                    sh(f"kadmin.local ktadd -k server.keytab -e {kind}:normal zookeeper/localhost")
+                    until("the keytab is read", lambda count=count: Path(server.log).read_text().count("keytab was read again") >= count)
+                    assert java_identity(server.client, section, flags) == "sasl:ann/pc@TEST", kind
             short = "maxClientCnxns=0\nkerberos.removeHostFromPrincipal=true\nkerberos.removeRealmFromPrincipal=true\n"
+            short += "security.auth_to_local=RULE:[2:$1-at-$2](ann.*)s/ann/anna/ DEFAULT\n"
             with serving(f"{short}java.security.auth.login.config={jaas}\n") as server:
-                assert java_identity(server.client, section, flags) == "sasl:ann"
+                assert java_identity(server.client, section, flags) == "sasl:anna-at-pc"
                 print("longest write:", longest_wait(server, [tokens[0][:-1] + bytes([tokens[0][-1] ^ 1])]))
         finally:
             kdc.kill()

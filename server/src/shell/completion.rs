@@ -107,7 +107,7 @@ mod tests {
     #[test]
     fn word_with_a_dash_completes_to_an_option_of_the_command() {
         assert_eq!(candidates_for("ls -"), ["-s", "-w", "-R"]);
-        assert_eq!(candidates_for("get -s -"), ["-s", "-w"]);
+        assert_eq!(candidates_for("get -s -"), ["-s", "-w", "-b", "-x"]);
         assert_eq!(candidates_for("addWatch -m PERSISTENT_"), ["PERSISTENT_RECURSIVE"]);
         assert_eq!(candidates_for("printwatches o"), ["off", "on"]);
         assert_eq!(candidates_for("unknown -"), [""; 0]);

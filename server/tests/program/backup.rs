@@ -1,4 +1,5 @@
 use std::fs;
+use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::Path;
 
 use tokio::process::Command;
@@ -218,4 +219,44 @@ async fn server_continues_with_the_data_of_zookeeper() {
     assert_eq!(Client::connect(server.client).await.get("/shared").await, Some(Ok(Vec::new())));
     let (code, text) = run(&[import, &server.file]).await;
     assert!(code == Some(1) && text.contains("If ZooKeeper is running, stop it first"), "{text}");
+}
+
+#[tokio::test]
+async fn backup_that_has_never_been_saved_shows_in_the_metrics() {
+    let dir = TempDir::new();
+    let mut server = TestServer::standalone(&dir, "backup.dir=/dev/null\n");
+    server.run();
+    until_metric(&server, "backup_failures 1").await;
+}
+
+#[tokio::test]
+async fn server_whose_data_was_moved_away_is_restored_from_a_pipe_for_the_owner_of_its_directory() {
+    let dir = TempDir::new();
+    let (mut server, file) = (TestServer::standalone(&dir, ""), dir.0.join("today"));
+    server.run();
+    assert_eq!(Client::connect(server.client).await.create("/kept", b"x").await, Some(0));
+    assert_eq!(run(&[Path::new("backup"), &server.file, &file]).await.0, Some(0));
+    assert_eq!(server.command("move-away").await.0, Some(3), "the server runs");
+    server.terminate().await;
+    assert!(server.command("move-away").await.1.contains("quorate.before-"));
+    server.run();
+    assert_eq!(server.exit().await, Some(3), "it must not start as a new server");
+
+    // Only root can give the directory to another user.
+    drop(chown(&server.data, Some(65_534), None));
+    let mut restore = Command::new(PROGRAM);
+    let output = restore
+        .arg("restore")
+        .arg(&server.file)
+        .arg("-")
+        .stdin(fs::File::open(file).unwrap())
+        .output()
+        .await
+        .unwrap();
+    assert!(output.status.success() && !server.data.join("quorate.received").exists(), "{output:?}");
+    let owners = ["", "quorate", "quorate/control", "quorate.pid"]
+        .map(|name| server.data.join(name).metadata().unwrap().uid());
+    assert_eq!(owners, [owners[0]; 4]);
+    server.run();
+    assert_eq!(Client::connect(server.client).await.get("/kept").await, Some(Ok(b"x".to_vec())));
 }

@@ -34,3 +34,27 @@ async fn configuration_beyond_a_limit_is_refused_with_that_limit() {
         assert!(code == Some(2) && text.contains(limit) && text.len() < 1_000, "{code:?}: {text}");
     }
 }
+
+#[tokio::test]
+async fn report_names_its_sources_and_ends_with_the_protections() {
+    let dir = TempDir::new();
+    let server = TestServer::standalone(&dir, "superUser=root\n");
+    let text = server.command("check").await.1;
+    for expected in
+        ["result: no client has to log in\n", "ACLs apply, except to [\"sasl:root\"]", " is not encrypted\n"]
+    {
+        assert!(text.contains(expected), "{expected}: {text}");
+    }
+
+    fs::write(dir.0.join("jaas"), "Server { Module required user_ann=\"${ann}\"; };").unwrap();
+    fs::write(dir.0.join("java.env"), ". $ZOOCFGDIR/login.env\nJVMFLAGS=\"$JVMFLAGS $NOT_SET\"").unwrap();
+    let flags = "-Dzookeeper.sessionRequireClientSASLAuth=true -Djava.security.auth.login.config=$ZOOCFGDIR/jaas -Dann=hunter2";
+    fs::write(dir.0.join("login.env"), format!("JVMFLAGS=\"{flags}\"")).unwrap();
+    let (code, text) = server.command("check").await;
+    let read = ["zoo.cfg", "java.env", "login.env", "jaas"]
+        .map(|name| format!("read: {}\n", dir.0.join(name).display()));
+    for expected in [&*read.concat(), "not read: NOT_SET", "result: every client must log in, by sasl"] {
+        assert!(text.contains(expected), "{expected}: {text}");
+    }
+    assert!(code == Some(0) && !text.contains("hunter2"), "{text}");
+}

@@ -141,3 +141,16 @@ async fn counters_are_set_where_a_loaded_child_needs_them_and_before_the_quotas(
         assert!(error.reason.contains(cause), "{error}");
     }
 }
+
+#[tokio::test]
+async fn node_beyond_a_limit_is_refused_with_that_limit() {
+    let ensemble = LocalEnsemble::start(1).unwrap();
+    let acl: Vec<_> = (0..1_025).map(|number| format!("sasl:{number}:r")).collect();
+    for (line, limit) in [
+        (serde_json::json!({"path": "/a", "data": "x".repeat(2 << 20)}), "jute.maxbuffer"),
+        (serde_json::json!({"path": "/a", "acl": acl}), "the limit is 1024"),
+    ] {
+        let error = load_from(&ensemble.client().unwrap(), line.to_string().as_bytes()).await.unwrap_err();
+        assert!(error.reason.contains(limit), "{error}");
+    }
+}

@@ -129,3 +129,14 @@ async fn native_client_cannot_change_the_members_if_reconfig_is_switched_off() {
         assert!(error.is(expected), "{setting}: {error}");
     }
 }
+
+#[tokio::test]
+async fn probe_of_a_removed_server_says_so() {
+    let dir = TempDir::new();
+    let mut servers = TestServer::three(&dir, "");
+    servers.iter_mut().for_each(TestServer::run);
+    assert_eq!(Client::connect(servers[2].client).await.create("/a", b"").await, Some(0));
+    let remove = [Path::new("remove"), &servers[0].file, Path::new("3")];
+    wait_until("`remove` succeeds", || async { (run(&remove).await.0 == Some(0)).then_some(()) }).await;
+    servers[2].until_get("/health/ready", 503, "if it was removed").await;
+}

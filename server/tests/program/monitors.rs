@@ -56,7 +56,7 @@ async fn leader_shows_the_lag_of_each_follower() {
 }
 
 #[tokio::test]
-async fn systemd_is_notified_when_the_server_serves() {
+async fn systemd_is_notified_when_the_server_serves_and_when_it_stops() {
     let dir = TempDir::new();
     // The path of a socket must be short.
     let path = std::env::temp_dir().join(format!("quorate-notify-{}", std::process::id()));
@@ -64,8 +64,37 @@ async fn systemd_is_notified_when_the_server_serves() {
     let mut server = TestServer::standalone(&dir, "initLimit=7200\n");
     server.run_with_variable("NOTIFY_SOCKET", &path);
     let len = timeout(DEADLINE, systemd.recv(&mut message)).await.unwrap().unwrap();
-    fs::remove_file(path).unwrap();
     assert!(message[..len].starts_with(b"READY=1\nSTATUS=serves"), "{:?}", str::from_utf8(&message[..len]));
+    server.terminate().await;
+    let len = timeout(DEADLINE, systemd.recv(&mut message)).await.unwrap().unwrap();
+    fs::remove_file(path).unwrap();
+    assert!(message[..len].starts_with(b"STOPPING=1\n"), "{:?}", str::from_utf8(&message[..len]));
+}
+
+#[tokio::test]
+async fn without_a_quorum_ruok_has_an_error_and_the_properties_have_none() {
+    let dir = TempDir::new();
+    let mut server = TestServer::three(&dir, "ssl.keyStore.password=hunter2\n").remove(0);
+    server.run();
+    server.until_get("/commands/ruok", 200, "not currently serving").await;
+    server.until_get("/commands/gtmk", 200, "\"tracemask\":0").await;
+    server.until_get("/commands/system_properties", 200, "\"zookeeper.tickTime\":\"500\"").await;
+    assert!(!server.get("/commands/sysp").await.1.contains("hunter2"));
+}
+
+#[tokio::test]
+async fn top_counts_the_nodes_and_bytes_of_protected_subtrees() {
+    let dir = TempDir::new();
+    let mut server = TestServer::standalone(&dir, "");
+    server.run();
+    let mut client = Client::connect(server.client).await;
+    for (path, data) in [("/a", &b"x"[..]), ("/a/b", b""), ("/a/b/c", &[0; 1_000])] {
+        assert_eq!(client.create(path, data).await, Some(0));
+    }
+    assert_eq!(client.restrict_access("/a").await, Some(0));
+    let top = server.wait_for_command("top").await;
+    assert!(top.contains(" 3  /a\n") && top.contains(" 1001  /a\n"), "{top}");
+    assert_eq!(server.get("/api/sizes?path=/").await.0, 401);
 }
 
 #[tokio::test]

@@ -53,6 +53,7 @@ async fn only_clients_that_log_in_are_served_and_their_changes_are_audited() {
     assert!(!log.contains("hunter2") && !log.contains("guess"), "{log}");
     let created = log.lines().find(|line| line.contains("operation=\"create\"")).unwrap();
     assert!(created.contains("ann") && created.contains("znode=\"/a result=failure\""), "{created}");
+    assert!(created.contains("identities=\"ip:127.0.0.1,sasl:ann\""), "{created}");
     assert!(created.ends_with("result=\"success\"") && log.contains("serverStop"), "{log}");
 }
 

@@ -317,3 +317,13 @@ impl PipedShell {
 fn event(text: &str) -> Vec<String> {
     ["", "WATCHER::", "", &format!("WatchedEvent state:{text}")].map(str::to_owned).to_vec()
 }
+
+#[tokio::test]
+async fn binary_data_is_written_in_base64_and_shown_in_base64_or_as_a_table() {
+    let (_dir, _server, address) = start_server().await;
+    assert_eq!(run(&address, &["set", "-b", "/", "AP9h"]).await.code, Some(0));
+    assert_eq!(run(&address, &["get", "-b", "/"]).await.out, "AP9h\n");
+    let table = run(&address, &["get", "-x", "/"]).await.out;
+    assert!(table.contains(&format!("\n|00000000| 00 ff 61{:40}|..a{:13}|\n", "", "")), "{table}");
+    assert!(run(&address, &["set", "-b", "/", "?"]).await.err.contains("must be Base64"));
+}

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use quorate::transport::tcp::TlsConfig;
 use quorate::{ClusterId, ServerId};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, GeneralSubtree, IsCa, KeyPair,
+    NameConstraints,
+};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -22,6 +25,16 @@ impl Authority {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
+    }
+
+    /// Returns an intermediate authority that may issue only names below `domain`.
+    fn limited_to(&self, domain: &str) -> Self {
+        let mut params = CertificateParams::new(Vec::new()).unwrap();
+        params.distinguished_name.push(DnType::CommonName, domain);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let permitted_subtrees = vec![GeneralSubtree::DnsName(domain.to_owned())];
+        params.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
+        Self(CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), &self.0).unwrap())
     }
 
     fn write(&self, dir: &Path) -> PathBuf {
@@ -64,8 +77,8 @@ async fn servers_authenticate_each_other_by_certificates() {
 
     // Each server in turn gets a certificate from a new authority. Then a restarted server can join with its new
     // certificate.
-    let authority = Authority::new();
-    authority.write(&dir.0);
+    let (old, authority) = (authority, Authority::new());
+    fs::write(&ca, old.0.pem() + &authority.0.pem()).unwrap();
     for (server, number) in servers.iter().zip(1..) {
         let name = TlsConfig::server_name(ClusterId::new(7), ServerId::new(number));
         authority.issue(&name, &server.data.join("peer.pem"));
@@ -169,6 +182,74 @@ async fn clients_use_tls_and_renewed_certificates_are_read_again() {
     .await;
     assert!(request_srvr(secure_port, &ca, Some(&client_pem)).await.is_some());
     assert_eq!(server.terminate().await, Some(0));
+}
+
+/// Gives a server its own key store `peer.pem` and trust store `ca.pem`.
+fn add_stores(server: &TestServer) {
+    let data = server.data.display();
+    server.add(&format!(
+        "ssl.quorum.keyStore.location={data}/peer.pem\nssl.quorum.trustStore.location={data}/ca.pem\n"
+    ));
+}
+
+#[tokio::test]
+async fn server_of_a_removed_authority_is_cut_off() {
+    let (dir, old, new) = (TempDir::new(), Authority::new(), Authority::new());
+    let mut servers =
+        TestServer::ensemble(&dir, &["", ":observer"], "sslQuorum=true\nstandaloneEnabled=false\n");
+    for (server, authority) in servers.iter_mut().zip([&new, &old]) {
+        authority.issue("127.0.0.1", &server.data.join("peer.pem"));
+        fs::write(server.data.join("ca.pem"), old.0.pem() + &new.0.pem()).unwrap();
+        add_stores(server);
+        server.run();
+    }
+    assert_eq!(servers[1].mode().await, "observer");
+    new.write(&servers[0].data);
+    wait_until("both ends have lost their links", || async {
+        let has_lost = |server: &TestServer, reason| server.log().contains(reason);
+        (has_lost(&servers[0], "is no longer trusted") && has_lost(&servers[1], "the connection ended"))
+            .then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn common_name_counts_only_below_authorities_without_name_constraints() {
+    let (dir, root) = (TempDir::new(), Authority::new());
+    let limited = root.limited_to("team.test");
+    let server = TestServer::ensemble(&dir, &[""], "sslQuorum=true\nstandaloneEnabled=false\n").remove(0);
+    add_stores(&server);
+    let (none, link) = (String::new(), limited.0.pem());
+    for (issuer, chain, trusted, is_valid) in
+        [(&root, &none, &root, true), (&limited, &link, &root, false), (&limited, &none, &limited, false)]
+    {
+        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        params.distinguished_name.push(DnType::CommonName, "127.0.0.1");
+        let own = params.signed_by(&key, &issuer.0).unwrap().pem();
+        fs::write(server.data.join("peer.pem"), key.serialize_pem() + &own + chain).unwrap();
+        trusted.write(&server.data);
+        let (code, text) = server.command("check").await;
+        assert_eq!((code == Some(0), text.contains("has name constraints")), (is_valid, !is_valid), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn metric_shows_the_expiry_of_an_intermediate_authority() {
+    let (dir, root, [port]) = (TempDir::new(), Authority::new(), free_ports());
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, "middle");
+    (params.is_ca, params.not_after) =
+        (IsCa::Ca(BasicConstraints::Unconstrained), rcgen::date_time_ymd(2100, 1, 1));
+    let middle =
+        Authority(CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), &root.0).unwrap());
+    let own = dir.0.join("own.pem");
+    middle.issue("localhost", &own);
+    fs::write(&own, fs::read_to_string(&own).unwrap() + &middle.0.pem()).unwrap();
+    let settings =
+        format!("secureClientPort={port}\nssl.clientAuth=none\nssl.keyStore.location={}\n", own.display());
+    let mut server = TestServer::standalone(&dir, &format!("secureClientPortAddress=127.0.0.1\n{settings}"));
+    server.run();
+    server.until_get("/metrics", 200, "\ncertificate_expiry 4102444800\n").await;
 }
 
 /// Sends `srvr` over TLS. Returns the server's certificate and the answer.

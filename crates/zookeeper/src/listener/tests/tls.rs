@@ -124,6 +124,18 @@ async fn client_certificate_is_an_identity_and_server_certificate_can_be_replace
 }
 
 #[tokio::test]
+async fn client_of_a_removed_authority_is_disconnected() {
+    let authority = Authority::new();
+    let tls = Arc::new(ClientTls::new(&authority.tls_config("one.test", true)).unwrap());
+    let servers =
+        Servers::start(1, || ServeOptions { tls: Some(Arc::clone(&tls)), ..ServeOptions::default() }).await;
+    let certificate = authority.issue(&[(DnType::CommonName, "ann")], "ann.test");
+    let mut ann = dial(&servers, &authority, Some(&certificate), "one.test").await.unwrap();
+    tls.replace(&Authority::new().tls_config("one.test", true)).unwrap();
+    assert!(ann.connect(&connect_request()).await.is_none());
+}
+
+#[tokio::test]
 async fn only_the_configured_subject_is_superuser() {
     let authority = Authority::new();
     let tls = Arc::new(ClientTls::new(&authority.tls_config("one.test", true)).unwrap());
