@@ -1,79 +1,96 @@
-# Alert rules for Prometheus. They expect `quorate` in the name of the job.
+# Alert rules for Prometheus.
 groups:
   - name: quorate
     rules:
+      # The servers: targets with `quorate` in the name of their job, or with a label that the chart's pods get. Add your own here.
+      - record: quorate:up
+        expr: up{job=~".*quorate.*"} or up{app_kubernetes_io_name="quorate"} or up{container="quorate"}
       - alert: QuorateNoQuorum
-        expr: max by (namespace, job) (serving{job=~".*quorate.*"}) == 0
+        # A server that does not answer serves nobody.
+        expr: max by (namespace, job, app_kubernetes_io_instance) (serving and quorate:up or quorate:up * 0) == 0
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "No server of the ensemble serves clients."}
+      - alert: QuorateNoServers
+        expr: >-
+          count by (namespace, job, app_kubernetes_io_instance) (max_over_time(quorate:up[6h]))
+          unless count by (namespace, job, app_kubernetes_io_instance) (quorate:up)
+          or absent(quorate:up) unless on () count(max_over_time(quorate:up[6h]))
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "Prometheus finds no server of an ensemble. Its pods are gone, or these rules do not match their labels."}
       - alert: QuorateServerDown
-        expr: up{job=~".*quorate.*"} == 0
+        expr: quorate:up == 0
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The server does not answer."}
       - alert: QuorateServerNotServing
-        expr: serving{job=~".*quorate.*"} == 0
+        expr: serving == 0 and quorate:up
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The server serves no clients. /health/ready says why."}
       - alert: QuorateVoterMissing
-        expr: synced_followers{job=~".*quorate.*"} + 1 < quorum_size{job=~".*quorate.*"}
+        expr: synced_followers + 1 < quorum_size and quorate:up
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "A voter is missing, so the ensemble tolerates fewer failures."}
       - alert: QuorateTwoEnsembles
-        expr: other_ensemble_servers{job=~".*quorate.*"} > 0
+        expr: other_ensemble_servers > 0 and quorate:up
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "A listed server has the data of another ensemble."}
       - alert: QuorateOperatorNeeded
-        expr: problems{job=~".*quorate.*"} > 0
+        expr: problems > 0 and quorate:up
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "The log of the server says what to do."}
       - alert: QuorateMembersDiffer
-        expr: configured_members_differ{job=~".*quorate.*"} == 1
+        expr: configured_members_differ == 1 and quorate:up
         for: 1h
         labels: {severity: warning}
         annotations: {summary: "The list of servers in the configuration differs from the members."}
       - alert: QuorateElectionsRepeat
-        expr: increase(looking_count{job=~".*quorate.*"}[15m]) > 10
+        expr: increase(looking_count[15m]) > 10 and quorate:up
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Elections repeat."}
       - alert: QuorateLearnerLags
-        expr: learner_lag{job=~".*quorate.*"} > 10000
+        expr: learner_lag > 10000 and quorate:up
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "A server is far behind the leader."}
       - alert: QuorateDiskSlow
-        expr: rate(fsynctime_sum{job=~".*quorate.*"}[5m]) / rate(fsynctime_count{job=~".*quorate.*"}[5m]) > 100
+        expr: rate(fsynctime_sum[5m]) / rate(fsynctime_count[5m]) > 100 and quorate:up
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "The disk is slow, and so are writes."}
       - alert: QuorateDiskAlmostFull
-        expr: free_disk_bytes{job=~".*quorate.*"} < 1e9
+        expr: free_disk_bytes < 1e9 and quorate:up
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Less than 1 GB is free on the disk."}
       - alert: QuorateSnapshotsFail
-        expr: increase(snapshot_error_count{job=~".*quorate.*"}[30m]) > 0
+        expr: increase(snapshot_error_count[30m]) > 0 and quorate:up
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "Snapshots cannot be saved, so the log is not purged."}
       - alert: QuorateConnectionsRejected
-        expr: increase(connection_rejected{job=~".*quorate.*"}[15m]) > 0
+        expr: increase(connection_rejected[15m]) > 0 and quorate:up
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "Clients reach a limit of connections."}
       - alert: QuorateCertificateExpires
-        expr: (certificate_expiry{job=~".*quorate.*"} > 0) - time() < 14 * 86400
+        expr: (certificate_expiry > 0) - time() < 14 * 86400 and quorate:up
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "A certificate expires within 14 days."}
       - alert: QuorateBackupOld
-        expr: time() - (last_backup{job=~".*quorate.*"} > 0) > 2 * 86400
+        expr: time() - (last_backup > 0) > 2 * 86400 and quorate:up
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "The last scheduled backup is older than two days."}
+      - alert: QuorateBackupFails
+        expr: backup_failures > 0 and quorate:up
+        for: 30m
+        labels: {severity: warning}
+        annotations: {summary: "Scheduled backups fail. The log of the server says why."}

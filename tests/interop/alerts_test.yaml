@@ -20,6 +20,10 @@ tests:
       - {series: 'connection_rejected{job="quorate"}', values: 7+0x3000}
       - {series: 'certificate_expiry{job="quorate"}', values: 0+0x3000}
       - {series: 'last_backup{job="quorate"}', values: 0+0x3000}
+      - {series: 'backup_failures{job="quorate"}', values: 0+0x3000}
+      # ZooKeeper has some of the same metrics.
+      - {series: 'up{job="zookeeper"}', values: 1+0x3000}
+      - {series: 'looking_count{job="zookeeper"}', values: 0+60x3000}
     promql_expr_test:
       - {expr: ALERTS, eval_time: 49h, exp_samples: []}
   - interval: 1m
@@ -40,6 +44,7 @@ tests:
       - {series: 'connection_rejected{job="quorate"}', values: 0+1x3000}
       - {series: 'certificate_expiry{job="quorate"}', values: 500000+0x3000}
       - {series: 'last_backup{job="quorate"}', values: 1+0x3000}
+      - {series: 'backup_failures{job="quorate"}', values: 1+0x3000}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 49h
@@ -59,3 +64,29 @@ tests:
           - {labels: '{alertname="QuorateConnectionsRejected"}', value: 1}
           - {labels: '{alertname="QuorateCertificateExpires"}', value: 1}
           - {labels: '{alertname="QuorateBackupOld"}', value: 1}
+          - {labels: '{alertname="QuorateBackupFails"}', value: 1}
+  - name: ensembles in one job for all pods, of which one is healthy, one down, one without a quorum, and one gone
+    interval: 1m
+    input_series:
+      - {series: 'up{job="pods",app_kubernetes_io_name="quorate",app_kubernetes_io_instance="healthy",pod="0"}', values: 0x30}
+      - {series: 'up{job="pods",app_kubernetes_io_name="quorate",app_kubernetes_io_instance="healthy",pod="1"}', values: 1x30}
+      - {series: 'serving{job="pods",app_kubernetes_io_name="quorate",app_kubernetes_io_instance="healthy",pod="1"}', values: 1x30}
+      - {series: 'up{job="pods",app_kubernetes_io_name="quorate",app_kubernetes_io_instance="down"}', values: 0x30}
+      - {series: 'up{job="pods",app_kubernetes_io_name="quorate",app_kubernetes_io_instance="alone"}', values: 1x30}
+      - {series: 'serving{job="pods",app_kubernetes_io_name="quorate",app_kubernetes_io_instance="alone"}', values: 0x30}
+      - {series: 'up{job="pods",app_kubernetes_io_name="quorate",app_kubernetes_io_instance="gone"}', values: 1x5 stale}
+    promql_expr_test:
+      - expr: count by (alertname, app_kubernetes_io_instance) (ALERTS{severity="critical",alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="QuorateNoQuorum",app_kubernetes_io_instance="down"}', value: 1}
+          - {labels: '{alertname="QuorateNoQuorum",app_kubernetes_io_instance="alone"}', value: 1}
+          - {labels: '{alertname="QuorateNoServers",app_kubernetes_io_instance="gone"}', value: 1}
+  - name: no target matches the rules
+    interval: 1m
+    input_series:
+      - {series: 'up{job="other"}', values: 1x30}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="QuorateNoServers"}', value: 1}]
