@@ -1,8 +1,9 @@
-# Three servers on one machine, for clients at localhost:2181, 2182 and 2183. `deploy/build.sh` builds the image.
+# Three servers on one machine, for clients at localhost:2181, 2182 and 2183. The first start builds the image.
 name: quorate
 
 x-server: &server
   image: quorate:latest
+  pull_policy: never
   restart: unless-stopped
   environment:
     ZOO_MY_ID: hostname
@@ -15,7 +16,7 @@ x-server: &server
     interval: 5s
 
 services:
-  zk1: {<<: *server, hostname: zk1, ports: ["127.0.0.1:2181:2181"], volumes: ["zk1:/data"]}
+  zk1: {<<: *server, build: {context: ..}, hostname: zk1, ports: ["127.0.0.1:2181:2181"], volumes: ["zk1:/data"]}
   zk2: {<<: *server, hostname: zk2, ports: ["127.0.0.1:2182:2181"], volumes: ["zk2:/data"]}
   zk3: {<<: *server, hostname: zk3, ports: ["127.0.0.1:2183:2181"], volumes: ["zk3:/data"]}
 
