@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the image with the settings that the Helm chart renders, and does what a StatefulSet would do. This is not Kubernetes.
+"""Runs the image with the settings that the Helm chart renders, and does what a StatefulSet would do. `kubernetes_chart.py` has the real one.
 
     tests/interop/chart.py IMAGE [--any-size]
 
@@ -36,24 +36,27 @@ def sh(command):
 
 def until(what, holds):
     end = time.monotonic() + PATIENCE
-    while not holds():
+    while not (result := holds()):
         assert time.monotonic() < end, f"timed out while waiting until {what}"
         time.sleep(0.1)
+    return result
 
 
 class Pod:
-    def __init__(self, ordinal, ip, container):
+    def __init__(self, name, ip, container, volumes):
+        """`volumes` has the directories of the volumes that outlive the pod."""
         self.ip, self.container, image = ip, container, json.loads(Path("image.json").read_text())
         home, mounts = Path(f"pod-{ip}"), ["hosts root/etc/hosts", "/dev root/dev"]
         for mount in container["volumeMounts"]:
-            source = {"data": f"volume-{ordinal}", "peer-tls": "secret"}.get(mount["name"], f"{home}/{mount['name']}")
+            source = volumes.get(mount["name"], f"{home}/{mount['name']}")
             sh(f"mkdir -p {source} root{mount['mountPath']} && chgrp 1000 {source} && chmod g+w {source}")
             mounts.append(f"{source} root{mount['mountPath']}")
-        steps = ["echo", "read go", f"hostname zk-{ordinal}", "mount -o bind,ro root root", "mount -t proc proc root/proc"]
+        steps = ["echo", "read go", f"hostname {name}", "mount -o bind,ro root root", "mount -t proc proc root/proc"]
         steps += [f"mount --bind {mount}" for mount in mounts] + [f'exec chroot --userspec={image["User"]} root "$@"']
-        environment = {"PATH": os.environ["PATH"], **{variable["name"]: variable["value"] for variable in container["env"]}}
-        command = [*UNSHARE, "--uts", "sh", "-c", " && ".join(steps), "sh", *image["Entrypoint"], *image["Cmd"]]
-        with open(f"log-{ordinal}", "ab") as log:
+        environment = dict(variable.split("=", 1) for variable in image["Env"]) | {"PATH": os.environ["PATH"]}
+        environment |= {variable["name"]: variable.get("value", "") for variable in container["env"]}
+        command = [*UNSHARE, "--uts", "sh", "-c", " && ".join(steps), "sh", *image["Entrypoint"], *container.get("args", image["Cmd"])]
+        with open(f"log-{name}", "ab") as log:
             self.process = subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)
         assert self.process.stdout and self.process.stdout.readline()
         sh(f"ip link add name v{ip.split('.')[-1]} master lan up type veth peer name eth0 netns {self.process.pid}")
@@ -61,11 +64,12 @@ class Pod:
         assert self.process.stdin
         os.write(self.process.stdin.fileno(), b"\n")
 
-    def get(self, port, path):
+    def get(self, port, path, scheme="HTTP"):
         assert self.process.poll() is None, "a pod has ended"
         number = next(entry["containerPort"] for entry in self.container["ports"] if entry["name"] == port)
+        url = f"{scheme.lower()}://{self.ip}:{number}{path}"
         try:
-            return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{self.ip}:{number}{path}", timeout=5).read()
+            return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=5).read()
         except OSError:
             return b""
 
@@ -86,7 +90,7 @@ class StatefulSet:
 
     def start(self, ordinal):
         self.starts += 1
-        self.pods[ordinal] = Pod(ordinal, f"10.9.0.{self.starts}", self.container)
+        self.pods[ordinal] = Pod(f"zk-{ordinal}", f"10.9.0.{self.starts}", self.container, {"data": f"volume-{ordinal}", "peer-tls": "secret"})
         # The name resolves only after the process has started.
         time.sleep(0.3)
         self.publish()
@@ -140,12 +144,20 @@ def write_always(pods, acknowledged):
 
 def check_series(metrics):
     known = set(re.findall(r"^\w+", metrics, re.MULTILINE)) | {"up"}
-    for name in ["alerts.yaml", "dashboard.json"]:
-        used = set(re.findall(r"(\w+)\{job", (DEPLOY / "monitoring" / name).read_text()))
-        assert used and used <= known, f"{name} uses {used - known}"
+    rules = " ".join(re.findall(r"expr: (.*) and quorate:up$", (DEPLOY / "monitoring/alerts.yaml").read_text(), re.MULTILINE))
+    in_rules = set(re.findall(r"\b[a-z][a-z_]*\b(?!\()", rules))
+    in_dashboard = set(re.findall(r"(\w+)\{job", (DEPLOY / "monitoring/dashboard.json").read_text()))
+    assert in_rules and in_dashboard and in_rules | in_dashboard <= known, (in_rules | in_dashboard) - known
 
 
-def run():
+def check_dockerfile():
+    last_stage = (DEPLOY.parent / "Dockerfile").read_text().split("FROM scratch")[1]
+    expected = re.sub(r"\n#.*", "", (DEPLOY / "Containerfile").read_text().split("FROM scratch")[1])
+    assert last_stage.replace("--from=build ", "").replace("/source/target/image/", "") == expected
+
+
+def prepare():
+    """Creates the network, and the files that all pods share."""
     sh("ip link set lo up && ip link add name lan type bridge && ip addr add 10.9.0.254/24 dev lan && ip link set lan up")
     sh("mkdir -p secret root/dev root/etc root/proc && touch hosts root/etc/hosts")
     key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
@@ -153,6 +165,11 @@ def run():
     sh(f"openssl req -x509 {key} -subj /CN=ca -keyout ca.key -out secret/ca.crt 2>&1")
     sh(f"openssl req -x509 {key} -subj /CN=zk {names} -CA secret/ca.crt -CAkey ca.key -keyout secret/tls.key -out secret/tls.crt 2>&1")
     sh("chmod a+r secret/*")
+
+
+def run():
+    check_dockerfile()
+    prepare()
     pods, acknowledged = StatefulSet(), list[str]()
 
     def step(what, values):
@@ -176,13 +193,12 @@ def run():
     pods.stop(1)
     sh("rm -r volume-1")
     step("a lost volume", "replicas=3,founded=true")
-    sh("rm -r volume-3 volume-4")
-    step("3 to 5 again", "replicas=5,founded=true")
+    step("3 to 5, on the old volumes", "replicas=5,founded=true")
     sh(f"nsenter -t {pods.pods[0].pid()} --net --root -S 1000 -G 1000 quorate remove /conf/zoo.cfg 2 3 4 5")
     step("5 to 1, after `remove`", "replicas=1,founded=true")
 
 
-def unpack(image):
+def unpack(image, checks_size):
     container = sh(f"buildah from --pull-never {image}")
     try:
         sh(f"cp -a {sh(f'buildah mount {container}')} root")
@@ -191,25 +207,26 @@ def unpack(image):
     Path("image.json").write_text(json.dumps(json.loads(sh(f"buildah inspect --type image {image}"))["OCIv1"]["config"]))
     size = int(sh("du -sb root").split()[0])
     print(f"the image has {size / 1e6:.1f} MB", flush=True)
-    assert size <= MAX_IMAGE_SIZE or "--any-size" in sys.argv
+    assert size <= MAX_IMAGE_SIZE or not checks_size
 
 
-def main():
+def main(run, checks_size):
+    """Calls `run` in new namespaces, in a directory with the files of the image."""
     if os.getpid() == 1:
         logging.getLogger("kazoo").setLevel(logging.CRITICAL)
         return run()
     os.environ["PATH"] += ":/usr/sbin:/sbin"
-    script = str(Path(__file__).resolve())
+    script = str(Path(sys.argv[0]).resolve())
     if subprocess.run([*UNSHARE, "ip", "link", "add", "name", "lan", "type", "bridge"], check=False).returncode != 0:
         sys.exit(77)
     with tempfile.TemporaryDirectory() as folder:
         os.chdir(folder)
-        unpack(sys.argv[1])
-        status = subprocess.run([*UNSHARE, "--mount-proc", sys.executable, script], check=False).returncode
+        unpack(sys.argv[1], checks_size)
+        status = subprocess.run([*UNSHARE, "--mount-proc", sys.executable, script, *sys.argv[1:]], check=False).returncode
         if status != 0:
-            print(sh("tail -n 25 log-*"))
+            print(sh("for log in log-*; do echo $log; grep -v links::dial $log | tail -n 25; done"))
         sys.exit(status)
 
 
 if __name__ == "__main__":
-    main()
+    main(run, checks_size="--any-size" not in sys.argv)

@@ -18,7 +18,9 @@ spec:
     matchLabels: {{- include "quorate.labels" . | nindent 6 }}
   ingress:
     - ports:
+        {{- if not .Values.tlsOnly }}
         - port: 2181
+        {{- end }}
         - port: 7000
         {{- with .Values.settings.secureClientPort }}
         - port: {{ int . }}
@@ -28,3 +30,5 @@ spec:
       from:
         - podSelector:
             matchLabels: {{- include "quorate.labels" . | nindent 14 }}
+        - podSelector:
+            matchLabels: {{- include "quorate.shrinkLabels" . | nindent 14 }}

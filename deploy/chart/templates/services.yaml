@@ -6,7 +6,9 @@ metadata:
 spec:
   selector: {{- include "quorate.labels" . | nindent 4 }}
   ports:
+    {{- if not .Values.tlsOnly }}
     - {name: client, port: 2181}
+    {{- end }}
     {{- with .Values.settings.secureClientPort }}
     - {name: secure-client, port: {{ int . }}}
     {{- end }}

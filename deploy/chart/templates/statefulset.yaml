@@ -1,3 +1,4 @@
+{{- include "quorate.check" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -13,19 +14,20 @@ spec:
   template:
     metadata:
       labels: {{- include "quorate.labels" . | nindent 8 }}
-      annotations:
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "7000"
+      {{- $scraping := dict "prometheus.io/scrape" "true" "prometheus.io/port" "7000" }}
+      annotations: {{ toJson (mergeOverwrite $scraping (.Values.podAnnotations | default dict)) }}
     spec:
-      automountServiceAccountToken: false
-      imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
-      nodeSelector: {{ toJson .Values.nodeSelector }}
-      tolerations: {{ toJson .Values.tolerations }}
-      securityContext:
-        runAsNonRoot: true
-        fsGroup: 1000
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+      {{- include "quorate.pod" . | nindent 6 }}
+      topologySpreadConstraints:
+        {{- range .Values.topologySpreadConstraints }}
+        - {{ toJson . }}
+        {{- else }}
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{- include "quorate.labels" . | nindent 14 }}
+        {{- end }}
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -36,16 +38,19 @@ spec:
                   matchLabels: {{- include "quorate.labels" . | nindent 20 }}
       containers:
         - name: quorate
-          image: {{ .Values.image | quote }}
+          {{- include "quorate.container" . | nindent 10 }}
           env:
             - {name: ZOO_MY_ID, value: hostname}
-            - {name: ZOO_DATA_LOG_DIR, value: /data}
             - name: ZOO_SERVERS
-              value: | {{- include "quorate.servers" . | trim | nindent 16 }}
-            - name: ZOO_CFG_EXTRA
-              value: | {{- include "quorate.settings" . | nindent 16 }}
+              value: | {{- include "quorate.servers" (list . .Values.replicas) | trim | nindent 16 }}
+            - name: QUORATE_PAUSED
+              valueFrom:
+                configMapKeyRef: {name: {{ .Release.Name }}-state, key: paused}
+            {{- include "quorate.env" . | nindent 12 }}
           ports:
+            {{- if not .Values.tlsOnly }}
             - {name: client, containerPort: 2181}
+            {{- end }}
             - {name: peer, containerPort: 2888}
             - {name: metrics, containerPort: 7000}
           readinessProbe:
@@ -60,28 +65,7 @@ spec:
             httpGet: {path: /health/live, port: metrics}
             timeoutSeconds: 5
             failureThreshold: 6
-          resources: {{ toJson .Values.resources }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          volumeMounts:
-            - {name: data, mountPath: /data}
-            - {name: conf, mountPath: /conf}
-            {{- if .Values.peerTlsSecret }}
-            - {name: peer-tls, mountPath: /peer-tls, readOnly: true}
-            {{- end }}
-            {{- if .Values.filesSecret }}
-            - {name: secrets, mountPath: /secrets, readOnly: true}
-            {{- end }}
-      volumes:
-        - {name: conf, emptyDir: {}}
-        {{- with .Values.peerTlsSecret }}
-        - {name: peer-tls, secret: {secretName: {{ quote . }}}}
-        {{- end }}
-        {{- with .Values.filesSecret }}
-        - {name: secrets, secret: {secretName: {{ quote . }}}}
-        {{- end }}
+      volumes: {{- include "quorate.volumes" . | nindent 8 }}
   volumeClaimTemplates:
     - metadata:
         name: data
