@@ -2,6 +2,7 @@
 //! "the host" means the code that owns the socket.
 
 mod auth;
+mod lease;
 mod node_request;
 mod options;
 mod output;
@@ -17,7 +18,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 
 use quorate::node::Delivery;
-use quorate::peer::{CloseReason, Connected, Reply, Request, SessionRequest};
+use quorate::peer::{Answer, CloseReason, Connected, Reply, Request, SessionRequest};
 use quorate::types::{ErrorCode, Identity, Now, Password, SessionId, Time, WatchEvent, WatchEventKind, Zxid};
 
 use super::access::{Access, Login};
@@ -29,6 +30,7 @@ use super::record::{
 use super::words::Word;
 
 use auth::Auth;
+use lease::Lease;
 use node_request::NodeRequest;
 use output::Output;
 use reconfig::VersionCheck;
@@ -71,7 +73,8 @@ pub enum ConnectionEvent {
 /// This type reads no clock, never blocks and does no I/O. The same bytes and deliveries always give the same events
 /// and output, however the bytes are split. Its memory is bounded: it holds the received part of one frame, the
 /// unprocessed rest of the host's last read, at most [`ConnectionOptions::outstanding`] requests (a superuser's auth
-/// packet or a `reconfig` may add one more), and the output. In a session, the output grows only when the host passes in deliveries.
+/// packet or a `reconfig` may add one more), the held deliveries, and the output. In a session, the output grows only
+/// with the deliveries that the host passes in.
 ///
 /// The host is the code that owns the network connection. It
 ///
@@ -81,12 +84,17 @@ pub enum ConnectionEvent {
 /// 3. sends the [`output`](Self::output), and calls [`handle_sent`](Self::handle_sent) after that;
 /// 4. closes the connection when [`is_closing`](Self::is_closing) is true and the output is empty.
 ///
+/// A client gets replies and events only within a third of its session timeout after a heartbeat that the leader has
+/// acknowledged, unless it allows read-only mode. Meanwhile they are held, and the connection sends heartbeats of its own. So a
+/// client of a server that is cut off gives up its connection before its session can expire.
+///
 /// Bad input gets the same answer as from ZooKeeper, except where ZooKeeper's behaviour is a weakness.
 /// `connection/tests/bad_input.rs` lists each kind of bad input with its answer.
 pub struct ClientConnection {
     options: Arc<ConnectionOptions>,
     auth: Auth,
     version_check: VersionCheck,
+    lease: Lease,
     frames: Frames,
     phase: ConnectionPhase,
     /// The unanswered requests, in the order of their arrival. Replies are sent in the same order, except for replies to pings.
@@ -139,6 +147,7 @@ impl ClientConnection {
             options,
             auth: Auth::new(identities),
             version_check: VersionCheck::default(),
+            lease: Lease::default(),
             phase: ConnectionPhase::New,
             outstanding: VecDeque::new(),
             outstanding_len: 0,
@@ -165,12 +174,67 @@ impl ClientConnection {
         ) {
             return;
         }
+        self.lease.hear_client(now);
         self.frames.push(bytes);
         self.process_frames(now);
     }
 
     /// Processes a delivery from the node.
     pub fn handle_delivery(&mut self, now: Time, delivery: Delivery) {
+        if !self.is_open() || matches!(delivery, Delivery::Connected(_) | Delivery::Closed(_)) {
+            // The end of the connection follows the held deliveries at once, so they cannot mislead the client.
+            for delivery in self.lease.take_held().into_iter().chain([delivery]) {
+                self.pass_on(now, delivery);
+            }
+            return;
+        }
+        if let Delivery::Reply(Reply { tag, result, .. }) = &delivery {
+            if let Some(sent) = self.lease.end_renewal(*tag) {
+                if result.is_err() {
+                    return self.close();
+                }
+                self.lease.confirm(sent);
+                return self.release(now);
+            }
+            if matches!(result, Ok(Answer::Done))
+                && let Some(request) = self.outstanding.iter().find(|request| request.tag == *tag)
+                && matches!(request.reply_kind, ReplyKind::Ping)
+            {
+                self.lease.confirm(request.since);
+            }
+        }
+        if let Some(delivery) = self.lease.pass(now, delivery) {
+            self.pass_on(now, delivery);
+        }
+        self.release(now);
+        self.renew_if_due(now);
+    }
+
+    /// Passes on the held deliveries, as far as the lease and the unsent output allow.
+    fn release(&mut self, now: Time) {
+        if self.lease.is_overfull() {
+            return self.close();
+        }
+        while self.output.len() <= self.options.unsent_len
+            && let Some(delivery) = self.lease.release(now)
+        {
+            self.pass_on(now, delivery);
+        }
+        if self.lease.is_holding() {
+            self.renew_if_due(now);
+        }
+    }
+
+    fn renew_if_due(&mut self, now: Time) {
+        if self.is_open() && self.lease.begin_renewal(now, self.next_tag, !self.outstanding.is_empty()) {
+            // It must not wait behind writes for which the node has no capacity.
+            self.events
+                .push_front(ConnectionEvent::Request { tag: self.next_tag, request: Request::Heartbeat });
+            self.next_tag = self.next_tag.wrapping_add(1);
+        }
+    }
+
+    fn pass_on(&mut self, now: Time, delivery: Delivery) {
         match (delivery, self.phase) {
             (_, ConnectionPhase::New | ConnectionPhase::AwaitingText | ConnectionPhase::Closing) => {}
             (Delivery::Connected(connected), ConnectionPhase::AwaitingSession { has_read_only_flag }) => {
@@ -196,6 +260,7 @@ impl ClientConnection {
     /// Resumes the requests that were held back because too much output was unsent. The host calls this after sending,
     /// before it reads more bytes. New events may follow.
     pub fn handle_sent(&mut self, now: Time) {
+        self.release(now);
         if self.phase == ConnectionPhase::Open {
             self.process_frames(now);
         }
@@ -215,6 +280,7 @@ impl ClientConnection {
         self.phase = ConnectionPhase::Closing;
         self.outstanding = VecDeque::new();
         self.outstanding_len = 0;
+        self.lease = Lease::default();
         self.events = VecDeque::new();
         self.frames = Frames::new(0);
     }
@@ -346,7 +412,7 @@ impl ClientConnection {
         let mut input = Decoder::new(frame);
         if self.phase == ConnectionPhase::New {
             return match ConnectRequest::decode(&mut input) {
-                Ok(request) => self.handle_connect_request(&request),
+                Ok(request) => self.handle_connect_request(now, &request),
                 Err(_) => self.close(),
             };
         }
@@ -397,7 +463,7 @@ impl ClientConnection {
         }
     }
 
-    fn handle_connect_request(&mut self, request: &ConnectRequest) {
+    fn handle_connect_request(&mut self, now: Time, request: &ConnectRequest) {
         let has_read_only_flag = request.read_only.is_some();
         let password = request.password.as_deref().and_then(|bytes| <[u8; 16]>::try_from(bytes).ok());
         let resume = match (request.session, password) {
@@ -407,6 +473,7 @@ impl ClientConnection {
             (_, None) => return self.refuse_expired(has_read_only_flag),
         };
         self.phase = ConnectionPhase::AwaitingSession { has_read_only_flag };
+        self.lease = Lease::new(now, request.read_only == Some(true));
         self.events.push_back(ConnectionEvent::SessionRequest(SessionRequest {
             resume,
             timeout_millis: u32::try_from(request.timeout).unwrap_or(0),
@@ -419,6 +486,7 @@ impl ClientConnection {
     fn handle_connected(&mut self, now: Time, connected: &Connected, has_read_only_flag: bool) {
         self.session = connected.session;
         self.timeout_millis = connected.timeout_millis;
+        self.lease.set_timeout(connected.timeout_millis);
         self.phase = ConnectionPhase::Open;
         // Requests that have arrived in the meantime stay buffered.
         self.frames.set_limit(self.options.max_frame);

@@ -99,7 +99,8 @@ fn connect_request() -> ConnectRequest {
         timeout: 10_000,
         session: SessionId::NONE,
         password: None,
-        read_only: None,
+        // Such a client is answered without the heartbeats that a node would have to acknowledge.
+        read_only: Some(true),
     }
 }
 

@@ -4,7 +4,6 @@
 use bytes::{Bytes, BytesMut};
 
 use crate::record::frame_of;
-use quorate::peer::Answer;
 use quorate::types::{
     Acl, ClientId, Read, ReadResult, Refusal, Stat, WallTime, Write, WriteResult, ZnodePath,
 };
