@@ -11,7 +11,7 @@ use crate::node::{Connection, Node, Requests};
 use crate::peer::{self, PeerConfig};
 use crate::storage::fs::FileSystem;
 use crate::storage::{self, FileStorageOptions};
-use crate::types::{SessionId, Time, VersionRange};
+use crate::types::{SessionId, Time, VersionRange, WallTime};
 use crate::zab::Zab;
 
 pub use crate::load::Pacer;
@@ -52,6 +52,11 @@ pub fn set_feature_levels(config: &mut PeerConfig, supported: VersionRange, intr
 /// Makes a server audit each call of its machines, and run their tasks on its own thread.
 pub fn simulate_machines(config: &mut PeerConfig) {
     config.machines.is_simulated = true;
+}
+
+/// Records that the data for a new ensemble has the latest epoch of its server at this time. A restore knows that from the backup.
+pub fn with_epoch_seen_at(founding: FoundingOptions, time: WallTime) -> FoundingOptions {
+    founding.epoch_seen_at(time)
 }
 
 /// Like [`restore_with`](backup::restore_with), for a backup in memory.

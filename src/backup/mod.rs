@@ -38,7 +38,7 @@
 //! timeout. Until then, clients may rely on locks that the backup does not know.
 //!
 //! New zxids are larger than any zxid of the old ensemble, so fencing tokens keep growing. After repeated restores, that
-//! needs [`FoundingOptions::min_epoch`].
+//! relies on the clocks. With a wrong clock, or after a [`Survivor`] was recovered, use [`FoundingOptions::min_epoch`].
 
 mod disk;
 mod error;

@@ -8,12 +8,18 @@ use twox_hash::XxHash3_64;
 use super::record::RecordReader;
 use super::{BackupError, BackupFacts, FoundingOptions, check, file};
 
+use crate::consensus::epoch_by_clock;
 use crate::node::StatePart;
 use crate::storage::fs::FileSystem;
 use crate::storage::{FileStorage, FileStorageOptions, IfEmpty, Storage, StorageError, has_format_1};
 use crate::types::{
-    DiskState, EnsembleId, Epoch, LogEntry, LogOp, Membership, SnapshotChunk, VoterList, WriteBatch, Zxid,
+    DiskState, EnsembleId, Epoch, LogEntry, LogOp, Membership, SnapshotChunk, VoterList, WallTime,
+    WriteBatch, Zxid,
 };
+
+/// How many seconds an epoch may be ahead of the clock, and still count as following it. Clocks differ, and elections can come
+/// in bursts.
+const CLOCK_TOLERANCE: u32 = 60;
 
 /// Restores a backup into an empty directory, for a server of a new ensemble.
 ///
@@ -65,7 +71,8 @@ fn restore_records(
     while let Some(part) = records.next()? {
         ensemble.add(part)?;
     }
-    ensemble.finish_with(records.facts().epoch, founding)
+    let facts = records.facts();
+    ensemble.finish_with(facts.epoch, &founding.clone().epoch_seen_at(facts.started))
 }
 
 /// Like [`restore_with`], for a backup in memory. It is not checked in advance.
@@ -166,7 +173,11 @@ impl NewEnsemble {
     pub fn finish_with(self, epoch: Epoch, founding: &FoundingOptions) -> Result<(), BackupError> {
         check_min_epoch(founding)?;
         let hash = XxHash3_64::oneshot_with_seed(self.history, &self.tip.as_u64().to_be_bytes());
-        let current = self.tip.epoch().after_restore();
+        let follows_clock =
+            founding.epoch_seen_at.is_some_and(|time| follows_clock(epoch.max(self.tip.epoch()), time));
+        let skip =
+            |epoch: Epoch| if follows_clock { epoch.next().unwrap_or(epoch) } else { epoch.after_restore() };
+        let current = skip(self.tip.epoch());
         // The founder starts the epoch after the accepted one, or a later one.
         let before_min = Epoch::new(founding.min_epoch.number().saturating_sub(1));
         let membership = Membership {
@@ -177,7 +188,7 @@ impl NewEnsemble {
         };
         self.write(vec![
             LogOp::Committed(self.tip),
-            LogOp::AcceptedEpoch(current.max(epoch.after_restore()).max(before_min)),
+            LogOp::AcceptedEpoch(current.max(skip(epoch)).max(before_min)),
             LogOp::Membership(membership),
             // This last step lets the server vote.
             LogOp::CurrentEpoch(current),
@@ -194,6 +205,14 @@ impl NewEnsemble {
     fn write(&self, ops: Vec<LogOp>) -> Result<(), BackupError> {
         Ok(complete(self.storage.write(WriteBatch { ops }))?)
     }
+}
+
+/// Returns whether an ensemble that had this epoch at that time was itself founded from a copy, in the epoch of the clock.
+///
+/// Its later epochs then stay behind the clock too, so the clock of the next founder is above them all, and nothing has to be
+/// skipped. A skip would put the new ensemble ahead of the clock, and a further restore of the same data would repeat its epoch.
+fn follows_clock(epoch: Epoch, time: WallTime) -> bool {
+    epoch.is_after_restore() && epoch.number() <= epoch_by_clock(time).number() + CLOCK_TOLERANCE
 }
 
 pub(super) fn check_min_epoch(founding: &FoundingOptions) -> Result<(), BackupError> {

@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 
-use crate::types::{Epoch, ServerId, VoterList};
+use crate::types::{Epoch, ServerId, VoterList, WallTime};
 
 /// How an ensemble is founded from restored or recovered data.
 ///
@@ -19,6 +19,8 @@ pub struct FoundingOptions {
     pub(super) voters: VoterList,
     lost: BTreeSet<ServerId>,
     pub(super) min_epoch: Epoch,
+    /// A time at which the old ensemble had at most the epoch of the data, if one is known.
+    pub(super) epoch_seen_at: Option<WallTime>,
 }
 
 impl FoundingOptions {
@@ -42,6 +44,10 @@ impl FoundingOptions {
     /// epoch above that of every token so far, tokens keep growing whatever the clocks show.
     pub fn min_epoch(self, min_epoch: Epoch) -> Self {
         Self { min_epoch, ..self }
+    }
+
+    pub(crate) fn epoch_seen_at(self, time: WallTime) -> Self {
+        Self { epoch_seen_at: Some(time), ..self }
     }
 
     /// Returns the servers of `old` that are neither new voters nor lost.

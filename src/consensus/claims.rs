@@ -123,7 +123,7 @@ impl Protocol {
     /// Bids for leadership, after this server was elected.
     pub(super) fn lead(&mut self, now: Now) {
         if self.verdict() == Verdict::Found(Standing::Copy) {
-            self.zab.found_from_copy(now.time, epoch_by_clock(now.wall));
+            self.zab.found_from_copy(now.time, epoch_by_clock(now.wall).max(self.founding.least_epoch));
         } else {
             self.zab.lead(now.time);
         }

@@ -40,6 +40,8 @@ pub(super) struct Founding {
     pub(super) has_served: bool,
     /// When a leader next asks the absent servers.
     pub(super) next_probe: Time,
+    /// The lowest epoch for an ensemble that is founded from this server's copy, whatever the clock shows.
+    pub(super) least_epoch: Epoch,
 }
 
 /// What a server has reported about its data.
@@ -109,7 +111,7 @@ pub(crate) fn other_voters(server: ServerId, stored: &Membership) -> Vec<ServerI
 ///
 /// Otherwise two restores of one backup would start in the same epoch, and the second would repeat the zxids of the first,
 /// and so its fencing tokens.
-pub(super) fn epoch_by_clock(now: WallTime) -> Epoch {
+pub(crate) fn epoch_by_clock(now: WallTime) -> Epoch {
     let seconds = u32::try_from(now.as_millis() / 1_000 - YEAR_2026).ok();
     Epoch::new(seconds.filter(|seconds| *seconds < MAX_SECONDS).unwrap_or(0))
 }

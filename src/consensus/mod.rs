@@ -37,7 +37,7 @@ use crate::zab::MAX_PAYLOAD_LEN;
 use loading::Loading;
 use running::Running;
 
-pub(crate) use founding::other_voters;
+pub(crate) use founding::{epoch_by_clock, other_voters};
 pub(crate) use protocol::{Fatal, Notice, Protocol, ProtocolConfig};
 
 pub use config::ConsensusConfig;

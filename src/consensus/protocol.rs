@@ -92,6 +92,7 @@ impl Protocol {
                 claims: BTreeMap::new(),
                 has_served: false,
                 next_probe: Time::ZERO,
+                least_epoch: Epoch::ZERO,
             },
             election: Election::new(election, rng.fork()),
             zab: Zab::new(zab, recovered, lineage, rng.fork()),
@@ -123,6 +124,11 @@ impl Protocol {
     /// Sets the voters of a newer list that another server has sent. This server asks them for the leader.
     pub(crate) fn set_reported_voters(&mut self, voters: Vec<ServerId>) {
         self.election.set_reported_voters(voters);
+    }
+
+    /// Sets the lowest epoch for an ensemble that this server founds from a copy.
+    pub(crate) fn set_least_epoch(&mut self, epoch: Epoch) {
+        self.founding.least_epoch = epoch;
     }
 
     /// Sets whether this server was removed from the ensemble. It then follows no successor of a leader.

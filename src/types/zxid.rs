@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub struct Epoch(u32);
 
 impl Epoch {
-    /// How many epochs a restored ensemble skips. The old ensemble may have had more elections after the backup. The zxids
+    /// How many epochs a restored ensemble skips, unless the clock can tell how many are needed. The old ensemble may have had more elections after the backup. The zxids
     /// of those epochs are never reused, so servers can recognise a client that has seen lost transactions.
     const SKIPPED: u32 = 1 << 20;
 
@@ -37,7 +37,12 @@ impl Epoch {
         }
     }
 
-    /// Returns the lowest epoch of a server whose data was restored from this epoch.
+    /// Returns whether this is far beyond the epochs that an ensemble reaches by elections alone.
+    pub(crate) const fn is_after_restore(self) -> bool {
+        self.0 >= Self::SKIPPED
+    }
+
+    /// Returns an epoch that an ensemble in this epoch does not reach by elections.
     pub(crate) const fn after_restore(self) -> Self {
         Self(self.0.saturating_add(Self::SKIPPED))
     }

@@ -6,8 +6,10 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use jiff::Timestamp;
 use quorate::backup::{self, FoundingOptions, Survivor};
-use quorate::{Epoch, ServerId};
+use quorate::hooks::with_epoch_seen_at;
+use quorate::{Epoch, ServerId, WallTime};
 
 use super::describe;
 use super::replace::{ensure_no_data, ensure_not_interrupted, move_data_away, replace_data, show_progress};
@@ -117,7 +119,8 @@ pub fn recover(options: &RecoverOptions) -> ExitCode {
     let create = |Setup { plan, .. }: &Setup, new: &Directories| {
         let survivor = Survivor::open(file_system(&plan.directories)?, &plan.storage)?;
         let founding = options.founding.options(plan).lost(options.lost.iter().copied().map(ServerId::new));
-        survivor.recover_with(file_system(new)?, &founding)?;
+        let now = WallTime::from_millis(Timestamp::now().as_millisecond());
+        survivor.recover_with(file_system(new)?, &with_epoch_seen_at(founding, now))?;
         Ok(found(&survivor))
     };
     report(replace_data(&options.config, create))

@@ -26,6 +26,7 @@ mod process;
 mod reference;
 mod refusals;
 mod releases;
+mod restores;
 mod security;
 mod shell;
 mod tls;

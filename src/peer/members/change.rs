@@ -263,7 +263,9 @@ impl MemberChanges {
         let version = core.protocol.zab.next_zxid().ok_or(ErrorCode::Throttled)?;
         let lists = self.unedited_lists(core, members);
         let outdated = self.outdated_lists(core, members);
-        let text = Configuration { members: members.clone().into(), lists, outdated, version }.to_string();
+        let ensemble = core.protocol.zab.membership().ensemble.filter(|id| id.origin().is_some());
+        let text =
+            Configuration { members: members.clone().into(), lists, outdated, version, ensemble }.to_string();
         let mut writes = vec![Write::SetData {
             path: CONFIG.into(),
             data: Some(text.into()),

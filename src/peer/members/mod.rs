@@ -25,7 +25,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::tree::Tree;
-use crate::types::{Caller, Identity, Membership, Permissions, ServerId, SessionId, Time, ZnodePath, Zxid};
+use crate::types::{
+    Caller, Epoch, Identity, Membership, Permissions, ServerId, SessionId, Time, ZnodePath, Zxid,
+};
 use crate::zab::Zab;
 
 use super::PeerConfig;
@@ -68,6 +70,8 @@ pub(super) struct Members {
     has_removed: bool,
     /// When to warn next that this server's configured list differs from the members. `None` if it does not differ.
     next_warning: Option<Time>,
+    /// The lowest epoch in which the stored list is recognised as restored.
+    least_epoch: Epoch,
 }
 
 /// When a server's configured list was written, compared with the last membership change.
@@ -123,10 +127,10 @@ impl Members {
         let next = text(NEXT).and_then(|text| Ensemble::from_stored(&text).ok());
         let stored =
             text(CONFIG).zip(stat).and_then(|(text, stat)| Configuration::parse(&text, stat.version));
-        // Restored data lists the old ensemble, whose servers may still run at those addresses.
-        let is_restored = membership.ensemble.is_some_and(|id| id.origin().is_some());
-        let is_old = |stored: &Configuration| stored.version.epoch().after_restore() <= zab.accepted_epoch();
-        let stored = stored.filter(|stored| !(is_restored && is_old(stored))).map(Arc::new);
+        self.least_epoch = stored.as_ref().map_or(Epoch::ZERO, Configuration::least_epoch);
+        let stored = stored
+            .filter(|stored| !stored.is_restored(membership.ensemble, zab.accepted_epoch()))
+            .map(Arc::new);
         // The list is also ignored if it does not have the voters that ZAB counts.
         let Membership { voters, previous, .. } = membership;
         let decides = |members: &Ensemble| {

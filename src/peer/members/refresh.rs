@@ -22,6 +22,7 @@ impl Core {
         let (before, guests_before) = (Arc::clone(&members.known), members.notes.guests.clone());
         members.read(&self.config, &self.state.tree, &self.protocol.zab);
         self.protocol.set_removed(members.is_removed(self.config.server));
+        self.protocol.set_least_epoch(members.least_epoch);
         // With a fixed list, the leader asks every listed server. With seeds, a server may return that no voter has ever listed.
         let received = members.received.iter().filter(|_| self.config.list_is_only_initial);
         let listed = received.flat_map(|(_, list)| list.members());

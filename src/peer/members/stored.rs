@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use twox_hash::XxHash3_64;
 
-use crate::types::{ServerId, Zxid};
+use crate::types::{EnsembleId, Epoch, ServerId, Zxid};
 
 use super::Ensemble;
 
@@ -15,6 +15,9 @@ const LISTS: &str = "# lists in the servers' own configurations:";
 
 /// The comment in `/zookeeper/config` that precedes the fingerprints of outdated lists.
 const OUTDATED: &str = "# outdated lists:";
+
+/// The comment in `/zookeeper/config` that precedes the id of a restored ensemble.
+const ENSEMBLE: &str = "# ensemble: ";
 
 /// The content of `/zookeeper/config`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,6 +31,8 @@ pub(in super::super) struct Configuration {
     /// missing from `lists`, and would count as edited after the next restart.
     pub(super) outdated: Vec<u64>,
     pub(super) version: Zxid,
+    /// The ensemble that has written the list, if that was founded from a copy. Releases up to 2cae4a54 name none.
+    pub(super) ensemble: Option<EnsembleId>,
 }
 
 impl Configuration {
@@ -51,7 +56,23 @@ impl Configuration {
             lists: words(LISTS).filter_map(hash).collect(),
             outdated: words(OUTDATED).filter_map(|word| u64::from_str_radix(word, 16).ok()).collect(),
             version: Zxid::from_u64(u64::from_str_radix(version, 16).ok()?),
+            ensemble: words(ENSEMBLE)
+                .find_map(|word| u64::from_str_radix(word, 16).ok())
+                .map(EnsembleId::new),
         })
+    }
+
+    /// Returns whether this list came with restored data. It then lists the old ensemble, whose servers may still run at those
+    /// addresses. `own` is the ensemble of this server, and `accepted` its epoch.
+    pub(super) fn is_restored(&self, own: Option<EnsembleId>, accepted: Epoch) -> bool {
+        let Some(own) = own.filter(|own| own.origin().is_some()) else { return false };
+        self.ensemble.map_or_else(|| own.is_copy() || self.least_epoch() <= accepted, |writer| writer != own)
+    }
+
+    /// Returns the lowest epoch for an ensemble that is founded from data with this list. A list that names no ensemble is
+    /// recognised as restored only by its distance from that epoch.
+    pub(super) fn least_epoch(&self) -> Epoch {
+        if self.ensemble.is_some() { Epoch::ZERO } else { self.version.epoch().after_restore() }
     }
 
     /// Returns whether `list` is an earlier member list that must not be adopted.
@@ -70,6 +91,9 @@ impl fmt::Display for Configuration {
         if !self.outdated.is_empty() {
             write!(hashes, "\n{OUTDATED}")?;
             self.outdated.iter().try_for_each(|fingerprint| write!(hashes, " {fingerprint:x}"))?;
+        }
+        if let Some(ensemble) = self.ensemble {
+            write!(hashes, "\n{ENSEMBLE}{:x}", ensemble.number())?;
         }
         write!(f, "{}\n{LISTS}{hashes}\nversion={:x}", self.members.to_stored(), self.version.as_u64())
     }
