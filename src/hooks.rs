@@ -12,7 +12,7 @@ use crate::node::{Connection, Node, Requests};
 use crate::peer::{self, Message, PeerConfig};
 use crate::storage::fs::FileSystem;
 use crate::storage::{self, FileStorageOptions};
-use crate::types::{SessionId, Time, VersionRange, Zxid};
+use crate::types::{SessionId, Time, VersionRange, WallTime, Zxid};
 use crate::zab::Zab;
 
 pub use crate::load::Pacer;
@@ -87,6 +87,11 @@ pub fn as_peer_message(message: ConsensusMessage) -> Message {
         }
         Content::Zab(message) => Message::Zab(message),
     }
+}
+
+/// Records that the data for a new ensemble has the latest epoch of its server at this time. A restore knows that from the backup.
+pub fn with_epoch_seen_at(founding: FoundingOptions, time: WallTime) -> FoundingOptions {
+    founding.epoch_seen_at(time)
 }
 
 /// Like [`restore_with`](backup::restore_with), for a backup in memory.

@@ -16,7 +16,7 @@
 //! | [`shell`] | zkCli's commands, interactive or one at a time |
 //! | `check`, `container`, `shards`, `skip`, `top` | one command each |
 //! | `embedded` | reaches the servers inside a service, with their secret |
-//! | `security` | reads key stores and JAAS files |
+//! | `security` | reads key stores, keytabs and JAAS files, and tries handshakes |
 
 // These macros panic if the text cannot be written. `console` has replacements.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
