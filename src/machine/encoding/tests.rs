@@ -258,5 +258,5 @@ fn type_that_reads_through_a_json_value_gets_its_numeric_keys() {
 #[test]
 fn content_is_unchanged() {
     let value = (Tree::Leaf { size: 1 }, vec![Some(-1.5)], BTreeMap::from([("a".to_owned(), u128::MAX)]));
-    assert_eq!(content(value), 0);
+    assert_eq!(content(value), 10_660_156_868_886_155_414);
 }

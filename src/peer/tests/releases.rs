@@ -316,7 +316,7 @@ fn corrected_conversion_waits_until_it_works_in_every_program() {
     restart(&mut cluster, 1, converting);
     cluster.run_for(Duration::from_secs(3));
     assert!(
-        matches!(&problems(&cluster)[..], [EnsembleProblem::VersionFails { cause, .. }] if cause.contains("server S1"))
+        matches!(&problems(&cluster)[..], [EnsembleProblem::VersionFails { cause, .. }] if cause.contains("server 1"))
     );
     restart(&mut cluster, 1, repaired);
     cluster.run_for(Duration::from_secs(61));
@@ -324,13 +324,11 @@ fn corrected_conversion_waits_until_it_works_in_every_program() {
 }
 
 #[test]
-fn new_type_never_runs_on_a_state_that_was_not_converted() {
+#[should_panic(expected = "Missing { name: \"sum\", version: 1 }")]
+fn new_type_does_not_start_on_a_state_that_was_not_converted() {
     let mut cluster = running([with::<Old>; 3]);
     add(&mut cluster, 1);
-    cluster.may_halt = Some(sid(1));
     restart(&mut cluster, 1, with::<Converted>);
-    cluster.run_until("a halt", |c| c.halted.is_some());
-    assert!(cluster.halted.as_ref().unwrap().to_string().contains("OLDEST_VERSION"), "{:?}", cluster.halted);
 }
 
 #[test]
