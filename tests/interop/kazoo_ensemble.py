@@ -158,6 +158,7 @@ def recipes(ensemble):
     counters = [client.Counter("/counter") for client in clients]
     for counter in counters:
         counter += 5
+    clients[0].sync("/")
     check(clients[0].Counter("/counter").value == 15)
     queue = clients[0].Queue("/queue")
     for n in range(5):
