@@ -17,8 +17,9 @@ impl Leader {
             return;
         };
         let is_permitted = || {
-            let ((_, acl), write) =
-                core.state.tree.lookup(path).zip(request.as_write().filter(|it| !it.is_misunderstood))?;
+            // A machine that is only proposed so far gets the ACL of `/zookeeper`.
+            let (_, acl) = core.state.tree.lookup(path).or_else(|| core.state.tree.lookup("/zookeeper"))?;
+            let write = request.as_write().filter(|write| !write.is_misunderstood)?;
             let name = name_in(path).filter(|_| acl.permits(Permissions::WRITE, &write.caller.identities))?;
             core.config.machines.decode_command(name, self.versions.of(core, name)?, command)
         };
