@@ -14,6 +14,8 @@ use crate::input::{self, MAX_VALUE_LEN};
 /// The variable with the secret.
 const VARIABLE: &str = "QUORATE_SECRET";
 
+pub(crate) const NO_SECRET: &str = "this needs a secret; use --secret-file, or set QUORATE_SECRET";
+
 /// Where a command finds the secret. It is never an argument, because all users of a machine can read those.
 #[derive(clap::Args, Clone, Debug, Default)]
 pub(crate) struct SecretOptions {
@@ -55,9 +57,7 @@ impl SecretOptions {
     }
 
     fn required(&self) -> Result<Vec<u8>, Box<dyn Error>> {
-        Ok(self
-            .read()?
-            .ok_or(format!("this needs the replicas' secret; use --secret-file, or set {VARIABLE}"))?)
+        Ok(self.read()?.ok_or(NO_SECRET)?)
     }
 }
 

@@ -352,7 +352,8 @@ impl ClientDriver {
             }
             other => other,
         };
-        tracing::info!(session = ?self.session.id(), server = self.server, "the client is connected");
+        let session = self.session.id().map(tracing::field::display);
+        tracing::info!(session, index_of_server = self.server, "the client is connected");
         self.report_validity();
         self.shared.set_state(SessionState::Connected, self.session.id());
     }

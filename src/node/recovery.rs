@@ -34,7 +34,10 @@ pub(super) async fn recover(
     let is_new = recovered.tip() == Zxid::ZERO && recovered.current_epoch == Epoch::ZERO;
     let votes = config.peer.ensemble.member(server).is_some_and(|member| member.voting);
     if is_new && votes && voters > 1 {
-        if recovered.disk_state == DiskState::Intact {
+        if recovered.disk_state == DiskState::Intact && config.peer.list_is_only_initial {
+            // A replica that has lost its directory has lost its id too, and so its vote.
+            tracing::info!(%server, "this replica is a founder of a new ensemble");
+        } else if recovered.disk_state == DiskState::Intact {
             tracing::warn!(
                 %server,
                 "this server has no data, and votes in elections. That is correct in a new ensemble. If the server had data before, \

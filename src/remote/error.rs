@@ -62,7 +62,8 @@ pub enum ConnectError {
     },
     /// The client has a secret, but nothing at this address asks for one.
     #[error(
-        "{server} does not answer like a replica with a secret; use the address by which the replicas reach each other"
+        "{server} does not answer like a replica with a secret; use the address by which the replicas reach each other. \
+         If that is an HTTP port, a tool needs it as http://host:port/path, and a client needs `streams`"
     )]
     #[non_exhaustive]
     NoReplica {

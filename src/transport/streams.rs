@@ -100,7 +100,7 @@ impl Streams {
         }
         *accepted = Some(sender);
         let streams = futures::stream::poll_fn(move |context| receiver.poll_recv(context));
-        Ok(streams.map(|stream| Ok((stream, "the host".to_owned()))).boxed())
+        Ok(streams.map(|stream| Ok((stream, "(a stream of the host)".to_owned()))).boxed())
     }
 }
 

@@ -56,7 +56,7 @@ async fn upgrade(
         let response = sender.send_request(request).await?;
         match response.status() {
             StatusCode::SWITCHING_PROTOCOLS => Ok(hyper::upgrade::on(response).await?),
-            status => Err(format!("{path:?} answers with {status}; are the streams mounted there?").into()),
+            status => Err(format!("{path:?} answers with {status}, not with an upgrade").into()),
         }
     };
     // The connection ends with the upgrade, and `exchange` reports its errors.

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use quorate::Client;
 use quorate::hooks::Operator;
-use quorate::remote::ClientBuilder;
+use quorate::remote::{ClientBuilder, ConnectError};
 use tokio::time::timeout;
 
 use crate::console::errln;
@@ -55,8 +55,11 @@ impl AccessOptions {
     pub(crate) async fn connect(&self) -> Result<Client, Box<dyn Error>> {
         let credentials = self.auth.as_deref().map(crate::input::read_secret).transpose()?;
         let secret = self.secret.read()?;
+        if secret.is_none() && embedded::is_url(&self.server) {
+            return Err(embedded::NO_SECRET.into());
+        }
         let builder = embedded::builder(&self.server, secret.as_deref());
-        if secret.is_some() || embedded::is_url(&self.server) {
+        if secret.is_some() {
             // A client would try again for some seconds.
             Operator(builder.clone()).connector().await?;
         }
@@ -74,7 +77,12 @@ pub(crate) async fn connect(builder: ClientBuilder, servers: &str) -> Result<Cli
     let late = format!(
         "{servers} has not answered within {seconds} s; is the address correct, and is there a quorum?"
     );
-    Ok(timeout(CONNECT_TIMEOUT, builder).await.map_err(|_| late)??)
+    match timeout(CONNECT_TIMEOUT, builder).await.map_err(|_| late)? {
+        Err(error @ ConnectError::NotQuorate { .. }) => {
+            Err(format!("{error}. For a secret, use --secret-file").into())
+        }
+        connected => Ok(connected?),
+    }
 }
 
 fn report(result: Result<String, Box<dyn Error>>) -> ExitCode {

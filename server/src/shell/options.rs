@@ -74,6 +74,9 @@ impl ShellOptions {
             timeout.parse().ok().filter(|millis| (1..=i32::MAX.unsigned_abs().into()).contains(millis));
         let secret = secret.read().map_err(|error| BadOption::Configuration(error.to_string()))?;
         let address = embedded::split_url(server).map(|(address, _)| address);
+        if address.is_some() && secret.is_none() {
+            return Err(BadOption::Configuration(embedded::NO_SECRET.to_owned()));
+        }
         let security =
             security.unwrap_or_else(|| match (address.as_ref().map(|_| server.to_owned()), secret) {
                 (None, None) => ClientSecurity::of(Embedded::Maybe),

@@ -67,6 +67,13 @@ impl Shards {
         *known = names.iter().filter_map(|(_, name)| known.remove_entry(*name)).collect();
         let members = names.iter().filter_map(|(_, name)| known.get(*name));
         let newest: BTreeMap<_, _> = members.map(|member| (&member.address, member.clone())).collect();
+        if newest.len() < known.len() {
+            let path = self.path.as_str();
+            tracing::info!(
+                ?path,
+                "a member has restarted; its shards wait until its earlier session has expired"
+            );
+        }
         Ok(newest.into_values().collect())
     }
 }
