@@ -82,6 +82,6 @@ impl axum::serve::Listener for Listener {
 
 impl std::fmt::Debug for Listener {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Listener").field(&self.address).finish()
+        write!(f, "Listener({})", self.address)
     }
 }

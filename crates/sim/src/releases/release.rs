@@ -109,6 +109,6 @@ pub(super) fn fail(world: &World, what: String) {
 
 impl fmt::Debug for Release {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Release").field(&self.machines).finish()
+        write!(f, "Release({:?})", self.machines)
     }
 }
