@@ -37,6 +37,8 @@ def free_base():
         with socket.socket() as held:
             held.bind(("127.0.0.1", 0))
             base = held.getsockname()[1]
+        if base > 60_000:
+            continue
         wanted = [base + step + n for step in (0, 100, 700, 1700) for n in range(3)]
         try:
             for port in wanted:
