@@ -41,7 +41,7 @@ impl SecretOptions {
             |text: &&str| text.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
         let address = target.to_str().filter(|text| !target.exists() && (has_port(text) || is_url(text)));
         match address {
-            Some(address) => Ok(Some(Operator(builder(address, Some(&self.required()?))))),
+            Some(address) => Ok(Some(Operator::new(builder(address, Some(&self.required()?))))),
             None if self.secret_file.is_some() => Err(format!(
                 "--secret-file needs an address, host:port, in the place of {}",
                 target.display()

@@ -93,7 +93,7 @@ fn table(members: &[MemberReport]) -> String {
         format!("{server:>6}  {address:<24}  {role:<8}  {zone:<12}  {state}\n")
     };
     let (mut text, mut problems) = (row(["server", "address", "role", "zone", "state"]), String::new());
-    for MemberReport { server, address, votes, state } in members {
+    for MemberReport { server, address, votes, state, .. } in members {
         let (server, own) = (server.number().to_string(), state.as_ref().ok());
         let role = match own {
             Some(own) if own.leads => "leader",

@@ -43,7 +43,7 @@ async fn read(
     let path = ZnodePath::parse(path)?;
     if let Some(operator) = secret.operator(config)? {
         operator.connector().await?;
-        let client = dump::connect(operator.0, &config.to_string_lossy()).await?;
+        let client = dump::connect(operator.builder, &config.to_string_lossy()).await?;
         let largest = sizes::measure(&client, path.as_str()).await.map_err(|(_, why)| why)?;
         // The result is complete, and the session would expire.
         drop(client.close().await);

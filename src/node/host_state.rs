@@ -16,6 +16,7 @@ pub(crate) struct HostState {
 
 /// Something that happens to a member of shards.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub enum ShardEvent {
     /// It has begun to serve.
     Joined,

@@ -19,9 +19,19 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Asks the servers of a [`ClientBuilder`], until one answers. Each error is one line for a person.
 #[derive(Clone, Debug)]
-pub struct Operator(pub ClientBuilder);
+#[non_exhaustive]
+pub struct Operator {
+    /// The servers, and the secret.
+    pub builder: ClientBuilder,
+}
 
 impl Operator {
+    /// Does not contact the servers yet.
+    #[must_use]
+    pub fn new(builder: ClientBuilder) -> Self {
+        Self { builder }
+    }
+
     /// Returns all members, each with what it says of itself.
     pub async fn members(&self) -> Result<Vec<MemberReport>, String> {
         Ok(self.ask(Question::Members).await?.0)
@@ -53,7 +63,7 @@ impl Operator {
     }
 
     async fn ask<T: DeserializeOwned>(&self, question: Question) -> Result<(T, Box<dyn Stream>), String> {
-        let protection = self.0.protection().map_err(|error| error.to_string())?;
+        let protection = self.builder.protection().map_err(|error| error.to_string())?;
         if !matches!(protection, Protection::Secret(secret) if !secret.is_worker) {
             return Err("this needs the replicas' own secret, not a worker's".to_owned());
         }
@@ -70,9 +80,9 @@ impl Operator {
         work: impl Fn(Arc<NetworkServer>, Box<dyn Stream>) -> F,
     ) -> Result<T, String> {
         let (network, protection) =
-            (self.0.network(), self.0.protection().map_err(|error| error.to_string())?);
+            (self.builder.network(), self.builder.protection().map_err(|error| error.to_string())?);
         let mut failure = String::new();
-        for name in self.0.servers.parse::<Servers>().map_err(|error| error.to_string())?.addresses {
+        for name in self.builder.servers.parse::<Servers>().map_err(|error| error.to_string())?.addresses {
             let found = timeout(CONNECT_TIMEOUT, network.resolve_each(&name)).await;
             let several = found.ok().and_then(Result::ok).filter(|addresses| addresses.len() > 1);
             for address in several.unwrap_or_else(|| vec![name]) {

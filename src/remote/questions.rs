@@ -37,6 +37,7 @@ pub(crate) enum Question {
 
 /// A member of the ensemble.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct MemberReport {
     /// Its id.
     pub server: ServerId,
@@ -50,6 +51,7 @@ pub struct MemberReport {
 
 /// What a server says of itself.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct MemberState {
     /// Its id.
     pub server: ServerId,

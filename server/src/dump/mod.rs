@@ -61,7 +61,7 @@ impl AccessOptions {
         let builder = embedded::builder(&self.server, secret.as_deref());
         if secret.is_some() {
             // A client would try again for some seconds.
-            Operator(builder.clone()).connector().await?;
+            Operator::new(builder.clone()).connector().await?;
         }
         let client = connect(builder, &self.server).await?;
         if let Some(credentials) = credentials {

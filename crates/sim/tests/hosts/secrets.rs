@@ -59,7 +59,7 @@ fn worker_can_write_but_cannot_change_the_members_or_save_a_backup() {
             assert!(removal.unwrap_err().is(ErrorCode::NoAuth));
             assert!(worker.put("/zookeeper/replicas", "").await.unwrap_err().is(ErrorCode::NoAuth));
             assert!(worker.delete("/zookeeper/replicas").await.unwrap_err().is(ErrorCode::NoAuth));
-            assert!(Operator(builder).backup().await.map(drop).unwrap_err().contains("not a worker's"));
+            assert!(Operator::new(builder).backup().await.map(drop).unwrap_err().contains("not a worker's"));
 
             let replica = Server::builder("data").address("visitor:7100").seeds(["app:7100"]);
             let refusal = replica.secret(worker_secret(OLD)?).start().await.unwrap_err();
@@ -93,7 +93,7 @@ fn tool_sees_zones_and_a_member_that_is_down() {
         hosts[2].power_loss();
         world.sleep(seconds(5)).await;
         on_host(&world, || async {
-            let members = Operator(Client::builder("app-0.app:7100").secret(OLD)).members().await?;
+            let members = Operator::new(Client::builder("app-0.app:7100").secret(OLD)).members().await?;
             let zones: Vec<_> = members.iter().map(|it| it.state.as_ref().ok()?.zone.as_deref()).collect();
             assert_eq!(zones, [Some("zone-0"), Some("zone-1"), None]);
             Ok(())

@@ -84,7 +84,8 @@ impl ClientSecurity {
 
     pub(super) async fn connect(&self, server: &str) -> io::Result<Box<dyn Stream>> {
         if let Embedded::Yes { url, secret } = &self.embedded {
-            let operator = Operator(embedded::builder(url.as_deref().unwrap_or(server), secret.as_deref()));
+            let operator =
+                Operator::new(embedded::builder(url.as_deref().unwrap_or(server), secret.as_deref()));
             return bridge::open(&operator).await.map_err(io::Error::other);
         }
         let stream = TcpStream::connect(server).await?;
@@ -104,7 +105,7 @@ impl ClientSecurity {
     pub(crate) fn check(&self, servers: &[String]) -> io::Result<()> {
         let Embedded::Yes { url, secret } = &self.embedded else { return Ok(()) };
         let servers = url.clone().unwrap_or_else(|| servers.join(","));
-        let operator = Operator(embedded::builder(&servers, secret.as_deref()));
+        let operator = Operator::new(embedded::builder(&servers, secret.as_deref()));
         // The caller may be within a runtime, which it blocks.
         let check = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
