@@ -61,8 +61,8 @@ impl Machines {
 
     /// Adds the type `New` of a machine, which takes over from `Old`. Add `Old` as well.
     ///
-    /// `Old` stays in effect until all members have both. The leader then tries the conversion on a clone. If that works, one
-    /// transaction converts the state on all servers. A new ensemble begins with `New`. Keep `Old` in the program until the
+    /// `Old` stays in effect until all members have both. Each distinct program then converts a clone. If that works, one
+    /// transaction converts the state on all servers. A new ensemble begins with `New`, unless it is held. Keep `Old` in the program until the
     /// [status](super::MachineStatus::oldest_version) of every server allows to drop it.
     #[must_use]
     pub fn with_upgrade<Old: Machine, New: Machine + From<Old>>(self, name: &str) -> Self {

@@ -319,8 +319,8 @@ impl ServerBuilder {
 
     /// Accepts clients in other processes at `host:port`; see [`Client::connect`](crate::Client::connect).
     ///
-    /// The [`secret`](Self::secret) does not protect this port; workers with a secret need none. Outside loopback, the server logs
-    /// a warning unless [`client_tls`](Self::client_tls) requires certificates.
+    /// The [`secret`](Self::secret) does not protect this port. Workers with a secret use the port of the servers instead.
+    /// Outside loopback, the server logs a warning unless [`client_tls`](Self::client_tls) requires certificates.
     pub fn clients(self, address: impl Into<String>) -> Self {
         Self { clients: Some(address.into()), ..self }
     }

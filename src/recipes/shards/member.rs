@@ -23,7 +23,7 @@ use crate::client::{Background, OneShotWatch};
 /// How long a member may ignore a further shard before it is passed over.
 const STALL: Duration = Duration::from_secs(5);
 
-/// Does something when it is dropped.
+/// Sends nothing. Dropping it wakes its receiver.
 pub(super) type Signal = oneshot::Sender<Infallible>;
 
 /// What the duties tell the future that serves.
@@ -36,7 +36,7 @@ pub(super) enum Notice {
 }
 
 impl Shards {
-    /// Starts the duties. The member leaves when the signal is dropped, and the duties end when the last value is.
+    /// Starts the duties. Dropping the signal ends the membership, and dropping the `Background` ends all duties.
     pub(super) fn start_member(
         &self,
         member: &Member,

@@ -26,7 +26,7 @@ impl Shards {
     ///
     /// Work that returns an error or panics is logged, and starts again after a pause. That begins at 0.1 seconds, and doubles up
     /// to 30. Work that returns `Ok` is done, and the shard stays. The task is aborted when its shard moves or is lost.
-    /// If it is blocked then, the next owner waits for it. After `stop`, that wait ends a second after the grace.
+    /// A move waits for a task that is blocked, but after `stop` only until a second after the grace. A loss does not wait.
     ///
     /// # Errors
     ///
