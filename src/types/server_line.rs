@@ -2,6 +2,8 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use super::address::AddressParts;
+
 /// A host with a port, such as `zk1:2888` or `[::1]:2888`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct HostPort {
@@ -151,11 +153,10 @@ fn port(text: &str, which: &str) -> Result<u16, String> {
 }
 
 fn client_address(text: &str) -> Result<ClientAddress, String> {
-    let (host, port_text) = match text.rsplit_once(':') {
-        Some((host, port)) => (Some(host.trim_start_matches('[').trim_end_matches(']')), port),
-        None => (None, text),
-    };
-    let host = host.filter(|host| !host.is_empty()).map(str::to_owned);
+    let parts = AddressParts::of(text);
+    // Without a colon, the text is only the port.
+    let (host, port_text) = parts.port.map_or(("", text), |port| (parts.bare_host(), port));
+    let host = (!host.is_empty()).then(|| host.to_owned());
     Ok(ClientAddress { host, port: port(port_text, "the client port")? })
 }
 

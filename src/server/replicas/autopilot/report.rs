@@ -2,12 +2,14 @@
 //! that have a default.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv6Addr;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::codec;
 use crate::peer::{Ensemble, Member};
+use crate::types::address::AddressParts;
 use crate::types::{ClusterId, HostPort, ServerId, ServerLine, Zxid};
 
 /// A replica's account of itself.
@@ -251,11 +253,12 @@ pub(super) fn votes(list: &List, server: ServerId) -> bool {
 
 /// Parses an address that can stand in a list of members.
 pub(crate) fn host_port(address: &str) -> Option<HostPort> {
-    let line: ServerLine = format!("{address}:1").parse().ok()?;
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:".contains(c);
-    Some(line.quorum).filter(|parsed| {
-        parsed.host.len() <= 253 && parsed.host.chars().all(is_plain) && parsed.to_string() == address
-    })
+    let parts = AddressParts::of(address);
+    let host = parts.bare_host();
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    let is_name = (1..=253).contains(&host.len()) && host.chars().all(is_plain);
+    let parsed = HostPort::new(host, parts.port_number()?);
+    ((is_name || host.parse::<Ipv6Addr>().is_ok()) && parsed.to_string() == address).then_some(parsed)
 }
 
 /// Converts a list. A member whose address is invalid, or is that of a member with a higher id, gets none.
@@ -303,6 +306,9 @@ mod tests {
             "a,b:1",
             "a=b:1",
             "::1:7100",
+            ":7100",
+            "[app]:7100",
+            "[a:b]:7100",
             "http://a:1",
         ] {
             assert_eq!(host_port(address), None, "{address}");
