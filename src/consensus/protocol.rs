@@ -162,8 +162,8 @@ impl Protocol {
     }
 
     /// Returns this server's ensemble and vote for a server that takes no part in its elections, so that it learns that the
-    /// ensemble exists. Only a welcome one joins this leader.
-    pub(crate) fn answer_for_outsider(&self, is_welcome: bool) -> (Option<EnsembleId>, Notification) {
+    /// ensemble exists. Only an admitted one joins this leader.
+    pub(crate) fn answer_for_outsider(&self, is_admitted: bool) -> (Option<EnsembleId>, Notification) {
         let (state, vote) = (self.election.state(), self.election.vote());
         let history = self.zab.candidate().filter(|_| state == ServerState::Looking && vote.is_some());
         let notification = Notification {
@@ -172,7 +172,7 @@ impl Protocol {
             vote,
             candidate: history.map(|(epoch, zxid)| Vote { epoch, zxid, sid: self.server }),
             // A server votes for, and joins, only a server that hears it.
-            hears_you: is_welcome && state == ServerState::Leading,
+            hears_you: is_admitted && state == ServerState::Leading,
             reaches_quorum: false,
             wants_answer: false,
         };

@@ -85,7 +85,7 @@ impl Registration {
     {
         let (updates, receiver) = mpsc::unbounded();
         let (stop, stopped) = oneshot::channel();
-        let keeper = RegistrationState {
+        let state = RegistrationState {
             open: Box::new(move || {
                 open().map(|client| client.map_err(|error| RecipeError::NoClient(error.to_string()))).boxed()
             }),
@@ -97,7 +97,7 @@ impl Registration {
             was_registered: false,
             sessions: BTreeSet::new(),
         };
-        Ok((Self { updates, stop }, keeper.drive(stopped).boxed()))
+        Ok((Self { updates, stop }, state.drive(stopped).boxed()))
     }
 
     /// Waits until the node exists.

@@ -40,10 +40,10 @@ pub(in crate::peer) fn screen_message(
                 changes.admit_guest(leader, core, from);
             }
             if !is_known {
-                let is_welcome = is_guest && !is_foreign;
-                let (own, vote) = core.protocol.answer_for_outsider(is_welcome);
+                let is_admitted = is_guest && !is_foreign;
+                let (own, vote) = core.protocol.answer_for_outsider(is_admitted);
                 core.send_vote(from, own, vote);
-                if !is_welcome && ensemble.is_some() {
+                if !is_admitted && ensemble.is_some() {
                     report_outsider(core, from);
                 }
             }
