@@ -2,6 +2,7 @@
 
 use crate::Host;
 
+#[doc(hidden)]
 impl Host {
     /// The earlier name of [`crash`](Self::crash).
     #[deprecated(note = "use `crash`")]
