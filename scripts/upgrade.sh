@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Upgrades running ensembles from the earlier releases to target/debug/quorate, while clients write.
 #
-#   cargo build -p quorate-server && cargo build --features tokio --example replicas
+#   cargo build --workspace --all-features --bins --example replicas
 #   scripts/upgrade.sh [COMMIT [OPTION…]]
 #
 # From the last release, the servers are upgraded one by one, go back, and are upgraded again. So are replicas with seeds, where the

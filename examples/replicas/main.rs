@@ -6,14 +6,12 @@
 //! | none | starts three replicas; kills one, wipes one and adds one, and prints which shards moved |
 //! | `DIR ADDRESS SEEDS CLIENTS` | runs one replica until SIGTERM; reads the commands `status`, `stop` and `leave` |
 //! | `rescue DIR FILE` | saves the data of a replica whose ensemble has lost its majority |
-//! | `write SERVERS`, `written SERVERS`, `members SERVERS` | the clients in `probe.rs` |
 //!
 //! A replica needs `SECRET` in its environment. `ZONE` names its zone, `BACKUP` a file to found the ensemble from, and `LOG=info`
 //! turns on its log.
 
 mod counter;
 mod demo;
-mod probe;
 mod service;
 
 use std::{env, io, process, thread};
@@ -37,9 +35,6 @@ async fn main() -> Result {
         [] => demo::run().await,
         [dir, address, seeds, clients] => run_replica(dir, address, seeds, clients).await,
         ["rescue", dir, file] => rescue(dir, file).await,
-        ["write", servers] => probe::write(servers).await,
-        ["written", servers] => probe::written(servers).await,
-        ["members", servers] => probe::members(servers).await,
         _ => Err("pass no arguments, or DIR ADDRESS SEEDS CLIENTS".into()),
     };
     ended.map_err(|error| error.to_string().into())

@@ -1,6 +1,7 @@
 """Runs the example `replicas` on machines that are network namespaces, while a client writes. Each start has a new IP address.
 
 The name `app` leads to all running replicas, and is their only seed. The name `ready` leads to those that the writer may use.
+The writer is `target/debug/probe`: build it with `cargo build -p quorate-tools --bin probe`.
 Needs Linux with util-linux and iproute2, and root or user namespaces. Without them, the script exits with 77.
 """
 
@@ -16,6 +17,7 @@ import threading
 import time
 from pathlib import Path
 
+PROBE = Path(__file__).resolve().parents[2] / "target/debug/probe"
 AS_ROOT = [] if os.geteuid() == 0 else ["--user", "--map-root-user"]
 UNSHARE = ["unshare", *AS_ROOT, "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 # The first line of input is the replica's own host, once the machine has an address.
@@ -26,6 +28,10 @@ PATIENCE = 180
 
 def sh(command):
     subprocess.run(command, shell=True, check=True)
+
+
+def output_of(*command):
+    return subprocess.run(command, stdout=subprocess.PIPE, text=True, timeout=PATIENCE, check=True).stdout
 
 
 def until(what, condition):
@@ -107,9 +113,9 @@ class Replica:
 class Writer(threading.Thread):
     """A client in a process of its own, which creates one node after the other."""
 
-    def __init__(self, program, log):
+    def __init__(self, log):
         super().__init__(daemon=True)
-        self.process = subprocess.Popen([program, "write", "ready:2181"], stdout=subprocess.PIPE, stderr=log, text=True)
+        self.process = subprocess.Popen([PROBE, "write", "ready:2181"], stdout=subprocess.PIPE, stderr=log, text=True)
         self.written, self.longest_pause = [], 0.0
         self.start()
 
@@ -127,7 +133,7 @@ class Writer(threading.Thread):
 
 
 class Network:
-    """One ensemble. `program` is that of its writer, and by default of its replicas."""
+    """One ensemble. `program` is the default for its replicas."""
 
     def __init__(self, folder, program):
         self.folder, self.program, self.secret = folder, str(Path(program).resolve()), secrets.token_hex(32)
@@ -194,12 +200,9 @@ class Network:
         for replica in replicas:
             replica.process.wait()
 
-    def call(self, *arguments):
-        return subprocess.run([self.program, *arguments], stdout=subprocess.PIPE, text=True, timeout=PATIENCE, check=True).stdout
-
     def voters(self):
         """Returns the names of the running replicas that vote."""
-        hosts = re.findall(r"^server\.\d+=([^:]+):.*:participant", self.call("members", "ready:2181"), re.MULTILINE)
+        hosts = re.findall(r"^server\.\d+=([^:]+):.*:participant", output_of(PROBE, "members", "ready:2181"), re.MULTILINE)
         return [name for name, replica in self.running.items() if name in hosts or replica.ip in hosts]
 
     def leader(self):
@@ -207,7 +210,7 @@ class Network:
 
     def begin_writes(self):
         with open(self.folder / "writer.log", "ab") as log:
-            self.writer = Writer(self.program, log)
+            self.writer = Writer(log)
         self.writer.await_writes()
 
     def check(self, what):
@@ -218,7 +221,7 @@ class Network:
         self.writer.await_writes()
         written, pause = set(self.writer.written), self.writer.longest_pause
         for name, replica in self.running.items():
-            lost = written - set(self.call("written", f"{replica.ip}:2181").split())
+            lost = written - set(output_of(PROBE, "written", f"{replica.ip}:2181").split())
             assert not lost, f"{what}: {name} lacks {len(lost)} acknowledged writes, such as {min(lost)}"
         print(
             f"{what}: none of {len(written)} writes lost, longest pause {pause:.2f} s, "

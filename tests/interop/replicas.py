@@ -14,7 +14,7 @@ import secrets
 import socket
 import time
 
-from replica_network import PATIENCE, Network, isolate, until
+from replica_network import PATIENCE, Network, isolate, output_of, until
 
 # Longer than the minute after which votes return to the oldest members.
 CALM = 75
@@ -143,7 +143,7 @@ def rescue(network):
     network.start(*"de")
     until("the survivor has no quorum", lambda: not network.running["c"].is_ready())
     backup = str(network.folder / "rescued.backup")
-    network.call("rescue", str(network.folder / "c/data"), backup)
+    output_of(network.program, "rescue", str(network.folder / "c/data"), backup)
     network.stop(*"cde")
     network.start(*"fgh", BACKUP=backup)
     network.check("two of three disks lost, and the survivor rescued")
