@@ -103,7 +103,8 @@ pub use crate::deprecated::peer::*;
 /// A host passes in inputs and timeouts ([`handle_input`](Self::handle_input), [`handle_timeout`](Self::handle_timeout)).
 /// Then it carries out the outputs ([`poll_output`](Self::poll_output)) in order, until there are none left. A peer
 /// never reads a clock, draws entropy, touches a file or waits. The same inputs with the same configuration give the
-/// same outputs, byte for byte.
+/// same outputs, byte for byte. (Only [`Node`](crate::Node) lends its peer a stopwatch, so that a slow call of a machine ends
+/// the step early.)
 ///
 /// A peer never sends a message before the writes that it depends on are durable: it holds the message back until
 /// [`Input::Persisted`] arrives for them.

@@ -118,7 +118,8 @@ impl Server {
     /// process will return. Sessions continue at the other servers.
     ///
     /// A replica with seeds first hands its vote to an observer, if there is one. It stays a member for
-    /// [`replace_after`](ServerBuilder::replace_after). This takes at most five seconds, also without a quorum.
+    /// [`replace_after`](ServerBuilder::replace_after). The handover takes at most five seconds, also without a quorum. The
+    /// server then waits for its disk, and for a machine that is being cloned or encoded.
     pub async fn stop(self) {
         if let Some(replica) = &self.replica {
             // This fails only if the server has stopped already.
