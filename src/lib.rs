@@ -7,16 +7,17 @@
 //!
 //! The [`election`], [`zab`], the [`tree`], [sessions](session) and [watches](watch) are pure state machines. They take
 //! inputs and the time, and return outputs such as "persist this" or "send that". A *host* carries those out. So the same
-//! code runs on any executor, and in the crate `quorate-sim`, which tests your service under faults from a seed.
+//! code runs on any executor, and in the crate `quorate-sim`, which tests your service under repeatable faults.
 //!
-//! # Where to begin
+//! # Three depths of use
 //!
 //! 1. **`Server`** is the whole host for a tokio service, with files and encrypted links. Identical replicas find each
-//!    other, and need no ids. Other processes use `Client::connect`. Both need the feature `tokio`. Most users stop here.
-//! 2. **[`Node`]** is the host as one future, for any executor. Implement [`Transport`](transport::Transport) for your own
-//!    network, or [`Storage`](storage::Storage) for your own disk, and pass them to [`Node::start`]. Each has a conformance
-//!    suite. An in-memory [`Hub`](transport::Hub), [`FileStorage`](storage::FileStorage) and
-//!    [`MemoryStorage`](storage::MemoryStorage) are included.
+//!    other. Processes without a server use `Client::connect`. This depth needs the feature `tokio`. Most users stop here.
+//! 2. **[`Node`]** is the host as one future, for any executor and a fixed list of servers. Implement
+//!    [`Transport`](transport::Transport) for your own network, or [`Storage`](storage::Storage) for your own disk, and pass
+//!    them to [`Node::start`]. Each trait has a conformance suite. [`FileStorage`](storage::FileStorage) and
+//!    [`SystemClock`](node::SystemClock) work on any executor, and `TcpTransport` on tokio. For tests there are
+//!    [`Hub`](transport::Hub) and [`MemoryStorage`](storage::MemoryStorage).
 //! 3. **The pure parts** are for a host of your own. [`Peer`](peer::Peer) is a whole server as one state machine.
 //!    [`Consensus`](consensus::Consensus) is only the election and ZAB: one ordered log of bytes.
 //!
@@ -25,13 +26,13 @@
 //! * *Writes* are linearizable, and durable on a quorum before they are acknowledged. Each is executed once, no matter
 //!   how often the connection breaks.
 //! * *Reads* are answered by the server that the client is connected to, in the session's order: a session sees its
-//!   own writes and never goes back in time, even when it moves to another server. (A `local` read does not wait for
-//!   the session's own writes.)
+//!   own writes and never goes back in time, even when it moves to another server. Only a read that you mark as
+//!   [`local`](client::ReadCall::local) does not wait for the session's open writes.
 //!   [`linearizable`](client::ReadCall::linearizable) reads cost a round trip to a quorum and no log write.
 //! * *Watches* report a change before any read shows it. A one-shot watch fires once. A persistent watch continues
 //!   after a reconnect where it left off, or reports that events were lost.
 //! * *Sessions* end when they are closed, or when the client is silent for the session timeout. Their ephemeral nodes
-//!   are deleted in the same transaction, or in several if there are very many.
+//!   are deleted in the transaction that ends the session, or in several if there are very many.
 //!
 //! # Quick start
 //!
@@ -46,7 +47,7 @@
 //! let client = ensemble.client()?;
 //! block_on(async {
 //!     let lock = Lock::new(&client, "/locks/build")?.acquire().await?;
-//!     println!("this process holds the lock, with token {}", lock.token());
+//!     println!("this process holds the lock, with fencing token {}", lock.token());
 //!     lock.release().await
 //! })?;
 //! # Ok(())
