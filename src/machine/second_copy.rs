@@ -1,20 +1,27 @@
 //! Second copies of the machines, from which snapshots are encoded while the first ones go on executing commands.
 //!
-//! Each machine records its calls in a [`Journal`]. Tasks repeat them on the second copy, one task at a time, and check that the
-//! replies are the same. The journals are cut at the zxid of a snapshot, so its task finds the copies at exactly that zxid.
+//! A task clones each machine once. From then on, the machine records its calls in a [`Journal`]. Tasks repeat them on the second
+//! copy, one task at a time, and check that the replies are the same. The journals are cut at the zxid of a snapshot, so its task
+//! finds the copies at exactly that zxid.
 //!
-//! If a copy fails, the server gives all copies up, and clones its machines for the next snapshots.
+//! If a copy fails or falls too far behind, the server gives all copies up, and clones its machines for the next snapshots.
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 
+use crate::load::limits::WORK_PER_MICROSECOND;
+
 use super::Context;
-use super::encoding::on_large_stack;
 use super::instance::{Call, Failure, Instance, Rules, hash_of};
 
 /// A task repeats a journal once its calls have cost this much work, or their commands have this many bytes.
 const LONG_WORK: u64 = 200_000;
 const LONG_LEN: usize = 1 << 20;
+
+/// A copy is given up if it lacks a minute of calls, because its snapshots would come too late for a comparison. The same holds if
+/// its journal has this many bytes.
+const MAX_WORK: u64 = 60_000_000 * WORK_PER_MICROSECOND;
+const MAX_LEN: usize = 1 << 30;
 
 /// Like `LONG_WORK`, in the simulator, whose worlds have few commands.
 const SIMULATED_WORK: u64 = 40;
@@ -24,8 +31,6 @@ type State = AssertUnwindSafe<Box<dyn Instance>>;
 /// The calls of a machine that its second copy lacks.
 #[derive(Default)]
 pub(super) struct Journal {
-    /// The state before these calls, if the machine has no second copy yet.
-    first: Option<Result<State, Failure>>,
     calls: Vec<Recorded>,
     /// The commands of the calls, one after the other.
     commands: Vec<u8>,
@@ -40,12 +45,6 @@ struct Recorded {
 }
 
 impl Journal {
-    /// Begins a journal with a clone of the state.
-    pub(super) fn begin(state: &dyn Instance) -> Self {
-        let first = on_large_stack(|| state.copy()).map_err(|panic| format!("`clone` panicked: {panic}"));
-        Self { first: Some(first.map(AssertUnwindSafe)), ..Self::default() }
-    }
-
     /// Records a call that has changed the state, with the hash of its reply and its cost.
     pub(super) fn record(&mut self, call: Call<'_>, at: Context, reply: u64, work: u64) {
         let command = match call {
@@ -63,9 +62,13 @@ impl Journal {
         self.work >= if is_simulated { SIMULATED_WORK } else { LONG_WORK } || self.commands.len() >= LONG_LEN
     }
 
+    pub(super) fn is_too_long(&self) -> bool {
+        self.work >= MAX_WORK || self.commands.len() + size_of_val(&self.calls[..]) >= MAX_LEN
+    }
+
     /// Repeats the calls on the machine's copy, and returns the copy.
     fn repeat(self, copy: Result<State, Failure>) -> Result<State, Failure> {
-        let (mut copy, mut commands) = (self.first.unwrap_or(copy)?, &self.commands[..]);
+        let (mut copy, mut commands) = (copy?, &self.commands[..]);
         for Recorded { at, command, reply } in self.calls {
             let call = command.map_or(Call::SessionEnded, |(len, rules)| {
                 Call::Command(commands.split_off(..len).unwrap_or_default(), rules)
@@ -86,6 +89,13 @@ impl Journal {
 pub(crate) struct Copies(BTreeMap<Box<str>, Result<State, Failure>>);
 
 impl Copies {
+    /// Begins the copy of a machine with a clone of its state. An older copy is dropped first.
+    pub(super) fn begin(&mut self, name: &str, state: &dyn Instance) {
+        self.0.remove(name);
+        let copy = state.copy().map(AssertUnwindSafe).map_err(|panic| format!("`clone` panicked: {panic}"));
+        self.0.insert(name.into(), copy);
+    }
+
     /// Repeats the journals. The copies of machines without one are dropped.
     pub(super) fn catch_up(mut self, journals: Vec<(Box<str>, Journal)>) -> Self {
         let repeat = |(name, journal): (Box<str>, Journal)| {

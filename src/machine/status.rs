@@ -23,7 +23,7 @@ pub struct MachineStatus {
     pub longest_apply: Duration,
     /// The longest call of `query`.
     pub longest_query: Duration,
-    /// The longest call of `clone`, which begins a snapshot.
+    /// The longest call of `clone`, which begins a snapshot or a second copy.
     pub longest_copy: Duration,
     /// How many of all these calls took [`SLOW`](Self::SLOW) or longer.
     pub slow_calls: u64,

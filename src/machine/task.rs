@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::mem;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,9 +21,10 @@ use super::snapshot::{Header, Section};
 use super::{MachineStatus, Machines};
 
 /// Work on the machines at one zxid. For a snapshot, first a task clones them, and then another one encodes the clones. With
-/// [second copies](Machines::with_second_copies), tasks apply the commands to those instead, and encode them. Before an
-/// upgrade, a task tries the conversion. All can take long, so the host runs them on another thread, and passes each result to
-/// [`Peer::handle_machine_task`](crate::peer::Peer::handle_machine_task). No transaction is applied while a snapshot clones.
+/// [second copies](Machines::with_second_copies), a task clones each machine only once. Later tasks apply the commands to that
+/// copy, and encode it. Before an upgrade, a task tries the conversion. All can take long, so the host runs them on another thread,
+/// and passes each result to [`Peer::handle_machine_task`](crate::peer::Peer::handle_machine_task). No transaction is applied while
+/// a task clones for a snapshot or a second copy.
 #[must_use = "the server waits for the task"]
 pub struct MachineTask {
     zxid: Zxid,
@@ -35,6 +35,8 @@ enum Work {
     /// The machines time the cloning.
     Clone(Frozen, Machines),
     Encode(Frozen),
+    /// Clones the machines that have no second copy yet, before a `CatchUp`.
+    BeginCopies(Copies, CatchUp, Machines),
     CatchUp(Copies, CatchUp),
     /// With the name of the machine, and its next version.
     Convert((Box<str>, u16), SharedState, Begin),
@@ -53,6 +55,8 @@ struct CatchUp {
     /// The zxid at which the journals end.
     zxid: Zxid,
     journals: Vec<(Box<str>, Journal)>,
+    /// The machines that are new, or were just restored or converted.
+    uncopied: Vec<(Box<str>, SharedState)>,
     /// For a snapshot: the machines to encode afterwards, and whether the feature level allows the extended form.
     snapshot: Option<(Vec<Header>, bool)>,
 }
@@ -85,7 +89,7 @@ pub struct MachineTaskDone {
 
 pub(crate) enum TaskResult {
     /// The next task, and how long it took to clone each machine.
-    Cloned(MachineTask, Vec<(Box<str>, Duration)>),
+    Cloned(Box<MachineTask>, Vec<(Box<str>, Duration)>),
     Encoded(EncodedStates),
     CaughtUp {
         copies: Copies,
@@ -133,20 +137,26 @@ impl Installed {
         Some(MachineTask { zxid, work: Work::Clone(Frozen { states, may_extend }, self.registry.clone()) })
     }
 
-    /// Clones the machines that are new, or were just restored or converted. The log is replayed before that, so only once.
-    fn begin_journals(&mut self) {
-        for slot in self.slots.values_mut().filter(|_| self.registry.keeps_second_copies) {
-            slot.journal.get_or_insert_with(|| Journal::begin(&***slot.state));
+    /// Cuts the journals at `zxid`, where the machines are. Begins those that are missing.
+    fn take_journals(&mut self, zxid: Zxid) -> CatchUp {
+        let mut next = CatchUp { zxid, journals: Vec::new(), uncopied: Vec::new(), snapshot: None };
+        for (name, slot) in self.slots.iter_mut().filter(|_| self.registry.keeps_second_copies) {
+            let journal = slot.journal.replace(Journal::default());
+            if journal.is_none() {
+                next.uncopied.push((name.clone(), Arc::clone(&slot.state)));
+            }
+            next.journals.push((name.clone(), journal.unwrap_or_default()));
         }
+        next
     }
 
-    /// Cuts the journals at `zxid`, where the machines are.
-    fn take_journals(&mut self, zxid: Zxid) -> CatchUp {
-        self.begin_journals();
-        let slots = self.slots.iter_mut();
-        let journals =
-            slots.filter_map(|(name, slot)| Some((name.clone(), mem::take(slot.journal.as_mut()?))));
-        CatchUp { zxid, journals: journals.collect(), snapshot: None }
+    /// Ends all journals, because the copy of this machine has failed. A last task frees the copies.
+    fn give_up_copies(&mut self, name: &str, cause: Failure) {
+        self.registry.keeps_second_copies = false;
+        self.slots.values_mut().for_each(|slot| slot.journal = None);
+        if let Some(slot) = self.slots.get_mut(name) {
+            slot.status.second_copy_failure = Some(cause);
+        }
     }
 
     /// Returns the task that converts a clone of a machine, which is at `zxid`, to this version.
@@ -175,19 +185,38 @@ impl Installed {
 impl SecondCopies {
     /// Returns the next task for the copies, if none has them, and one is due. `zxid` is that of the machines.
     pub(crate) fn poll_task(&mut self, machines: &mut Installed, zxid: Zxid) -> Option<MachineTask> {
-        machines.begin_journals();
-        let journals = || machines.slots.values().filter_map(|slot| slot.journal.as_ref());
+        let lags = |slot: &Slot| slot.journal.as_ref().is_some_and(Journal::is_too_long);
+        if let Some((name, _)) = machines.slots.iter().find(|(_, slot)| lags(slot)) {
+            let cause = "its second copy has fallen too far behind; give the process another core";
+            machines.give_up_copies(&name.clone(), cause.to_owned());
+        }
+        let program = &machines.registry;
+        let needs_task = |slot: &Slot| match &slot.journal {
+            Some(journal) => journal.is_long(program.is_simulated),
+            None => program.keeps_second_copies,
+        };
         let is_due = |copies: &mut Copies| {
             !self.waiting.is_empty()
-                || copies.len() > journals().count()
-                || journals().any(|journal| journal.is_long(machines.registry.is_simulated))
+                || copies.len() > machines.slots.values().filter(|slot| slot.journal.is_some()).count()
+                || machines.slots.values().any(needs_task)
         };
         let copies = self.copies.take_if(is_due)?;
         let next = self.waiting.pop_front().unwrap_or_else(|| machines.take_journals(zxid));
-        Some(MachineTask { zxid: next.zxid, work: Work::CatchUp(copies, next) })
+        let zxid = next.zxid;
+        let work = if next.uncopied.is_empty() {
+            Work::CatchUp(copies, next)
+        } else {
+            Work::BeginCopies(copies, next, machines.registry.clone())
+        };
+        Some(MachineTask { zxid, work })
     }
 
-    /// Takes the copies back from their task. If one is lost, the machines end their journals, and a last task frees the rest.
+    /// Returns whether a snapshot that waits for the copies has a machine to clone.
+    pub(crate) fn will_clone(&self) -> bool {
+        self.waiting.iter().any(|next| !next.uncopied.is_empty())
+    }
+
+    /// Takes the copies back from their task. If one is lost, gives all of them up.
     pub(crate) fn take_back(
         &mut self,
         machines: &mut Installed,
@@ -196,19 +225,18 @@ impl SecondCopies {
     ) {
         self.copies = Some(copies);
         let Some((name, cause)) = lost else { return };
-        machines.registry.keeps_second_copies = false;
-        for slot in machines.slots.values_mut() {
-            slot.journal = None;
-            // The first copy may be the wrong one. Its replies then keep differing from the quorum's, until a clone is compared.
-            slot.history.unmark();
-        }
-        if let Some(slot) = machines.slots.get_mut(&name) {
-            slot.status.second_copy_failure = Some(cause);
-        }
+        machines.give_up_copies(&name, cause);
+        // The first copy may be the wrong one. Its replies then keep differing from the quorum's, until a clone is compared.
+        machines.slots.values_mut().for_each(|slot| slot.history.unmark());
     }
 }
 
 impl MachineTask {
+    /// Returns whether the task clones machines, and so ends with [`TaskResult::Cloned`].
+    pub(crate) fn clones(&self) -> bool {
+        matches!(self.work, Work::Clone(..) | Work::BeginCopies(..))
+    }
+
     /// Does the work.
     #[must_use]
     pub fn run(self) -> MachineTaskDone {
@@ -216,12 +244,20 @@ impl MachineTask {
         let result = on_large_stack(|| match work {
             Work::Clone(mut frozen, program) => {
                 let times = frozen.clone_states(&program);
-                TaskResult::Cloned(Self { zxid, work: Work::Encode(frozen) }, times)
+                TaskResult::Cloned(Box::new(Self { zxid, work: Work::Encode(frozen) }), times)
             }
             Work::Encode(Frozen { states, may_extend }) => {
                 let states =
                     states.into_iter().map(|(header, state)| (header, state.and_then(|it| it.encode())));
                 TaskResult::Encoded(EncodedStates::new(states, may_extend))
+            }
+            Work::BeginCopies(mut copies, mut next, program) => {
+                let begin = |(name, state): (Box<str>, SharedState)| {
+                    let ((), took) = program.timed(|| copies.begin(&name, &***state));
+                    (name, took)
+                };
+                let times = next.uncopied.drain(..).map(begin).collect();
+                TaskResult::Cloned(Box::new(Self { zxid, work: Work::CatchUp(copies, next) }), times)
             }
             Work::CatchUp(copies, CatchUp { journals, snapshot, .. }) => {
                 let copies = copies.catch_up(journals);
@@ -296,5 +332,33 @@ impl fmt::Debug for MachineTask {
 impl fmt::Debug for MachineTaskDone {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("MachineTaskDone").field("zxid", &self.zxid).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Context;
+    use super::super::instance::Call;
+    use super::super::tests::Sum;
+    use super::*;
+    use crate::load::limits::WORK_PER_MICROSECOND;
+    use crate::types::{SessionId, WallTime};
+
+    #[test]
+    fn copy_that_lacks_a_minute_of_calls_is_given_up() {
+        let mut machines = Installed::new(&Machines::new().with::<Sum>("sum").with_second_copies());
+        machines.install("sum", 1, false, Zxid::ZERO).unwrap();
+        let mut second = SecondCopies::default();
+        let _never_ends = second.poll_task(&mut machines, Zxid::ZERO).unwrap();
+        let mut failure_after = |seconds: u64| {
+            let at = Context::new(Zxid::ZERO, SessionId::NONE, WallTime::default());
+            let journal = machines.slots.get_mut("sum").unwrap().journal.as_mut().unwrap();
+            journal.record(Call::SessionEnded, at, 0, seconds * 1_000_000 * WORK_PER_MICROSECOND);
+            assert!(second.poll_task(&mut machines, Zxid::ZERO).is_none());
+            machines.statuses(false).remove(0).second_copy_failure
+        };
+        assert_eq!(failure_after(59), None);
+        assert!(failure_after(1).is_some_and(|cause| cause.contains("too far behind")));
+        assert!(machines.slots["sum"].journal.is_none());
     }
 }

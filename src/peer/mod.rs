@@ -321,7 +321,7 @@ impl Peer {
             _ if self.halted => {}
             TaskResult::Cloned(next, times) => {
                 self.core.state.machines.record_clones(&times);
-                self.replica.end_cloning(next);
+                self.replica.end_cloning(*next);
             }
             TaskResult::Encoded(states) => self.handle_encoded(done.zxid, states),
             TaskResult::CaughtUp { copies, lost, encoded } => {

@@ -72,7 +72,7 @@ pub(super) struct SnapshotTasks {
     /// The copies of the machines that the host has not taken yet, and how many tasks have not ended.
     tasks: Vec<MachineTask>,
     running_tasks: usize,
-    /// How many of these are still cloning the machines.
+    /// How many tasks are cloning the machines, for a snapshot or for second copies.
     cloning: usize,
     second_copies: SecondCopies,
     /// A snapshot that was started. It is written once a quorum is known to have the same state.
@@ -297,7 +297,7 @@ impl Replica {
         self.snapshots.unsaved(core).is_some_and(|(unsaved, _)| unsaved.needs_level)
     }
 
-    /// Continues with the task that encodes the clones.
+    /// Continues with the task that works on the clones.
     pub(in crate::peer) fn end_cloning(&mut self, next: MachineTask) {
         self.snapshots.cloning = self.snapshots.cloning.saturating_sub(1);
         self.snapshots.tasks.push(next);
@@ -329,14 +329,18 @@ impl Replica {
         self.snapshots.unverified = Some(SnapshotWriter::begin(&mut core.state, lineage));
     }
 
-    /// Returns whether a task is cloning the machines. A command would have to clone its machine too, within the step.
+    /// Returns whether a task is cloning the machines, or is about to. A command would have to clone its machine too, within the step.
     pub(in crate::peer) fn is_cloning(&self) -> bool {
-        self.snapshots.cloning > 0
+        self.snapshots.cloning > 0 || self.snapshots.second_copies.will_clone()
     }
 
     pub(in crate::peer) fn poll_machine_task(&mut self, core: &mut Core) -> Option<MachineTask> {
-        let SnapshotTasks { tasks, second_copies, .. } = &mut self.snapshots;
-        tasks.pop().or_else(|| second_copies.poll_task(&mut core.state.machines, core.state.applied))
+        let SnapshotTasks { tasks, second_copies, cloning, .. } = &mut self.snapshots;
+        tasks.pop().or_else(|| {
+            let task = second_copies.poll_task(&mut core.state.machines, core.state.applied)?;
+            *cloning += usize::from(task.clones());
+            Some(task)
+        })
     }
 
     /// Takes the second copies back from their task. `lost` is a machine whose copy has failed, with the reason.

@@ -350,6 +350,10 @@ impl Cluster {
         &self.peers[&server]
     }
 
+    pub(super) fn peer_mut(&mut self, server: ServerId) -> &mut Peer {
+        self.peers.get_mut(&server).unwrap()
+    }
+
     /// Removes all events, and returns the votes among them in order: voter, candidate, and the server that proposed
     /// the candidate.
     pub(super) fn take_votes(&mut self) -> Vec<(u64, u64, u64)> {

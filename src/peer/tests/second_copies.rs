@@ -80,6 +80,29 @@ fn no_command_waits_for_a_snapshot_and_no_state_is_cloned() {
 }
 
 #[test]
+fn first_clone_runs_in_a_task_and_no_command_clones_meanwhile() {
+    let mut cluster = running([with_copies::<0>; 3]);
+    let client = cluster.connect(sid(2));
+    assert_eq!(add(&mut cluster, client, 5), 5);
+    cluster.stop(sid(1));
+    cluster.stalled_tasks.push(sid(1));
+    cluster.start(sid(1));
+    cluster.await_serving();
+    let commands = |cluster: &Cluster| cluster.peer(sid(1)).machines()[0].commands;
+    let before = commands(&cluster);
+    CLONES.set(0);
+    let task = cluster.peer_mut(sid(1)).poll_machine_task().unwrap();
+    assert_eq!(add(&mut cluster, client, 1), 6);
+    cluster.run_for(Duration::from_millis(100));
+    assert_eq!((CLONES.get(), commands(&cluster)), (0, before));
+    let now = cluster.clock();
+    cluster.peer_mut(sid(1)).handle_machine_task(now, task.run());
+    cluster.stalled_tasks.clear();
+    cluster.run_until("the command is applied", |cluster| commands(cluster) == before + 1);
+    assert_eq!(CLONES.get(), 1);
+}
+
+#[test]
 fn copy_with_other_replies_is_given_up_and_never_saved() {
     let mut cluster = running([with_copies::<7>; 3]);
     let client = cluster.connect(sid(2));
