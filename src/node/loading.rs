@@ -18,7 +18,7 @@ use crate::types::{EnsembleId, ServerId, Zxid};
 /// The last vote that each listed server has sent during the loading. The peer needs their claims.
 pub(super) type EarlyVotes = BTreeMap<ServerId, Message>;
 
-/// Runs `loading`. If it has to wait, sends `claim` to all listed servers, and then to each server that asks for a vote. All
+/// Sends `claim` to all listed servers, and runs `loading`. Meanwhile sends the claim to each server that asks for a vote. All
 /// messages but votes are dropped.
 pub(super) async fn claim_during<T>(
     loading: impl Future<Output = T>,
@@ -38,13 +38,12 @@ pub(super) async fn claim_during<T>(
             transport.send(to, lane, claim.clone());
         }
     };
+    config.ensemble.members().for_each(|(server, _)| send(server));
     let (mut loading, mut next_frame) = (pin!(loading), Some(transport.recv()));
-    let mut unnotified: Vec<_> = config.ensemble.members().map(|(server, _)| server).collect();
     let loaded = poll_fn(|context| {
         if let Poll::Ready(loaded) = loading.as_mut().poll(context) {
             return Poll::Ready(loaded);
         }
-        unnotified.drain(..).for_each(&send);
         for _ in 0..MAX_INPUTS {
             let Some(Poll::Ready(received)) = next_frame.as_mut().map(|next| next.poll_unpin(context)) else {
                 return Poll::Pending;
@@ -67,4 +66,27 @@ pub(super) async fn claim_during<T>(
     })
     .await;
     (loaded, votes)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::executor::block_on;
+
+    use super::*;
+    use crate::peer::Ensemble;
+    use crate::transport::Hub;
+    use crate::types::ClusterId;
+
+    #[test]
+    fn claim_precedes_a_loading_that_never_waits() {
+        let (cluster, servers) = (ClusterId::new(1), [1, 2].map(ServerId::new));
+        let hub = Hub::new(cluster);
+        let [own, other] = servers.map(|server| hub.join(server));
+        let config = PeerConfig::new(cluster, own.server(), Ensemble::majority(servers), [7; 32]);
+        let claim = Some(EnsembleId::new(9));
+        let loading = async { other.recv().now_or_never().flatten() };
+        let (_, frame) = block_on(claim_during(loading, claim, &config, &own)).0.unwrap();
+        let sent = codec::decode_frame(&frame).unwrap();
+        assert!(matches!(sent, Message::Election { ensemble, .. } if ensemble == claim), "{sent:?}");
+    }
 }
