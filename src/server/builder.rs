@@ -193,7 +193,7 @@ impl ServerBuilder {
     }
 
     /// Sets the whole configuration of the node, in place of [`members`](Self::members). The addresses are those in its ensemble.
-    /// It also decides whether the server may found one.
+    /// It also decides whether the server may found one, unless [`may_found`](Self::may_found) forbids that.
     pub fn config(self, config: NodeConfig) -> Self {
         Self { config: Some(config), ..self }
     }

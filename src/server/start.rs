@@ -247,6 +247,9 @@ impl Start {
         self.settings.direct_reads.into_iter().for_each(|allowed| config.peer.set_direct_reads(allowed));
         config.peer.machines.keeps_second_copies |= self.settings.machines.keeps_second_copies;
         config.peer.machines.is_simulated = !self.platform.has_threads();
+        if self.settings.founding.founders == Founders::Nobody {
+            config.peer.founding.founders = Founders::Nobody;
+        }
         config.peer.founding.waits_for_sync |= self.settings.founding.waits_for_sync;
         config.validate()?;
         Ok(config)
