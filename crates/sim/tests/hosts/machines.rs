@@ -3,6 +3,8 @@
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, SystemTime};
 
+use futures::future::try_join_all;
+use quorate::client::WatchItem;
 use quorate::machine::{Context, Machine, Machines};
 use quorate::recipes::{Leadership, Lock, Term};
 use quorate::{ErrorCode, SeededRng, SessionId};
@@ -252,6 +254,26 @@ fn watch_fires_when_a_session_ends_in_the_machine() {
         let ended = holder.expire_session().await;
         assert!(ended.values().eq([&before.watch.await.unwrap().zxid]));
         assert_eq!(tickets.query(()).await, Ok(0));
+    });
+}
+
+#[test]
+fn watch_misses_no_command_of_a_run() {
+    quorate_sim::check(0..2, async |world: World| {
+        world.set_machines(&Machines::new().with::<Count>("count"));
+        let (count, watcher) = (world.client().machine::<Count>("count"), world.client());
+        count.send(Add::One).await.unwrap();
+        let node = "/zookeeper/machines/count";
+        watcher.sync().await.unwrap();
+        let mut events = watcher.watch(node).await.unwrap();
+        try_join_all((0..50).map(|_| count.send(Add::One).into_future())).await.unwrap();
+        let mut zxids = Vec::new();
+        while zxids.len() < 50 {
+            let Some(WatchItem::Event(event)) = events.next().await else { panic!("events were lost") };
+            zxids.push(event.zxid);
+        }
+        assert!(zxids.is_sorted_by(|earlier, later| earlier < later));
+        assert_eq!(zxids.last(), Some(&watcher.get(node).await.unwrap().stat.mzxid));
     });
 }
 
