@@ -17,22 +17,24 @@ const GREY: &str = "#737b85";
 const BLUE: &str = "#2678e8";
 
 const COLUMNS: usize = 2;
-const BAR_LENGTH: f64 = 170.0;
-const LABEL_WIDTH: usize = 132;
-const LETTER_WIDTH: usize = 7;
+const BAR_LENGTH: f64 = 140.0;
 const LINE_HEIGHT: usize = 19;
 
-/// Returns the line below the chart.
+/// Both widths leave room for DejaVu Sans, the wide font that Linux often uses in place of Helvetica.
+const LABEL_WIDTH: usize = 164;
+const LETTER_WIDTH: usize = 7;
+
+/// Returns the lines below the chart.
 pub fn caption(options: &Options) -> Result<String> {
     let (servers, cores) = (options.members(), std::thread::available_parallelism()?);
     let Options { clients, in_flight, .. } = options;
     let ratio = match options.systems.as_slice() {
-        [first, _, ..] => format!("In brackets: the ratio to {}. ", first.name()),
+        [first, _, ..] => format!("\nIn brackets: the ratio to {}.", first.name()),
         _ => String::new(),
     };
     Ok(format!(
-        "{ratio}{servers} servers with synced logs and {clients} clients share {cores} cores. Each client has {in_flight} \
-         requests in flight."
+        "{servers} servers with synced logs and {clients} clients share {cores} cores. Each client has {in_flight} \
+         requests in flight.{ratio}"
     ))
 }
 
@@ -50,9 +52,11 @@ pub fn draw(report: &Report, caption: &str) -> Option<String> {
         let (x, y) = (index % COLUMNS * panel_width, index / COLUMNS * panel_height);
         body += &format!("<g transform='translate({x} {y})'>\n{}</g>\n", panel(row, &report.systems));
     }
-    let (width, bottom) = (COLUMNS * panel_width, rows.len().div_ceil(COLUMNS) * panel_height);
-    body += &format!("<g font-size='12'>\n{}</g>\n", text(0, bottom + 12, caption));
-    let height = bottom + 18;
+    let (width, mut height) = (COLUMNS * panel_width, rows.len().div_ceil(COLUMNS) * panel_height);
+    for line in caption.lines() {
+        body += &format!("<g font-size='12'>\n{}</g>\n", text(0, height + 12, line));
+        height += LINE_HEIGHT;
+    }
     Some(format!(
         "<svg xmlns='http://www.w3.org/2000/svg' width='{width}' height='{height}' viewBox='0 0 {width} {height}' role='img' \
          font-family='Helvetica, Arial, sans-serif' font-size='13' fill='{GREY}'>\n\
