@@ -89,11 +89,11 @@ pub const MAX_REPLY_LEN: usize = 4 << 20;
 ///    replay their logs with the new code, and nothing else protects the past.
 /// 2. `apply` and `session_ended` depend only on the state and their arguments: not on a clock, random numbers, or the order in
 ///    which a `HashMap` or `HashSet` is iterated. The state may contain these two.
-/// 3. `Serialize` writes all of the state that has any effect, and `Deserialize` reads it back. A change of a clone does not
-///    change the original, so the state shares no `Mutex` or atomic.
+/// 3. `Serialize` writes all of the state that has any effect, and `Deserialize` reads it back.
 /// 4. `apply` does not panic, whatever the command. A panic stops every server.
 /// 5. `apply` and `query` are quick, because the server does nothing else meanwhile. For each snapshot, another thread clones the
 ///    state and encodes the clone. All writes wait for `clone`, unless the server keeps [second copies](Machines::with_second_copies).
+/// 6. A change of a clone does not change the original. So the two share no `Mutex` or atomic.
 pub trait Machine: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// A request to change the state.
     type Command: Serialize + DeserializeOwned + Send + 'static;
