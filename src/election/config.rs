@@ -16,7 +16,8 @@ pub struct ElectionConfig {
     /// wait if all voters vote for it.
     pub finalize_wait: Duration,
     /// The first interval after which a looking server sends its notification again. The interval doubles up to
-    /// `notification_max`, and random jitter extends each one by up to half.
+    /// `notification_max`, and random jitter extends each one by up to half. While the server votes for another one that
+    /// reaches a quorum, the interval stays within four times the first.
     pub notification_min: Duration,
     /// The longest resend interval, before jitter is added.
     pub notification_max: Duration,

@@ -134,6 +134,11 @@ impl Looking {
         })
     }
 
+    /// Returns whether `server` has last reported that it reaches a quorum.
+    pub(super) fn claims_quorum(&self, server: ServerId) -> bool {
+        self.last_notification(server).is_some_and(|notification| notification.reaches_quorum)
+    }
+
     /// Returns whether `server` can be elected or has a leader, or `None` if there is no recent notification from it.
     pub(super) fn has_data(&self, server: ServerId) -> Option<bool> {
         self.last_notification(server).map(|notification| {

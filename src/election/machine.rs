@@ -448,6 +448,11 @@ impl Election {
                 self.pending.insert(voter, true);
             }
         }
+        // A candidate keeps this server's vote while it claims to reach a quorum. If it has failed meanwhile, the election waits
+        // until it is forgotten. That takes several intervals, so they must stay short.
+        if self.vote.is_some_and(|vote| looking.claims_quorum(vote.sid)) {
+            looking.interval = looking.interval.min(self.config.grace());
+        }
         looking.resend_at = now + with_jitter(&mut self.rng, looking.interval);
         looking.interval = looking.interval.saturating_mul(2).min(self.config.notification_max);
     }

@@ -144,6 +144,25 @@ fn scn_28_dead_candidate_is_not_elected() {
 }
 
 #[test]
+fn candidate_that_fails_late_in_a_long_election_is_soon_replaced() {
+    let faults: [fn(&mut Network); 3] = [
+        |net| net.crash(5),
+        |net| (1..=4).for_each(|server| net.cut_one_way(5, server)),
+        |net| (1..=4).for_each(|server| net.cut_one_way(server, 5)),
+    ];
+    for (number, fail) in faults.into_iter().enumerate() {
+        let mut net = Network::of(5);
+        net.boot_all();
+        net.forbid(5);
+        net.run(20 * SETTLE_TIME);
+        assert!(net.votes().iter().all(|(_, vote)| *vote == 5), "{:?}", net.votes());
+        fail(&mut net);
+        let took = net.run_until(20 * SETTLE_TIME, |net| net.state(4) == Leading).expect("4 leads");
+        assert!(took < 2 * SETTLE_TIME, "fault {number}: {took:?}");
+    }
+}
+
+#[test]
 fn scn_28_leader_that_dies_right_after_its_election_is_replaced() {
     // SCN-28: the leader dies as soon as others follow it.
     let mut net = Network::of(5);

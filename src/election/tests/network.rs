@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::election::{Election, ElectionConfig, ElectionOutput, Notification, ServerState, Vote};
+use crate::election::{Election, ElectionConfig, ElectionOutput, Notification, Restraint, ServerState, Vote};
 use crate::quorum::Quorum;
 use crate::types::{Epoch, SeededRng, ServerId, Time, Zxid};
 
@@ -136,6 +136,12 @@ impl Network {
 
     pub(super) fn crash(&mut self, server: u64) {
         self.server(server).election = None;
+    }
+
+    /// Keeps a running server from leading.
+    pub(super) fn forbid(&mut self, server: u64) {
+        let election = self.server(server).election.as_mut().expect("the server is up");
+        election.restrain(Restraint { forbids: true, ..Restraint::default() });
     }
 
     /// Drops all messages from `from` to `to`, but not those in the other direction.
