@@ -119,7 +119,10 @@ impl Trial<'_> {
 
     pub(super) async fn flipped_bit(&mut self) -> Outcome {
         let (damaged, client) = (self.any_server(), self.world.client());
-        let path = client.create("/victim", "data").await?.path.to_string();
+        // Until a server has found the fault, it serves the wrong data. Random clients read the data of the root's children, but
+        // of nothing below this one.
+        client.create("/victim", "").await?;
+        let path = client.create("/victim/leaf", "data").await?.path.to_string();
         self.await_caught_up(&damaged).await?;
         let faults = [MemoryFault::Digest, MemoryFault::Data(path.clone()), MemoryFault::Transaction(path)];
         let (fault, writes) = match self.world.inner().config.limits.snapshot_every {
@@ -195,5 +198,35 @@ impl Trial<'_> {
             format!("a session is alive {:?} after its client died", session_timeout * 4)
         })?;
         self.check_leader_stays()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate::types::Time;
+
+    use super::*;
+    use crate::{Case, KeptEvents, Mode, Stress, World};
+
+    /// Reads the root's children with their data at every server, again and again, during the first second.
+    fn list_root(world: &World) {
+        for server in world.servers() {
+            let (process, handle) = (world.process(), world.clone());
+            let client = process.client_of(&[server.id()], world.client_options());
+            drop(process.spawn(async move {
+                while handle.now() < Time::ZERO + Duration::from_secs(1) {
+                    drop(client.entries("/").await);
+                    handle.sleep(Duration::from_micros(200)).await;
+                }
+            }));
+        }
+    }
+
+    #[test]
+    fn bit_flips_where_no_random_client_reads() {
+        for seed in 1..=8 {
+            let case = Case { mode: Mode::Stress, stress: Some(Stress::FlippedBit), ..Case::quiet(seed) };
+            assert_eq!(case.run_watched(KeptEvents::Nothing, list_root).failure, None, "seed {seed}");
+        }
     }
 }
