@@ -119,3 +119,19 @@ impl Copies {
         self.0.iter().find_map(|(name, copy)| Some((name.clone(), copy.as_ref().err()?.clone())))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::{SessionId, WallTime, Zxid};
+
+    #[test]
+    fn journal_of_a_gibibyte_is_too_long() {
+        // Zeroes take no memory until they are written.
+        let mut journal = Journal { commands: vec![0; (1 << 30) - 1], ..Journal::default() };
+        assert!(!journal.is_too_long());
+        let at = Context::new(Zxid::ZERO, SessionId::NONE, WallTime::default());
+        journal.record(Call::SessionEnded, at, 0, 0);
+        assert!(journal.is_too_long());
+    }
+}
