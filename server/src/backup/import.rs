@@ -9,7 +9,7 @@ use quorate_zookeeper::files::{self, Findings, Imported};
 use super::new_data::{FoundingFlags, report};
 use crate::config::{Directories, JAAS, ServerSettings};
 use crate::console::errln;
-use crate::data_dir::{ensure_no_data, file_system, replace_data, show_progress};
+use crate::data_dir::{DataSource, ensure_no_data, file_system, replace_data, show_progress};
 use crate::disk;
 use crate::error::RunError;
 use crate::run::hold_client_ports;
@@ -60,7 +60,7 @@ pub async fn import(options: &ImportOptions) -> ExitCode {
         let imported = read_directory(data, log, options.log.is_some(), options.accept_difference)?;
         write(imported, setup, new, &options.founding)
     };
-    report(replace_data(&options.config, create))
+    report(replace_data(&options.config, DataSource::ZooKeeper, create))
 }
 
 /// Returns whether the directory of a ZooKeeper server has a transaction log. Returns `true` if the directory cannot be

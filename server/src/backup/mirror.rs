@@ -21,7 +21,7 @@ use super::import::write;
 use super::new_data::{FoundingFlags, report};
 use crate::config::Directories;
 use crate::console::errln;
-use crate::data_dir::{ensure_no_data, replace_data};
+use crate::data_dir::{DataSource, ensure_no_data, replace_data};
 use crate::error::{MirrorError, RunError};
 use crate::run::signals;
 use crate::setup::Setup;
@@ -85,7 +85,7 @@ pub fn mirror(options: &MirrorOptions) -> ExitCode {
         }
         Ok(text)
     };
-    report(replace_data(&options.config, create))
+    report(replace_data(&options.config, DataSource::ZooKeeper, create))
 }
 
 /// A running ZooKeeper ensemble.

@@ -14,7 +14,8 @@ use quorate::{Epoch, ServerId, WallTime};
 use crate::config::{Directories, ServerPlan};
 use crate::console::{describe_backup, errln, out};
 use crate::data_dir::{
-    ensure_no_data, ensure_not_interrupted, file_system, move_data_away, replace_data, show_progress,
+    DataSource, ensure_no_data, ensure_not_interrupted, file_system, move_data_away, replace_data,
+    show_progress,
 };
 use crate::error::RunError;
 use crate::setup::Setup;
@@ -78,7 +79,7 @@ pub fn restore(options: &RestoreOptions) -> ExitCode {
             backup::restore_with(file, file_system(new)?, &plan.storage, &options.founding.options(plan))?;
         Ok(format!("Restored {}.\n", describe_backup(&facts)))
     };
-    report(replace_data(&options.config, create))
+    report(replace_data(&options.config, DataSource::Quorate, create))
 }
 
 /// A copy of standard input, which is deleted when this is dropped.
@@ -125,7 +126,7 @@ pub fn recover(options: &RecoverOptions) -> ExitCode {
         survivor.recover_with(file_system(new)?, &with_epoch_seen_at(founding, now))?;
         Ok(found(&survivor))
     };
-    report(replace_data(&options.config, create))
+    report(replace_data(&options.config, DataSource::Quorate, create))
 }
 
 /// Returns a message for the operator: the server's last zxid and epoch, and the consequences of recovering from its data.

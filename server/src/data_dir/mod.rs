@@ -1,6 +1,7 @@
 //! The directories of a server: their lock, their markers, and how their data is replaced.
 
 mod had_data;
+mod next_steps;
 mod pid_file;
 mod replace;
 mod split;
@@ -15,6 +16,7 @@ use crate::config::Directories;
 use crate::error::RunError;
 
 pub(crate) use had_data::write_had_data;
+pub(crate) use next_steps::DataSource;
 pub(crate) use pid_file::pid_file_contains;
 pub use pid_file::{Holder, PidFile, find_holder};
 pub(crate) use replace::{

@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use quorate::storage::fs::{FileSystem as _, OsFileSystem};
 
 use super::had_data::write_had_data;
+use super::next_steps::DataSource;
 use super::pid_file::{PidFile, pid_file_path};
 use crate::config::{Directories, HAD_DATA, ServerPlan};
 use crate::console::{megabytes, progress};
@@ -18,17 +19,12 @@ use crate::setup::Setup;
 /// The file in `dataDir` that exists while [`replace_data`] renames directories.
 const RENAMING: &str = "quorate.renaming";
 
-/// What an operator does after the data of one server of an ensemble was replaced.
-const NEXT_STEPS: &str = "The new ensemble serves once a majority of its voters runs. Stop the other servers. Run `quorate move-away` \
-                          on those that have older data of quorate; ZooKeeper's data stays, as the way back. Set db.autocreate=false on \
-                          those that never had data, or they may found an empty ensemble. Wait for the longest session timeout, so that \
-                          no client relies on an old lock. Then start all: they get the data from this server.\n";
-
 /// Replaces the data of a stopped server. `create` writes the new data to directories beside the current ones. Then the
 /// new directories are renamed to take the place of the current ones. The old data is kept. Returns a message for the
 /// operator.
 pub(crate) fn replace_data(
     config: &Path,
+    source: DataSource,
     create: impl FnOnce(&Setup, &Directories) -> Result<String, RunError>,
 ) -> Result<String, RunError> {
     let setup = Setup::load(config)?;
@@ -53,10 +49,7 @@ pub(crate) fn replace_data(
     } else {
         remove(&old)?;
     }
-    if plan.node.peer.ensemble.voters().len() > 1 {
-        text += NEXT_STEPS;
-    }
-    Ok(text)
+    Ok(text + &source.next_steps(plan.node.peer.ensemble.voters().len()))
 }
 
 /// Renames each directory of `current` to its name in `old`, and that of `new` to its place. Leaves out those that are in place.

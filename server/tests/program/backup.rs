@@ -129,7 +129,7 @@ async fn member_runs_alone_only_after_a_recovery_that_names_the_others_as_lost()
     // Several runs within a second need different names for the old data.
     for _ in 0..3 {
         let (code, text) = recover("recover --accept-loss --lost 2,3 --min-epoch 1900000000").await;
-        assert_eq!(code, Some(0), "{text}");
+        assert!(code == Some(0) && text.contains("Wait until the longest session timeout"), "{text}");
     }
     server.run();
     assert_eq!(Client::connect(server.client).await.get("/kept").await, Some(Ok(b"x".to_vec())));
@@ -213,6 +213,7 @@ async fn server_continues_with_the_data_of_zookeeper() {
 
     let (code, text) = run(&[import, &server.file]).await;
     assert!(code == Some(0) && text.starts_with("Imported "), "{text}");
+    assert!(text.contains("without delay") && !text.contains("Wait"), "the sessions continue: {text}");
     let (code, text) = run(&[import, &server.file]).await;
     assert!(code == Some(1) && text.contains("contains the data of a server"), "{text}");
     server.run();
