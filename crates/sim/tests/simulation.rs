@@ -9,7 +9,9 @@ use std::time::Duration;
 use quorate::client::ClientError;
 use quorate::peer::EnsembleProblem;
 use quorate::types::{Acl, CreateMode, ErrorCode, ExpectedVersion, Write};
-use quorate_sim::{CoreShape, Fault, FaultKind, Mode, Outage, SimServer, Swarm, World, WorldConfig};
+use quorate_sim::{
+    Case, CoreShape, Fault, FaultKind, KeptEvents, Mode, Outage, SimServer, Swarm, World, WorldConfig,
+};
 
 fn assert_survives(swarm: &Swarm, seeds: impl IntoIterator<Item = u64>) {
     let mut committed = 0;
@@ -146,6 +148,27 @@ fn healed_quorum_recovers_despite_permanent_faults_around_it() {
         shapes.push(final_faults.shape);
     }
     assert!(shapes.contains(&CoreShape::Clique));
+}
+
+#[test]
+fn healed_quorum_recovers_after_three_elected_leaders_fail_at_their_first_write() {
+    let case = r#"
+        mode = "liveness"
+        seed = 1
+        clients = 1
+        until = "2s"
+        work_until = "2s"
+        config.voters = 9
+        workload = { steps = 1, session_timeout = "400ms" }
+        final_faults.core = [1, 2, 3, 4, 5]
+        plan.faults = [
+            ["2s", { crash = 9 }],
+            ["2s", { torn_write = 8 }],
+            ["2s", { torn_write = 7 }],
+            ["2s", { torn_write = 6 }],
+        ]
+    "#;
+    assert_eq!(case.parse::<Case>().unwrap().run(KeptEvents::Nothing).failure, None);
 }
 
 #[test]

@@ -32,6 +32,16 @@ fn next_write_timeout(timing: &Timing, session_timeout: Duration) -> Duration {
     timing.sync_timeout() + election + session_timeout * 2
 }
 
+/// Returns the extra time that the next write may take if this many running voters have a disk that will fail or hang.
+///
+/// Such a voter looks healthy until it writes, and its first write may be the one that starts its epoch. If it then falls silent, it
+/// looks like a slow leader. So each of them can cost an election and the wait for an epoch, whatever the design.
+/// [`next_write_timeout`] includes that time for the first one.
+fn failing_candidates_time(timing: &Timing, voters: usize) -> Duration {
+    let further = u32::try_from(voters.saturating_sub(1)).unwrap_or(u32::MAX);
+    (timing.sync_timeout() + timing.tick * timing.init_limit) * further
+}
+
 /// Returns the extra time that the next write may take in a world with tiny limits. Such limits allow only about one
 /// write or log entry per disk access. Up to 256 earlier requests of the same client (its default window) may be ahead of the
 /// write. Or the write may have to wait for a learner that is 256 entries behind.
@@ -211,7 +221,9 @@ impl World {
         session_timeout: Duration,
     ) -> Result<(), Failure> {
         let config = &self.inner().config;
-        let mut limit = next_write_timeout(&config.timing, session_timeout) + backlog_time(config);
+        let mut limit = next_write_timeout(&config.timing, session_timeout)
+            + failing_candidates_time(&config.timing, self.voters_with_failing_disks())
+            + backlog_time(config);
         let leader = self.current_leader().map(|leader| leader.id());
         if leader.and_then(|leader| self.with_machine(leader, |machine| machine.disk.is_hung())) == Some(true)
         {
@@ -322,6 +334,13 @@ impl World {
     pub(crate) fn hits(&self, point: CoveragePoint) -> u64 {
         let all = self.inner().coverage.hits();
         all.iter().filter(|(reached, _)| *reached == point).map(|(_, hits)| hits).sum()
+    }
+
+    /// Returns how many running voters have a disk that is failing or has limited space.
+    fn voters_with_failing_disks(&self) -> usize {
+        let is_failing =
+            |server| self.with_machine(server, |machine| machine.node.is_some() && machine.disk.is_failing());
+        self.inner().ensemble.voters().iter().filter(|voter| is_failing(voter.server) == Some(true)).count()
     }
 
     /// Returns whether the disk of any server is failing or has limited space.
