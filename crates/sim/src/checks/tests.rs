@@ -241,6 +241,30 @@ fn new_voters_may_lack_old_entries_until_they_decide_alone() {
 }
 
 #[test]
+fn new_leader_commits_with_the_new_voters_alone_only_if_it_knows_that_the_change_is_complete() {
+    for is_complete in [true, false] {
+        let script = committed();
+        let previous = Some(VoterList::equal([A, B, C]));
+        let joint = Membership { voters: VoterList::equal([B]), previous, ..Membership::default() };
+        script.persists(A, &[LogOp::Membership(joint.clone())]);
+        script.writes(A, &[LogOp::Append(vec![entry(1, 2)])]);
+        script.event(A, &ServerEvent::Down);
+        let known = Membership { previous: joint.previous.clone().filter(|_| !is_complete), ..joint };
+        script.persists(B, &[LogOp::Membership(known), LogOp::Append(vec![entry(1, 2)])]);
+        script.persists(B, &epochs(2));
+        script.expect_sound();
+        let status =
+            Status { serving: false, applied: zxid(1, 1), ..status(B, Role::Leading, 2, zxid(1, 2), 7) };
+        script.event(B, &ServerEvent::Status(&status));
+        if is_complete {
+            script.expect_sound();
+        } else {
+            script.expect_violation("CommittedDurability");
+        }
+    }
+}
+
+#[test]
 fn a_leader_without_a_committed_entry_is_found() {
     let script = committed();
     script.persists(C, &epochs(2));

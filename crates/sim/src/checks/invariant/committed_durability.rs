@@ -1,3 +1,4 @@
+use quorate::peer::Role;
 use quorate::types::{ServerId, Zxid};
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
@@ -25,7 +26,12 @@ impl Invariant for CommittedDurability {
         matches!(kind, ServerEventKind::Writing | ServerEventKind::Status | ServerEventKind::Shown)
     }
 
-    fn after(&mut self, _: ServerId, _: &ServerEvent<'_>, cluster: &mut Cluster) -> Result<(), String> {
+    fn after(
+        &mut self,
+        server: ServerId,
+        event: &ServerEvent<'_>,
+        cluster: &mut Cluster,
+    ) -> Result<(), String> {
         self.events += 1;
         if self.events >= CHECK_ALL_AFTER.max(4 * cluster.ghost.len()) {
             self.events = 0;
@@ -36,6 +42,13 @@ impl Invariant for CommittedDurability {
             return Ok(());
         }
         self.checked = last;
+        // A new leader commits before it serves. It may know that a change of the voters is complete, although the last leader
+        // that served does not.
+        let is_new_leader =
+            matches!(event, ServerEvent::Status(status) if status.role == Role::Leading && !status.serving);
+        if is_new_leader && cluster.check_durable_for(server, last).is_ok() {
+            return Ok(());
+        }
         cluster.check_durable(last).map_err(|held| format!("{last} is committed, but {held}"))
     }
 
