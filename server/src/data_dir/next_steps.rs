@@ -11,7 +11,7 @@ pub(crate) enum DataSource {
 
 const OTHER_SERVERS: &str = "The new ensemble serves once a majority of its voters runs. Stop the other servers. Run `quorate move-away` \
                              on those that have older data of quorate. Set db.autocreate=false on those that never had data, or they may \
-                             found an empty ensemble. They get the data from this server.\n";
+                             found an empty ensemble. The other servers get the data from this one.\n";
 
 impl DataSource {
     /// Returns the advice for an ensemble with this many voters.
