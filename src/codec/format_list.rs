@@ -1,7 +1,7 @@
 //! Detects encoding changes that would break compatibility with other releases.
 
 use std::fmt::{Debug, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -45,10 +45,10 @@ impl FormatList {
         self.add(&kinds);
     }
 
-    /// Compares the list with the one in the file `path`, which is relative to the folder of the package.
+    /// Compares the list with the one in the file `path`, which is relative to the folder of the library.
     #[track_caller]
     pub(crate) fn compare(self, path: &str) {
-        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
+        let file = source_file(path);
         if std::env::var_os("QUORATE_REWRITE").is_some() {
             return std::fs::write(file, self.0).unwrap();
         }
@@ -61,4 +61,10 @@ impl FormatList {
              Write new kinds to the file with QUORATE_REWRITE=1"
         );
     }
+}
+
+/// Returns the file or folder at `path` within the library's folder. The tests also run from a package below that folder.
+pub(crate) fn source_file(path: &str) -> PathBuf {
+    let mut candidates = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().map(|folder| folder.join(path));
+    candidates.find(|file| file.exists()).unwrap_or_else(|| panic!("{path} does not exist"))
 }

@@ -1,4 +1,4 @@
-//! Servers with real files and ports. `crates/sim/tests/hosts` has the tests of several replicas under faults.
+//! Servers with real files and ports. `tests/simulation/hosts` has the tests of several replicas under faults.
 
 use std::fs;
 use std::net::TcpListener;

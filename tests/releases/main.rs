@@ -1,8 +1,8 @@
 //! Opens what the program of each release has stored. `tests/interop/write_fixtures.py` writes and describes the fixtures.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+mod directories;
 mod listing;
-#[cfg(feature = "tokio")]
 mod replicas;
 
 use std::collections::BTreeSet;
@@ -25,7 +25,7 @@ use quorate::{ClusterId, ErrorCode, ServerId, Zxid};
 
 use listing::{assert_nodes, copy_files, releases};
 
-const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const CLUSTER: ClusterId = ClusterId::new(1);
 const HOUR: Duration = Duration::from_secs(60 * 60);
 

@@ -14,10 +14,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::path::Path;
 use std::time::Duration;
 
 use super::cluster::{Cluster, Received, create, sid, write};
+use crate::codec::format_list::source_file;
 use crate::peer::{Answer, PeerConfig, PeerEvent, ReadLevel, Request, Role};
 use crate::types::{
     ClientId, CreateMode, ExpectedVersion, NumberedRequest, Read, ReadResult, Refusal, RequestId, ServerId,
@@ -40,7 +40,7 @@ fn tune(config: &mut PeerConfig) {
 
 #[track_caller]
 fn run_transcript(name: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/peer/tests/transcripts").join(name);
+    let path = source_file("src/peer/tests/transcripts").join(name);
     let expected = std::fs::read_to_string(&path).unwrap();
     let mut player = Player {
         cluster: Cluster::new(3).tuned(tune),

@@ -3,6 +3,8 @@ use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::Path;
 
+use futures::future::LocalBoxFuture;
+
 use crate::report::REPLAY_ADVICE;
 use crate::{Failure, KeptEvents, Page, World, WorldConfig};
 
@@ -20,6 +22,9 @@ const SEED: &str = "QUORATE_SEED";
 
 /// The environment variable that sets the number of seeds to run.
 const SEEDS: &str = "QUORATE_SEEDS";
+
+/// A test whose type is erased, so that the code that runs it is compiled once for all tests.
+type BoxedTest<'a> = dyn Fn(World) -> LocalBoxFuture<'a, ()> + 'a;
 
 /// Runs a test once per seed, each time in a new [`World`] of three servers. Call it from a `#[test]` function to test
 /// a service that uses quorate.
@@ -62,7 +67,12 @@ pub fn check_with<F: Future<Output = ()>>(
     config: &WorldConfig,
     test: impl Fn(World) -> F,
 ) {
-    for seed in chosen_seeds(seeds) {
+    check_seeds(&mut chosen_seeds(seeds), config, &|world| Box::pin(test(world)));
+}
+
+#[track_caller]
+fn check_seeds(seeds: &mut dyn Iterator<Item = u64>, config: &WorldConfig, test: &BoxedTest<'_>) {
+    for seed in seeds {
         let config = WorldConfig { keep: KeptEvents::Last(SHOWN), ..config.clone() };
         let world = World::with(seed, config.clone());
         let ran = catch_unwind(AssertUnwindSafe(|| world.run(test(world.clone()))));
@@ -75,7 +85,7 @@ pub fn check_with<F: Future<Output = ()>>(
             print_failure(&world, &failure);
             world.end();
             match std::env::var_os(PAGES) {
-                Some(folder) => write_page(Path::new(&folder), seed, &config, &test),
+                Some(folder) => write_page(Path::new(&folder), seed, &config, test),
                 None => print_hint(seed),
             }
             match ran {
@@ -125,12 +135,7 @@ pub fn check_determinism<F: Future<Output = ()>>(
 
 /// Runs a failed test again and writes its page.
 #[expect(clippy::print_stderr, reason = "shows the user where the HTML page was written")]
-fn write_page<F: Future<Output = ()>>(
-    folder: &Path,
-    seed: u64,
-    config: &WorldConfig,
-    test: impl Fn(World) -> F,
-) {
+fn write_page(folder: &Path, seed: u64, config: &WorldConfig, test: &BoxedTest<'_>) {
     let world = World::with(seed, WorldConfig { keep: KeptEvents::Last(RECORDED), ..config.clone() });
     let ran = catch_unwind(AssertUnwindSafe(|| world.run(test(world.clone()))));
     let outcome = ran.unwrap_or_else(|panic| Err(Failure::from_panic(world.now(), &*panic)));
@@ -202,10 +207,11 @@ mod tests {
     fn panicking_test_leaves_a_page_with_its_message() {
         let folder = std::env::temp_dir().join(format!("quorate-pages-{}", std::process::id()));
         let config = WorldConfig::default();
-        write_page(&folder, 5, &config, async |world: World| {
+        let test = async |world: World| {
             let leader = world.leader().await;
             assert_eq!(leader.id().number(), 0, "no server has the id 0");
-        });
+        };
+        write_page(&folder, 5, &config, &|world| Box::pin(test(world)));
         let files: Vec<_> = fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()).collect();
         let page = fs::read_to_string(&files[0]).unwrap();
         fs::remove_dir_all(&folder).unwrap();

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Wake, Waker};
@@ -390,7 +390,7 @@ impl World {
                 "`run` was called inside `run`; await the future instead".to_owned(),
             ));
         }
-        let result = self.drive(future);
+        let result = self.drive(pin!(future));
         self.inner.running.store(false, Ordering::Relaxed);
         result
     }
@@ -480,12 +480,12 @@ impl World {
         faults
     }
 
-    fn drive<T>(&self, future: impl Future<Output = T>) -> Result<T, Failure> {
+    /// Takes a trait object, so that this loop is not compiled again for each test.
+    fn drive<T>(&self, mut future: Pin<&mut dyn Future<Output = T>>) -> Result<T, Failure> {
         let executor = &self.inner.executor;
         let until = executor.now() + self.inner.config.time_limit;
         let woken = Arc::new(Flag(AtomicBool::new(true)));
         let waker = Waker::from(Arc::clone(&woken));
-        let mut future = pin!(future);
         loop {
             if woken.0.swap(false, Ordering::Relaxed)
                 && let Poll::Ready(value) = future.as_mut().poll(&mut Context::from_waker(&waker))

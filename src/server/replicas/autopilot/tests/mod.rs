@@ -1,4 +1,4 @@
-//! Autopilots without servers, on a network with random delays. `crates/sim/tests/hosts` has the tests with servers.
+//! Autopilots without servers, on a network with random delays. `tests/simulation/hosts` has the tests with servers.
 
 mod formats;
 mod founding;

@@ -1,0 +1,163 @@
+//! Replicas with wrong settings or directories get an error that names the cause, and change nothing.
+
+use quorate::node::EmbedError;
+use quorate::storage::StorageError;
+use quorate::{Client, ErrorCode, ReplicaError, StartError};
+use quorate_sim::disk::DiskFault;
+use quorate_sim::{Failure, World, WorldConfig};
+
+use super::support::{Replica, check, seconds};
+
+/// Starts an ensemble, and waits until it has settled. Returns a client.
+async fn settled(world: &World, replicas: &[Replica]) -> Client {
+    let client = replicas[0].client().await;
+    client.put("/a", "x").await.unwrap();
+    world.sleep(seconds(2)).await;
+    client
+}
+
+/// Awaits `mistake`, and checks that the ensemble writes nothing because of it.
+async fn assert_unchanged<T>(world: &World, client: &Client, mistake: impl Future<Output = T>) -> T {
+    let before = client.put("/a", "").await.unwrap().mzxid;
+    let result = mistake.await;
+    world.sleep(seconds(2)).await;
+    assert_eq!(client.put("/a", "").await.unwrap().mzxid.as_u64(), before.as_u64() + 1);
+    result
+}
+
+#[test]
+fn seeds_of_two_ensembles() {
+    check(0..2, async |world: World| {
+        let replicas = ["app-0.app", "other-0.other"]
+            .map(|name| Replica::with(&world, name, |builder| builder.voters(1)));
+        let client = settled(&world, &replicas).await;
+        let new = Replica::with(&world, "app-1.app", |builder| builder.seeds(["app:7100", "other:7100"]));
+        let error = assert_unchanged(&world, &client, new.error()).await;
+        assert!(matches!(error, StartError::Replica(ReplicaError::TwoEnsembles { .. })), "{error}");
+        assert!(new.files().is_empty());
+    });
+}
+
+#[test]
+fn founders_that_disagree_about_the_voters() {
+    check(0..2, async |world: World| {
+        let _waiting = Replica::start(&world, 0);
+        world.sleep(seconds(1)).await;
+        let other = Replica::with(&world, "app-1.app", |builder| builder.voters(2));
+        let error = other.error().await;
+        assert!(
+            matches!(error, StartError::Replica(ReplicaError::VotersDiffer { own: 2, other: 3, .. })),
+            "{error}"
+        );
+        assert!(other.files().is_empty());
+    });
+}
+
+#[test]
+fn two_processes_with_one_address() {
+    check(0..2, async |world: World| {
+        let replicas = Replica::three(&world);
+        let client = settled(&world, &replicas).await;
+        let twin = Replica::with(&world, "app-3.app", |builder| builder.address("198.18.0.2:7100"));
+        let error = assert_unchanged(&world, &client, twin.error()).await;
+        assert!(matches!(error, StartError::Replica(ReplicaError::AddressInUse(_))), "{error}");
+        assert!(twin.files().is_empty());
+    });
+}
+
+/// Starts a host with a copy of the directory of `original`.
+fn copy_of(world: &World, original: &Replica) -> Replica {
+    let (copy, disk) = (Replica::start(world, 9), original.host.disk("data"));
+    disk.files().iter().for_each(|name| copy.host.disk("data").put_file(name, &disk.contents(name).unwrap()));
+    copy
+}
+
+#[test]
+fn copied_directory_while_both_run() {
+    check(0..3, async |world: World| {
+        let replicas = Replica::three(&world);
+        let client = settled(&world, &replicas).await;
+        let error =
+            assert_unchanged(&world, &client, async { copy_of(&world, &replicas[1]).error().await }).await;
+        assert!(matches!(error, StartError::Replica(ReplicaError::Copied(_))), "{error}");
+    });
+}
+
+#[test]
+fn copy_that_starts_behind_a_partition_stops_when_that_ends() {
+    check(0..3, async |world: World| {
+        let replicas = Replica::three(&world);
+        let client = settled(&world, &replicas).await;
+        let copy = copy_of(&world, &replicas[1]);
+        copy.host.isolate();
+        copy.id().await;
+        copy.host.rejoin();
+        let reason = copy.take(|server| async move { (None, server.stopped().await) }).await;
+        assert!(matches!(reason, quorate::StopReason::Replica(ReplicaError::Copied(_))), "{reason}");
+        client.put("/a", "y").await.unwrap();
+        assert_eq!(replicas[1].client().await.get("/a").linearizable().await.unwrap().bytes(), "y");
+    });
+}
+
+#[test]
+fn full_or_unwritable_directory() {
+    check(0..1, async |world: World| {
+        let (full, unwritable) = (Replica::start(&world, 0), Replica::start(&world, 1));
+        full.host.disk("data").limit(Some(0));
+        unwritable.host.disk("data").fail_next(&[quorate_sim::disk::OperationKind::Write], DiskFault::Error);
+        assert!(matches!(
+            full.error().await,
+            StartError::Embed(EmbedError::Storage(StorageError::Full { .. }))
+        ));
+        assert!(matches!(
+            unwritable.error().await,
+            StartError::Embed(EmbedError::Storage(StorageError::Io { .. }))
+        ));
+        assert!(full.files().is_empty() && unwritable.files().is_empty());
+    });
+}
+
+#[test]
+fn wrong_secret_gets_nothing() {
+    check(0..1, async |world: World| {
+        let replicas = Replica::three(&world);
+        let client = settled(&world, &replicas).await;
+        let stranger =
+            Replica::with(&world, "x.other", |builder| builder.seeds(["app:7100"]).secret([8; 32]));
+        assert_unchanged(&world, &client, world.sleep(seconds(5))).await;
+        assert_eq!(stranger.files(), ["replica"]);
+    });
+}
+
+#[test]
+fn nodes_that_decide_the_members_cannot_be_overwritten() {
+    check(0..1, async |world: World| {
+        let replicas = Replica::three(&world);
+        let superuser = settled(&world, &replicas).await;
+        assert!(superuser.put("/zookeeper/config", "").await.unwrap_err().is(ErrorCode::BadArguments));
+        let client = replicas[0].client_as(Vec::new()).await;
+        assert!(client.put("/zookeeper/replicas", "").await.unwrap_err().is(ErrorCode::NoAuth));
+        assert!(client.delete("/zookeeper/replicas").await.unwrap_err().is(ErrorCode::NoAuth));
+    });
+}
+
+#[test]
+fn replica_that_reaches_no_data_founds_a_second_ensemble_unless_that_is_forbidden() {
+    let run = |may_found| {
+        let world = World::with(1, WorldConfig::without_servers());
+        let ran = world.run(async {
+            let start = |name, may_found| {
+                Replica::with(&world, name, move |builder| builder.voters(1).may_found(may_found))
+            };
+            let first = [start("app-0.app", true)];
+            settled(&world, &first).await;
+            first[0].host.isolate();
+            let _second = start("app-1.app", may_found);
+            world.sleep(seconds(5)).await;
+        });
+        world.end();
+        ran
+    };
+    assert!(matches!(run(true), Err(Failure::Violated { invariant: "OneEnsemble", .. })));
+    assert_eq!(run(false), Ok(()));
+}

@@ -1,0 +1,13 @@
+//! A service in the simulator: hosts, the replicas that run on them, and its own machines.
+
+mod deployments;
+mod machines;
+mod mistakes;
+mod neighbours;
+mod random_worlds;
+mod replicas;
+mod secrets;
+mod service;
+mod support;
+mod surroundings;
+mod tokio_code;

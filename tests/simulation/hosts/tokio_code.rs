@@ -1,0 +1,122 @@
+//! Ordinary tokio code on a host.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate::Client;
+use quorate_sim::{Failure, World, WorldConfig, check_determinism};
+use tokio::time::{Instant, interval, sleep};
+
+use super::support::{Replica, check, seconds};
+
+fn failure<F: Future<Output = Result<(), String>> + Send + 'static>(main: fn() -> F) -> Failure {
+    let world = World::with(1, WorldConfig::without_servers());
+    world.host("a", move |_| main());
+    let failure = world.run_for(seconds(5)).unwrap_err();
+    world.end();
+    failure
+}
+
+#[test]
+fn timers_follow_virtual_time_and_wait_while_the_host_is_paused() {
+    check(0..1, async |world: World| {
+        let ticks = Arc::new(Mutex::new(Vec::new()));
+        let shared = Arc::clone(&ticks);
+        let host = world.host("a", move |_| {
+            let ticks = Arc::clone(&shared);
+            async move {
+                let (start, mut every_second) = (Instant::now(), interval(seconds(1)));
+                let (sender, mut receiver) = tokio::sync::mpsc::channel(1);
+                tokio::spawn(async move { while sender.send(every_second.tick().await).await.is_ok() {} });
+                while ticks.lock().len() < 4 && receiver.recv().await.is_some() {
+                    ticks.lock().push(start.elapsed().as_millis() / 10);
+                }
+                Ok::<(), String>(())
+            }
+        });
+        world.sleep(Duration::from_millis(1_500)).await;
+        host.pause();
+        world.sleep(seconds(1)).await;
+        host.resume();
+        host.exited().await;
+        assert_eq!(*ticks.lock(), [0, 100, 250, 300]);
+    });
+}
+
+#[test]
+fn errors_panics_and_threads_fail_the_world() {
+    assert!(
+        matches!(failure(|| async { Err("no".to_owned()) }), Failure::HostFailed { error, .. } if error == "no")
+    );
+    let panics = || async {
+        tokio::spawn(async { panic!("nobody awaits this task") });
+        pending().await
+    };
+    assert!(matches!(failure(panics), Failure::Panicked { what, .. } if what.contains("nobody awaits")));
+    let has_thread = || async {
+        // On a busy machine, the world could end before the thread has started.
+        let (started, has_started) = std::sync::mpsc::channel();
+        tokio::task::spawn_blocking(move || started.send(()));
+        has_started.recv().unwrap();
+        pending().await
+    };
+    assert_eq!(failure(has_thread), Failure::ForeignWake);
+}
+
+#[test]
+fn random_select_replays_with_the_flag_and_says_so_without_it() {
+    let replayed = check_determinism(1, &WorldConfig::without_servers(), async |world: World| {
+        let main = |_| async {
+            for bit in 0..48 {
+                let pause = tokio::select! { () = async {} => 1, () = async {} => 3 + bit };
+                sleep(Duration::from_millis(2 * pause)).await;
+            }
+            Ok::<(), String>(())
+        };
+        // Several hosts, so that two runs cannot be equal by chance.
+        for host in ["a", "b", "c", "d"].map(|name| world.host(name, main)) {
+            host.exited().await;
+        }
+    });
+    match replayed {
+        Err(failure) if !cfg!(tokio_unstable) => {
+            assert!(failure.to_string().contains("--cfg tokio_unstable"), "{failure}")
+        }
+        replayed => assert_eq!(replayed.is_ok(), cfg!(tokio_unstable)),
+    }
+}
+
+#[test]
+fn remote_client_fails_over_between_the_addresses_of_one_name() {
+    check(0..3, async |world: World| {
+        let replicas = [0, 1, 2].map(|number| {
+            Replica::with(&world, &format!("app-{number}.app"), |builder| builder.clients("0.0.0.0:2181"))
+        });
+        replicas[0].client().await.connected().await.unwrap();
+        let writes = Arc::new(Mutex::new(0));
+        let shared = Arc::clone(&writes);
+        world.host("worker", move |_| {
+            let writes = Arc::clone(&shared);
+            async move {
+                let client = Client::connect("app:2181").await.unwrap();
+                while client.put("/a", "").await.is_ok() {
+                    *writes.lock() += 1;
+                    sleep(Duration::from_millis(200)).await;
+                }
+                Err("the session has ended")
+            }
+        });
+        for cut_off in &replicas {
+            // It still accepts the worker's connections.
+            replicas.iter().for_each(|other| cut_off.host.partition(&other.host));
+            world.sleep(seconds(5)).await;
+            let before = *writes.lock();
+            world.sleep(seconds(1)).await;
+            assert!(*writes.lock() > before);
+            cut_off.host.rejoin();
+            world.sleep(seconds(3)).await;
+        }
+    });
+}

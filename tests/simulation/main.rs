@@ -1,0 +1,14 @@
+//! The library in the simulator and in the model checker.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing,
+    reason = "a test fails by panicking"
+)]
+
+mod file_storage;
+mod hosts;
+mod model;
+mod recipes;
+mod swarm;

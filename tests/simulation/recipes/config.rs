@@ -1,0 +1,58 @@
+use futures::FutureExt as _;
+use serde::Deserialize;
+
+use quorate::recipes::{Config, RecipeError};
+use quorate_sim::World;
+
+use super::support::{SEEDS, TIMEOUT, assert_nothing_left, check};
+
+#[derive(PartialEq, Debug, Deserialize)]
+struct Limits {
+    connections: u32,
+}
+
+#[test]
+fn last_good_configuration_stays_while_the_new_one_cannot_be_decoded() {
+    check(SEEDS, async |world: World| {
+        let (client, writer) = (world.client(), world.client());
+        let initial = Limits { connections: 1 };
+        let (limits, mut changes) = Config::open(&client, "/limits", initial).await.unwrap();
+        assert_eq!(limits.get().connections, 1);
+
+        writer.create("/limits", r#"{"connections": 2}"#).await.unwrap();
+        assert_eq!(changes.next().await.unwrap().unwrap().connections, 2);
+
+        writer.set("/limits", r#"{"connections": "three"}"#).await.unwrap();
+        let error = changes.next().await.unwrap().unwrap_err();
+        assert!(matches!(&error, RecipeError::Undecodable { path, .. } if path.as_str() == "/limits"));
+        assert!(error.to_string().contains("expected u32"), "{error}");
+        assert_eq!(limits.get().connections, 2);
+        let refused = Config::open(&client, "/limits", Limits { connections: 1 }).await;
+        assert_eq!(refused.map(drop), Err(error), "`open` must fail if the data cannot be decoded");
+
+        writer.set("/limits", r#"{"connections": 4}"#).await.unwrap();
+        assert_eq!(changes.next().await.unwrap().unwrap().connections, 4);
+        writer.delete("/limits").await.unwrap();
+        client.sync().await.unwrap();
+        assert!(changes.next().now_or_never().is_none());
+        assert_eq!(limits.get().connections, 4);
+    });
+}
+
+#[test]
+fn undecodable_data_at_the_start_leaves_the_initial_value() {
+    check(SEEDS, async |world: World| {
+        let client = world.client();
+        client.put("/limit", "1O").await.unwrap();
+        assert!(matches!(Config::open(&client, "/limit", 5).await, Err(RecipeError::Undecodable { .. })));
+        let (config, mut changes) = Config::open_or_initial(&client, "/limit", 5).await.unwrap();
+        assert!(matches!(changes.next().await, Some(Err(RecipeError::Undecodable { .. }))));
+        let following = Config::follow(&client, "/limit", 5).await.unwrap();
+        assert_eq!((*config.get(), *following.get()), (5, 5));
+        client.put("/limit", "10").await.unwrap();
+        world.sleep(TIMEOUT).await;
+        assert_eq!(*following.get(), 10);
+        drop((config, changes, following));
+        assert_nothing_left(&world, &client).await;
+    });
+}

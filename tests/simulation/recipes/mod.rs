@@ -1,0 +1,23 @@
+//! Recipes in simulated worlds: partitions, pauses, lost leaders, expired sessions, and futures that are dropped at every await. A test whose
+//! name begins with `rcp_NN` is about a bug that another library had.
+
+mod acls;
+mod barriers;
+mod config;
+mod groups;
+mod guards;
+mod keys;
+mod leadership;
+mod locks;
+mod mirror;
+mod queues;
+mod registrations;
+mod reused_paths;
+mod rw_lock;
+mod select_loops;
+mod semaphore;
+mod sessions;
+mod several;
+mod shards;
+mod support;
+mod value;
