@@ -10,7 +10,7 @@ cd "$(dirname "$0")/.."
 root=$PWD
 work=$root/target/api
 # Each release has all public items of the one before it, so one comparison covers them all.
-latest=2cae4a54
+latest=194d3beb
 crates=(quorate quorate_admin quorate_server quorate_sim quorate_zookeeper)
 # The examples of e7dac91 that compile unchanged. Those that use `sim` or `protocol` cannot: these modules are crates now.
 first_examples=(configuration custom_transport fair_lock group_membership on_smol service_registry three_processes)
@@ -19,7 +19,7 @@ examples() {
     local package=$work/examples release name file
     rm -rf "$package"
     mkdir -p "$package/e7dac91"
-    for release in 2886e264 "$latest"; do
+    for release in 2886e264 2cae4a54 "$latest"; do
         git archive --prefix "$release/" "$release:examples" | tar -x -m -C "$package"
         rm "$package/$release"/{Cargo.toml,lib.rs}
     done
@@ -39,15 +39,19 @@ edition = "2024"
 
 [dependencies]
 async-trait = "*"
+axum = { version = "*", default-features = false, features = ["http1", "tokio"] }
 bytes = "*"
 futures = { version = "*", default-features = false, features = ["std", "async-await", "executor", "thread-pool"] }
-quorate = { path = "../../..", features = ["tokio"] }
+hyper = { version = "*", features = ["client", "http1"] }
+hyper-util = { version = "*", features = ["tokio"] }
+quorate = { path = "../../..", features = ["http"] }
 quorate-admin = { path = "../../../crates/admin" }
-quorate-sim = { path = "../../../crates/sim", features = ["tokio"] }
+quorate-sim = { path = "../../../crates/sim", features = ["axum"] }
 quorate-zookeeper = { path = "../../../crates/zookeeper", features = ["tokio"] }
 serde = { version = "*", features = ["derive"] }
 smol = "*"
-tokio = { version = "*", default-features = false, features = ["macros", "net", "process", "rt-multi-thread", "time"] }
+tokio = { version = "*", default-features = false, features = ["macros", "net", "process", "rt-multi-thread", "signal", "time"] }
+tracing-subscriber = { version = "*", default-features = false, features = ["std", "fmt"] }
 
 [profile.dev]
 debug = false
@@ -73,7 +77,7 @@ describe() {
     # Cargo does not know these files. The flag that differs in each run keeps it from skipping rustdoc.
     RUSTDOC=$work/rustdoc RUSTDOCFLAGS="-Z unstable-options --output-format json --document-private-items --document-hidden-items \
         --cap-lints allow --cfg run_$$" \
-        cargo doc --manifest-path "$1/Cargo.toml" --target-dir target --workspace --exclude quorate-examples --exclude 'quorate-shared-*' --all-features --lib --no-deps
+        cargo doc --manifest-path "$1/Cargo.toml" --target-dir target --workspace --exclude quorate-examples --exclude quorate-tests --exclude 'quorate-shared-*' --all-features --lib --no-deps
     rm -rf "$2"
     mkdir "$2"
     for crate in "${crates[@]}"; do mv "target/doc/$crate.json" "$2"; done

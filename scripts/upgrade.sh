@@ -10,7 +10,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-last_release=2cae4a54
+last_release=194d3beb
 first_release=e7dac91
 
 upgrade() {

@@ -2,7 +2,9 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod directories;
+mod fixed_lists;
 mod listing;
+mod place;
 mod replicas;
 
 use std::collections::BTreeSet;
