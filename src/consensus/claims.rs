@@ -58,14 +58,16 @@ impl Protocol {
         vote: &Notification,
     ) -> bool {
         let (before, voted) = (self.verdict(), self.candidate().is_some());
+        let stood = self.stands_without_vote();
         let claim = Claim { ensemble, candidate: vote.candidate, at: now };
         self.founding.claims.insert(from, claim);
         let (verdict, is_new) = (self.verdict(), self.count_as_new_if_all_are());
-        if (verdict != before || is_new) && self.role == Role::Looking {
+        let has_new_part = voted != self.candidate().is_some() || stood != self.stands_without_vote();
+        if (verdict != before || is_new || has_new_part) && self.role == Role::Looking {
             self.election.restrain(self.restraint());
             let outranked = self.founding.claims.iter().filter(|(_, claim)| claim.is_outranked(verdict));
             outranked.for_each(|(server, _)| self.election.forget(now, *server));
-            if voted != self.candidate().is_some() && self.election.is_looking() {
+            if has_new_part && self.election.is_looking() {
                 self.wants_election = true;
                 self.begin_election(now);
             }
@@ -103,6 +105,17 @@ impl Protocol {
             .then_some(Vote { epoch: Epoch::ZERO, zxid: Zxid::ZERO, sid })
     }
 
+    /// Returns whether this server is an observer with a copy, and the voters that have answered have no history to found from.
+    /// It then leads the founding, for which it needs a quorum of the voters like any founder. Afterwards it hands over.
+    fn stands_without_vote(&self) -> bool {
+        let quorum = self.zab.quorum();
+        let mut voters = self.listed_claims().filter(|(server, _)| quorum.weight(*server) > 0).peekable();
+        quorum.weight(self.server) == 0
+            && self.verdict() == Verdict::Found(Standing::Copy)
+            && voters.peek().is_some()
+            && voters.all(|(_, claim)| claim.candidate.is_none_or(|vote| vote.zxid == Zxid::ZERO))
+    }
+
     /// Returns what keeps this server from leading.
     pub(super) fn restraint(&self) -> Restraint {
         let verdict = self.verdict();
@@ -114,6 +127,7 @@ impl Protocol {
         awaited.retain(|server| *server != self.server);
         Restraint {
             forbids: matches!(verdict, Verdict::Defer(_)) || self.zab.may_have_lost_data(),
+            stands_without_vote: self.stands_without_vote(),
             awaited,
             wait: ANSWER_WAIT.min(self.founding.sync_timeout),
             wait_for_settled: self.founding.sync_timeout.saturating_mul(2),

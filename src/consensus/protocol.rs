@@ -296,7 +296,9 @@ impl Protocol {
     /// result to [`find_leader`](Self::find_leader).
     pub(crate) fn hand_over_without_vote(&mut self, now: Time) -> Option<StepDownReason> {
         let has_vote = self.zab.quorum().weight(self.server) > 0;
-        if has_vote { None } else { self.zab.hand_over(now).map(StepDownReason::HandedOver) }
+        // An observer that founds an ensemble completes that first.
+        let is_founding = self.zab.membership().previous.is_some();
+        if has_vote || is_founding { None } else { self.zab.hand_over(now).map(StepDownReason::HandedOver) }
     }
 
     /// Gives up the role permanently, because the host stops the server. A leader names a successor if it can.

@@ -14,6 +14,8 @@ const MAX_UNANSWERED: u32 = 3;
 pub(super) struct Looking {
     /// The server itself as a candidate, or `None` if it votes for nobody.
     pub(super) candidate: Option<Vote>,
+    /// Whether this server may be elected. A server that only votes may not.
+    may_lead: bool,
     /// This server's epoch and last zxid, as a vote for itself. Unlike `candidate`, it is set on non-voters too. `None`
     /// if the server may have lost data.
     history: Option<Vote>,
@@ -53,9 +55,10 @@ pub(super) struct JoinableLeader {
 }
 
 impl Looking {
-    pub(super) fn new(now: Time, history: Option<Vote>, has_vote: bool, interval: Duration) -> Self {
+    pub(super) fn new(now: Time, history: Option<Vote>, may_lead: bool, interval: Duration) -> Self {
         Self {
-            candidate: history.filter(|_| has_vote),
+            candidate: history.filter(|_| may_lead),
+            may_lead,
             history,
             since: now,
             reaches_quorum: false,
@@ -162,8 +165,7 @@ impl Looking {
     /// Servers with a newer history do not count, because they never vote for this server. If they counted, a candidate
     /// that cannot win could block one that can. (SCN-28)
     pub(super) fn can_reach_quorum(&self, config: &ElectionConfig) -> bool {
-        let has_vote = config.quorum.weight(config.server) > 0;
-        let Some(own) = self.candidate.filter(|_| has_vote) else { return false };
+        let Some(own) = self.candidate.filter(|_| self.may_lead) else { return false };
         config.quorum.is_reached(|server| {
             if server == config.server {
                 return true;
@@ -177,7 +179,7 @@ impl Looking {
     }
 
     /// Returns the candidate to vote for at `now`: the candidate with the largest `Vote`. This server is itself a
-    /// candidate if its weight is above 0. A peer is considered if it has links to this server in both directions, and
+    /// candidate if it may lead. A peer is considered if it has links to this server in both directions, and
     /// its history is at least as new as this server's. Returns `None` if this server votes for nobody.
     ///
     /// A candidate is passed over if it still reaches no quorum after its grace period, provided that another candidate
@@ -185,8 +187,7 @@ impl Looking {
     pub(super) fn best_candidate(&self, config: &ElectionConfig, round: u64, now: Time) -> Option<Vote> {
         let own = self.candidate?;
         let others = self.candidates(round).filter(|(_, _, vote)| vote.freshness() >= own.freshness());
-        let myself =
-            (config.quorum.weight(config.server) > 0).then_some((self.reaches_quorum, self.since, own));
+        let myself = self.may_lead.then_some((self.reaches_quorum, self.since, own));
         let candidates: Vec<(bool, Time, Vote)> = others.chain(myself).collect();
         // If no candidate reaches a quorum, none is passed over: changing the vote back and forth would not help.
         let none_reaches_quorum = !candidates.iter().any(|(reaches_quorum, ..)| *reaches_quorum);

@@ -133,12 +133,13 @@ impl Election {
     /// without knowing. It may therefore start to vote when another server asks for its vote, provided that `candidate` is
     /// `Some`.
     pub fn start(&mut self, now: Time, candidate: Option<Vote>) {
-        let has_vote = self.config.quorum.weight(self.config.server) > 0;
+        let may_lead =
+            self.config.quorum.weight(self.config.server) > 0 || self.restraint.stands_without_vote;
         let history = candidate.map(|candidate| Vote { sid: self.config.server, ..candidate });
         self.state = ServerState::Looking;
         self.round = self.round.saturating_add(1);
         self.vote = None;
-        self.looking = Some(Looking::new(now, history, has_vote, self.config.notification_min));
+        self.looking = Some(Looking::new(now, history, may_lead, self.config.notification_min));
         self.pending.clear();
         self.events.push_back(ElectionOutput::Started { round: self.round });
         self.ask_voters(now);

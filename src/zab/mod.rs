@@ -89,21 +89,26 @@ impl Zab {
     /// The bid starts once the server [is settled](Self::is_settled). A server that has no vote, or may have lost
     /// acknowledged data, steps down at once.
     pub fn lead(&mut self, now: Time) {
-        self.end_role(now);
-        if self.core.may_have_lost_data() || self.core.quorum.weight(self.core.config.server) == 0 {
-            self.core.outputs.push_back(ZabOutput::SteppedDown { reason: StepDownReason::MustNotLead });
-            return;
-        }
-        self.role = RoleState::Leader(Box::new(Leader::new(&mut self.core)));
+        self.bid(now, None);
     }
 
     /// Like [`lead`](Self::lead), to found an ensemble from the copy that this server holds. The epoch is at least
-    /// `least_epoch`. Servers that have lost their data count towards the quorum, because the copy replaces that data.
+    /// `least_epoch`. Servers that have lost their data count towards the quorum, because the copy replaces that data. The founder
+    /// itself needs no vote.
     pub(crate) fn found_from_copy(&mut self, now: Time, least_epoch: Epoch) {
-        self.lead(now);
-        if let RoleState::Leader(leader) = &mut self.role {
-            leader.from_copy = Some(least_epoch);
+        self.bid(now, Some(least_epoch));
+    }
+
+    fn bid(&mut self, now: Time, from_copy: Option<Epoch>) {
+        self.end_role(now);
+        let lacks_vote = from_copy.is_none() && self.core.quorum.weight(self.core.config.server) == 0;
+        if self.core.may_have_lost_data() || lacks_vote {
+            self.core.outputs.push_back(ZabOutput::SteppedDown { reason: StepDownReason::MustNotLead });
+            return;
         }
+        let mut leader = Box::new(Leader::new(&mut self.core));
+        leader.from_copy = from_copy;
+        self.role = RoleState::Leader(leader);
     }
 
     /// Ends the current role and follows `leader`. A server without a vote observes it.
