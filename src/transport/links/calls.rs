@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use super::frames::{FrameReader, Stream};
 use super::greeting::{ANSWER_LEN, Greeting};
-use super::{CallError, ConnectionRefusal, Endpoint, LinkError, describe};
+use super::{CallError, ConnectionRefusal, Endpoint, LinkError, Tls, describe, hello};
 use crate::types::{ServerId, VersionRange};
 
 pub(super) const PROTOCOL: Greeting = Greeting { magic: *b"QRT-call", versions: VersionRange::new(1, 1) };
@@ -25,17 +25,46 @@ pub(super) type Answerer = Box<dyn Fn(Bytes) -> Option<Bytes> + Send + Sync>;
 impl Endpoint {
     /// Sends the frame `question` to a resolved address, and returns the answer.
     pub(crate) async fn call(&self, resolved: &str, question: &[u8]) -> Result<Bytes, CallError> {
+        let answer = self.ask(resolved, question).await;
+        let tls = match &answer {
+            Err(CallError { is_stranger: false, error: LinkError::Handshake(_) }) => self.tls.as_ref(),
+            // A server without TLS closes the stream during that handshake.
+            Err(CallError { is_stranger: false, error: LinkError::Tls(_) }) => None,
+            _ => return answer,
+        };
+        match timeout(self.limits.connect + self.limits.handshake, self.greet_as_link(resolved, tls)).await {
+            Ok(Ok(true)) => {
+                Err(CallError::stranger(LinkError::Closed("it is a server with a fixed list".to_owned())))
+            }
+            _ => answer,
+        }
+    }
+
+    /// Returns whether the process at an address answers the greeting of a link.
+    ///
+    /// A server with a fixed list closes a call without an answer, and so does a proxy without a backend. But only the server
+    /// refuses a greeting whose version it does not support.
+    async fn greet_as_link(&self, resolved: &str, tls: Option<&Tls>) -> Result<bool, CallError> {
+        let mut stream = secure(tls, self.connect(resolved).await?).await?;
+        let greeting = Greeting { versions: VersionRange::new(u16::MAX, u16::MAX), ..hello::PROTOCOL };
+        send(&mut stream, &greeting.encode(), &[]).await?;
+        let mut answer = [0; ANSWER_LEN];
+        stream.read_exact(&mut answer).await.map_err(LinkError::in_handshake)?;
+        Ok(hello::decode_answer(&answer).is_some())
+    }
+
+    async fn connect(&self, resolved: &str) -> Result<Box<dyn Stream>, LinkError> {
         self.check_address(resolved)?;
-        let stream = timeout(self.limits.connect, self.network.connect(resolved))
+        timeout(self.limits.connect, self.network.connect(resolved))
             .await
             .map_err(|_| LinkError::Timeout("connecting"))?
-            .map_err(|error| LinkError::Connect(format!("{resolved}: {error}")))?;
+            .map_err(|error| LinkError::Connect(format!("{resolved}: {error}")))
+    }
+
+    async fn ask(&self, resolved: &str, question: &[u8]) -> Result<Bytes, CallError> {
+        let stream = self.connect(resolved).await?;
         let exchange = async {
-            let mut stream = match &self.tls {
-                // The names of replicas do not depend on the id.
-                Some(tls) => tls.try_connect(stream, ServerId::new(0)).await?,
-                None => stream,
-            };
+            let mut stream = secure(self.tls.as_ref(), stream).await?;
             send(&mut stream, &PROTOCOL.encode(), question).await?;
             let mut answer = [0; ANSWER_LEN];
             // In TLS 1.3, the caller learns only here that its certificate was refused.
@@ -75,6 +104,14 @@ impl Endpoint {
 
     async fn receive(&self, stream: &mut Box<dyn Stream>) -> Result<Bytes, LinkError> {
         FrameReader::new(stream, self.limits.handshake).with_max_len(MAX_LEN).next().await
+    }
+}
+
+async fn secure(tls: Option<&Tls>, stream: Box<dyn Stream>) -> Result<Box<dyn Stream>, CallError> {
+    match tls {
+        // The names of replicas do not depend on the id.
+        Some(tls) => tls.try_connect(stream, ServerId::new(0)).await,
+        None => Ok(stream),
     }
 }
 

@@ -141,7 +141,7 @@ pub(crate) fn describe(error: &io::Error) -> String {
 /// Why a call to a replica has failed.
 pub(crate) struct CallError {
     pub(crate) error: LinkError,
-    /// Whether a process has answered, but with another secret, certificate or protocol.
+    /// Whether a process has answered, but with another secret, certificate or protocol, or as a server with a fixed list.
     pub(crate) is_stranger: bool,
 }
 

@@ -1,10 +1,12 @@
 //! Replicas with wrong settings or directories get an error that names the cause, and change nothing.
 
+use futures::TryStreamExt as _;
 use quorate::node::EmbedError;
 use quorate::storage::StorageError;
-use quorate::{Client, ErrorCode, ReplicaError, StartError};
+use quorate::transport::tcp::Security;
+use quorate::{Client, ErrorCode, ReplicaError, Server, StartError};
 use quorate_sim::disk::DiskFault;
-use quorate_sim::{Failure, World, WorldConfig};
+use quorate_sim::{Failure, World, WorldConfig, net};
 
 use super::support::{Replica, check, seconds};
 
@@ -160,4 +162,36 @@ fn replica_that_reaches_no_data_founds_a_second_ensemble_unless_that_is_forbidde
     };
     assert!(matches!(run(true), Err(Failure::Violated { invariant: "OneEnsemble", .. })));
     assert_eq!(run(false), Ok(()));
+}
+
+/// Returns whether a single replica founds an ensemble, although its seeds also lead to `old.app`.
+async fn founds_beside_old_app(world: &World) -> bool {
+    let new = Replica::with(world, "app-0.app", |builder| builder.seeds(["old.app:7100"]).voters(1));
+    world.timeout(seconds(20), new.id()).await.is_some()
+}
+
+#[test]
+fn server_with_a_fixed_list_blocks_a_founding_with_the_same_secret_or_without_any() {
+    check(0..2, async |world: World| {
+        let has_secret = world.seed() == 0;
+        let old = Replica::custom(&world, "old.app", move |_| {
+            let builder = Server::builder("data").members(1, [(1, "old.app:7100")]);
+            if has_secret {
+                builder.secret([7; 32])
+            } else {
+                builder.security(Security::InsecureTrustedNetwork)
+            }
+        });
+        old.ready(&world).await;
+        assert!(!founds_beside_old_app(&world).await);
+    });
+}
+
+#[test]
+fn proxy_without_a_backend_blocks_no_founding() {
+    check(0..2, async |world: World| {
+        world.host("old.app", async |_| net::listen(7100)?.try_for_each(async |_closed| Ok(())).await);
+        world.sleep(seconds(1)).await;
+        assert!(founds_beside_old_app(&world).await);
+    });
 }

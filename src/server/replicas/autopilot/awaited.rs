@@ -17,7 +17,7 @@ pub(super) enum Awaited {
     Ensemble,
     /// The ensemble whose members were at these addresses.
     SeenEnsemble(Addresses),
-    /// The end of the processes at these seeds, which have another credential or name.
+    /// The end of the processes at these seeds, which have another credential or name, or a fixed list.
     Strangers(Addresses),
     /// The end of the leases that the ensemble of a backup may have granted.
     Leases(Duration),
@@ -77,8 +77,9 @@ impl fmt::Display for Waiting {
             ),
             Awaited::Strangers(at) => write!(
                 f,
-                "an ensemble, and founds none, because its `seeds` lead to {at} with another `secret`, certificate or `name`. \
-                 Give all replicas the same ones, or correct the `seeds`. If those processes \
+                "an ensemble, and founds none, because its `seeds` lead to {at} with another `secret`, certificate or `name`, or \
+                 with a fixed list of `members`. Give all replicas the same ones, or correct the `seeds`. To move from a fixed \
+                 list to seeds, save a backup, stop those servers, and start the replicas with `found_from`. If those processes \
                  have ended for good, restart this replica"
             ),
             Awaited::Leases(left) => write!(

@@ -32,9 +32,9 @@ pub(super) struct Joining {
     unchanged: (Time, u32),
     /// The addresses of the members of an ensemble that has served. It still exists when its members no longer answer.
     seen: BTreeSet<String>,
-    /// The addresses of seeds with another credential or name.
+    /// The addresses of seeds with another credential or name, or with a fixed list.
     strangers: BTreeSet<String>,
-    /// The start, or the last time that a member of an ensemble has answered.
+    /// The start, or the last time that a member of an ensemble or a stranger has answered.
     quiet_since: Time,
     has_checked_backup: bool,
     waiting: Waiting,
@@ -221,13 +221,16 @@ impl Joining {
         }
     }
 
-    /// Remembers the seeds with another credential or name, until they answer properly or are no longer seeds. They may have the
+    /// Remembers the strangers among the seeds, until they answer properly or are no longer seeds. They may have the
     /// data of this service, and a lookup or a call that fails does not change that.
     fn remember_strangers(&mut self, core: &Core) {
         self.strangers
             .retain(|address| !core.search.has_reached(address) && !core.search.is_no_seed(address));
         let refusing = core.search.failures().filter(|(it, failure)| it.is_seed && failure.is_stranger);
-        self.strangers.extend(refusing.map(|(target, _)| target.address.clone()));
+        for (target, _) in refusing {
+            self.strangers.insert(target.address.clone());
+            self.quiet_since = core.now;
+        }
     }
 
     /// Returns a sign that an ensemble exists, although no member answers.

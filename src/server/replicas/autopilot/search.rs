@@ -48,7 +48,7 @@ pub(crate) struct Target {
 #[derive(Clone, Debug)]
 pub(crate) struct Failure {
     pub(crate) cause: String,
-    /// Whether a process has answered, but with another secret, certificate, protocol or name.
+    /// Whether a process has answered, but with another secret, certificate, protocol or name, or with a fixed list.
     pub(crate) is_stranger: bool,
 }
 
