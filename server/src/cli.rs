@@ -141,6 +141,11 @@ enum Command {
     /// data is. The old data is kept beside the new. The new ensemble serves once a majority of the voters in ZOO_CFG runs, so
     /// start the others without data. To continue with fewer servers, shorten the list and name the others with --lost.
     Recover(RecoverOptions),
+    /// Save the data of an embedded replica as a backup, after most of the others were lost
+    ///
+    /// Needs no quorum, and changes nothing in the directory. The replica may still run. The backup also has the last writes in its
+    /// log, which may never have been acknowledged. Start the new replicas with `found_from` and this file.
+    Rescue(backup::RescueOptions),
     /// Skip a transaction on which a service's own state machine panics
     ///
     /// For a service that embeds its servers. Stop all of them, and run this for the directory of each. From then on, their
@@ -267,6 +272,7 @@ async fn dispatch(command: Command) -> ExitCode {
         Command::MoveAway(file) => backup::move_away(&file.config),
         Command::Restore(options) => backup::restore(&options),
         Command::Recover(options) => backup::recover(&options),
+        Command::Rescue(options) => backup::rescue(&options).await,
         Command::Skip(options) => skip::main(&options),
         Command::Dump(options) => dump::dump(options).await,
         Command::Load(options) => dump::load(options).await,

@@ -23,8 +23,9 @@
 //! let facts = node.backup().await?.save("coordination.backup").await?;
 //! println!("saved {} nodes at {}", facts.znodes, facts.zxid);
 //!
-//! // Later, restore the backup for server 1 of the new ensemble. Then start that server with this directory.
-//! let options = FileStorageOptions::new(ClusterId::new(42), ServerId::new(1), IfEmpty::Refuse);
+//! // Later, restore the backup for server 1 of the new ensemble. Then start that server with this directory, and
+//! // with the same cluster id. The builder has the id 1, unless you call `cluster`.
+//! let options = FileStorageOptions::new(ClusterId::new(1), ServerId::new(1), IfEmpty::Refuse);
 //! restore("coordination.backup", Arc::new(OsFileSystem::new("data/1")?), &options)?;
 //! # Ok(())
 //! # }

@@ -56,19 +56,8 @@ fn save(options: &BackupOptions) -> Result<BackupFacts, Box<dyn Error>> {
     if options.file == Path::new(STDOUT) && io::stdout().is_terminal() {
         return Err("standard output is a terminal; name a file, or a pipe".into());
     }
-    let is_filled =
-        options.file != Path::new(STDOUT) && options.file.metadata().is_ok_and(|file| file.len() > 0);
-    if is_filled
-        && matches!(
-            check_stream(File::open(&options.file)?.take(PIECE_LEN as u64)),
-            Err(BackupError::Foreign)
-        )
-    {
-        return Err(format!(
-            "{} exists, and is not a backup; delete it, or name another file",
-            options.file.display()
-        )
-        .into());
+    if options.file != Path::new(STDOUT) {
+        refuse_other_file(&options.file)?;
     }
     let response = request(options)?;
     let bar = progress("saving the backup", megabytes);
@@ -87,6 +76,21 @@ fn save(options: &BackupOptions) -> Result<BackupFacts, Box<dyn Error>> {
             len => file.write(piece.get(..len).unwrap_or_default())?,
         }
     }
+}
+
+/// Returns an error if `file` has content that a backup must not replace.
+pub(super) fn refuse_other_file(file: &Path) -> Result<(), Box<dyn Error>> {
+    let is_filled = file.metadata().is_ok_and(|file| file.len() > 0);
+    if is_filled
+        && matches!(check_stream(File::open(file)?.take(PIECE_LEN as u64)), Err(BackupError::Foreign))
+    {
+        return Err(format!(
+            "{} exists, and is not a backup; delete it, or name another file",
+            file.display()
+        )
+        .into());
+    }
+    Ok(())
 }
 
 /// Asks the server for the bytes of a backup.

@@ -118,3 +118,21 @@ async fn tools_reach_a_quorum_inside_an_http_port_and_the_shell_works_at_the_por
     let elsewhere = run(SECRET, &["members", &format!("http://{address}/other")]).await.unwrap_err();
     assert!(elsewhere.contains("404") || elsewhere.contains("in time"), "{elsewhere}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rescue_saves_the_directory_of_a_running_replica_and_replaces_no_other_file() {
+    let dir = TempDir::new();
+    let (servers, _) = start(&dir, 1).await;
+    let written = servers[0].client().unwrap().put("/data", "value").await.unwrap().mzxid;
+    let paths = ["0", "missing", "backup", "notes"].map(|name| dir.0.join(name));
+    let [data, missing, backup, notes] = paths.each_ref().map(|path| path.to_str().unwrap());
+
+    assert!(run("", &["rescue", data, backup]).await.unwrap().contains("in epoch 1"));
+    assert!(quorate::backup::check(backup).unwrap().zxid >= written);
+
+    fs::write(notes, "the notes of an operator").unwrap();
+    assert!(run("", &["rescue", data, notes]).await.unwrap_err().contains("is not a backup"));
+    assert_eq!(fs::read_to_string(notes).unwrap(), "the notes of an operator");
+    assert!(run("", &["rescue", missing, backup]).await.unwrap_err().contains(missing));
+    assert!(!fs::exists(missing).unwrap());
+}

@@ -61,7 +61,7 @@ impl Waiting {
 
 impl fmt::Display for Waiting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const IF_LOST: &str = "If most voters have lost their directories for good, delete nothing yet. Call `backup::rescue` for \
+        const IF_LOST: &str = "If most voters have lost their directories for good, delete nothing yet. Run `quorate rescue` for \
                                each remaining replica, and choose the newest file. Then stop all replicas, move their \
                                directories away, and start all with `found_from` and that one file";
         f.write_str("this replica waits for ")?;

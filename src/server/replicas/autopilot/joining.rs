@@ -139,6 +139,11 @@ impl Joining {
         let is_patient = core.now.since(self.unchanged.0) < PATIENCE.0 || self.unchanged.1 < PATIENCE.1;
         let round = Round { own: &own, answers, recent, obstacle, hesitation, is_patient };
         let step = round.decide()?;
+        // Without this, a rescue would wait for ever.
+        let is_forbidden_rescue = step == Step::Wait(Awaited::Ensemble) && core.settings.old_leases.is_some();
+        if is_forbidden_rescue && round.recent.len() + 1 >= own.voters {
+            return Err(ReplicaError::MayNotFound);
+        }
         let could_found = round.answers.len() + 1 >= own.voters;
         let step = self.with_advice(core.now, step, &round);
 

@@ -1,0 +1,45 @@
+//! `quorate rescue`: saves the directory of an embedded server as a backup, without a quorum.
+
+use std::error::Error;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use quorate::backup::{self, Rescued};
+
+use super::command::refuse_other_file;
+use crate::console::{errln, outln};
+
+/// The options of `quorate rescue`.
+#[derive(clap::Args, Clone, Debug)]
+pub(crate) struct RescueOptions {
+    /// The directory of the replica, which may still run
+    directory: PathBuf,
+    /// The file to write, in another directory
+    file: PathBuf,
+}
+
+pub(crate) async fn rescue(options: &RescueOptions) -> ExitCode {
+    let Rescued { facts, damage, .. } = match save(options).await {
+        Ok(rescued) => rescued,
+        Err(error) => {
+            errln!("quorate: nothing was rescued: {error}");
+            return ExitCode::FAILURE;
+        }
+    };
+    let (file, zxid) = (options.file.display(), facts.zxid.as_u64());
+    outln!("{file}: saved everything up to zxid {zxid:#x}, in epoch {}.", facts.epoch);
+    if let Some(damage) = damage {
+        outln!("Later data may be missing, because files are damaged: {damage}");
+    }
+    outln!(
+        "If several replicas are left, rescue each, and keep the file with the largest epoch and, among those, the largest zxid. \
+         Then stop all replicas, and move their directories away. Start all with `found_from` and that file, and without \
+         `may_found(false)`."
+    );
+    ExitCode::SUCCESS
+}
+
+async fn save(RescueOptions { directory, file }: &RescueOptions) -> Result<Rescued, Box<dyn Error>> {
+    refuse_other_file(file)?;
+    Ok(backup::rescue(directory, file).await?)
+}
