@@ -324,7 +324,7 @@ pub(crate) mod server {
         #[deprecated = "use `Server::builder`, which needs no special first start"]
         pub async fn create(options: ServerOptions) -> Result<Self, StartError> {
             let mut builder = options.into_builder();
-            builder.founding.founders = Founders::Majority;
+            builder.founders = Some(Founders::Majority);
             builder.start().await
         }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::local_options;
 use crate::client::ClientOptions;
-use crate::consensus::{Founders, FoundingPolicy};
+use crate::consensus::Founders;
 use crate::machine::{Machine, Machines};
 use crate::node::{Monitor, NodeConfig, Readiness};
 use crate::peer::{Limits, Timing};
@@ -32,14 +32,17 @@ pub struct ServerBuilder {
     pub(super) name: Option<String>,
     pub(super) zone: Option<String>,
     pub(super) voters: Option<usize>,
-    pub(super) replace_after: Option<Duration>,
+    /// `None` unless the host has set it.
+    pub(super) replace_after: Option<Option<Duration>>,
     pub(super) backup: Option<PathBuf>,
     pub(super) min_epoch: Option<Epoch>,
     pub(super) members: Option<(ServerId, BTreeMap<ServerId, String>)>,
     pub(super) observers: BTreeSet<ServerId>,
     pub(super) cluster: Option<ClusterId>,
     pub(super) config: Option<NodeConfig>,
-    pub(crate) founding: FoundingPolicy,
+    /// `None` unless the host has set them.
+    pub(crate) founders: Option<Founders>,
+    pub(super) waits_for_sync: bool,
     pub(super) waits_for_recovery: bool,
     pub(super) listen: Option<SocketAddr>,
     pub(super) secret: Option<Vec<u8>>,
@@ -74,14 +77,15 @@ impl ServerBuilder {
             name: None,
             zone: None,
             voters: None,
-            replace_after: Some(Duration::from_secs(60)),
+            replace_after: None,
             backup: None,
             min_epoch: None,
             members: None,
             observers: BTreeSet::new(),
             cluster: None,
             config: None,
-            founding: FoundingPolicy::new(Founders::AllVoters),
+            founders: None,
+            waits_for_sync: false,
             waits_for_recovery: true,
             listen: None,
             secret: None,
@@ -144,7 +148,7 @@ impl ServerBuilder {
     /// as no observer can take over. With `None`, an absent member keeps both in any case, unless a new replica has its
     /// address.
     pub fn replace_after(self, absence: impl Into<Option<Duration>>) -> Self {
-        Self { replace_after: absence.into(), ..self }
+        Self { replace_after: Some(absence.into()), ..self }
     }
 
     /// Sets whether this server may found an ensemble; by default it may. An ensemble is founded once all its voters run and
@@ -152,13 +156,12 @@ impl ServerBuilder {
     ///
     /// So enough servers without data, which reach no server with data, found a second ensemble. To rule that out, pass `false`
     /// once the ensemble exists.
-    pub fn may_found(mut self, may_found: bool) -> Self {
-        self.founding.founders = Founders::all_voters_if(may_found);
-        self
+    pub fn may_found(self, may_found: bool) -> Self {
+        Self { founders: Some(Founders::all_voters_if(may_found)), ..self }
     }
 
     /// Founds the ensemble with the data of a [backup](crate::backup), instead of none. Give all replicas the same backup. This
-    /// has no effect on a replica that has data, or that finds an ensemble.
+    /// has no effect on a replica that has data, or that finds an ensemble. Otherwise it does not go with `may_found(false)`.
     ///
     /// Clients of the old ensemble may still hold locks. So the founding waits until no replica of it has answered for
     /// [`Timing::session_max`], which is 60 seconds by default.
@@ -193,7 +196,7 @@ impl ServerBuilder {
     }
 
     /// Sets the whole configuration of the node, in place of [`members`](Self::members). The addresses are those in its ensemble.
-    /// It also decides whether the server may found one, unless [`may_found`](Self::may_found) forbids that.
+    /// It also decides whether the server may found one, unless you call [`may_found`](Self::may_found).
     pub fn config(self, config: NodeConfig) -> Self {
         Self { config: Some(config), ..self }
     }
@@ -308,9 +311,8 @@ impl ServerBuilder {
 
     /// Withholds the server's vote until a leader has synchronised it. Use this for one start, after its directory was restored
     /// from an older image.
-    pub fn waits_for_sync(mut self, waits_for_sync: bool) -> Self {
-        self.founding.waits_for_sync = waits_for_sync;
-        self
+    pub fn waits_for_sync(self, waits_for_sync: bool) -> Self {
+        Self { waits_for_sync, ..self }
     }
 
     /// Sets whether [`start`](Self::start) waits until the stored data is loaded; by default it does. Otherwise

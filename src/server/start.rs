@@ -22,7 +22,7 @@ use crate::storage::fs::FileSystem;
 use crate::storage::{FileStorage, FileStorageOptions, Storage, io_error};
 use crate::transport::Transport;
 use crate::transport::links::{
-    Endpoint, Incoming, Links, Names, Port, Security, StreamNetwork, Task, Tls, TransportError,
+    Endpoint, Incoming, Links, Names, Port, Security, StreamNetwork, Task, TcpLimits, Tls, TransportError,
     check_runtime, listen_address, listen_as,
 };
 use crate::types::{ClusterId, ServerId};
@@ -61,9 +61,23 @@ impl ServerBuilder {
     pub async fn start(self) -> Result<Server, StartError> {
         check_runtime()?;
         self.check()?;
+        self.without_effect()
+            .for_each(|(setting, why)| tracing::warn!("`{setting}` has no effect {why}; remove it"));
         let platform = platform::current();
         dropped::wait_for(&platform, &self.dir).await;
         Start { settings: self, platform }.run().await
+    }
+
+    /// Returns the settings that have no effect, each with the reason. Earlier releases accepted them, so they are not refused.
+    fn without_effect(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
+        let has_list = self.members.is_some() || self.config.is_some();
+        let has_own_limits = self.link_limits != TcpLimits::default();
+        let all = [
+            ("replace_after", "with a fixed list", self.replace_after.is_some() && has_list),
+            ("link_limits", "with a `transport`", has_own_limits && self.transport.is_some()),
+            ("client_tls", "without `clients`", self.client_tls.is_some() && self.clients.is_none()),
+        ];
+        all.into_iter().filter_map(|(setting, why, applies)| applies.then_some((setting, why)))
     }
 
     /// Refuses a setting that would have no effect.
@@ -220,7 +234,8 @@ impl Start {
         }
         let ensemble = Ensemble::majority(peers.keys().copied()).with_observers(settings.observers.clone());
         let mut peer = self.peer_config(settings.cluster.unwrap_or(ClusterId::new(1)), *server, ensemble)?;
-        peer.founding = settings.founding;
+        peer.set_founds_when_all_are_new(true);
+        peer.add_addresses(peers.clone());
         Ok(Some((self.configure(peer.into())?, peers.clone())))
     }
 
@@ -247,10 +262,10 @@ impl Start {
         self.settings.direct_reads.into_iter().for_each(|allowed| config.peer.set_direct_reads(allowed));
         config.peer.machines.keeps_second_copies |= self.settings.machines.keeps_second_copies;
         config.peer.machines.is_simulated = !self.platform.has_threads();
-        if self.settings.founding.founders == Founders::Nobody {
-            config.peer.founding.founders = Founders::Nobody;
-        }
-        config.peer.founding.waits_for_sync |= self.settings.founding.waits_for_sync;
+        let founding = &mut config.peer.founding;
+        founding.founders =
+            self.settings.founders.filter(|_| !config.peer.list_is_only_initial).unwrap_or(founding.founders);
+        founding.waits_for_sync |= self.settings.waits_for_sync;
         config.validate()?;
         Ok(config)
     }
@@ -272,7 +287,7 @@ impl Start {
             Some(storage) => Arc::clone(storage),
             None => {
                 let (files, options) = (self.directory()?, self.platform.file_options(cluster, server));
-                if self.settings.founding.founders == Founders::Majority {
+                if self.settings.founders == Some(Founders::Majority) {
                     FileStorage::format_on(Arc::clone(&files), &options)?;
                 }
                 self.open_storage(files, options)?

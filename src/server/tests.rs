@@ -19,6 +19,7 @@ use crate::remote::{ClientCertificates, ConnectError, ConnectOptions, RemoteClie
 use crate::storage::fs::OsFileSystem;
 use crate::storage::{MemoryStorage, StorageError, skip_transaction};
 use crate::transport::Hub;
+use crate::transport::captured_log::CapturedLog;
 use crate::transport::streams::Streams;
 use crate::transport::tcp::Security;
 use crate::types::{ClusterId, ServerId};
@@ -100,6 +101,16 @@ async fn switches_of_the_builder_apply_beside_a_whole_configuration() {
     assert_eq!(switches(|builder| builder).await, (Founders::AllVoters, true, false));
     let all = |builder: ServerBuilder| builder.may_found(false).direct_reads(false).second_copies();
     assert_eq!(switches(all).await, (Founders::Nobody, false, true));
+}
+
+#[tokio::test]
+async fn setting_without_effect_gets_a_warning() {
+    let (dir, address, log) = (Dir::new("no-effect"), free_address(), CapturedLog::start());
+    let listed = || Server::builder(&dir.0).members(1, [(1, &address)]);
+    listed().start().await.unwrap().stop().await;
+    assert_eq!(log.warnings("has no effect"), 0);
+    listed().replace_after(None).start().await.unwrap().stop().await;
+    assert_eq!(log.warnings("`replace_after` has no effect with a fixed list"), 1);
 }
 
 #[tokio::test]

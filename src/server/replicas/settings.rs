@@ -1,11 +1,15 @@
 //! Checks the settings of the builder that concern replicas.
 
-use std::net::IpAddr;
+use std::time::Duration;
 
 use super::autopilot::{Settings, host_port};
 use crate::backup::{BackupError, FoundingOptions};
 use crate::consensus::Founders;
 use crate::server::{MAX_VOTERS, ReplicaError, ServerBuilder, StartError};
+use crate::types::HostPort;
+
+/// The default of `replace_after`.
+const REPLACE_AFTER: Duration = Duration::from_secs(60);
 
 /// The longest name of an ensemble or a zone, in bytes.
 const MAX_NAME_LEN: usize = 256;
@@ -44,8 +48,8 @@ pub(in crate::server) fn settings_of(builder: &ServerBuilder) -> Result<Settings
         name: checked_name("name", builder.name.as_deref())?,
         zone: checked_name("zone", builder.zone.as_deref())?,
         voters: checked_voters(builder.voters.unwrap_or(3))?,
-        may_found: builder.founding.founders != Founders::Nobody,
-        replace_after: builder.replace_after,
+        may_found: builder.founders != Some(Founders::Nobody),
+        replace_after: builder.replace_after.unwrap_or(Some(REPLACE_AFTER)),
         old_leases: builder.backup.as_ref().map(|_| builder.timing.clone().unwrap_or_default().session_max),
     })
 }
