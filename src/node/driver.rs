@@ -78,6 +78,8 @@ pub(super) enum Command {
     VersionedStatus(oneshot::Sender<(crate::types::Zxid, Status)>),
     #[cfg(feature = "tokio")]
     OfferMembers(crate::types::Zxid, crate::peer::Ensemble),
+    #[cfg(feature = "tokio")]
+    Reroute(ServerId, String),
     FlipBit(MemoryFault),
     Shutdown,
 }
@@ -372,6 +374,8 @@ impl Driver {
                 Poll::Ready(Some(Command::OfferMembers(version, members))) => {
                     self.peer.handle_members(version, members)
                 }
+                #[cfg(feature = "tokio")]
+                Poll::Ready(Some(Command::Reroute(server, address))) => self.peer.reroute(server, address),
                 Poll::Ready(Some(Command::FlipBit(fault))) => self.peer.flip_bit(&fault),
                 Poll::Ready(Some(Command::Shutdown) | None) => {
                     tracing::info!(server = %self.server, "the server is shutting down");

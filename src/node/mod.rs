@@ -160,13 +160,14 @@ impl Node {
     }
 
     pub(crate) fn start_with(
-        config: NodeConfig,
+        mut config: NodeConfig,
         transport: Arc<dyn Transport>,
         storage: Arc<dyn Storage>,
         clock: Arc<dyn Clock>,
         monitor: Option<Arc<dyn Monitor>>,
     ) -> Result<(Self, NodeDriver), ConfigError> {
         config.validate()?;
+        config.peer.add_addresses_of_transport(transport.peers());
         // Transactions from before a restart may still be in transit, and contain client ids of the previous run.
         // Derive the first id from the seed and the wall clock, so that the new ids do not collide with the old ones.
         let first_client =
@@ -190,6 +191,7 @@ impl Node {
             monitor.attach(node.connector());
         }
         let run = async move {
+            shared.config.peer.first_addresses().inspect(|addresses| transport.set_peers(addresses));
             let (peer, votes) = recovery::recover(&shared.config, &*transport, &*storage, &clock).await?;
             shared.is_recovering.store(false, Ordering::Relaxed);
             let idle = Arc::clone(&shared.idle);
@@ -355,6 +357,12 @@ impl Node {
     #[cfg(feature = "tokio")]
     pub(crate) fn offer_members(&self, version: crate::types::Zxid, members: Ensemble) {
         let _stopped = self.command(Command::OfferMembers(version, members));
+    }
+
+    /// Lets the server reach a replica at the address that it has reported, whatever the list of members says.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn reroute(&self, server: ServerId, address: String) {
+        let _stopped = self.command(Command::Reroute(server, address));
     }
 
     /// Replaces the problems that [`problems`](Self::problems) adds to those of the peer.

@@ -1,3 +1,4 @@
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use thiserror::Error;
@@ -211,6 +212,10 @@ pub struct PeerConfig {
     pub limits: Limits,
     /// The seed of all random numbers. Use fresh entropy at every start in production, and a fixed seed in tests.
     pub seed: [u8; 32],
+    /// The addresses that the server was given beside its `ensemble`.
+    pub(crate) addresses: BTreeMap<ServerId, String>,
+    /// Whether the transport has named its own addresses. Otherwise it may have some that the server does not know.
+    pub(crate) knows_transport: bool,
     pub(crate) machines: Machines,
     pub(crate) enforces_quotas: bool,
     pub(crate) allows_direct_reads: bool,
@@ -235,6 +240,8 @@ impl PeerConfig {
             timing: Timing::default(),
             limits: Limits::default(),
             seed,
+            addresses: BTreeMap::new(),
+            knows_transport: false,
             machines: Machines::new(),
             enforces_quotas: true,
             allows_direct_reads: true,

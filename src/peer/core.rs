@@ -51,7 +51,7 @@ impl Core {
         Self {
             protocol: Protocol::new(config.protocol_config(), recovered, lineage, &mut rng),
             state: state.unwrap_or_else(|| ReplicatedState::new(&config)),
-            members: Members::new(&config.ensemble),
+            members: Members::new(&config),
             leader_level: 0,
             other_programs: None,
             config,

@@ -459,6 +459,12 @@ impl Peer {
         self.core.handle_members(version, members);
     }
 
+    /// Reaches a replica at the address that it has reported.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn reroute(&mut self, server: ServerId, address: String) {
+        self.core.reroute(server, address);
+    }
+
     /// Returns the members if it is time to warn that this server's configured list differs from them.
     pub(crate) fn poll_differing_members(&mut self, now: Time) -> Option<Arc<Ensemble>> {
         self.core.poll_differing_members(now)

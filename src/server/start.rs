@@ -221,12 +221,7 @@ impl Start {
     fn fixed_config(&self) -> Result<Option<(NodeConfig, Addresses)>, StartError> {
         let settings = &self.settings;
         if let Some(config) = &settings.config {
-            let ensemble = &config.peer.ensemble;
-            let address = |(server, _)| Some((server, ensemble.address(server)?.quorum.to_string()));
-            return Ok(Some((
-                self.configure(config.clone())?,
-                ensemble.members().filter_map(address).collect(),
-            )));
+            return Ok(Some((self.configure(config.clone())?, config.peer.all_addresses())));
         }
         let Some((server, peers)) = &settings.members else { return Ok(None) };
         if let Some(unknown) = settings.observers.iter().find(|observer| !peers.contains_key(observer)) {
@@ -279,8 +274,7 @@ impl Start {
                 let malformed = TransportError::PeerAddress { peer: server, address: address.clone() };
                 self.security().check_peers(peers)?;
                 let port = self.open_port(&address, Names::PerServer(cluster, server), malformed.into())?;
-                let links = Arc::new(Links::start(port, cluster, server, peers));
-                (Arc::clone(&links) as _, Arc::downgrade(&links))
+                start_links(port, &config.peer)
             }
         };
         let storage = match &self.settings.storage {
@@ -309,11 +303,12 @@ impl Start {
         let malformed = replicas::malformed("address", &settings.address);
         let port = self.open_port(&settings.address, Names::Replicas, malformed)?;
         let files = self.directory()?;
-        let Joined { cluster, server, initial, transport, links, replica, running } =
-            replicas::join(&self.settings, settings, port, Arc::clone(&files), &*self.platform).await?;
+        let Joined { cluster, server, initial, replica, running } =
+            replicas::join(&self.settings, settings, &port, Arc::clone(&files), &*self.platform).await?;
         let storage = self.open_storage(files, self.platform.file_options(cluster, server))?;
         let companion: Companion = Box::new(move |node| running.run(node).boxed());
         let config = config(cluster, server, initial)?;
+        let (transport, links) = start_links(port, &config.peer);
         Ok(Parts { config, transport, links, storage, replica: Some((replica, companion)) })
     }
 
@@ -368,6 +363,12 @@ impl Start {
         let open = if self.platform.has_threads() { FileStorage::open_on } else { FileStorage::open_inline };
         Ok(Arc::new(open(files, options)?))
     }
+}
+
+/// Starts the links of a server. They accept the listed servers at once, although the node has not begun to run.
+fn start_links(port: Arc<Port>, config: &PeerConfig) -> (Arc<dyn Transport>, Weak<Links>) {
+    let links = Arc::new(Links::start(port, config.cluster, config.server, &config.all_addresses()));
+    (Arc::clone(&links) as _, Arc::downgrade(&links))
 }
 
 /// Runs the node and its companion. Returns once the node has released its storage and its transport.

@@ -147,8 +147,11 @@ pub trait Transport: Send + Sync {
     /// Returns the next frame and its sender, or `None` once the transport is closed.
     async fn recv(&self) -> Option<(ServerId, Bytes)>;
 
-    /// Replaces the list of servers and their addresses after a membership change. The list may contain
-    /// this server itself. Returns without waiting for the network.
+    /// Replaces the list of servers and their addresses. A server calls this when it starts, and after each change. The list may
+    /// contain this server itself. Returns without waiting for the network.
+    ///
+    /// A server takes the addresses from the builder's `members`, from its [`Ensemble`](crate::peer::Ensemble), and from
+    /// [`peers`](Self::peers). If `peers` returns none, there is no call while a member of the server's own list lacks an address.
     ///
     /// From then on, frames to and from servers that are not in the list may be dropped. If the transport carries them,
     /// a new server can serve before it is a member. Connections to servers whose address is unchanged stay open, so
@@ -156,6 +159,14 @@ pub trait Transport: Send + Sync {
     ///
     /// The default implementation does nothing. It is right for a transport that finds each server by its id.
     fn set_peers(&self, _peers: &BTreeMap<ServerId, String>) {}
+
+    /// Returns the addresses that the transport has of its own. A server asks once, when it starts. It then includes them in
+    /// the lists for [`set_peers`](Self::set_peers), unless a change of the members has replaced them.
+    ///
+    /// The default implementation returns none. It is right for a transport that gets all addresses from `set_peers`.
+    fn peers(&self) -> BTreeMap<ServerId, String> {
+        BTreeMap::new()
+    }
 
     /// Returns the next server whose process has ended. This is a hint, so that the other servers need not wait for a timeout.
     /// Before a server is reported, all frames that it sent must be available from `recv`.

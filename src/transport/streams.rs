@@ -185,6 +185,10 @@ impl Transport for StreamTransport {
         self.0.set_peers(peers);
     }
 
+    fn peers(&self) -> BTreeMap<ServerId, String> {
+        self.0.peers()
+    }
+
     async fn next_gone(&self) -> ServerId {
         self.0.next_gone().await
     }

@@ -1,5 +1,5 @@
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::str::FromStr;
 
 use super::address::AddressParts;
@@ -18,6 +18,21 @@ impl HostPort {
     #[must_use]
     pub fn new(host: impl Into<String>, port: u16) -> Self {
         Self { host: host.into(), port }
+    }
+
+    /// Parses `host:port`, if it is written exactly as it would be printed.
+    pub(crate) fn parse(address: &str) -> Option<Self> {
+        let parts = AddressParts::of(address);
+        let host = parts.bare_host();
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+        let is_name = (1..=253).contains(&host.len()) && host.chars().all(is_plain);
+        let parsed = Self::new(host, parts.port_number()?);
+        ((is_name || host.parse::<Ipv6Addr>().is_ok()) && parsed.to_string() == address).then_some(parsed)
+    }
+
+    /// Returns whether the host stands for every address of a machine. A server can listen there, but nobody can connect to it.
+    pub(crate) fn is_wildcard(&self) -> bool {
+        self.host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified())
     }
 
     /// Returns whether only this machine can reach the host: `localhost` or a loopback address.
@@ -71,6 +86,13 @@ pub struct ClientAddress {
     pub host: Option<String>,
     /// The port.
     pub port: u16,
+}
+
+impl ServerLine {
+    /// Returns the line of a voter that has only this port.
+    pub(crate) const fn at(quorum: HostPort) -> Self {
+        Self { election_port: quorum.port, quorum, observer: false, client: None, more_addresses: false }
+    }
 }
 
 impl FromStr for ServerLine {
@@ -134,7 +156,7 @@ fn host(text: &str) -> Result<(&str, &str), String> {
     let (host, rest) = match text.strip_prefix('[') {
         Some(text) => {
             let (host, rest) = text.split_once(']').ok_or("the bracket is not closed")?;
-            host.parse::<std::net::Ipv6Addr>().map_err(|_| format!("`{host}` is not an IPv6 address"))?;
+            host.parse::<Ipv6Addr>().map_err(|_| format!("`{host}` is not an IPv6 address"))?;
             (host, rest.strip_prefix(':').ok_or("the quorum port is missing")?)
         }
         None => text.split_once(':').ok_or("the quorum port is missing")?,

@@ -107,3 +107,8 @@ async fn members_keep_their_extended_values() {
     }
     assert_continues("members", 3).await;
 }
+
+#[tokio::test]
+async fn members_that_were_given_a_fourth_voter_serve_with_their_old_settings() {
+    assert_continues("grown", 4).await;
+}

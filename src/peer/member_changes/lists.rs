@@ -12,9 +12,10 @@ use crate::types::{ExpectedVersion, ServerId, Write};
 use super::super::PeerEvent;
 use super::super::core::Core;
 use super::super::leader::Leader;
-use super::super::members::notes::Edit;
+use super::super::members::notes::{Edit, Notes};
 use super::super::members::stored::{fingerprint, hash_of};
 use super::super::members::{CONFIG, Ensemble, ListAge};
+use super::addresses::note_addresses;
 use super::{MemberChanges, joining_timeout};
 
 /// How many outdated lists `/zookeeper/config` records.
@@ -47,16 +48,18 @@ impl MemberChanges {
         if core.config.standalone {
             self.clear_config(leader, core);
         } else if !core.config.list_is_only_initial {
-            self.note_edits(leader, core);
+            let mut notes = core.members.notes.clone();
+            self.note_edits(core, &mut notes);
+            note_addresses(core, &mut notes);
+            self.propose_notes(leader, core, notes);
         }
         true
     }
 
     /// Notes the members that run with another list than before. Any later list of theirs then counts as edited too,
     /// even the one from the time of the last change.
-    fn note_edits(&mut self, leader: &mut Leader, core: &mut Core) {
+    fn note_edits(&self, core: &Core, notes: &mut Notes) {
         let Some(current) = &core.members.current else { return };
-        let mut notes = core.members.notes.clone();
         for (server, (_, hash)) in &self.lists {
             let age = core.members.age_of(*server, *hash);
             // Without a stored hash every list counts as edited, and the note matters only for outdated lists.
@@ -66,7 +69,6 @@ impl MemberChanges {
                 notes.edits.insert(*server, Edit { hash: *hash, is_repeated, version: current.version });
             }
         }
-        self.propose_notes(leader, core, notes);
     }
 
     /// Empties `/zookeeper/config` of a standalone server, as in ZooKeeper: Curator connects only to the addresses that
@@ -100,7 +102,7 @@ impl MemberChanges {
         let agreed = lists.find(|(_, list)| is_agreed(core, &edited, list));
         // The leader's own list is reported as outdated also without agreement: the other servers may not be members.
         let Some((server, list)) = agreed.or(own) else { return };
-        let members = self.with_reachable_address(*server, (*list).clone());
+        let members = self.as_stored(core, *server, list);
         let is_written_after_the_change =
             || is_agreed(core, &self.lists_of_age(core, &[ListAge::EditedAgain]), list);
         let is_new = match &core.members.current {
@@ -123,7 +125,7 @@ impl MemberChanges {
         if is_new {
             self.next_adoption = core.now.time + 4 * joining_timeout(core);
             // `begin` fails only if no zxid is available for a proposal right now.
-            let _tried_again_later = self.begin(leader, core, &members.with_overridable(|_| true), true);
+            let _tried_again_later = self.begin(leader, core, &members, true);
         }
     }
 
@@ -166,50 +168,6 @@ impl MemberChanges {
         hashes
     }
 
-    /// Returns `list`, with the address of `server` taken from another server's list if one has it. In its own list, a
-    /// server may have the address `0.0.0.0`.
-    pub(super) fn with_reachable_address(&self, server: ServerId, list: Ensemble) -> Ensemble {
-        let others = self.lists.iter().filter(|(other, _)| **other != server);
-        match others.filter_map(|(_, (list, _))| list.address(server)).next() {
-            Some(line) => list.with_address(server, line.clone()),
-            None => list,
-        }
-    }
-
-    /// Returns the `members` that a client requests. An address is not overridable if the client replaces one: that in
-    /// `current`, or for a new member, that in the list of a current member.
-    pub(super) fn with_commanded_addresses(&self, current: &Ensemble, members: Ensemble) -> Ensemble {
-        let requested = members.clone();
-        members.with_overridable(|server| {
-            let is_kept_in = |list: &Ensemble| !is_moved(server, list, &requested);
-            if current.address(server).is_some() {
-                return current.is_overridable(server) && is_kept_in(current);
-            }
-            self.lists.iter().all(|(owner, (list, _))| current.member(*owner).is_none() || is_kept_in(list))
-        })
-    }
-
-    /// Returns whether `members` gives a server a new address at which a connected guest listens.
-    pub(super) fn gives_address_of_another(
-        &self,
-        core: &Core,
-        current: &Ensemble,
-        members: &Ensemble,
-    ) -> bool {
-        let guests = core
-            .members
-            .notes
-            .guests
-            .iter()
-            .filter(|guest| members.member(**guest).is_none() && core.is_synced(**guest));
-        let taken: Vec<_> =
-            guests.filter_map(|guest| Some(&self.lists.get(guest)?.0.address(*guest)?.quorum)).collect();
-        members.members().any(|(server, _)| {
-            let is_new = current.address(server).is_none() || is_moved(server, current, members);
-            is_new && members.address(server).is_some_and(|line| taken.contains(&&line.quorum))
-        })
-    }
-
     /// Returns whether a quorum of servers have reported their configured lists. The next change records the hashes of
     /// these lists, so a list from before that change cannot be adopted afterwards.
     pub(super) fn quorum_reported_lists(&self, core: &Core) -> bool {
@@ -227,7 +185,7 @@ impl MemberChanges {
         let edited = self.edited_lists(core);
         let is_recent = |server| {
             edited.get(&server).is_some_and(|list| {
-                let own = fingerprint(&self.with_reachable_address(server, (*list).clone()));
+                let own = fingerprint(&self.as_stored(core, server, list));
                 // The server may have its own addresses for the others.
                 let has_new_members =
                     list.has_same_members(members) && !list.has_same_members(&current.members);
@@ -242,11 +200,6 @@ impl MemberChanges {
         outdated.retain(|list| *list != new);
         outdated.split_off(outdated.len().saturating_sub(MAX_OUTDATED))
     }
-}
-
-/// Returns whether both lists have an address at which the other servers reach `server`, and these differ.
-fn is_moved(server: ServerId, from: &Ensemble, to: &Ensemble) -> bool {
-    from.address(server).zip(to.address(server)).is_some_and(|(from, to)| from.quorum != to.quorum)
 }
 
 /// Returns whether both a quorum of the current voters and a quorum of the voters in `list` agree with `list`. A server

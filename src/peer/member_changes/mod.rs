@@ -26,6 +26,7 @@
 //! new voters can no longer take over: a server that still knows both lists needs votes from a quorum of the old
 //! voters, and at least one voter in that quorum has logged the deletion.
 
+mod addresses;
 mod guests;
 mod lists;
 pub(super) mod outsiders;
@@ -114,12 +115,15 @@ impl MemberChanges {
             return Err(ErrorCode::NoAuth);
         }
         let current = self.current_members(core);
-        let members = change.apply(&current).map_err(|_| ErrorCode::BadArguments)?;
+        let apply_to = |list: &Ensemble| change.apply(list).map(|after| after.with_missing_addresses(list));
+        let members = apply_to(&current).map_err(|_| ErrorCode::BadArguments)?;
+        // A leader may have added addresses to the list of the same request.
+        let is_requested = |list: &Ensemble| members.clone().with_missing_addresses(list) == *list;
         let version = core.members.current.as_ref().map_or(Zxid::ZERO, |current| current.version);
         let is_expected = change.expected.is_none_or(|expected| expected == version);
         match &core.members.next {
             // The client retries its request after a connection loss.
-            Some(next) if **next == members => {
+            Some(next) if is_requested(next) => {
                 self.requesters.push(origin);
                 if self.proposed > core.state.applied {
                     // The last step is already proposed, and the replies to the earlier requesters are already queued.
@@ -131,7 +135,7 @@ impl MemberChanges {
                 return Ok(());
             }
             // The members are as requested, before and after the change in progress. So that change is not affected.
-            Some(next) if members == current && change.apply(next).is_ok_and(|after| after == **next) => {
+            Some(next) if members == current && apply_to(next).is_ok_and(|after| after == **next) => {
                 let Origin { server, client, number } = origin;
                 leader.reply(server, core.protocol.zab.tip(), LeaderReply::MembersChanged { client, number });
                 return Ok(());
@@ -145,7 +149,7 @@ impl MemberChanges {
             }
             Some(_) => return Err(ErrorCode::ReconfigInProgress),
             None if self.proposed > core.state.applied => {
-                if self.begun.as_ref().is_none_or(|begun| begun.members != members) {
+                if self.begun.as_ref().is_none_or(|begun| !is_requested(&begun.members)) {
                     return Err(ErrorCode::ReconfigInProgress);
                 }
                 // The client retries its request before the first step is applied.
@@ -168,7 +172,9 @@ impl MemberChanges {
         if !is_expected {
             return Err(ErrorCode::BadVersion);
         }
-        if self.gives_address_of_another(core, &current, &members) {
+        // The request must also be valid with the addresses that only the configurations have.
+        let located = current.clone().with_missing_addresses(&self.known_addresses(core, &current));
+        if change.apply(&located).is_err() || self.gives_address_of_another(core, &current, &members) {
             return Err(ErrorCode::BadArguments);
         }
         // Check that the new voters can form a quorum. A server that does not vote yet is assumed to be available,
@@ -177,8 +183,8 @@ impl MemberChanges {
         if !Quorum::from(&members.voters()).is_reached(may_decide) {
             return Err(ErrorCode::NewConfigNoQuorum);
         }
+        let members = self.with_commanded_addresses(core, &located, members);
         self.requesters.push(origin);
-        let members = self.with_commanded_addresses(&current, members);
         let begun = self.begin(leader, core, &members, false);
         if begun.is_err() {
             self.requesters.pop();
@@ -278,10 +284,16 @@ impl MemberChanges {
             |server| [members, core.members.in_effect()].iter().any(|list| list.member(server).is_some());
         notes.guests.retain(|guest| !is_member(*guest));
         notes.edits.clear();
+        notes
+            .addresses
+            .retain(|server, _| members.member(*server).is_some() && members.address(*server).is_none());
         writes.extend(self.write_notes(core, &notes));
         let zxid = self.propose_step(leader, core, &Write::Multi(writes), Phase::Completed)?;
         self.notes = Some((zxid, notes));
         (self.has_reported_outdated, self.next_adoption) = (false, Time::ZERO);
+        let removed =
+            self.requesters.iter().map(|origin| origin.server).filter(|it| members.member(*it).is_none());
+        core.members.leaving = removed.filter(|it| *it != core.config.server).map(|it| (it, false)).collect();
         self.answer_requesters(leader, zxid, None);
         Ok(())
     }

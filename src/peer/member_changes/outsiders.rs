@@ -50,7 +50,7 @@ pub(in crate::peer) fn screen_message(
             is_known
         }
         Message::Election { .. } | Message::Members { .. } => is_known,
-        Message::Zab(_) if is_known || is_guest => true,
+        Message::Zab(_) if is_known || is_guest || core.members.leaving.contains_key(&from) => true,
         Message::Zab(_) => {
             // The sender was removed from the ensemble just after it found this leader. Without the new member
             // list, it would wait for an answer until its link is closed.

@@ -135,8 +135,7 @@ impl Ensemble {
         let used = self.seen_from(configured);
         // A server may list itself with the address at which it listens.
         let is_replaced = |(server, line): (&ServerId, &ServerLine)| {
-            let is_wildcard = line.quorum.host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_unspecified());
-            !is_wildcard && used.address(*server).is_some_and(|used| used.quorum != line.quorum)
+            !line.quorum.is_wildcard() && used.address(*server).is_some_and(|used| used.quorum != line.quorum)
         };
         !self.has_same_members(configured) || configured.addresses.iter().any(is_replaced)
     }
@@ -172,6 +171,27 @@ impl Ensemble {
         let mut seen = self.clone();
         seen.addresses.extend(self.overridable.iter().filter_map(own));
         seen
+    }
+
+    /// Returns the ensemble in which each member without an address has the one from `other`, overridable as it is there. An
+    /// address that has passed to another member is left out.
+    pub(in crate::peer) fn with_missing_addresses(mut self, other: &Self) -> Self {
+        let mut taken: BTreeSet<_> = self.addresses.values().map(|line| line.quorum.to_string()).collect();
+        for (server, member) in &self.members {
+            let missing = other.address(*server).filter(|_| !self.addresses.contains_key(server));
+            if let Some(line) = missing.filter(|line| taken.insert(line.quorum.to_string())) {
+                self.addresses.insert(*server, ServerLine { observer: !member.voting, ..line.clone() });
+                self.overridable.extend(other.overridable.get(server));
+            }
+        }
+        self
+    }
+
+    /// Adds those of `voters` that are no members.
+    pub(in crate::peer) fn add_missing_voters(&mut self, voters: &VoterList) {
+        for Voter { server, weight, group } in voters.iter() {
+            self.members.entry(server).or_insert(Member { voting: true, weight, group });
+        }
     }
 
     /// Adds the members of `others` with their addresses. Replaces the entries of servers that were already there.

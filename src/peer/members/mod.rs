@@ -9,15 +9,17 @@
 //! | `request` | a change, as a client requests it |
 //! | `stored`, `notes` | the content of the znodes |
 //! | `mod` | what a server makes of these znodes and its own configuration |
+//! | `addresses` | where each server is |
 //! | `refresh` | passes that on to the election, ZAB and the host |
 
+mod addresses;
 mod ensemble;
 pub(super) mod notes;
 mod refresh;
 mod request;
 pub(super) mod stored;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::tree::Tree;
@@ -28,8 +30,9 @@ use crate::zab::Zab;
 
 use super::PeerConfig;
 
+use addresses::Addresses;
 use notes::Notes;
-use stored::{Configuration, addresses, hash_of};
+use stored::{Configuration, hash_of};
 
 pub use ensemble::{Ensemble, EnsembleError, Member};
 pub use request::MemberChange;
@@ -60,10 +63,10 @@ pub(super) struct Members {
     received: Option<(Zxid, Arc<Ensemble>)>,
     /// The servers that this one exchanges messages with, and their addresses.
     pub(super) known: Arc<Ensemble>,
-    /// The addresses that were last passed to the host. Initially, these are the configured addresses.
-    addresses: BTreeMap<ServerId, String>,
-    /// Whether some entries of `addresses` belong to servers that are no longer members.
-    has_removed: bool,
+    addresses: Addresses,
+    /// On a leader: the removed servers whose own clients have asked for that. They stay learners until the answer has reached
+    /// them. The value is whether a tick has passed since the removal.
+    pub(super) leaving: BTreeMap<ServerId, bool>,
     /// When to warn next that this server's configured list differs from the members. `None` if it does not differ.
     next_warning: Option<Time>,
     /// The lowest epoch in which the stored list is recognised as restored.
@@ -97,8 +100,8 @@ pub(super) fn superuser() -> Caller {
 }
 
 impl Members {
-    pub(super) fn new(configured: &Ensemble) -> Self {
-        Self { addresses: addresses(configured), ..Self::default() }
+    pub(super) fn new(config: &PeerConfig) -> Self {
+        Self { addresses: Addresses::new(config), ..Self::default() }
     }
 
     /// Returns the members in effect, as far as this server knows.
@@ -142,8 +145,15 @@ impl Members {
         );
         self.version = stat.map_or(Zxid::ZERO, |stat| stat.mzxid.max(stat.pzxid));
         self.received.take_if(|(received, _)| *received <= self.version);
-        self.known = Arc::new(self.combine_lists(config, stored.as_deref()));
-        let differs = !config.list_is_only_initial && self.in_effect().differs_from(&config.ensemble);
+        let mut known = self.combine_lists(config, stored.as_deref());
+        if stored.is_none() && !config.list_is_only_initial && !config.standalone {
+            // An edited list may lack voters, even the leader. They decide until the ensemble has adopted that list.
+            previous.iter().chain([voters]).for_each(|voters| known.add_missing_voters(voters));
+        }
+        self.known = Arc::new(known);
+        self.addresses.commanded = self.commanded(stored.as_deref());
+        let differs = !config.list_is_only_initial
+            && (self.in_effect().differs_from(&config.ensemble) || self.overrides_given_address(config));
         self.next_warning = differs.then(|| self.next_warning.unwrap_or(Time::ZERO));
     }
 
@@ -163,11 +173,27 @@ impl Members {
         if age != ListAge::Unedited {
             known.extend([own]);
         }
-        for newer in self.next.iter().chain(self.received.as_ref().map(|(_, members)| members)) {
+        for newer in self.newer_lists() {
             known.extend([&newer.seen_from(own)]);
         }
         // Until the members are stored, this list stands for them. All its addresses come from configurations.
         known.with_overridable(|_| true)
+    }
+
+    /// Returns the lists that are newer than the stored one, the newest last.
+    fn newer_lists(&self) -> impl Iterator<Item = &Ensemble> {
+        self.next.iter().chain(self.received.as_ref().map(|(_, members)| members)).map(Arc::as_ref)
+    }
+
+    /// Returns the servers whose newest address overrides the configured ones.
+    fn commanded(&self, stored: Option<&Configuration>) -> BTreeSet<ServerId> {
+        let lists: Vec<_> =
+            stored.map(|stored| &*stored.members).into_iter().chain(self.newer_lists()).collect();
+        let is_commanded = |server: &ServerId| {
+            let newest = lists.iter().rfind(|list| list.address(*server).is_some());
+            newest.is_some_and(|list| !list.is_overridable(*server))
+        };
+        self.known.members().map(|(server, _)| server).filter(is_commanded).collect()
     }
 
     /// Returns the age of the list with this hash, with which `server` runs.

@@ -14,6 +14,8 @@ pub(in crate::peer) struct Notes {
     pub(in crate::peer) guests: Vec<ServerId>,
     /// The members that have started with another list since the last membership change.
     pub(in crate::peer) edits: BTreeMap<ServerId, Edit>,
+    /// The addresses of the members that have none in the stored list. Releases before 0.1.4 ignore them.
+    pub(in crate::peer) addresses: BTreeMap<ServerId, String>,
 }
 
 /// The list that a server last started with, after an operator had edited it.
@@ -38,6 +40,9 @@ impl Notes {
             let hex = |word| u64::from_str_radix(word, 16).ok();
             match words[..] {
                 ["guest", server] => notes.guests.extend(id(server)),
+                ["address", server, ref address @ ..] => {
+                    notes.addresses.extend(id(server).map(|server| (server, address.join(" "))));
+                }
                 [kind @ ("edited" | "edited-again"), server, hash, since] => {
                     let version = version.filter(|version| hex(since) == Some(version.as_u64()));
                     let is_repeated = kind == "edited-again";
@@ -55,6 +60,7 @@ impl Notes {
 impl fmt::Display for Notes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.guests.iter().try_for_each(|server| writeln!(f, "guest {server}"))?;
+        self.addresses.iter().try_for_each(|(server, address)| writeln!(f, "address {server} {address}"))?;
         self.edits.iter().try_for_each(|(server, Edit { hash, is_repeated, version })| {
             let kind = if *is_repeated { "edited-again" } else { "edited" };
             writeln!(f, "{kind} {server} {hash:x} {:x}", version.as_u64())

@@ -1,6 +1,5 @@
 //! Passes the members on to the election, ZAB, the host, and servers that have missed a change.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,8 +7,7 @@ use crate::types::{ServerId, Time, Zxid};
 
 use super::super::core::Core;
 use super::super::{Message, Output};
-use super::Ensemble;
-use super::stored::addresses;
+use super::{Ensemble, Members};
 
 /// The time between two warnings that the configured list differs from the members.
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
@@ -36,25 +34,19 @@ impl Core {
             known.extend([&*members.known]);
             members.known = Arc::new(known);
         }
-        if members.known == before && members.notes.guests == guests_before {
-            return;
-        }
-        for guest in guests_before {
+        let has_changed = members.known != before || members.notes.guests != guests_before;
+        let unreached: Vec<_> =
+            guests_before.into_iter().filter(|guest| members.address_of(*guest).is_none()).collect();
+        members.update_addresses(&self.config);
+        for guest in unreached.into_iter().filter(|guest| members.address_of(*guest).is_some()) {
             // So far the guest was answered on its own connections. It must not count as synced before it was reached at
             // the address that the members have for it.
-            if members.known.address(guest).is_some() && before.address(guest).is_none() {
-                self.protocol.zab.reset_learner(guest, "the guest is becoming a member");
-            }
+            self.protocol.zab.reset_learner(guest, "the guest is becoming a member");
         }
-        self.protocol
-            .set_members(members.known.members().map(|(server, _)| server).collect(), &members.notes.guests);
-        // The links to removed servers are closed a little later, so that these servers can first be notified of their
-        // removal.
-        let mut all = members.addresses.clone();
-        let current = addresses(&members.known);
-        members.has_removed = all.keys().any(|server| !current.contains_key(server));
-        all.extend(current);
-        self.send_addresses(all);
+        if has_changed {
+            self.send_servers();
+        }
+        self.send_addresses();
     }
 
     /// Sends the member list to a server that has missed the last membership change.
@@ -90,16 +82,33 @@ impl Core {
         Some(Arc::clone(members.in_effect()))
     }
 
-    /// Lets the host close the links to servers that are no longer members.
-    pub(in crate::peer) fn forget_removed(&mut self) {
-        if std::mem::take(&mut self.members.has_removed) {
-            self.send_addresses(addresses(&self.members.known));
-        }
+    /// Reaches a replica at the address that it has reported.
+    #[cfg(feature = "tokio")]
+    pub(in crate::peer) fn reroute(&mut self, server: ServerId, address: String) {
+        self.members.report_address(server, address);
+        self.send_addresses();
     }
 
-    fn send_addresses(&mut self, addresses: BTreeMap<ServerId, String>) {
-        if self.members.addresses != addresses {
-            self.members.addresses.clone_from(&addresses);
+    /// Lets go of the servers that are no longer members. Their links are closed last, so that they can be notified.
+    pub(in crate::peer) fn forget_removed(&mut self) {
+        let Members { leaving, known, .. } = &mut self.members;
+        let is_removed = |server: &ServerId| known.member(*server).is_none();
+        if !leaving.keys().any(is_removed) {
+            self.members.forget_addresses(&self.config);
+            return self.send_addresses();
+        }
+        leaving.retain(|server, has_waited| !is_removed(server) || !std::mem::replace(has_waited, true));
+        self.send_servers();
+    }
+
+    fn send_servers(&mut self) {
+        let Members { known, notes, leaving, .. } = &self.members;
+        let others: Vec<_> = notes.guests.iter().chain(leaving.keys()).copied().collect();
+        self.protocol.set_members(known.members().map(|(server, _)| server).collect(), &others);
+    }
+
+    fn send_addresses(&mut self) {
+        if let Some(addresses) = self.members.poll_addresses(&self.config) {
             self.emit(Output::SetPeers(addresses));
         }
     }

@@ -47,6 +47,8 @@ pub(super) struct Cluster {
     cut: BTreeSet<(ServerId, ServerId)>,
     pub(super) clients: BTreeMap<ClientId, TestClient>,
     pub(super) events: Vec<(ServerId, PeerEvent)>,
+    /// The last [`Output::SetPeers`] of each server.
+    pub(super) heard_addresses: BTreeMap<ServerId, BTreeMap<ServerId, String>>,
     pub(super) record: Record,
     /// Servers whose storage reports at the next start that it may have lost data.
     pub(super) lost_disks: BTreeSet<ServerId>,
@@ -115,6 +117,7 @@ impl Cluster {
             cut: BTreeSet::new(),
             clients: BTreeMap::new(),
             events: Vec::new(),
+            heard_addresses: BTreeMap::new(),
             record: Record::default(),
             lost_disks: BTreeSet::new(),
             accepts_read_only: false,
@@ -493,7 +496,7 @@ impl Cluster {
                     let input = Box::new(Input::SnapshotSaved { zxid, offset });
                     self.schedule_after(DISK, ScheduledEvent::Input { server, incarnation, input });
                 }
-                Output::SetPeers(_) => {}
+                Output::SetPeers(addresses) => drop(self.heard_addresses.insert(server, addresses)),
                 Output::Connected(connected) => {
                     let client = self.clients.entry(connected.client).or_default();
                     client.connected = Some(connected);

@@ -1,3 +1,4 @@
+mod addresses;
 mod backlog;
 mod basics;
 mod bounds;

@@ -1,8 +1,7 @@
 //! The start of a replica, up to the point where it knows its ensemble and its id.
 
-use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use tokio::sync::watch;
 
@@ -10,7 +9,6 @@ use super::Replica;
 use super::autopilot::{Autopilot, Identity, Input, Output, Record, Settings, to_ensemble};
 use super::driver::Driver;
 use super::record_file::RecordFile;
-use super::rerouted::Rerouted;
 use super::running::Running;
 use crate::backup::{self, BackupError, FoundingOptions};
 use crate::node::EmbedError;
@@ -19,8 +17,7 @@ use crate::platform::Platform;
 use crate::server::{ServerBuilder, StartError};
 use crate::storage::fs::FileSystem;
 use crate::storage::{FileStorage, StorageError};
-use crate::transport::Transport;
-use crate::transport::links::{Links, Port};
+use crate::transport::links::Port;
 use crate::types::{ClusterId, SeededRng, ServerId, Time};
 
 /// A replica that is ready to start its server.
@@ -28,8 +25,6 @@ pub(in crate::server) struct Joined {
     pub(in crate::server) cluster: ClusterId,
     pub(in crate::server) server: ServerId,
     pub(in crate::server) initial: Ensemble,
-    pub(in crate::server) transport: Arc<dyn Transport>,
-    pub(in crate::server) links: Weak<Links>,
     pub(in crate::server) replica: Replica,
     pub(in crate::server) running: Running,
 }
@@ -38,7 +33,7 @@ pub(in crate::server) struct Joined {
 pub(in crate::server) async fn join(
     builder: &ServerBuilder,
     settings: Settings,
-    port: Arc<Port>,
+    port: &Port,
     files: Arc<dyn FileSystem>,
     platform: &dyn Platform,
 ) -> Result<Joined, StartError> {
@@ -50,7 +45,7 @@ pub(in crate::server) async fn join(
         // Others may count on this directory as soon as they have its report.
         file.write(&record)?;
     }
-    let mut driver = Driver::new(Autopilot::new(Time::ZERO, settings, record.clone(), rng), &port);
+    let mut driver = Driver::new(Autopilot::new(Time::ZERO, settings, record.clone(), rng), port);
     let identity = match until_start(&mut driver, &file, &mut record, builder, platform).await {
         Err(error) if record == first => return Err(file.remove().map_or_else(Into::into, |()| error)),
         identity => identity?,
@@ -62,15 +57,10 @@ pub(in crate::server) async fn join(
     }
 
     let Identity { cluster, server, initial, .. } = identity;
-    let initial = to_ensemble(&initial);
-    let address = |(server, _)| Some((server, initial.address(server)?.quorum.to_string()));
-    let peers: BTreeMap<_, _> = initial.members().filter_map(address).collect();
-    let links = Arc::new(Links::start(port, cluster, server, &peers));
-    let transport = Arc::new(Rerouted::new(Arc::clone(&links), peers));
     let (sender, departed) = watch::channel(None);
     let replica = Replica { shared: Arc::clone(&driver.shared), departed };
-    let running = Running::new(driver, Arc::downgrade(&transport), sender);
-    Ok(Joined { cluster, server, initial, transport, links: Arc::downgrade(&links), replica, running })
+    let running = Running::new(driver, sender);
+    Ok(Joined { cluster, server, initial: to_ensemble(&initial), replica, running })
 }
 
 /// Carries out the outputs of the autopilot until the server may start. Keeps `record` equal to the file.

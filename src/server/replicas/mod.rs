@@ -9,14 +9,12 @@
 //! | `running`, `requests` | those afterwards, which concern the server |
 //! | `settings` | checks the builder's settings |
 //! | `record_file` | the file `replica` |
-//! | `rerouted` | the transport, which reaches members at the addresses that they report |
 
 mod autopilot;
 mod driver;
 mod join;
 mod record_file;
 mod requests;
-mod rerouted;
 mod running;
 mod settings;
 

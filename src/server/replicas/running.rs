@@ -1,7 +1,6 @@
 //! Carries out the outputs of the autopilot while the server runs.
 
 use std::future::pending;
-use std::sync::Weak;
 
 use futures::FutureExt as _;
 use futures::future::{AbortHandle, abortable};
@@ -10,7 +9,6 @@ use tokio::sync::watch;
 use super::autopilot::{Input, Output, View, to_ensemble, to_list};
 use super::driver::Driver;
 use super::requests;
-use super::rerouted::Rerouted;
 use crate::client::{Client, ClientError};
 use crate::node::{Node, NodeConnector};
 use crate::peer::LearnerLag;
@@ -19,7 +17,6 @@ use crate::types::Zxid;
 
 pub(in crate::server) struct Running {
     driver: Driver,
-    transport: Weak<Rerouted>,
     departed: watch::Sender<Option<Result<(), ReplicaError>>>,
     /// The client of a leader, and its latest request.
     client: Option<(Client, AbortHandle)>,
@@ -28,10 +25,9 @@ pub(in crate::server) struct Running {
 impl Running {
     pub(super) const fn new(
         driver: Driver,
-        transport: Weak<Rerouted>,
         departed: watch::Sender<Option<Result<(), ReplicaError>>>,
     ) -> Self {
-        Self { driver, transport, departed, client: None }
+        Self { driver, departed, client: None }
     }
 
     /// Returns only if the server must stop.
@@ -42,11 +38,7 @@ impl Running {
             let Some(node) = connector.upgrade() else { return pending().await };
             let cluster = node.cluster();
             match output {
-                Output::Reroute(server, address) => {
-                    if let Some(transport) = self.transport.upgrade() {
-                        transport.reroute(server, address);
-                    }
-                }
+                Output::Reroute(server, address) => node.reroute(server, address),
                 Output::OfferMembers(list, version) => node.offer_members(version, to_ensemble(&list)),
                 Output::Observe => self.driver.spawn(observe(&node)),
                 Output::Read => self.request(

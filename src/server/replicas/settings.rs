@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::autopilot::{Settings, host_port};
+use super::autopilot::Settings;
 use crate::backup::{BackupError, FoundingOptions};
 use crate::consensus::Founders;
 use crate::server::{MAX_VOTERS, ReplicaError, ServerBuilder, StartError};
@@ -19,8 +19,8 @@ pub(in crate::server) fn settings_of(builder: &ServerBuilder) -> Result<Settings
         return Err(StartError::Settings("set `address` and `seeds`, or else `members`".to_owned()));
     };
     let address = address.trim();
-    let own = host_port(address).ok_or_else(|| malformed("address", address))?;
-    if own.host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) {
+    let own = HostPort::parse(address).ok_or_else(|| malformed("address", address))?;
+    if own.is_wildcard() {
         let problem =
             format!("the others cannot reach this replica at {address}; pass that to `listen` instead");
         return Err(StartError::Settings(problem));
@@ -28,7 +28,7 @@ pub(in crate::server) fn settings_of(builder: &ServerBuilder) -> Result<Settings
     // A list that was split at commas may end with an empty entry.
     let seeds: Vec<_> =
         seeds.iter().map(|seed| seed.trim().to_owned()).filter(|seed| !seed.is_empty()).collect();
-    if let Some(seed) = seeds.iter().find(|seed| host_port(seed).is_none()) {
+    if let Some(seed) = seeds.iter().find(|seed| HostPort::parse(seed).is_none()) {
         return Err(malformed("seed", seed));
     }
     match builder.min_epoch {

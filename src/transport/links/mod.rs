@@ -38,6 +38,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 use self::gone_peers::GonePeers;
@@ -65,6 +66,8 @@ pub(crate) use self::tls::Tls;
 pub(crate) struct Links {
     pub(super) shared: Arc<Shared>,
     port: Arc<Port>,
+    /// The last list of servers. It may have this server's own address, which has no link.
+    list: Mutex<BTreeMap<ServerId, String>>,
 }
 
 /// The status of the outgoing connection to one peer for one lane.
@@ -137,7 +140,7 @@ impl Links {
         });
         shared.peers.set(&shared, &port.runtime, peers);
         *port.listener.links.lock() = Arc::downgrade(&shared);
-        Self { shared, port }
+        Self { shared, port, list: Mutex::new(peers.clone()) }
     }
 
     /// Returns the status of the connections to the peers, sorted by peer and lane.
@@ -191,6 +194,11 @@ impl Transport for Links {
 
     fn set_peers(&self, peers: &BTreeMap<ServerId, String>) {
         self.shared.peers.set(&self.shared, &self.port.runtime, peers);
+        self.list.lock().clone_from(peers);
+    }
+
+    fn peers(&self) -> BTreeMap<ServerId, String> {
+        self.list.lock().clone()
     }
 
     async fn next_gone(&self) -> ServerId {

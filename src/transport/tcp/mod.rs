@@ -154,6 +154,10 @@ impl Transport for TcpTransport {
         self.links.set_peers(peers);
     }
 
+    fn peers(&self) -> BTreeMap<ServerId, String> {
+        self.links.peers()
+    }
+
     /// Returns a peer that was connected, has no open connection to this server any more, and refuses new ones.
     async fn next_gone(&self) -> ServerId {
         self.links.next_gone().await

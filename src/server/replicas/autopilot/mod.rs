@@ -40,7 +40,7 @@ pub(crate) use self::core::Settings;
 pub(crate) use self::io::Departure;
 pub(super) use self::io::{Input, Output, Stored, View};
 pub(super) use self::record::{Identity, Record};
-pub(super) use self::report::{List, Report, host_port, to_ensemble, to_list};
+pub(super) use self::report::{List, Report, to_ensemble, to_list};
 pub(super) use self::rules::Rules;
 pub(super) use self::search::{Failure, Target};
 

@@ -2,14 +2,12 @@
 //! that have a default.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv6Addr;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::codec;
 use crate::peer::{Ensemble, Member};
-use crate::types::address::AddressParts;
 use crate::types::{ClusterId, HostPort, ServerId, ServerLine, Zxid};
 
 /// A replica's account of itself.
@@ -153,7 +151,7 @@ impl Report {
 
     pub(crate) fn decode(frame: &[u8]) -> Option<Box<Self>> {
         let report: Box<Self> = serde_json::from_str(&codec::decode_frame::<String>(frame).ok()?).ok()?;
-        host_port(&report.replica.address).map(|_| report)
+        HostPort::parse(&report.replica.address).map(|_| report)
     }
 
     pub(super) fn membership_mut(&mut self) -> Option<&mut Membership> {
@@ -251,31 +249,16 @@ pub(super) fn votes(list: &List, server: ServerId) -> bool {
     list.get(&server).is_some_and(|entry| entry.votes)
 }
 
-/// Parses an address that can stand in a list of members.
-pub(crate) fn host_port(address: &str) -> Option<HostPort> {
-    let parts = AddressParts::of(address);
-    let host = parts.bare_host();
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-    let is_name = (1..=253).contains(&host.len()) && host.chars().all(is_plain);
-    let parsed = HostPort::new(host, parts.port_number()?);
-    ((is_name || host.parse::<Ipv6Addr>().is_ok()) && parsed.to_string() == address).then_some(parsed)
-}
-
 /// Converts a list. A member whose address is invalid, or is that of a member with a higher id, gets none.
 pub(crate) fn to_ensemble(list: &List) -> Ensemble {
     let mut taken = BTreeSet::new();
     list.iter().rev().fold(Ensemble::default(), |ensemble, (server, Entry { address, votes })| {
         let ensemble =
             ensemble.with_members([*server], if *votes { Member::VOTER } else { Member::OBSERVER });
-        let Some(quorum) = host_port(address).filter(|_| taken.insert(address)) else { return ensemble };
-        let line = ServerLine {
-            election_port: quorum.port,
-            quorum,
-            observer: !votes,
-            client: None,
-            more_addresses: false,
+        let Some(quorum) = HostPort::parse(address).filter(|_| taken.insert(address)) else {
+            return ensemble;
         };
-        ensemble.with_address(*server, line)
+        ensemble.with_address(*server, ServerLine { observer: !votes, ..ServerLine::at(quorum) })
     })
 }
 
@@ -294,7 +277,7 @@ mod tests {
     #[test]
     fn address_cannot_smuggle_other_text_into_the_list() {
         for address in ["app-0.app:7100", "10.0.0.1:1", "[::1]:7100"] {
-            assert_eq!(host_port(address).unwrap().to_string(), address);
+            assert_eq!(HostPort::parse(address).unwrap().to_string(), address);
         }
         for address in [
             "",
@@ -311,7 +294,7 @@ mod tests {
             "[a:b]:7100",
             "http://a:1",
         ] {
-            assert_eq!(host_port(address), None, "{address}");
+            assert_eq!(HostPort::parse(address), None, "{address}");
         }
     }
 }

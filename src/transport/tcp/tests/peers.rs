@@ -45,6 +45,7 @@ async fn added_server_is_connected_and_removed_server_returns_as_a_guest() {
     send_until_received(&two, &one, Lane::Bulk, 0).await;
 
     one.set_peers(&ports.list(&[ONE, TWO]));
+    assert_eq!(one.peers(), ports.list(&[ONE, TWO]));
     one.send(TWO, Lane::Bulk, frame(1));
     assert_eq!(next(&two).await, (ONE, 1));
     send_until_received(&two, &one, Lane::Bulk, 2).await;
