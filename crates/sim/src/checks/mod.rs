@@ -31,7 +31,7 @@ use std::task::Waker;
 use parking_lot::Mutex;
 use strum::VariantArray as _;
 
-use quorate::types::{ServerId, Time};
+use quorate::types::{Epoch, ServerId, Time};
 
 pub(crate) use cluster::{Cluster, CopyFacts, Ghost, Replacement, ServerEvent, ServerEventKind, ServerView};
 pub(crate) use coverage::Coverage;
@@ -215,6 +215,23 @@ impl Checker {
     pub(crate) fn end_history(&self) {
         self.coverage.sometimes(CoveragePoint::HistoryRestored);
         self.narrow(Scope::Restored);
+    }
+
+    /// Returns whether an operator has restored or recovered a server.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn is_restored(&self) -> bool {
+        self.state.lock().scope == Scope::Restored
+    }
+
+    /// Handles a server that starts on restored data. On a host, only that data shows what its operator has done.
+    pub(crate) fn notice_restore(&self, at: Time, server: ServerId) {
+        let is_news =
+            |view: &ServerView| view.is_unknown && !matches!(view.replacement, Some(Replacement::Copy(_)));
+        if self.with_cluster(|cluster| cluster.servers.get(&server).is_some_and(is_news)) {
+            self.end_history();
+            let facts = CopyFacts { made: at, source: None, min_epoch: Epoch::ZERO };
+            self.handle_event(at, server, &ServerEvent::Replaced(Replacement::Copy(facts)));
+        }
     }
 
     /// Begins or ceases to excuse a second history. All checks continue until there is one.

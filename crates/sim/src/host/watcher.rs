@@ -1,7 +1,7 @@
 //! Watches the servers inside hosts. It passes their steps to the [checks](super::checks) of their ensemble, and checks that the
 //! servers of one domain are one ensemble.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Once};
 
 use parking_lot::Mutex;
@@ -30,6 +30,8 @@ struct Domain {
     served: BTreeMap<Arc<str>, ClusterId>,
     /// Compares the states also after a restore, when the other checks of the history have ended.
     digests: BTreeMap<Zxid, u64>,
+    /// All ensembles that have served.
+    known: BTreeSet<ClusterId>,
     may_be_split: bool,
 }
 
@@ -67,13 +69,20 @@ impl Watcher {
     fn check(
         &self,
         name: &Arc<str>,
-        cluster: ClusterId,
+        checks: &EnsembleChecks,
         status: &Status,
     ) -> Result<(), (&'static str, String)> {
         let mut domains = self.domains.lock();
-        let Domain { served, digests, may_be_split } = domains.entry(domain(name).to_owned()).or_default();
+        let Domain { served, digests, known, may_be_split } =
+            domains.entry(domain(name).to_owned()).or_default();
         if *may_be_split {
             return Ok(());
+        }
+        let cluster = checks.cluster;
+        if known.insert(cluster) && checks.checker.is_restored() {
+            // It replaces the ensemble before, whose directories may still exist. If that one serves again, it is the second.
+            served.clear();
+            digests.clear();
         }
         if let Some((other, _)) = served.iter().find(|(_, other)| **other != cluster) {
             return Err(("OneEnsemble", format!("{name} serves in another ensemble than {other}")));
@@ -163,8 +172,7 @@ impl Monitor for ServerMonitor {
             format!("{name} is server {server}: {role:?}, serving {serving}, epoch {epoch}, applied {applied}, votes {members:?}")
         });
         if status.serving
-            && let Err((invariant, what)) =
-                world.inner().hosts.watcher.check(name, self.checks.cluster, status)
+            && let Err((invariant, what)) = world.inner().hosts.watcher.check(name, &self.checks, status)
         {
             world.inner().checker().fail(Failure::Violated { at: world.now(), invariant, what });
         }

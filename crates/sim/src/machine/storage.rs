@@ -116,6 +116,11 @@ impl Storage for SimStorage {
                 self.coverage.sometimes(point);
             }
         }
+        // A copy has a history, but no leader has recorded its disk.
+        let membership = &recovered.membership;
+        if recovered.tip() > Zxid::ZERO && membership.previous.is_some() && membership.disks.is_empty() {
+            self.checker.notice_restore(self.executor.now(), self.server);
+        }
         self.report(&ServerEvent::Recovered(&self.with_whole_log(&recovered).await?));
         self.reach.iter().for_each(|reach| reach.up(self.server, &self.disk));
         Ok(recovered)
