@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Builds the programs of an earlier release from the git history, and prints the folder that has them: `quorate`, and the examples
-# `with_lock` and `replicas` if the release has them. Each release is built once, unoptimised. All releases share their dependencies.
+# `with_lock` and `replicas` if the release has them. From 0.1.3 on, it also has today's tool `fixed_list`.
+# Each release is built once, unoptimised. All releases share their dependencies.
 #
 #   scripts/build-release.sh COMMIT
 set -euo pipefail
@@ -20,6 +21,11 @@ if [ ! -x "$programs/quorate" ]; then
     examples=()
     [ ! -f "$sources/examples/with_lock.rs" ] || examples+=(with_lock)
     [ ! -d "$sources/examples/replicas" ] || examples+=(replicas)
+    if [ -d "$sources/src/service" ]; then
+        cp tests/tools/src/bin/fixed_list.rs "$sources/examples"
+        printf '\n[[example]]\nname = "fixed_list"\npath = "fixed_list.rs"\n' >>"$sources/examples/Cargo.toml"
+        examples+=(fixed_list)
+    fi
     if ((${#examples[@]} > 0)); then
         "${build[@]}" -p quorate-examples "${examples[@]/#/--example=}" --features quorate-examples/tokio
         cp "${examples[@]/#/$home/build/debug/examples/}" "$programs"
