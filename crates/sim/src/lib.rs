@@ -24,6 +24,7 @@
 //! | `world` | an ensemble and its clients, the handles that a test uses, random clients, and contenders for locks |
 //! | `host` | processes that run a service's own tokio code, with its server inside |
 //! | `replicas` | random worlds in which an operator deploys replicas with seeds on hosts |
+//! | `operations` | random worlds in which an operator follows the manual, with each way to start a server |
 //! | `releases` | random worlds with a machine, in which an operator rolls out releases of its program |
 //! | `consensus` | random worlds of servers that run a bare `Consensus` |
 //! | `faults` | single faults, plans of random ones, permanent ones, and the mistakes of operators |
@@ -48,6 +49,8 @@ mod machine;
 pub mod model;
 #[cfg(feature = "tokio")]
 pub mod net;
+#[cfg(feature = "axum")]
+mod operations;
 mod releases;
 #[cfg(feature = "tokio")]
 mod replicas;

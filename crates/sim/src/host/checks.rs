@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use quorate::hooks::{AddressParts, StartingServer};
+use quorate::hooks::AddressParts;
 use quorate::peer::PeerConfig;
 use quorate::storage::Storage;
 use quorate::types::{ClusterId, ServerId, Time, Zxid};
@@ -44,6 +44,16 @@ struct State {
     last_runs: BTreeMap<ServerId, Arc<Run>>,
 }
 
+/// A server that is about to start, by the builder or as a bare `Node`.
+pub(crate) struct Starting<'a> {
+    pub(crate) config: &'a PeerConfig,
+    /// The addresses in its fixed list, or `None` if it has seeds.
+    pub(crate) list: Option<&'a BTreeMap<ServerId, String>>,
+    /// Its directory, or `None` with a storage of the host.
+    pub(crate) dir: Option<&'a Path>,
+    pub(crate) storage: &'a mut Arc<dyn Storage>,
+}
+
 /// A server from its start to its end.
 pub(super) struct Run {
     host: Actor,
@@ -58,12 +68,7 @@ impl AllChecks {
     }
 
     /// Returns the checks for a server that starts on `host`. Creates them for the first server of an ensemble.
-    pub(super) fn for_server(
-        &self,
-        world: &World,
-        host: &Arc<str>,
-        server: &StartingServer<'_>,
-    ) -> EnsembleChecks {
+    pub(super) fn for_server(&self, world: &World, host: &Arc<str>, server: &Starting<'_>) -> EnsembleChecks {
         let listed =
             server.list.into_iter().flat_map(BTreeMap::values).filter_map(|address| domain_at(address));
         let domains: BTreeSet<_> = listed.chain([domain(host)]).map(str::to_owned).collect();
@@ -129,7 +134,7 @@ impl EnsembleChecks {
         &self,
         world: &World,
         host: Actor,
-        start: &StartingServer<'_>,
+        start: &Starting<'_>,
         disk: Option<&SimDisk>,
     ) -> Arc<Run> {
         let dir = start.dir.zip(disk).map(|(dir, disk)| (dir.to_owned(), disk.edits()));

@@ -15,6 +15,7 @@ use quorate::storage::{FileStorageOptions, IfEmpty};
 use quorate::transport::tcp::TransportError;
 use quorate::types::{ClusterId, SeededRng, ServerId};
 
+use super::checks::Starting;
 use super::network::Interface;
 use super::watcher::HostWatcher;
 use crate::disk::SimDisk;
@@ -78,7 +79,7 @@ impl Platform for Machine {
     }
 
     fn observe(&self, server: StartingServer<'_>) -> Option<Arc<dyn Monitor>> {
-        let disk = server.dir.map(|dir| self.disks.get(dir));
-        self.watcher.observe(server, disk)
+        let StartingServer { config, list, dir, storage, .. } = server;
+        self.watcher.observe(Starting { config, list, dir, storage }, dir.map(|dir| self.disks.get(dir)))
     }
 }

@@ -28,6 +28,8 @@ use crate::disk::SimDisk;
 use crate::{Actor, Failure, SimClock, World, WorldCounters};
 
 pub(crate) use self::checks::EnsembleChecks;
+#[cfg(feature = "axum")]
+pub(crate) use self::checks::Starting;
 pub(crate) use self::conditions::{Addresses, Conditions};
 
 /// What the hosts of a world share.
@@ -251,6 +253,13 @@ impl Host {
     #[must_use]
     pub fn clock(&self) -> &SimClock {
         &self.clock
+    }
+
+    /// Returns the monitor that checks a bare `Node` on this host, and wraps its storage. The builder does that by itself.
+    #[cfg(feature = "axum")]
+    pub(crate) fn observe(&self, server: Starting<'_>) -> Option<Arc<dyn quorate::node::Monitor>> {
+        let disk = server.dir.map(|dir| self.disk(dir));
+        HostWatcher::new(&self.world, self.actor(), &self.name).observe(server, disk)
     }
 
     /// Takes the name and the files from the process, so that its destructors change nothing.

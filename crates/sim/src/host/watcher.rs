@@ -6,12 +6,11 @@ use std::sync::{Arc, Once};
 
 use parking_lot::Mutex;
 
-use quorate::hooks::StartingServer;
 use quorate::node::Monitor;
 use quorate::peer::{Halt, Input, Output, Status};
 use quorate::types::{ClusterId, Now, Zxid};
 
-use super::checks::{EnsembleChecks, Run};
+use super::checks::{EnsembleChecks, Run, Starting};
 use super::network::domain;
 use crate::checks::Probe;
 use crate::disk::SimDisk;
@@ -108,11 +107,7 @@ impl HostWatcher {
     }
 
     /// Returns the monitor for a server that starts now, and wraps its storage. `disk` has its directory.
-    pub(super) fn observe(
-        &self,
-        start: StartingServer<'_>,
-        disk: Option<SimDisk>,
-    ) -> Option<Arc<dyn Monitor>> {
+    pub(super) fn observe(&self, start: Starting<'_>, disk: Option<SimDisk>) -> Option<Arc<dyn Monitor>> {
         let (world, server) = (self.world.upgrade()?, start.config.server);
         let checks = world.inner().hosts.checks.for_server(&world, &self.name, &start);
         let run = checks.begin(&world, self.actor, &start, disk.as_ref());

@@ -128,6 +128,7 @@ const INVARIANTS = {
   NextMayGo: 'A replica may become ready only if it votes, or all voters run.',
   StaysReady: 'A replica that was ready must be ready while it serves.',
   Recovers: 'Healed replicas must become ready if a quorum of the voters has kept its disks.',
+  Operates: 'Each operation of the manual must work or be refused, and keep every acknowledged write.',
   VotesMove: 'The votes must go to replicas that run.',
   VotesComeHome: 'After a calm minute, the votes must be spread over the zones, and be with the oldest members.',
   OneCopyStays: 'Of a replica and its clone, exactly one must stop.',

@@ -24,6 +24,8 @@ enum Worlds {
     Stress,
     /// Deploy replicas with seeds; has no cases and no pages
     Replicas,
+    /// Start servers in any way, and carry out operations of the manual; has no cases and no pages
+    Operations,
     /// Roll out releases of a machine; has no cases and no pages
     Machines,
     /// Run bare `Consensus`; has no cases and no pages
@@ -110,7 +112,7 @@ impl Options {
             _ if self.stress.is_some() => Mode::Stress,
             Worlds::Stress => Mode::Stress,
             Worlds::Liveness => Mode::Liveness,
-            Worlds::Safety | Worlds::Replicas | Worlds::Machines | Worlds::Consensus => Mode::Safety,
+            _ => Mode::Safety,
         }
     }
 
@@ -119,6 +121,7 @@ impl Options {
         match self.worlds {
             Worlds::Safety | Worlds::Liveness | Worlds::Stress => None,
             Worlds::Replicas => Some(("replicas", Swarm::run_replicas)),
+            Worlds::Operations => Some(("operations", Swarm::run_operations)),
             Worlds::Machines => Some(("machines", Swarm::run_rollout)),
             Worlds::Consensus => Some(("consensus", Swarm::run_consensus)),
         }

@@ -1,0 +1,151 @@
+//! The operations that begin a new ensemble with old data.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate::backup::{self, BackupError, FoundingOptions, Survivor};
+use quorate::hooks::restore_from_bytes;
+use quorate::storage::{FileStorageOptions, IfEmpty};
+use quorate::types::ServerId;
+
+use super::operator::{Operator, Outcome};
+use super::site::Process;
+use super::way::{BACKUP, CLUSTER, Listing, Parts, SESSION_MAX, Settings, Way};
+
+/// How long replicas are watched that must not found an ensemble.
+const WATCHED: Duration = Duration::from_secs(10);
+
+/// A backup, and the acknowledged writes that it must have.
+struct Saved {
+    file: Vec<u8>,
+    writes: BTreeSet<u64>,
+}
+
+impl Operator<'_> {
+    /// Restores a backup on new hosts. With a fixed list, only one voter or one observer gets it.
+    pub(super) async fn restore_backup(&mut self, on_voter: bool) -> Outcome {
+        let saved = self.save(false).await?;
+        self.end_ensemble(&saved.writes).await;
+        self.settings.list = self.new_servers((3, u64::from(!on_voter)));
+        if self.settings.way.has_seeds() {
+            return self.found_from(&saved).await;
+        }
+        let number = self.draw(on_voter)?;
+        self.start_all();
+        self.site.wipe(number);
+        let disk = self.site.host(number).ok_or("it has no host")?.disk(&self.settings.dir);
+        restore_from_bytes(&saved.file, Arc::new(disk), &options(number), &FoundingOptions::default())
+            .map_err(|error| error.to_string())?;
+        self.site.start(number, &self.settings);
+        self.allow_faults();
+        Ok(())
+    }
+
+    /// Continues with the data of one server. The old directories stay beside the new ones.
+    pub(super) async fn recover(&mut self) -> Outcome {
+        if self.settings.way.has_seeds() {
+            let saved = self.save(true).await?;
+            self.end_ensemble(&saved.writes).await;
+            return self.found_from(&saved).await;
+        }
+        let (number, writes) = self.choose_source().await?;
+        let (old, host) = (self.settings.dir.clone(), self.site.host(number).ok_or("it has no host")?);
+        self.end_ensemble(&writes).await;
+        let recover = || -> Result<(), BackupError> {
+            let survivor = Survivor::open(Arc::new(host.disk(old)), &options(number))?;
+            survivor.recover(Arc::new(host.disk(&self.settings.dir)))
+        };
+        recover().map_err(|error| error.to_string())?;
+        self.start_all();
+        self.allow_faults();
+        Ok(())
+    }
+
+    pub(super) async fn rescue_without_founding(&mut self) -> Outcome {
+        let saved = self.save(true).await?;
+        self.end_ensemble(&saved.writes).await;
+        self.start_with_backup(&saved, false);
+        self.site.world.sleep(WATCHED).await;
+        for number in self.members() {
+            let refusal = self.site.with(number, |computer| computer.refusal.clone()).flatten();
+            if !refusal.as_ref().is_some_and(|refusal| refusal.contains("may_found")) {
+                return Err(format!("host {number} may not found, and its start ends with {refusal:?}"));
+            }
+        }
+        self.found_from(&saved).await
+    }
+
+    pub(super) async fn move_to_seeds(&mut self) -> Outcome {
+        // Replicas that are cut off from all old servers cannot know of them.
+        self.end_faults().await;
+        let (new, mut settings) = (self.new_servers((3, 0)), self.settings.clone());
+        let parts = if settings.way.parts == Parts::Http { Parts::Http } else { Parts::Usual };
+        let way = Way { list: Listing::Seeds, parts };
+        settings.list.extend(&new);
+        let settings = Settings { way, voters: 3, may_found: true, ..settings };
+        new.keys().for_each(|number| self.site.start(*number, &settings));
+        self.site.world.sleep(WATCHED).await;
+        for number in new.keys() {
+            if self.site.ask(*number, async |_| Ok(())).await.is_ok() {
+                return Err(format!("host {number} has founded an ensemble beside the fixed list"));
+            }
+        }
+        self.stop(new.keys().copied()).await;
+        let saved = self.save(false).await?;
+        self.end_ensemble(&saved.writes).await;
+        (self.settings.way, self.settings.list) = (way, new);
+        self.found_from(&saved).await
+    }
+
+    /// Ends the faults, and draws a member that has logged all acknowledged writes. Returns it with these writes.
+    async fn choose_source(&mut self) -> Outcome<(u64, BTreeSet<u64>)> {
+        self.end_faults().await;
+        let writes = self.site.lock().acknowledged.clone();
+        self.check().await?;
+        let votes = self.size().1 == 0 || self.rng.chance(1, 2);
+        Ok((self.draw(votes)?, writes))
+    }
+
+    /// Saves a backup of a running member, or rescues its directory.
+    async fn save(&mut self, is_rescue: bool) -> Outcome<Saved> {
+        let ((number, writes), dir) = (self.choose_source().await?, self.settings.dir.clone());
+        let save = async move |process: Process| match is_rescue {
+            true => Ok(backup::rescue(dir, BACKUP).await.map(drop)?),
+            false => Ok(process.node.backup().await?.save(BACKUP).await.map(drop)?),
+        };
+        // A server that takes a snapshot meanwhile may have to be asked again.
+        self.until(async || self.site.ask(number, save.clone()).await).await?;
+        let file = self.site.host(number).and_then(|host| host.disk(".").contents(BACKUP));
+        Ok(Saved { file: file.ok_or("the backup is missing")?, writes })
+    }
+
+    /// Stops all members for good, and waits until their locks have ended. Only `writes` need to be in the next ensemble.
+    async fn end_ensemble(&mut self, writes: &BTreeSet<u64>) {
+        self.stop(self.members()).await;
+        self.site.lock().acknowledged.clone_from(writes);
+        self.settings.dir.push('+');
+        self.site.world.sleep(SESSION_MAX).await;
+    }
+
+    fn start_with_backup(&mut self, saved: &Saved, may_found: bool) {
+        self.settings.voters = self.size().0 as usize;
+        let settings = Settings { may_found, founds_from_backup: true, ..self.settings.clone() };
+        for number in self.members() {
+            self.site.start(number, &settings);
+            self.site.host(number).inspect(|host| host.disk(".").put_file(BACKUP, &saved.file));
+        }
+    }
+
+    async fn found_from(&mut self, saved: &Saved) -> Outcome {
+        self.start_with_backup(saved, true);
+        self.check().await?;
+        self.deploy(|_| {});
+        Ok(())
+    }
+}
+
+fn options(number: u64) -> FileStorageOptions {
+    let usual = FileStorageOptions::new(CLUSTER, ServerId::new(number), IfEmpty::Refuse);
+    FileStorageOptions { preallocate: 512, reserve: 0, ..usual }
+}

@@ -1,0 +1,84 @@
+//! A machine that remembers numbers, and the releases of its program.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use quorate::ServerBuilder;
+use quorate::machine::{Context, Machine, Machines};
+
+pub(super) const NAME: &str = "tally";
+
+/// The first type of the state.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Tally(Vec<u64>);
+
+/// The second type. It has the same commands and answers.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct SortedTally {
+    numbers: BTreeSet<u64>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Release {
+    First,
+    /// It has both types, and converts the first to the second.
+    Converting,
+    /// It has dropped the first type.
+    Second,
+}
+
+impl Release {
+    pub(super) fn machines(self) -> Machines {
+        match self {
+            Self::First => Machines::new().with::<Tally>(NAME),
+            Self::Converting => Self::First.machines().with_upgrade::<Tally, SortedTally>(NAME),
+            Self::Second => Machines::new().with::<SortedTally>(NAME),
+        }
+    }
+
+    pub(super) fn add_to(builder: ServerBuilder, release: Self) -> ServerBuilder {
+        match release {
+            Self::First => builder.machine::<Tally>(NAME),
+            Self::Converting => builder.machine::<Tally>(NAME).machine_upgrade::<Tally, SortedTally>(NAME),
+            Self::Second => builder.machine::<SortedTally>(NAME),
+        }
+    }
+}
+
+impl Machine for Tally {
+    type Command = u64;
+    type Reply = ();
+    type Query = ();
+    type Answer = Vec<u64>;
+
+    fn apply(&mut self, number: u64, _: &Context) {
+        self.0.push(number);
+    }
+
+    fn query(&self, (): ()) -> Vec<u64> {
+        self.0.clone()
+    }
+}
+
+impl Machine for SortedTally {
+    const VERSION: u16 = 2;
+    type Command = u64;
+    type Reply = ();
+    type Query = ();
+    type Answer = Vec<u64>;
+
+    fn apply(&mut self, number: u64, _: &Context) {
+        self.numbers.insert(number);
+    }
+
+    fn query(&self, (): ()) -> Vec<u64> {
+        self.numbers.iter().copied().collect()
+    }
+}
+
+impl From<Tally> for SortedTally {
+    fn from(Tally(numbers): Tally) -> Self {
+        Self { numbers: numbers.into_iter().collect() }
+    }
+}
