@@ -2,7 +2,9 @@
 # Breaks one rule of the core at a time, in a copy of the sources, and checks whether the simulation finds it.
 #
 #   scripts/mutants.sh --list         lists the mutants and the rule that each breaks
-#   scripts/mutants.sh --stale        lists the patches that no longer apply; builds nothing
+#   scripts/mutants.sh --stale        lists the patches whose context has changed; builds nothing
+#   scripts/mutants.sh --refresh      gives stale patches their new context, if their changed lines still exist
+#   scripts/mutants.sh --compile      lists the patches that do not compile; runs no world
 #   scripts/mutants.sh                runs all of them
 #   scripts/mutants.sh NAME…          runs only these
 #
@@ -38,20 +40,57 @@ minutes=${QUORATE_MUTANT_MINUTES:-1.5}
 baseline=${QUORATE_BASELINE_SEEDS:-100}
 
 names() { for file in "$patches"/*.patch; do basename "$file" .patch; done; }
+names_with_unfound() { (cd "$patches" && find . -name '*.patch' | sed 's/^..//; s/.patch$//' | sort); }
+files_of() { sed -n 's/^+++ b\///p' "$patches/$1.patch"; }
+
+# apply NAME [FLAG…]: applies a patch without fuzz. With fuzz, a patch can land where it no longer breaks its rule.
+apply() { patch --silent --force --fuzz=0 --no-backup-if-mismatch --reject-file=- -p1 "${@:2}" <"$patches/$1.patch"; }
+applies() { apply "$@" --dry-run >/dev/null 2>&1; }
+
+# refresh NAME: applies a patch with fuzz to copies of its files, and replaces its diff by the result.
+refresh() {
+    local copy=$work/refresh file
+    rm -rf "$copy"
+    for file in $(files_of "$1"); do
+        mkdir -p "$copy/$(dirname "$file")"
+        cp "$file" "$copy/$file" || return 1
+    done
+    apply "$1" --fuzz=2 -d "$copy" >/dev/null 2>&1 || return 1
+    {
+        sed '/^--- /,$d' "$patches/$1.patch"
+        for file in $(files_of "$1"); do diff -u --label "a/$file" --label "b/$file" "$file" "$copy/$file" || true; done
+    } >"$copy/new.patch"
+    mv "$copy/new.patch" "$patches/$1.patch"
+}
 
 if [[ ${1:-} == --list ]]; then
     for name in $(names); do printf '%-32s %s\n' "$name" "$(head -n 1 "$patches/$name.patch")"; done
     exit 0
 fi
-if [[ ${1:-} == --stale ]]; then
+if [[ ${1:-} == --stale || ${1:-} == --refresh ]]; then
     status=0
-    while read -r file; do
-        patch --dry-run --silent --force -p1 <"$patches/$file" >/dev/null 2>&1 || { echo "${file%.patch}"; status=1; }
-    done < <(cd "$patches" && find . -name '*.patch' | cut -c 3- | sort)
+    for name in $(names_with_unfound); do
+        if applies "$name"; then
+            continue
+        elif [[ $1 == --stale ]]; then
+            echo "$name: stale; run scripts/mutants.sh --refresh"
+            status=1
+        elif refresh "$name"; then
+            echo "$name: refreshed; read whether it still breaks its rule"
+        else
+            echo "$name: its lines have changed; edit the patch"
+            status=1
+        fi
+    done
     exit "$status"
 fi
-(($# > 0)) || mapfile -t all < <(names)
-(($# > 0)) && all=("$@")
+if [[ ${1:-} == --compile ]]; then
+    mapfile -t all < <(names_with_unfound)
+elif (($# == 0)); then
+    mapfile -t all < <(names)
+else
+    all=("$@")
+fi
 for name in "${all[@]}"; do
     [[ -f $patches/$name.patch ]] || { echo "there is no mutant $name; --list shows all names" >&2; exit 2; }
 done
@@ -168,13 +207,51 @@ unbroken() {
     done
 }
 
+check() { (cd "$tree" && cargo check --quiet --locked -p quorate-tools --bin soak 2>"$work/build.log"); }
+
+# compile NAME…: adds the patches that do not compile to `stale`. One check covers all patches that apply together. If it fails,
+# each half of them is checked.
+compile() {
+    local name together=() later=() touched=() status=0
+    for name in "$@"; do
+        if applies "$name" -d "$tree"; then
+            apply "$name" -d "$tree"
+            together+=("$name")
+            mapfile -t -O "${#touched[@]}" touched < <(files_of "$name")
+        elif ((${#together[@]} > 0)); then
+            later+=("$name")
+        else
+            echo "$name: stale; run scripts/mutants.sh --refresh"
+            stale+=("$name")
+        fi
+    done
+    ((${#together[@]} > 0)) || return 0
+    check || status=$?
+    restore "${touched[@]}"
+    if ((status != 0 && ${#together[@]} == 1)); then
+        echo "${together[0]}: does not compile: $(grep -m 1 '^error' "$work/build.log")"
+        stale+=("${together[0]}")
+    elif ((status != 0)); then
+        compile "${together[@]:0:${#together[@]}/2}"
+        compile "${together[@]:${#together[@]}/2}"
+    fi
+    compile "${later[@]}"
+}
+
 restore
+missed=0 stale=()
+if [[ ${1:-} == --compile ]]; then
+    check || { cat "$work/build.log" >&2; exit 1; }
+    compile "${all[@]}"
+    rm "$work/unfinished"
+    echo "${#all[@]} mutants, ${#stale[@]} stale"
+    exit $((${#stale[@]} > 0))
+fi
 ((baseline == 0)) || unbroken
 
-missed=0 stale=()
 for name in "${all[@]}"; do
-    mapfile -t touched < <(sed -n 's/^+++ b\///p' "$patches/$name.patch")
-    if ! patch -s --force -p1 --no-backup-if-mismatch -d "$tree" <"$patches/$name.patch" >"$work/patch.log" 2>&1; then
+    mapfile -t touched < <(files_of "$name")
+    if ! apply "$name" -d "$tree" >"$work/patch.log" 2>&1; then
         row "$name" - - "STALE, does not apply: $(head -n 1 "$work/patch.log")"
         stale+=("$name")
     else
@@ -198,7 +275,6 @@ for name in "${all[@]}"; do
             fi
         fi
     fi
-    (cd "$tree" && rm -f "${touched[@]/%/.rej}" "${touched[@]/%/.orig}")
     restore "${touched[@]}"
 done
 # Once more, in case anything of a mutant is left.
