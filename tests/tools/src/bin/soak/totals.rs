@@ -155,7 +155,8 @@ impl Totals {
         }));
         lines.push("exemptions, by the worlds that they excused, with the first seeds:".to_owned());
         lines.extend(self.excused.iter().map(|(point, seeds)| {
-            format!("  {:>10}  {point} {:?}", seeds.len(), seeds.get(..3).unwrap_or(seeds))
+            let share = 100.0 * seeds.len() as f64 / self.seeds.max(1) as f64;
+            format!("  {:>10} {share:>5.1} %  {point} {:?}", seeds.len(), seeds.get(..3).unwrap_or(seeds))
         }));
         lines.push(format!("failed: {} {:?}", self.failed.len(), self.failed));
         lines.join("\n")
