@@ -88,6 +88,10 @@ pub(crate) struct ServerView {
     pub(crate) compared: Zxid,
     /// Whether the server's disk may have lost durable data since the server was last synced.
     pub(crate) damaged: bool,
+    /// Whether the server's storage has reported that it may have lost data, and the server was not synced since.
+    pub(crate) is_suspect: bool,
+    /// For each ensemble: the most that the disk had of it when it was damaged, unless that ensemble has synced the server since.
+    before_damage: BTreeMap<EnsembleId, Extent>,
     unmounted: Option<Box<Unmounted>>,
     /// The values of `durable` and `pending` when the last image was saved.
     image: Option<Box<(History, Option<WriteBatch>)>>,
@@ -97,10 +101,34 @@ pub(crate) struct ServerView {
     pub(crate) is_unknown: bool,
 }
 
+/// How far a disk has come: its current epoch, its last entry, and its last promise.
+type Extent = (Epoch, Zxid, Epoch);
+
 impl ServerView {
+    /// Returns whether the disk lacks an entry or a promise that it once had as a part of `ensemble`.
+    pub(crate) fn has_lost_data_of(&self, ensemble: EnsembleId) -> bool {
+        let now = (self.durable.membership.ensemble == Some(ensemble)).then(|| self.extent());
+        self.before_damage.get(&ensemble).copied() > now
+    }
+
+    fn extent(&self) -> Extent {
+        (self.durable.current, self.durable.tip(), self.durable.accepted)
+    }
+
+    /// Records that the disk may have lost data.
+    fn damage(&mut self) {
+        self.damaged = true;
+        if let Some(ensemble) = self.durable.membership.ensemble {
+            let extent = self.extent();
+            let most = self.before_damage.entry(ensemble).or_insert(extent);
+            *most = extent.max(*most);
+        }
+    }
+
     /// Records that a leader has restored whatever the server had lost.
     fn synced(&mut self) {
-        self.damaged = false;
+        (self.damaged, self.is_suspect) = (false, false);
+        self.before_damage.retain(|ensemble, _| Some(*ensemble) != self.durable.membership.ensemble);
         if let Some(unmounted) = &mut self.unmounted {
             unmounted.is_outdated = true;
         }
@@ -140,6 +168,9 @@ impl Cluster {
         let is_new_leader =
             matches!(event, ServerEvent::Status(status) if self.establishes_leader(server, status));
         let view = self.servers.entry(server).or_default();
+        if let ServerEvent::Recovered(recovered) = event {
+            view.is_suspect = recovered.disk_state != DiskState::Intact;
+        }
         match event {
             ServerEvent::Recovered(recovered) if view.is_unknown => {
                 // Nothing is known about the entries before the snapshot.
@@ -212,15 +243,17 @@ impl Cluster {
             } => self.largest_led_epoch = self.largest_led_epoch.max(*epoch),
             ServerEvent::Sends { .. } | ServerEvent::Shown(_) | ServerEvent::Flipped => {}
             ServerEvent::Down => (view.status, view.exits) = (None, view.exits + 1),
-            ServerEvent::Damaged => view.damaged = true,
+            ServerEvent::Damaged => view.damage(),
             ServerEvent::Unmounted => {
                 let (durable, pending) = (view.durable.clone(), view.pending.take());
                 view.unmounted =
                     Some(Box::new(Unmounted { durable, pending, damaged: view.damaged, is_outdated: false }));
-                view.damaged = true;
+                view.damage();
             }
             ServerEvent::Mounted => {
                 if let Some(unmounted) = view.unmounted.take() {
+                    // The disk that stood in for it is discarded.
+                    view.damage();
                     let Unmounted { durable, pending, damaged, is_outdated } = *unmounted;
                     (view.durable, view.pending, view.damaged) = (durable, pending, damaged);
                     view.requested = view.durable.clone();
@@ -424,6 +457,26 @@ mod tests {
             cluster.update(server, &ServerEvent::Down);
             cluster.update(server, &ServerEvent::Recovered(&Recovered { disk_state, ..empty }));
             assert_eq!(cluster.servers[&server].damaged, damaged);
+        }
+    }
+
+    #[test]
+    fn mount_loses_what_the_other_disk_had() {
+        let (mut cluster, server, ensemble) = (Cluster::default(), ServerId::new(1), EnsembleId::new(7));
+        let membership = Membership { ensemble: Some(ensemble), ..Membership::default() };
+        let sync = |cluster: &mut Cluster, epoch| {
+            let ops = vec![LogOp::Membership(membership.clone()), LogOp::CurrentEpoch(Epoch::new(epoch))];
+            cluster.update(server, &ServerEvent::Writing(&WriteBatch { ops }));
+            cluster.update(server, &ServerEvent::Written);
+        };
+        sync(&mut cluster, 1);
+        for is_synced_meanwhile in [false, true] {
+            cluster.update(server, &ServerEvent::Unmounted);
+            if is_synced_meanwhile {
+                sync(&mut cluster, 2);
+            }
+            cluster.update(server, &ServerEvent::Mounted);
+            assert_eq!(cluster.servers[&server].has_lost_data_of(ensemble), is_synced_meanwhile);
         }
     }
 

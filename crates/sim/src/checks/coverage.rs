@@ -95,7 +95,7 @@ points! {
     RestoreRepeatsEpoch = "a second restore without a minimum epoch repeats an epoch",
     HolderOutlastsRestore = "a holder from before a restore meets a new one",
     HolderOutlastsSession = "a holder meets its successor just after a clock was wrong",
-    ProgressNotDemanded = "operators may have lost acknowledged writes, so no progress is demanded",
+    ProgressNotDemanded = "no quorum is left after operators have replaced data, so no progress is demanded",
     ReadDirect = "a client answers a read on its own thread",
     ConditionHolds = "a put or a write with a condition is executed",
     ConditionFails = "a write is refused because of its condition",
@@ -109,9 +109,13 @@ points! {
     ShardOwned = "a client begins the work for a shard",
     ShardMoves = "a client is asked to hand a shard over",
     ShardsSettle = "the shards follow members that come and go",
-    QuorumOfDisksLost = "a quorum of the replicas that vote loses its disks, so no progress is demanded",
+    QuorumOfDisksLost = "a quorum of the voters has lost its data, so no progress is demanded",
     CopyRunsBesideOriginal = "two servers on hosts run with one id, so only their clients are checked",
     StopsServing = "a server stops serving its clients",
+    HalfOfDisksLost = "exactly half of the voters have lost their data, so no progress is demanded",
+    CopiesDiffer = "servers were restored from different backups, and none has a quorum, so no progress is demanded",
+    QuorumSplitByHistories = "no quorum runs because servers have met another history, so no progress is demanded",
+    MemberHasOtherData = "a member has another ensemble's data or another history, so only the others must serve",
 }
 
 impl CoveragePoint {
@@ -124,8 +128,10 @@ impl CoveragePoint {
                 | Self::EphemeralsEndInParts
                 | Self::HolderOutlastsRestore
                 | Self::HolderOutlastsSession
-                // Only worlds of replicas reach these.
-                | Self::QuorumOfDisksLost
+                | Self::HalfOfDisksLost
+                | Self::CopiesDiffer
+                | Self::QuorumSplitByHistories
+                // Only worlds of replicas reach this.
                 | Self::CopyRunsBesideOriginal
         )
     }
@@ -143,6 +149,10 @@ impl CoveragePoint {
                 | Self::HolderOutlastsSession
                 | Self::ProgressNotDemanded
                 | Self::QuorumOfDisksLost
+                | Self::HalfOfDisksLost
+                | Self::CopiesDiffer
+                | Self::QuorumSplitByHistories
+                | Self::MemberHasOtherData
                 | Self::CopyRunsBesideOriginal
         )
     }

@@ -146,12 +146,11 @@ impl World {
     /// leader in both directions. This is needed because a leader outside the core may still have broken links: it can have a
     /// quorum without reaching every server of the core.
     fn is_synced(&self, servers: &[ServerId]) -> bool {
-        let Some(leader) = self.current_leader().map(|leader| leader.id()) else { return false };
+        let Some((leader, last)) = self.leader_and_last_commit(servers) else { return false };
         let reachable = |server: ServerId| {
             self.network().is_connected(server, leader) && self.network().is_connected(leader, server)
         };
         self.inner().checker().with_cluster(|cluster| {
-            let last = cluster.ghost.last();
             servers.iter().filter(|server| reachable(**server)).all(|server| {
                 cluster
                     .servers
@@ -159,6 +158,20 @@ impl World {
                     .and_then(|view| view.status.as_ref())
                     .is_some_and(|status| status.serving && status.applied == last)
             })
+        })
+    }
+
+    /// Returns the leader of `servers`, and the last committed transaction. Once there are two histories, several servers may
+    /// lead, and only a leader knows what it has committed.
+    fn leader_and_last_commit(&self, servers: &[ServerId]) -> Option<(ServerId, Zxid)> {
+        let checker = self.inner().checker();
+        if checker.has_one_history() {
+            return Some((self.current_leader()?.id(), checker.with_cluster(|cluster| cluster.ghost.last())));
+        }
+        checker.with_cluster(|cluster| {
+            let status = |server: &ServerId| cluster.servers.get(server)?.status.as_ref();
+            let leader = servers.iter().find_map(|server| status(server)?.leader)?;
+            Some((leader, status(&leader)?.committed))
         })
     }
 

@@ -12,6 +12,7 @@ mod leases;
 mod ledger;
 mod linear;
 mod liveness;
+mod losses;
 mod oracle;
 mod ownership;
 mod probe;

@@ -159,7 +159,7 @@ impl Plan {
         Self { kinds, links, faults, victims }
     }
 
-    /// Returns whether more data may be lost than a quorum tolerates. If so, the ensemble need not make progress.
+    /// Returns whether more data may be lost than a quorum tolerates. Only the run shows whether that happens.
     pub(crate) fn exceeds_fault_tolerance(&self) -> bool {
         self.faults.iter().any(|(_, fault)| fault.may_lose_history())
     }

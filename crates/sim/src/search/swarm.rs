@@ -8,8 +8,8 @@ use quorate::types::{SeededRng, ServerId, Time};
 use crate::faults::{contention, maintenance};
 use crate::machine::disk::DiskLoss;
 use crate::{
-    Case, CoreShape, CoveragePoint, Failure, FaultKind, FinalFaults, JoinHandle, KeptEvents, Latency, Mode,
-    Plan, RegisterCounters, StorageConfig, Stress, Topology, TraceEvent, Workload, World, WorldConfig,
+    Case, CoreShape, Failure, FaultKind, FinalFaults, JoinHandle, KeptEvents, Latency, Mode, Plan,
+    RegisterCounters, StorageConfig, Stress, Topology, TraceEvent, Workload, World, WorldConfig,
     WorldCounters,
 };
 
@@ -228,7 +228,8 @@ impl Swarm {
 
 impl Case {
     /// Runs the case: injects its faults while the clients work, and then runs the checks of its mode. If the plan
-    /// may lose more data than a quorum tolerates, demands no progress, but that every acknowledged write survives on a disk.
+    /// may lose more data than a quorum tolerates, every acknowledged write must survive on a disk. Progress is then demanded unless
+    /// the run has really left no quorum.
     #[must_use]
     pub fn run(&self, keep: KeptEvents) -> SwarmReport {
         self.run_watched(keep, |_| {})
@@ -274,7 +275,7 @@ impl Case {
         world.schedule(&self.plan);
         let working = self.workload.start(world, self.clients, self.work_until);
         match self.mode {
-            _ if self.plan.exceeds_fault_tolerance() => world.run(self.check_disks_keep_writes(world)),
+            _ if self.plan.exceeds_fault_tolerance() => world.run(self.check_after_losses(world)),
             Mode::Safety => world.run(self.check_safety(world)),
             Mode::Liveness => world.run(self.check_liveness(world, working)),
             Mode::Stress => {
@@ -302,28 +303,37 @@ impl Case {
         }
         world.heal(&self.final_faults.core);
         world.demand_progress(&self.final_faults.core, self.recovery_limit).await?;
-        world.check_queue(&self.final_faults.core).await;
+        self.check_serving(world, &self.final_faults.core).await
+    }
+
+    /// Checks the recipes of an ensemble whose `core` has made progress, and that it still does so after an idle time.
+    async fn check_serving(&self, world: &World, core: &[ServerId]) -> Result<(), Failure> {
+        world.check_queue(core).await;
         let members = contention::members_of_shards(&self.plan);
         if !members.is_empty() {
-            world.check_shards(&members, &self.final_faults.core, self.recovery_limit).await;
+            world.check_shards(&members, core, self.recovery_limit).await;
         }
         if self.idle.is_zero() {
             return Ok(());
         }
         world.sleep(self.idle).await;
-        world.demand_progress(&self.final_faults.core, self.recovery_limit).await
+        world.demand_progress(core, self.recovery_limit).await
     }
 
     /// Checks that every acknowledged write survives on at least one disk, even though operators empty or
-    /// replace data directories.
-    async fn check_disks_keep_writes(&self, world: &World) -> Result<(), Failure> {
-        world.inner().coverage.sometimes(CoveragePoint::ProgressNotDemanded);
+    /// replace data directories. Then checks that each ensemble with a quorum makes progress.
+    async fn check_after_losses(&self, world: &World) -> Result<(), Failure> {
         let end = self.until + EXTRA_WORK_TIME / 2;
         write_at_each_server(world, end).await;
         world.sleep_until(self.until).await;
         world.heal(&self.final_faults.core);
         world.sleep_until(end).await;
-        world.check_writes_served_or_kept().await
+        world.check_writes_served_or_kept().await?;
+        match world.demand_progress_unless_lost(&self.final_faults.core, self.recovery_limit).await? {
+            // The checks of recipes assume one history.
+            Some(core) if world.inner().checker().has_one_history() => self.check_serving(world, &core).await,
+            _ => Ok(()),
+        }
     }
 
     /// Checks the liveness of a core that is healed after the fault phase, while everything else is permanently broken.
