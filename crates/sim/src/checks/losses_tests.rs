@@ -9,13 +9,13 @@ const fn server(number: u64) -> ServerId {
 }
 
 /// Runs a case whose faults begin at the given milliseconds. All servers are healed after 4 s.
-fn run(voters: u64, faults: &[(u64, Fault)]) -> SwarmReport {
+fn run((voters, observers): (u64, u64), faults: &[(u64, Fault)]) -> SwarmReport {
     let faults = faults.iter().map(|(at, fault)| (Time::from_millis(*at), *fault)).collect();
     let case = Case {
-        config: WorldConfig { voters, ..WorldConfig::default() },
+        config: WorldConfig { voters, observers, ..WorldConfig::default() },
         plan: Plan { faults, ..Plan::default() },
         until: Time::from_millis(4_000),
-        final_faults: FinalFaults::healed((1..=voters).map(server).collect()),
+        final_faults: FinalFaults::healed((1..=voters + observers).map(server).collect()),
         ..Case::quiet(1)
     };
     case.run(KeptEvents::Nothing)
@@ -23,7 +23,7 @@ fn run(voters: u64, faults: &[(u64, Fault)]) -> SwarmReport {
 
 /// Returns the exemptions from progress that a passing case has needed.
 fn excuses(voters: u64, faults: &[(u64, Fault)]) -> Vec<CoveragePoint> {
-    let report = run(voters, faults);
+    let report = run((voters, 0), faults);
     assert_eq!(report.failure, None);
     let reached = report.counters.coverage.iter().filter(|(_, hits)| *hits > 0).map(|(point, _)| *point);
     let is_about_safety =
@@ -47,7 +47,7 @@ fn loss_that_leaves_a_quorum_excuses_nothing() {
 #[test]
 fn quorum_that_makes_no_progress_after_a_harmless_loss_is_reported() {
     let paused = (1..=3).map(|number| (8_000, Fault::Pause(server(number))));
-    let report = run(3, &formatted(2_000, &[1]).into_iter().chain(paused).collect::<Vec<_>>());
+    let report = run((3, 0), &formatted(2_000, &[1]).into_iter().chain(paused).collect::<Vec<_>>());
     assert!(matches!(report.failure, Some(Failure::TooSlow { .. })), "{:?}", report.failure);
 }
 
@@ -68,4 +68,12 @@ fn restored_ensemble_must_serve_unless_its_backups_differ() {
     assert_eq!(restored_from([1, 1, 1]), []);
     assert_eq!(restored_from([1, 1, 3]), [CoveragePoint::MemberHasOtherData]);
     assert_eq!(restored_from([1, 2, 3]), [CoveragePoint::ProgressNotDemanded, CoveragePoint::CopiesDiffer]);
+}
+
+#[test]
+fn data_that_only_an_observer_has_is_recovered() {
+    let faults = [(2_000, Fault::WipeDisk(server(1))), (2_000, Fault::Recover(server(2), 0))];
+    let report = run((1, 1), &faults);
+    assert_eq!(report.failure, None);
+    assert!(report.counters.coverage.contains(&(CoveragePoint::RestoredEnsembleWrites, 1)));
 }
