@@ -57,10 +57,14 @@ impl SimStorage {
         self.trace.note(self.executor.now(), Actor::Server(self.server), kind, numbers, detail);
     }
 
-    /// Returns `recovered` with all log entries after the snapshot, for the checker.
+    /// Returns `recovered` with all log entries after the snapshot, for the checker. If the checker does not know this data, it
+    /// also gets the entries before, which the server may send to others.
     async fn with_whole_log(&self, recovered: &Recovered) -> Result<Recovered, StorageError> {
         let mut whole = recovered.clone();
-        let from = recovered.snapshot.unwrap_or_default();
+        let is_unknown = self
+            .checker
+            .with_cluster(|all| all.servers.get(&self.server).is_some_and(|view| view.is_unknown));
+        let from = if is_unknown { recovered.log_start } else { recovered.snapshot.unwrap_or_default() };
         if recovered.prev_log_zxid() > from {
             whole.epoch_ends.clear();
             whole.log = self.inner.read_log(from, usize::MAX).await?;

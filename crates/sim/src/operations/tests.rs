@@ -25,7 +25,8 @@ fn assert_column(list: Listing, parts: Parts) {
     for &operation in Operation::VARIANTS.iter().filter(|operation| operation.is_offered_by(way)) {
         let (servers, operations) = (servers_for(operation), vec![operation]);
         let story = Story { way, servers, has_machine: false, operations, has_faults: false };
-        for seed in chosen_seeds([1]) {
+        // Whether the answer or the refusal arrives first depends on the seed.
+        for seed in chosen_seeds(1..=if operation == Operation::RemoveOwnServer { 4 } else { 1 }) {
             let failure = story.run(seed, KeptEvents::Nothing).failure;
             failures.extend(failure.map(|failure| format!("{operation:?}, seed {seed}: {failure}")));
         }
