@@ -2,7 +2,7 @@ use std::future::pending;
 use std::pin::pin;
 use std::time::Duration;
 
-use futures::future::{Either, select};
+use futures::future::{BoxFuture, Either, select};
 
 use crate::client::{Client, SessionState};
 
@@ -56,35 +56,44 @@ where
 {
     loop {
         let client = open().await?;
-        let result = match select(pin!(work(client.clone())), pin!(expiry(&client))).await {
+        let result = match select(pin!(work(client.clone())), expiry(&client)).await {
             Either::Left((result, _)) => Some(result),
             Either::Right(_) => None,
         };
         if let Some(result) =
             result.filter(|result| result.is_ok() || client.state() != SessionState::Expired)
         {
-            let gives_up = async {
-                match patience {
-                    Some(patience) => disconnected_for(&client, patience).await,
-                    None => pending().await,
-                }
-            };
-            // The call fails only if the session has ended already.
-            select(pin!(client.close()), pin!(gives_up)).await;
+            close(&client, patience).await;
             return Ok(result);
         }
         tracing::warn!(session = ?client.session_id(), "the session has expired; its work starts again in a new one");
     }
 }
 
+/// Closes the session, unless the client stays disconnected for `patience`.
+fn close(client: &Client, patience: Option<Duration>) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        let gives_up = async {
+            match patience {
+                Some(patience) => disconnected_for(client, patience).await,
+                None => pending().await,
+            }
+        };
+        // The call fails only if the session has ended already.
+        select(pin!(client.close()), pin!(gives_up)).await;
+    })
+}
+
 /// Waits until the session has expired. Never completes if it is closed instead.
-async fn expiry(client: &Client) {
-    let mut states = client.states();
-    while client.state() != SessionState::Expired {
-        if states.next().await.is_none() && client.state() != SessionState::Expired {
-            pending::<()>().await;
+fn expiry(client: &Client) -> BoxFuture<'_, ()> {
+    Box::pin(async {
+        let mut states = client.states();
+        while client.state() != SessionState::Expired {
+            if states.next().await.is_none() && client.state() != SessionState::Expired {
+                pending::<()>().await;
+            }
         }
-    }
+    })
 }
 
 /// Waits until the client has not been connected for `duration` at a stretch.

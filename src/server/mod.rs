@@ -15,6 +15,7 @@ use std::future::ready;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 
 use self::replicas::{Departure, Replica};
@@ -121,11 +122,17 @@ impl Server {
     /// [`replace_after`](ServerBuilder::replace_after). The handover takes at most five seconds, also without a quorum. The
     /// server then waits for its disk, and for a machine that is being cloned or encoded.
     pub async fn stop(self) {
-        if let Some(replica) = &self.replica {
-            // This fails only if the server has stopped already.
-            let _stopped = self.unless_stopped(replica.depart(Departure::Stop)).await;
-        }
-        self.shut_down().await;
+        self.boxed_stop().await;
+    }
+
+    fn boxed_stop(self) -> BoxFuture<'static, ()> {
+        Box::pin(async {
+            if let Some(replica) = &self.replica {
+                // This fails only if the server has stopped already.
+                let _stopped = self.unless_stopped(replica.depart(Departure::Stop)).await;
+            }
+            self.shut_down().await;
+        })
     }
 
     async fn shut_down(mut self) {

@@ -59,6 +59,15 @@ impl ServerBuilder {
     /// Returns an error if the settings are invalid, an address cannot be bound, the directory or its data cannot be used, or the
     /// replica must not take part.
     pub async fn start(self) -> Result<Server, StartError> {
+        self.boxed_start().await
+    }
+
+    /// The body of an `async fn` is compiled in each crate that awaits it, at each edit. Behind a box it is compiled once, here.
+    fn boxed_start(self) -> BoxFuture<'static, Result<Server, StartError>> {
+        self.check_and_start().boxed()
+    }
+
+    async fn check_and_start(self) -> Result<Server, StartError> {
         check_runtime()?;
         self.check()?;
         self.without_effect()

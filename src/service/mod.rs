@@ -24,12 +24,13 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::channel::oneshot;
+use futures::future::BoxFuture;
 use parking_lot::RwLock;
 
 use self::session::{Stopping, Tasks};
 use crate::client::Client;
 use crate::node::{Node, NodeConnector};
-use crate::server::ServerBuilder;
+use crate::server::{Server, ServerBuilder, StartError};
 
 pub use self::error::{BoxError, ServiceError, Unavailable};
 pub use self::session::SessionScope;
@@ -114,11 +115,7 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
         builder.readiness =
             Some(Arc::new(move || state.upgrade().map_or(Some(STOPS), |it| Self(it).why_unready())));
         let life = async {
-            let server = tokio::select! {
-                biased;
-                _ = stopping.clone() => return Ok(()),
-                started = builder.start() => started?,
-            };
+            let Some(server) = start_unless(builder, stopping.clone()).await? else { return Ok(()) };
             self.0.write().node = Some(server.node().connector());
             let live = |client| {
                 let (session, tasks) = SessionScope::new(client, stopping.clone());
@@ -159,8 +156,7 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
         };
         tokio::select! {
             biased;
-            _ = stopping => {}
-            error = tasks.failure() => return Err(error),
+            ended = tasks.run_until(stopping) => ended?,
             failed = serving => return failed,
         }
         tasks.finish().await;
@@ -173,6 +169,20 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
             .then_some(STOPS)
             .or_else(|| self.session().is_err().then_some("the service has no session"))
     }
+}
+
+/// Starts the server. Returns `None` if the shutdown begins first.
+fn start_unless(
+    builder: ServerBuilder,
+    stopping: Stopping,
+) -> BoxFuture<'static, Result<Option<Server>, StartError>> {
+    Box::pin(async {
+        tokio::select! {
+            biased;
+            _ = stopping => Ok(None),
+            started = builder.start() => started.map(Some),
+        }
+    })
 }
 
 /// Why a service is not ready after its shutdown has begun.

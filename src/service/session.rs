@@ -1,11 +1,13 @@
 //! The tasks that end with a session.
+//!
+//! The futures that need no type of the host are boxed, so that they are not compiled again at each edit of the host's program.
 
 use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
 use futures::channel::{mpsc, oneshot};
-use futures::future::{Shared, join_all};
+use futures::future::{BoxFuture, Shared, join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::time::timeout;
@@ -20,6 +22,8 @@ const LINGER: Duration = Duration::from_secs(1);
 
 /// Completes when the shutdown has begun.
 pub(super) type Stopping = Shared<oneshot::Receiver<Infallible>>;
+
+type Work = BoxFuture<'static, Result<(), BoxError>>;
 
 type Task = AbortOnDropHandle<Result<(), BoxError>>;
 
@@ -55,7 +59,7 @@ impl SessionScope {
     /// Runs `task` until the session ends, for example to [lead](crate::recipes::Leadership::lead). If it returns an error or panics
     /// while the session lives, the service ends with that error.
     pub fn spawn(&self, task: impl Future<Output = Result<(), BoxError>> + Send + 'static) {
-        self.add(task, false);
+        self.add(task.boxed(), false);
     }
 
     /// Makes this process a member of `shards` until the session ends, and hands its shards over at the shutdown. `address` and
@@ -70,21 +74,41 @@ impl SessionScope {
         address: impl Into<String>,
         work: impl Fn(Shard) -> F + Send + Sync + 'static,
     ) -> Result<Router, RecipeError> {
-        let (address, stop) = (address.into(), self.stopping.clone().map(drop));
-        let router = shards.router().await?;
-        self.add(async move { Ok(shards.serve_in_tasks(address, stop, work).await?) }, true);
-        Ok(router)
+        self.join_shards(shards, address.into(), Box::new(move |shard| work(shard).boxed())).await
     }
 
-    fn add(&self, task: impl Future<Output = Result<(), BoxError>> + Send + 'static, is_member: bool) {
+    fn join_shards(
+        &self,
+        shards: Shards,
+        address: String,
+        work: Box<dyn Fn(Shard) -> Work + Send + Sync>,
+    ) -> BoxFuture<'_, Result<Router, RecipeError>> {
+        Box::pin(async move {
+            let (router, stop) = (shards.router().await?, self.stopping.clone().map(drop));
+            self.add(async move { Ok(shards.serve_in_tasks(address, stop, work).await?) }.boxed(), true);
+            Ok(router)
+        })
+    }
+
+    fn add(&self, task: Work, is_member: bool) {
         // If the session has ended, this drops the task.
         drop(self.tasks.unbounded_send((AbortOnDropHandle::new(tokio::spawn(task)), is_member)));
     }
 }
 
 impl Tasks {
-    /// Waits until a task has failed.
-    pub(super) async fn failure(&mut self) -> BoxError {
+    /// Waits until the shutdown has begun, or returns the error of a task that fails before.
+    pub(super) fn run_until(&mut self, stopping: Stopping) -> BoxFuture<'_, Result<(), BoxError>> {
+        Box::pin(async {
+            tokio::select! {
+                biased;
+                _ = stopping => Ok(()),
+                error = self.failure() => Err(error),
+            }
+        })
+    }
+
+    async fn failure(&mut self) -> BoxError {
         loop {
             let ended = tokio::select! {
                 biased;
@@ -103,14 +127,16 @@ impl Tasks {
     }
 
     /// Waits until the shards are handed over, and then ends the other tasks.
-    pub(super) async fn finish(mut self) {
-        self.new.close();
-        while let Some(new) = self.new.next().await {
-            self.push(new);
-        }
-        join_all(self.members).await;
-        self.others.iter().for_each(Task::abort);
-        drop(timeout(LINGER, join_all(self.others)).await);
+    pub(super) fn finish(mut self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            self.new.close();
+            while let Some(new) = self.new.next().await {
+                self.push(new);
+            }
+            join_all(self.members).await;
+            self.others.iter().for_each(Task::abort);
+            drop(timeout(LINGER, join_all(self.others)).await);
+        })
     }
 
     fn push(&mut self, (task, is_member): (Task, bool)) {
