@@ -25,7 +25,8 @@ const CLOCK_TOLERANCE: u32 = 60;
 ///
 /// `options` contains the ids of the server and its ensemble. They may differ from the old ids. Restore the same backup
 /// for one server or for several, and start the others without data. The ensemble serves once a majority of its voters
-/// runs, and none that they reach still has the old ensemble's data.
+/// runs, and none that they reach still has the old ensemble's data. If only observers get the backup, forbid the voters
+/// to found an ensemble, as with `may_found(false)`: they do not wait for an observer that starts late.
 ///
 /// If the restore is interrupted, the data is incomplete, and a server started on it does not vote. Remove the directory
 /// and retry. Do not call this function on the thread of an async executor, because it waits for the disk.

@@ -57,12 +57,12 @@ impl Protocol {
         ensemble: Option<EnsembleId>,
         vote: &Notification,
     ) -> bool {
-        let (before, voted) = (self.verdict(), self.candidate().is_some());
-        let stood = self.stands_without_vote();
+        let part = |protocol: &Self| (protocol.candidate().is_some(), protocol.stands_without_vote());
+        let (before, part_before) = (self.verdict(), part(self));
         let claim = Claim { ensemble, candidate: vote.candidate, at: now };
         self.founding.claims.insert(from, claim);
         let (verdict, is_new) = (self.verdict(), self.count_as_new_if_all_are());
-        let has_new_part = voted != self.candidate().is_some() || stood != self.stands_without_vote();
+        let has_new_part = part(self) != part_before;
         if (verdict != before || is_new || has_new_part) && self.role == Role::Looking {
             self.election.restrain(self.restraint());
             let outranked = self.founding.claims.iter().filter(|(_, claim)| claim.is_outranked(verdict));
@@ -105,15 +105,19 @@ impl Protocol {
             .then_some(Vote { epoch: Epoch::ZERO, zxid: Zxid::ZERO, sid })
     }
 
-    /// Returns whether this server is an observer with a copy, and the voters that have answered have no history to found from.
+    /// Returns whether this server is an observer with a copy, and no voter that has answered has all of it.
     /// It then leads the founding, for which it needs a quorum of the voters like any founder. Afterwards it hands over.
     fn stands_without_vote(&self) -> bool {
         let quorum = self.zab.quorum();
+        // After an interrupted founding, a voter may have a part of the copy.
+        let lacks_copy = |claim: &Claim| {
+            !self.is_foreign(claim.ensemble) && claim.candidate.is_none_or(|vote| vote.zxid < self.zab.tip())
+        };
         let mut voters = self.listed_claims().filter(|(server, _)| quorum.weight(*server) > 0).peekable();
         quorum.weight(self.server) == 0
             && self.verdict() == Verdict::Found(Standing::Copy)
             && voters.peek().is_some()
-            && voters.all(|(_, claim)| claim.candidate.is_none_or(|vote| vote.zxid == Zxid::ZERO))
+            && voters.all(|(_, claim)| lacks_copy(&claim))
     }
 
     /// Returns what keeps this server from leading.
