@@ -65,8 +65,8 @@ pub enum Output {
     /// From now on, exchange messages only with these servers, at these addresses. They are the members of the
     /// ensemble, including servers that are joining or were just removed. This server may be among them.
     ///
-    /// The first addresses are those in [`PeerConfig::ensemble`](super::PeerConfig::ensemble). If a member has none there, this
-    /// output waits until that member has one or is removed. A new member whose address nobody knows is not listed.
+    /// The first addresses are those in [`PeerConfig::ensemble`](super::PeerConfig::ensemble). While a member of that list has
+    /// no address, there is no such output at all. A new member whose address nobody knows is not listed.
     SetPeers(BTreeMap<ServerId, String>),
     /// A client has opened or resumed its session, and is now *attached* to this server.
     Connected(Connected),

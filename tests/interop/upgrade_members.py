@@ -115,6 +115,11 @@ def run(servers, old, new):
         servers.start(number, new, range(1, number + 1))
         servers.change(f"add server.{number}={servers.addresses[number]}:3888")
         servers.check(f"{number} voters")
+    five = range(1, 6)
+    for name, program in [("lists with five voters", new), ("go back with five voters", old), ("upgrade five voters", new)]:
+        for number in five:
+            servers.restart(number, program, five)
+        servers.check(name)
     servers.change("remove 4 5")
     for number in [4, 5]:
         servers.running.pop(number).stop()

@@ -1,7 +1,7 @@
 //! The addresses that a leader stores.
 //!
-//! A stored list never loses an address. It has either none, or all that the leader knows: a server of 0.1.3 closes its link to
-//! each member that lacks one while others have one. The addresses that a list lacks are kept in the notes instead.
+//! A stored list never loses an address. It has either none, or all that the leader knows, because a server of 0.1.3 closes its
+//! link to each member that lacks one while others have one. The addresses that a list lacks are kept in the notes instead.
 
 use crate::types::{HostPort, ServerId, ServerLine};
 
@@ -9,9 +9,6 @@ use super::super::core::Core;
 use super::super::members::Ensemble;
 use super::super::members::notes::Notes;
 use super::MemberChanges;
-
-/// The longest address that is noted, in bytes. A host name has at most 253.
-const MAX_NOTED_LEN: usize = 512;
 
 impl MemberChanges {
     /// Returns `list`, with the address of `server` taken from another server's list if one has it. In its own list, a
@@ -39,7 +36,7 @@ impl MemberChanges {
 
     /// Returns `list` with the addresses that it lacks, unless it has none.
     fn with_all_addresses(&self, core: &Core, list: Ensemble) -> Ensemble {
-        if list.members().all(|(server, _)| list.address(server).is_none()) {
+        if !list.has_addresses() {
             return list;
         }
         let known = self.known_addresses(core, &list);
@@ -113,11 +110,8 @@ pub(super) fn note_addresses(core: &Core, notes: &mut Notes) {
     let members = core.members.in_effect();
     let is_stored =
         |server| core.members.current.as_ref().is_some_and(|it| it.members.address(server).is_some());
-    let is_usable = |address: &str| {
-        address.len() <= MAX_NOTED_LEN
-            && !address.contains(char::is_control)
-            && !HostPort::parse(address).is_some_and(|parsed| parsed.is_wildcard())
-    };
+    // Any other text may have credentials, and all clients can read the notes.
+    let is_usable = |address: &str| HostPort::parse(address).is_some_and(|parsed| !parsed.is_wildcard());
     let given = core.config.addresses.iter().filter(|(_, address)| is_usable(address));
     notes.addresses.extend(given.map(|(server, address)| (*server, address.clone())));
     // A single server needs no address.

@@ -106,14 +106,19 @@ impl MemberChanges {
         let is_written_after_the_change =
             || is_agreed(core, &self.lists_of_age(core, &[ListAge::EditedAgain]), list);
         let is_new = match &core.members.current {
-            Some(current) if current.is_outdated(&members) && !is_written_after_the_change() => {
+            Some(current)
+                if (current.is_outdated(&members) || current.is_outdated(list))
+                    && !is_written_after_the_change() =>
+            {
                 if !std::mem::replace(&mut self.has_reported_outdated, true) {
                     core.event(PeerEvent::OutdatedList { voters: members.voters() });
                 }
                 false
             }
             _ if agreed.is_none() => false,
-            Some(current) => members != *current.members,
+            // A list that lacks the stored addresses is adopted although nothing changes. Then it no longer counts as edited,
+            // and a leader of 0.1.3 does not store it without them.
+            Some(current) => members != *current.members || !list.has_addresses() && members.has_addresses(),
             // A list without addresses is first written to `/zookeeper/config` when the voters change. An earlier write
             // would record the hashes of lists that are already edited, and those lists would then count as unedited
             // and never be adopted.
@@ -197,7 +202,13 @@ impl MemberChanges {
         }
         let mut outdated = current.outdated.clone();
         outdated.push(old);
-        outdated.retain(|list| *list != new);
+        // A list without addresses has another fingerprint, and a later leader may not know the addresses of removed servers.
+        let has_bare_list = self.lists.values().any(|(list, _)| !list.has_addresses());
+        if has_bare_list && current.members.has_addresses() {
+            outdated.push(fingerprint(&current.members.without_addresses()));
+        }
+        let new_roles = fingerprint(&members.without_addresses());
+        outdated.retain(|list| ![new, new_roles].contains(list));
         outdated.split_off(outdated.len().saturating_sub(MAX_OUTDATED))
     }
 }

@@ -44,7 +44,7 @@ use super::leader::Leader;
 use super::leader_messages::LeaderReply;
 use super::members::notes::Notes;
 use super::members::stored::Configuration;
-use super::members::{CONFIG, Ensemble, MemberChange, NEXT, may_change_members};
+use super::members::{CONFIG, Ensemble, EnsembleError, MemberChange, NEXT, may_change_members};
 
 /// The leader's unreplicated state for membership changes. A new leader can continue a change without it.
 #[derive(Debug, Default)]
@@ -174,7 +174,9 @@ impl MemberChanges {
         }
         // The request must also be valid with the addresses that only the configurations have.
         let located = current.clone().with_missing_addresses(&self.known_addresses(core, &current));
-        if change.apply(&located).is_err() || self.gives_address_of_another(core, &current, &members) {
+        let is_invalid =
+            change.apply(&located).is_err_and(|error| !matches!(error, EnsembleError::TooLong(_)));
+        if is_invalid || self.gives_address_of_another(core, &current, &members) {
             return Err(ErrorCode::BadArguments);
         }
         // Check that the new voters can form a quorum. A server that does not vote yet is assumed to be available,

@@ -5,7 +5,7 @@
 //! 1. The one that it has reported itself, if it is a replica with seeds.
 //! 2. The one that a client's change of the members has put in the place of another.
 //! 3. The one that this server was given: beside its list, or in it.
-//! 4. The one that the ensemble has stored: in its list, or in its notes.
+//! 4. The one that the ensemble has stored: in its list, or for a server that this one does not list, in its notes.
 //! 5. The one that it had before. So a list that lacks an address closes no link.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -96,7 +96,9 @@ impl Members {
             let given = config.addresses.get(&server).filter(|_| !self.addresses.commanded.contains(&server));
             let line = self.known.address(server).or_else(|| config.ensemble.address(server));
             let address = given.cloned().or_else(|| Some(line?.quorum.to_string()));
-            Some((server, address.or_else(|| self.notes.addresses.get(&server).cloned())?))
+            let noted =
+                self.notes.addresses.get(&server).filter(|_| config.ensemble.member(server).is_none());
+            Some((server, address.or_else(|| noted.cloned())?))
         };
         let mut listed = self.addresses.listed.clone();
         listed.extend(self.known.members().filter_map(look_up));

@@ -154,6 +154,14 @@ impl Ensemble {
         })
     }
 
+    pub(in crate::peer) fn has_addresses(&self) -> bool {
+        !self.addresses.is_empty()
+    }
+
+    pub(in crate::peer) fn without_addresses(&self) -> Self {
+        Self { members: self.members.clone(), ..Self::default() }
+    }
+
     /// Returns whether a server's own configuration overrides the address of `server`.
     pub(in crate::peer) fn is_overridable(&self, server: ServerId) -> bool {
         self.overridable.contains(&server)

@@ -64,8 +64,8 @@ pub(super) struct Members {
     /// The servers that this one exchanges messages with, and their addresses.
     pub(super) known: Arc<Ensemble>,
     addresses: Addresses,
-    /// On a leader: the removed servers whose own clients have asked for that. They stay learners until the answer has reached
-    /// them. The value is whether a tick has passed since the removal.
+    /// On a leader: the removed servers whose own clients have asked for that. They stay learners for up to a tick, so that
+    /// their refusal does not overtake the answer. The value is whether the first half of that time is over.
     pub(super) leaving: BTreeMap<ServerId, bool>,
     /// When to warn next that this server's configured list differs from the members. `None` if it does not differ.
     next_warning: Option<Time>,

@@ -40,8 +40,8 @@ impl Notes {
             let hex = |word| u64::from_str_radix(word, 16).ok();
             match words[..] {
                 ["guest", server] => notes.guests.extend(id(server)),
-                ["address", server, ref address @ ..] => {
-                    notes.addresses.extend(id(server).map(|server| (server, address.join(" "))));
+                ["address", server, address] => {
+                    notes.addresses.extend(id(server).map(|server| (server, address.to_owned())));
                 }
                 [kind @ ("edited" | "edited-again"), server, hash, since] => {
                     let version = version.filter(|version| hex(since) == Some(version.as_u64()));

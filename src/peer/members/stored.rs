@@ -107,11 +107,8 @@ pub(in crate::peer) fn hash_of(list: &Ensemble) -> u64 {
 /// Returns a hash of the members, their roles, and the addresses at which they reach each other. Unlike [`hash_of`], it
 /// ignores the other ports, because a command and a configuration file often differ in those.
 pub(in crate::peer) fn fingerprint(list: &Ensemble) -> u64 {
-    let roles = list
-        .members()
-        .fold(Ensemble::default(), |roles, (server, member)| roles.with_members([server], member));
     let lines = addresses(list).into_iter().map(|(server, address)| format!("\n{server}={address}"));
-    XxHash3_64::oneshot((roles.to_hashed() + &lines.collect::<String>()).as_bytes())
+    XxHash3_64::oneshot((list.without_addresses().to_hashed() + &lines.collect::<String>()).as_bytes())
 }
 
 pub(in crate::peer) fn addresses(ensemble: &Ensemble) -> BTreeMap<ServerId, String> {

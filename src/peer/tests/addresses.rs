@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::cluster::{Cluster, sid};
-use super::members::{change, start_new};
+use super::members::{change, members, start_new};
 use crate::peer::{Ensemble, MemberChange, PeerConfig};
 use crate::types::{ErrorCode, ServerId};
 
@@ -71,4 +71,25 @@ fn transport_with_unknown_addresses_hears_no_list_that_lacks_a_member() {
     assert_eq!(cluster.heard_addresses, BTreeMap::new());
     change(&mut cluster, admin, add("1=s1:7100:1,2=s2:7100:1,3=s3:7100:1")).unwrap();
     assert_eq!(cluster.heard_addresses[&sid(1)], at(1..=4));
+}
+
+/// Restarts servers one by one with this list.
+fn roll_out(cluster: &mut Cluster, servers: &[u64], list: &Ensemble) {
+    for server in servers.iter().copied().map(sid) {
+        cluster.stop(server);
+        cluster.lists.insert(server, list.clone());
+        cluster.start(server);
+        cluster.await_serving();
+        cluster.run_for(Duration::from_secs(1));
+    }
+}
+
+#[test]
+fn forgotten_list_without_addresses_undoes_no_removal() {
+    let mut cluster = Cluster::new(3).tuned(give_addresses).run();
+    let admin = cluster.connect_admin(sid(1));
+    change(&mut cluster, admin, add("4=s4:7100:1:observer")).unwrap();
+    change(&mut cluster, admin, MemberChange::remove([sid(4)])).unwrap();
+    roll_out(&mut cluster, &[1, 2, 3], &Ensemble::majority([1, 2, 3].map(sid)).with_observers([sid(4)]));
+    assert_eq!(members(&cluster, 1), [1, 2, 3].map(sid));
 }

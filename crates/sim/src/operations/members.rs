@@ -132,6 +132,11 @@ impl Operator<'_> {
             self.check().await?;
             return self.change(List::new(), &leaving).await;
         }
+        if self.has_requested_change {
+            // Otherwise the shorter list might be one that a change has replaced, and would be ignored.
+            self.roll(self.members()).await?;
+            self.check().await?;
+        }
         self.roll_out(|settings| settings.list.retain(|number, _| !leaving.contains(number))).await?;
         self.check().await?;
         self.stop(leaving).await;
@@ -218,6 +223,7 @@ impl Operator<'_> {
 
     /// Asks a member that is not `leaving` for a change.
     async fn request(&mut self, change: MemberChange, leaving: &[u64]) -> Outcome {
+        self.has_requested_change = true;
         let staying = self.members().into_iter().filter(|number| !leaving.contains(number));
         let caller = staying.min_by_key(|_| self.rng.next_u64()).ok_or("no member stays")?;
         self.call(async || {

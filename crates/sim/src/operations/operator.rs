@@ -27,6 +27,8 @@ pub(super) struct Operator<'a> {
     /// The settings that the operator deploys. The list has the members that the ensemble should have.
     pub(super) settings: Settings,
     pub(super) has_faults: bool,
+    /// Whether a client has changed the members.
+    pub(super) has_requested_change: bool,
     /// The number of the last host that was added.
     last_number: u64,
 }
@@ -44,7 +46,14 @@ impl<'a> Operator<'a> {
             secrets: (None, None),
             release: story.has_machine.then_some(Release::First),
         };
-        Self { site, rng: site.world.fork_rng(), settings, has_faults: story.has_faults, last_number: 0 }
+        Self {
+            site,
+            rng: site.world.fork_rng(),
+            settings,
+            has_faults: story.has_faults,
+            has_requested_change: false,
+            last_number: 0,
+        }
     }
 
     /// Starts the ensemble and carries out the operations. Then the ensemble must survive the loss of its leader, and a restart.
