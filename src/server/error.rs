@@ -95,7 +95,7 @@ pub enum ReplicaError {
          ensemble from a backup"
     )]
     NotAReplica(String),
-    /// Enough new replicas are present and find no ensemble, but `may_found(false)` forbids what `found_from` asks for.
+    /// Enough new replicas have found no ensemble for the longest session timeout, but `may_found(false)` forbids what `found_from` asks for.
     #[error(
         "this replica finds no ensemble, and `may_found(false)` keeps it from founding one with `found_from`. If the ensemble \
          is lost for good, start all replicas with `may_found(true)`. Otherwise start the replicas that have data, and remove \

@@ -32,12 +32,13 @@ impl Endpoint {
             Err(CallError { is_stranger: false, error: LinkError::Tls(_) }) => None,
             _ => return answer,
         };
-        match timeout(self.limits.connect + self.limits.handshake, self.greet_as_link(resolved, tls)).await {
-            Ok(Ok(true)) => {
-                Err(CallError::stranger(LinkError::Closed("it is a server with a fixed list".to_owned())))
-            }
-            _ => answer,
+        let limit = self.limits.connect + self.limits.handshake;
+        if !matches!(timeout(limit, self.greet_as_link(resolved, tls)).await, Ok(Ok(true))) {
+            return answer;
         }
+        // A replica has links too, and may have lost only one call.
+        let has_list = LinkError::Closed("it is a server with a fixed list".to_owned());
+        self.ask(resolved, question).await.map_err(|_| CallError::stranger(has_list))
     }
 
     /// Returns whether the process at an address answers the greeting of a link.

@@ -68,7 +68,8 @@ impl fmt::Display for Waiting {
         match &self.awaited {
             Awaited::Seeds => f.write_str("its `seeds` to resolve and to answer"),
             Awaited::Ensemble => f.write_str(
-                "an ensemble, because it has `may_found(false)`. Start the replicas that have data, and check the `seeds`",
+                "an ensemble, because it has `may_found(false)`. Start the replicas that have data, and check the `seeds`. \
+                 Only if the ensemble is lost for good, start all replicas without that setting",
             ),
             Awaited::SeenEnsemble(at) => write!(
                 f,
