@@ -7,6 +7,7 @@ use crate::election::Notification;
 use crate::machine::MachineError;
 use crate::types::{EnsembleId, Now, Recovered, SeededRng, ServerId, Time};
 
+use super::leader_messages::MACHINES_LEVEL;
 use super::members::Members;
 use super::{Message, Output, PeerConfig, PeerEvent, ReplicatedState};
 
@@ -48,8 +49,14 @@ impl Core {
     ) -> Self {
         let mut rng = SeededRng::new(config.seed);
         let lineage = state.as_ref().map(|state| state.lineage.clone()).unwrap_or_default();
+        let mut protocol = Protocol::new(config.protocol_config(), recovered, lineage, &mut rng);
+        // A storage may keep entries that were purged, and reports them again at the next start. They may need a version of a
+        // machine, or a setting, that every program has dropped since. Only the entries after the snapshot are sure to work.
+        if state.as_ref().is_some_and(|state| state.feature_level >= MACHINES_LEVEL) {
+            protocol.zab.withhold_before_snapshot();
+        }
         Self {
-            protocol: Protocol::new(config.protocol_config(), recovered, lineage, &mut rng),
+            protocol,
             state: state.unwrap_or_else(|| ReplicatedState::new(&config)),
             members: Members::new(&config),
             leader_level: 0,

@@ -25,6 +25,8 @@ pub(super) struct History {
     known_after: Option<Zxid>,
     log_start: Zxid,
     snapshot: Option<Zxid>,
+    /// The entries up to this zxid are not sent to learners, although the log may have them.
+    withheld: Zxid,
     durable: Zxid,
     committed: Zxid,
     /// How many entries of the window are durable and committed.
@@ -85,6 +87,7 @@ impl History {
             known_after: Some(base),
             log_start: recovered.log_start.min(base),
             snapshot,
+            withheld: Zxid::ZERO,
             durable: base,
             committed: base,
             deliverable: 0,
@@ -212,6 +215,7 @@ impl History {
         self.tip = zxid;
         self.log_start = zxid;
         self.snapshot = Some(zxid);
+        self.withheld = Zxid::ZERO;
         self.durable = self.durable.min(zxid);
         self.committed = zxid;
         (self.deliverable, self.delivered, self.submitted) = (0, 0, 0);
@@ -284,6 +288,11 @@ impl History {
     pub(super) fn purge(&mut self, zxid: Zxid) {
         self.log_start = self.log_start.max(zxid);
         self.forget_runs();
+    }
+
+    /// Keeps the entries up to the newest snapshot from being sent to learners.
+    pub(super) fn withhold_before_snapshot(&mut self) {
+        self.withheld = self.snapshot.unwrap_or_default();
     }
 
     /// Returns entries from the range `(after, limit]`, and their total size. Takes as many entries as fit into
@@ -359,6 +368,11 @@ impl History {
     /// Returns the zxid before the first entry that is still available, in memory or in the log.
     pub(super) fn start(&self) -> Zxid {
         self.log_start.min(self.base)
+    }
+
+    /// Returns the zxid before the first entry that a learner can get.
+    pub(super) fn sync_start(&self) -> Zxid {
+        self.start().max(self.withheld)
     }
 
     /// Returns the largest zxid of this history that is at most `zxid`, or `None` if that is not known.

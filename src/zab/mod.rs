@@ -639,7 +639,12 @@ impl Zab {
 
     /// Returns the zxid before the first entry that this server could replay, or send to a learner.
     pub(crate) fn history_start(&self) -> Zxid {
-        self.core.history.start()
+        self.core.history.sync_start()
+    }
+
+    /// From now on, sends a learner a snapshot instead of the entries up to the newest snapshot.
+    pub(crate) fn withhold_before_snapshot(&mut self) {
+        self.core.history.withhold_before_snapshot();
     }
 
     /// Returns the quorum rule in effect, as far as this server knows.

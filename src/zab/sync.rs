@@ -19,7 +19,7 @@ pub(super) enum Decision {
 /// the common part.
 pub(super) fn decide(history: &History, learner: &Lineage, needs_snapshot: bool) -> Decision {
     let tip = learner.tip();
-    let common = history.lineage().common_with(learner).filter(|common| *common >= history.start());
+    let common = history.lineage().common_with(learner).filter(|common| *common >= history.sync_start());
     match common {
         Some(common) if !needs_snapshot => {
             if common == tip {

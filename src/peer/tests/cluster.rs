@@ -65,6 +65,8 @@ pub(super) struct Cluster {
     seed: u64,
     /// The server that is expected to halt.
     pub(super) may_halt: Option<ServerId>,
+    /// Whether the storages keep the entries that they may purge.
+    pub(super) keeps_purged: bool,
     /// Servers that do not run the tasks of their machines for now.
     pub(super) stalled_tasks: Vec<ServerId>,
     pub(super) halted: Option<Halt>,
@@ -127,6 +129,7 @@ impl Cluster {
             hung_reader: None,
             seed: 1,
             may_halt: None,
+            keeps_purged: false,
             stalled_tasks: Vec::new(),
             halted: None,
         }
@@ -465,7 +468,8 @@ impl Cluster {
         while let Some(output) = self.peers.get_mut(&server).and_then(Peer::poll_output) {
             self.record.note(self.now, server, &output);
             match output {
-                Output::Persist { id, batch } => {
+                Output::Persist { id, mut batch } => {
+                    batch.ops.retain(|op| !(self.keeps_purged && matches!(op, LogOp::PurgeUpTo(_))));
                     block_on(disk.write(batch)).unwrap();
                     match self.hung.get_mut(&server) {
                         Some(waiting) => waiting.push(id),

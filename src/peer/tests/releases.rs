@@ -365,6 +365,53 @@ fn removed_machine_refuses_commands_and_its_type_can_go() {
 }
 
 #[test]
+fn emptied_server_joins_without_old_code_although_the_others_have_kept_their_logs() {
+    fn short_window(config: &mut PeerConfig, machines: Machines) {
+        use_machines(config, machines);
+        config.limits.log_window = 1;
+    }
+    let converts: Program =
+        |it| short_window(it, Machines::new().with::<Old>("sum").with_upgrade::<Old, Repaired>("sum"));
+    let removes: Program = |it| short_window(it, Machines::new().with::<Old>("sum").removing("sum"));
+    for (second, oldest, third) in [(converts, Some(2), with::<Repaired> as Program), (removes, None, |_| {})]
+    {
+        let mut cluster = running([with::<Old>; 3]);
+        cluster.keeps_purged = true;
+        add(&mut cluster, 3);
+        roll_out(&mut cluster, second);
+        let client = cluster.connect(sid(1));
+        for node in 0..5 {
+            cluster.create(client, &format!("/{node}"), CreateMode::PERSISTENT);
+            cluster.run_for(Duration::from_millis(300));
+        }
+        assert!((1..=3).all(|server| status(&cluster, server).oldest_version == oldest));
+        roll_out(&mut cluster, third);
+        cluster.stop(sid(1));
+        cluster.replace_disk(sid(1));
+        cluster.start(sid(1));
+        cluster.await_serving();
+        assert!(cluster.peer(sid(1)).machines().iter().all(|it| it.oldest_version == oldest));
+    }
+}
+
+#[test]
+fn emptied_server_joins_after_the_others_have_stopped_skipping() {
+    fn skipping(config: &mut PeerConfig) {
+        use_machines(config, Machines::new().with::<Sum>("sum").skipping(Zxid::new(Epoch::new(1), 4)));
+    }
+    let mut cluster = running([skipping; 3]);
+    cluster.keeps_purged = true;
+    let client = cluster.connect(sid(2));
+    assert_eq!(cluster.ask(client, command(&13_u64)), Err(ErrorCode::CommandSkipped.into()));
+    cluster.run_until("a snapshot on each server", |c| snapshots(c) >= 3);
+    roll_out(&mut cluster, with::<Sum>);
+    cluster.stop(sid(1));
+    cluster.replace_disk(sid(1));
+    cluster.start(sid(1));
+    cluster.await_serving();
+}
+
+#[test]
 fn level_rises_for_the_first_extended_command_unless_an_older_server_is_connected() {
     let mut cluster = running([older::<Addresses>, with::<Addresses>, with::<Addresses>]);
     let (client, moved) =
