@@ -10,6 +10,7 @@
 //! | failure | `c1 c1` | a reply that has neither form; the reason follows as text |
 
 mod extend;
+mod numbers;
 mod read;
 mod survey;
 #[cfg(test)]
@@ -158,6 +159,14 @@ fn plain_with_capacity(value: &impl Serialize, capacity: usize) -> Option<Vec<u8
 
 /// Decodes a value on the current stack.
 fn decode_here<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    match numbers::convert(bytes)? {
+        // In a map of texts, the same bytes are no number.
+        Some(converted) => decode_unchanged(&converted).or_else(|_| decode_unchanged(bytes)),
+        None => decode_unchanged(bytes),
+    }
+}
+
+fn decode_unchanged<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     match bytes {
         [UNUSED, UNUSED, message @ ..] => Err(String::from_utf8_lossy(message).into_owned()),
         [UNUSED, extended @ ..] => read::decode(extended),

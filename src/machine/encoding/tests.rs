@@ -260,3 +260,42 @@ fn content_is_unchanged() {
     let value = (Tree::Leaf { size: 1 }, vec![Some(-1.5)], BTreeMap::from([("a".to_owned(), u128::MAX)]));
     assert_eq!(content(value), 10_660_156_868_886_155_414);
 }
+
+/// Returns a number as serde_json writes it with the feature `arbitrary_precision`.
+fn precise(digits: &str) -> impl Serialize {
+    #[derive(Serialize)]
+    struct Number {
+        #[serde(rename = "$serde_json::private::Number")]
+        digits: String,
+    }
+    Number { digits: digits.to_owned() }
+}
+
+#[test]
+fn number_of_a_build_with_arbitrary_precision_stays_a_number() {
+    for digits in
+        ["0", "5", "-5", "-0", "1.10", "0.1", "1e+2", "18446744073709551615", "100000000000000000000"]
+    {
+        let (value, expected) =
+            (("$", [precise(digits)]), ("$".to_owned(), [digits.parse::<Value>().unwrap()]));
+        for bytes in [plain(&value).unwrap(), extend::encode(&value, true).unwrap()] {
+            assert_eq!(decode_whole(&bytes).as_ref(), Some(&expected), "{digits}");
+            assert!(decode_whole::<(String, [serde_json::Number; 1])>(&bytes).is_some(), "{digits}");
+        }
+    }
+}
+
+#[test]
+fn number_that_needs_arbitrary_precision_is_refused_instead_of_rounded() {
+    for digits in ["18446744073709551617", "0.10000000000000000001", "1e+400", "1e-400"] {
+        let error = decode::<Value>(&plain(&precise(digits)).unwrap()).unwrap_err();
+        assert!(error.contains(digits) && error.contains("arbitrary_precision"), "{error}");
+    }
+}
+
+#[test]
+fn object_that_looks_like_a_number_comes_back_or_is_refused() {
+    assert!(!comes_back(BTreeMap::from([(numbers::FIELD.to_owned(), "5".to_owned())])));
+    assert!(!comes_back(json!({ numbers::FIELD: "five" })));
+    assert!(encode_request(&json!({ numbers::FIELD: "5" })).unwrap_err().contains("another value"));
+}
