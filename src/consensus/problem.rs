@@ -155,4 +155,15 @@ pub enum EnsembleProblem {
         /// The zxid at which that was first found.
         zxid: Zxid,
     },
+    /// At the last comparison, this server's machines had the same items as those of the others, but a list in another order.
+    #[error(
+        "a list in the state of the machines {names:?} has another order on this server than on others, so their answers can \
+         differ. Check that neither `apply` nor a conversion fills a list from a HashMap or HashSet, and that a changed `apply` \
+         branches on the version. Then sort the list with a command or a conversion"
+    )]
+    #[non_exhaustive]
+    OrderDiffers {
+        /// The names of the machines.
+        names: Vec<String>,
+    },
 }

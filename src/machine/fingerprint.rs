@@ -21,6 +21,11 @@ pub(super) fn chain(first: u64, second: u64) -> u64 {
     xxh3_64_with_seed(&second.to_le_bytes(), first)
 }
 
+/// Returns whether a collection is a hash set. serde's data model has no sets, but passes the collection itself to `collect_seq`.
+pub(super) fn is_hash_set<I>() -> bool {
+    type_name::<I>().split('<').next().is_some_and(|name| name.ends_with("HashSet"))
+}
+
 /// The error of a value's `Serialize`.
 #[derive(Debug, Error)]
 #[error("{0}")]
@@ -147,11 +152,9 @@ impl ser::Serializer for Hasher {
         Ok(self)
     }
 
-    /// serde's data model has no sets, but it passes the collection itself to this method. So its type shows a set.
     fn collect_seq<I: IntoIterator<Item: Serialize>>(mut self, items: I) -> Hashed {
-        let is_set = type_name::<I>().split('<').next().is_some_and(|name| name.ends_with("HashSet"));
         let mut items = items.into_iter();
-        if is_set {
+        if is_hash_set::<I>() {
             let sum = items.try_fold(0, |sum, item| Ok(fingerprint(&item)?.wrapping_add(sum)))?;
             return self.serialize_u64(sum);
         }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{ErrorCode, Zxid};
 
-use super::encoding::on_large_stack;
+use super::encoding::{FieldHashes, on_large_stack};
 use super::error::failed;
 use super::fingerprint::{chain, fingerprint};
 use super::instance::{Call, Decoded, Outcome, Rules};
@@ -37,6 +37,38 @@ pub(crate) struct MachineDigest {
     pub(crate) state: Option<u64>,
     /// The highest version that the server's program has.
     pub(crate) newest_version: u16,
+    /// Present with `state`, unless the digest has come from or through a server below feature level 6. Sent beside the digest.
+    #[serde(skip)]
+    pub(crate) fields: Option<FieldHashes>,
+}
+
+impl MachineDigest {
+    /// Returns whether both states have the same content, or both are unknown.
+    pub(crate) fn has_state_of(&self, other: &Self) -> bool {
+        let portable = |digest: &Self| digest.fields.as_ref().map(|fields| fields.content).or(digest.state);
+        self.state == other.state || portable(self) == portable(other)
+    }
+
+    /// Returns whether both states are known, and differ.
+    pub(crate) fn differs_from(&self, other: &Self) -> bool {
+        self.state.is_some() && other.state.is_some() && !self.has_state_of(other)
+    }
+
+    /// Returns whether the states differ in more than the fields of a version that only one of the programs has.
+    pub(crate) fn diverges_from(&self, other: &Self) -> bool {
+        self.differs_from(other)
+            && (self.newest_version == other.newest_version
+                || self.both_fields(other).is_some_and(|(own, its)| own.differs_in_shared_field(its)))
+    }
+
+    /// Returns whether the states differ only in the order of a list.
+    pub(crate) fn differs_in_order(&self, other: &Self) -> bool {
+        self.both_fields(other).is_some_and(|(own, its)| own.differs_in_order(its))
+    }
+
+    fn both_fields<'a>(&'a self, other: &'a Self) -> Option<(&'a FieldHashes, &'a FieldHashes)> {
+        self.fields.as_ref().zip(other.fields.as_ref())
+    }
 }
 
 /// How long a machine has taken for a query.
@@ -194,7 +226,13 @@ impl Installed {
     pub(crate) fn digests(&self) -> Vec<MachineDigest> {
         let digest = |name: &str, slot: &Slot| {
             let newest_version = self.newest_version(name).unwrap_or(slot.version);
-            MachineDigest { name: name.into(), replies: slot.history.hash(), state: None, newest_version }
+            MachineDigest {
+                name: name.into(),
+                replies: slot.history.hash(),
+                state: None,
+                newest_version,
+                fields: None,
+            }
         };
         self.slots.iter().map(|(name, slot)| digest(name, slot)).collect()
     }
@@ -236,7 +274,8 @@ impl Installed {
         newest.into_iter().map(|(name, version)| status(name, version)).collect()
     }
 
-    fn newest_version(&self, name: &str) -> Option<u16> {
+    /// Returns the highest version of a machine that the program has.
+    pub(crate) fn newest_version(&self, name: &str) -> Option<u16> {
         self.registry.program.offers_of(name).map(|offer| offer.version).max()
     }
 }

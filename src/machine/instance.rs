@@ -11,7 +11,7 @@ use sync_wrapper::SyncWrapper;
 
 use crate::types::{Encoded, ErrorCode};
 
-use super::encoding::{self, Inspected};
+use super::encoding::{self, FieldHashes, Inspected};
 use super::fingerprint::fingerprint;
 use super::{Context, MAX_REPLY_LEN, Machine};
 
@@ -92,6 +92,9 @@ pub(super) trait Instance: Any + Send + Sync {
     fn decode(&self, bytes: &[u8]) -> Result<Box<dyn Instance>, Failure>;
 
     fn hashes(&self) -> Result<Hashes, Failure>;
+
+    /// Returns the hashes of the fields. `bytes` is the encoded state, if it has that form.
+    fn hash_fields(&self, bytes: Option<&[u8]>) -> Option<FieldHashes>;
 
     /// Decodes a reply, and returns its hashes.
     fn hashes_of_reply(&self, bytes: &[u8]) -> Option<Hashes>;
@@ -201,6 +204,10 @@ impl<M: Machine> Instance for M {
 
     fn hashes(&self) -> Result<Hashes, Failure> {
         guarded(|| encoding::inspect(self, |state| hashes(self, &state)))?
+    }
+
+    fn hash_fields(&self, bytes: Option<&[u8]>) -> Option<FieldHashes> {
+        guarded(|| encoding::hash_fields(self, bytes)).ok()?
     }
 
     fn hashes_of_reply(&self, bytes: &[u8]) -> Option<Hashes> {

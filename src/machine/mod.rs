@@ -161,6 +161,11 @@ pub(crate) fn request_for(node: &str, version: u16) -> String {
     format!("{node}/{version}")
 }
 
+/// Returns the path of the node which records that a higher version was [held](Machines::holding) while `version` was in effect.
+pub(crate) fn hold_mark(name: &str, version: u16) -> String {
+    format!("{NODES}/{name}/held-at-{version}")
+}
+
 /// Returns whether a path is one that [`request_for`] returns.
 pub(crate) fn is_request(path: &str) -> bool {
     name_in(path)

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::types::Zxid;
 
-use super::encoding::{is_extended, on_large_stack};
+use super::encoding::{FieldHashes, is_extended, on_large_stack};
 use super::fingerprint::chain;
 use super::installed::Installed;
 use super::instance::{EncodedState, Failure, Instance};
@@ -105,6 +105,8 @@ pub(crate) struct EncodedStates {
     pub(crate) hash: u64,
     /// The hash of each state without any order, if it has one.
     pub(crate) contents: Vec<Option<u64>>,
+    /// The hashes of each state's fields, if it has them.
+    pub(crate) fields: Vec<Option<FieldHashes>>,
     /// The machines' section of the snapshot.
     pub(crate) section: Result<Bytes, Unsaved>,
 }
@@ -248,7 +250,7 @@ impl MachineTask {
             }
             Work::Encode(Frozen { states, may_extend }) => {
                 let states =
-                    states.into_iter().map(|(header, state)| (header, state.and_then(|it| it.encode())));
+                    states.into_iter().map(|(header, state)| (header, state.and_then(|it| encode(&***it))));
                 TaskResult::Encoded(EncodedStates::new(states, may_extend))
             }
             Work::BeginCopies(mut copies, mut next, program) => {
@@ -261,12 +263,12 @@ impl MachineTask {
             }
             Work::CatchUp(copies, CatchUp { journals, snapshot, .. }) => {
                 let copies = copies.catch_up(journals);
-                let encode = |header: Header| {
-                    let state = copies.get(&header.name).and_then(Instance::encode);
+                let encode_copy = |header: Header| {
+                    let state = copies.get(&header.name).and_then(encode);
                     (header, state)
                 };
                 let encoded = snapshot.map(|(headers, may_extend)| {
-                    EncodedStates::new(headers.into_iter().map(encode), may_extend)
+                    EncodedStates::new(headers.into_iter().map(encode_copy), may_extend)
                 });
                 TaskResult::CaughtUp { lost: copies.find_lost(), copies, encoded }
             }
@@ -294,19 +296,27 @@ impl Frozen {
     }
 }
 
+fn encode(state: &dyn Instance) -> Result<(EncodedState, Option<FieldHashes>), Failure> {
+    let (hashes, bytes) = state.encode()?;
+    let fields = state.hash_fields(bytes.as_deref().ok());
+    Ok(((hashes, bytes), fields))
+}
+
 impl EncodedStates {
     /// Hashes all states, also after one could not be encoded.
     fn new(
-        states: impl ExactSizeIterator<Item = (Header, Result<EncodedState, Failure>)>,
+        states: impl ExactSizeIterator<Item = (Header, Result<(EncodedState, Option<FieldHashes>), Failure>)>,
         may_extend: bool,
     ) -> Self {
         let (mut hash, mut contents, mut section) = (0, Vec::new(), Ok(Section::new(states.len())));
+        let mut all_fields = Vec::new();
         for (header, state) in states {
             // The log is purged behind a snapshot. So this fails unless the state can be read back.
-            let (hashes, bytes) = match state {
-                Ok((hashes, bytes)) => (Some(hashes), bytes),
-                Err(cause) => (None, Err(cause)),
+            let (hashes, bytes, fields) = match state {
+                Ok(((hashes, bytes), fields)) => (Some(hashes), bytes, fields),
+                Err(cause) => (None, Err(cause), None),
             };
+            all_fields.push(fields);
             hash = chain(hash, hashes.map_or(0, |hashes| hashes.fingerprint.unwrap_or(hashes.content)));
             contents.push(hashes.map(|hashes| hashes.content));
             let name = header.name.clone();
@@ -319,7 +329,7 @@ impl EncodedStates {
                 Err(cause) => Err(Unsaved { name, cause, needs_level: false }),
             });
         }
-        Self { hash, contents, section: section.map(Section::finish) }
+        Self { hash, contents, fields: all_fields, section: section.map(Section::finish) }
     }
 }
 

@@ -69,6 +69,8 @@ pub(super) enum Command {
     Inspect(Detail, oneshot::Sender<Inspection>),
     Problems(oneshot::Sender<Vec<EnsembleProblem>>),
     Machines(oneshot::Sender<Vec<MachineStatus>>),
+    /// Asks whether the server serves, and waits for no comparison of its machines.
+    AcceptsClients(oneshot::Sender<bool>),
     Subscribe(EventSink),
     /// Asks for the data of a backup. The answer is `None` if the server does not serve.
     Backup(oneshot::Sender<Option<StoredState>>),
@@ -360,6 +362,9 @@ impl Driver {
                 }
                 Poll::Ready(Some(Command::Problems(answer))) => drop(answer.send(self.current_problems(now))),
                 Poll::Ready(Some(Command::Machines(answer))) => drop(answer.send(self.peer.machines())),
+                Poll::Ready(Some(Command::AcceptsClients(answer))) => {
+                    _ = answer.send(self.peer.accepts_clients())
+                }
                 Poll::Ready(Some(Command::Subscribe(sink))) => {
                     self.events.retain(|sink| !sink.is_closed());
                     self.events.push(sink);

@@ -255,13 +255,15 @@ impl Node {
     ///
     /// A server with a fixed list is ready while it [serves](Status::serving). A replica with seeds becomes ready once it serves,
     /// and either it votes or all voters serve. From then on, it too is ready while it serves. The server of a `ServiceHandle` also needs
-    /// that service's session.
+    /// that service's session. After its start, a server with machines is not ready until they were compared with a quorum's.
     ///
     /// # Errors
     ///
     /// Returns an error if the server has stopped.
     pub async fn is_ready(&self) -> Result<bool, NodeStopped> {
-        Ok(self.status().await?.serving
+        let (sender, receiver) = oneshot::channel();
+        self.command(Command::AcceptsClients(sender))?;
+        Ok(receiver.await.map_err(|_| NodeStopped)?
             && !self.shared.awaits_readiness.load(Ordering::Relaxed)
             && self.shared.host_state.why_unready().is_none())
     }

@@ -14,6 +14,8 @@ pub(super) struct OpenAnswers {
     is_due: bool,
     /// The trial of a conversion, until the host takes it.
     pub(super) task: Option<MachineTask>,
+    /// A full summary, until the leader has named its feature level. That decides the form of the summary.
+    pub(super) summary: Option<LeaderRequest>,
 }
 
 impl Peer {
@@ -27,8 +29,10 @@ impl Peer {
             MACHINES_LEVEL => LeaderRequest::Machines(program.offers_for_older(|name| state.version(name))),
             _ => return,
         };
-        // If the link is lost, the program is stated to the next leader.
-        let _lost_with_the_link = self.send_to_leader(statement);
+        for statement in self.statement_for_start_check().into_iter().chain([statement]) {
+            // If the link is lost, the program is stated to the next leader.
+            let _lost_with_the_link = self.send_to_leader(statement);
+        }
     }
 
     pub(super) fn record_programs(&mut self, identities: Vec<(ServerId, Option<u64>)>) {

@@ -19,7 +19,7 @@ use super::{Ensemble, EnsembleError};
 const MAX_DATA_LEN: usize = 4 << 20;
 
 /// The feature levels that this version of the library supports.
-pub(crate) const LEVELS: VersionRange = VersionRange::new(1, 5);
+pub(crate) const LEVELS: VersionRange = VersionRange::new(1, 6);
 
 /// The highest feature level to which a leader of this version raises the ensemble. The previous release supports this
 /// level as well, so an ensemble can be downgraded to that release, until it uses a machine.

@@ -50,9 +50,7 @@ impl Peer {
             self.answer_without_leader(request);
             return true;
         }
-        let level =
-            if self.leader.is_some() { self.core.config.levels.highest } else { self.core.leader_level };
-        let request = match request.for_level(level) {
+        let request = match request.for_level(self.level_of_leader()) {
             Ok(request) => request,
             Err(_) if !self.is_serving() => return false,
             Err((client, number)) => {
@@ -71,6 +69,11 @@ impl Peer {
             self.clients.handle_sent(&request);
         }
         is_sent
+    }
+
+    /// Returns the highest feature level that both this server and its leader support, or 0 if that is not known.
+    pub(super) fn level_of_leader(&self) -> u16 {
+        if self.leader.is_some() { self.core.config.levels.highest } else { self.core.leader_level }
     }
 
     /// Sends a request to the leader ahead of clients' writes. Otherwise sessions could expire while a slow link is busy
@@ -138,6 +141,10 @@ impl Peer {
                 self.member_changes.record_list(from, &list);
                 leader.change_machines(core);
             }
+            LeaderRequest::VerifyState => {
+                leader.handle_request(core, from, request);
+                self.compare_states();
+            }
             request => leader.handle_request(core, from, request),
         }
         self.send_replies();
@@ -160,8 +167,13 @@ impl Peer {
     }
 
     pub(super) fn send_digest(&mut self, digest: LeaderRequest) {
-        // A failure to send can be ignored: losing the link to the leader also ends this server's comparison of states.
-        let _lost_with_the_link = self.send_to_leader(digest);
+        let is_full = matches!(&digest, LeaderRequest::Summary { summary, .. } if summary.digest.is_full());
+        if is_full && self.level_of_leader() == 0 {
+            self.answers.summary = Some(digest);
+        } else {
+            // A failure to send can be ignored: losing the link to the leader also ends this server's comparison of states.
+            let _lost_with_the_link = self.send_to_leader(digest);
+        }
         self.check_state();
     }
 
@@ -171,8 +183,9 @@ impl Peer {
                 let _lost_with_the_link = self.send_to_leader(LeaderRequest::CompareMachines);
             }
             Ok(_) => {}
-            Err(why) => self.halt(why),
+            Err(why) => return self.halt(why),
         }
+        self.continue_start_check();
     }
 
     /// Sends the replies that waited for this confirmation: a quorum has confirmed that this server still led when it
@@ -257,7 +270,11 @@ impl Peer {
             }
             LeaderReply::Supports { level } => {
                 core.leader_level = level.min(core.config.levels.highest);
+                let summary = self.answers.summary.take();
+                self.continue_start_check();
                 self.state_program();
+                summary.into_iter().for_each(|summary| self.send_digest(summary));
+                self.request_start_check();
             }
             LeaderReply::Programs(identities) => self.record_programs(identities),
             LeaderReply::TryVersion { zxid, name, version } => {
@@ -272,6 +289,7 @@ impl Peer {
                 ) {
                     self.reach_checkpoint();
                 }
+                self.continue_start_check();
             }
             LeaderReply::QuorumDigest { zxid, digest } => {
                 self.replica.record_quorum_summary(zxid, digest.into());
@@ -279,6 +297,10 @@ impl Peer {
             }
             LeaderReply::QuorumSummary { zxid, summary } => {
                 self.replica.record_quorum_summary(zxid, summary);
+                self.check_state();
+            }
+            LeaderReply::QuorumSummaryWithFields { zxid, summary, fields } => {
+                self.replica.record_quorum_summary(zxid, summary.with_fields(fields));
                 self.check_state();
             }
             LeaderReply::ReadIndex { token } => {

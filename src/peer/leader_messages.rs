@@ -7,6 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::CodecError;
+use crate::machine::encoding::FieldHashes;
 use crate::machine::{Offer, Program};
 use crate::types::{
     Caller, ClientId, Conditions, ErrorCode, NumberedRequest, Password, ServerId, SessionId, Write, Zxid,
@@ -26,6 +27,10 @@ pub(super) const MACHINES_LEVEL: u16 = 4;
 /// The lowest feature level whose servers state their programs and compare summaries. Two servers do that as soon as both support
 /// the level. The ensemble is raised to it only for the entries `Continue` and `Remove`, and for values in the extended form.
 pub(super) const PROGRAMS_LEVEL: u16 = 5;
+
+/// The lowest feature level whose servers compare the fields of their machines, and can ask for a comparison when they start. The
+/// ensemble is never raised to it.
+pub(super) const FIELDS_LEVEL: u16 = 6;
 
 /// A request from a server to its leader. Sent in the order of the clients' requests, except that `Touch`,
 /// `Heartbeats` and `Answers` can overtake others.
@@ -66,6 +71,10 @@ pub(super) enum LeaderRequest {
     Summary { zxid: Zxid, summary: Summary },
     /// Asks for a comparison of the machines' states, because the server's replies differ from the quorum's.
     CompareMachines,
+    /// Like `Summary`, with the hashes of each machine's fields.
+    SummaryWithFields { zxid: Zxid, summary: Summary, fields: Vec<Option<FieldHashes>> },
+    /// Asks for a comparison of the machines' states at once, because the server has started and waits for it.
+    VerifyState,
 }
 
 /// Asks a learner whether it understands all of a command.
@@ -140,6 +149,9 @@ impl LeaderRequest {
             }
             Self::Summary { zxid, summary } if level < PROGRAMS_LEVEL || !summary.has_parts() => {
                 Ok(Self::Digest { zxid, digest: summary.digest })
+            }
+            Self::Summary { zxid, summary } if level >= FIELDS_LEVEL && summary.has_fields() => {
+                Ok(Self::SummaryWithFields { zxid, fields: summary.fields(), summary })
             }
             request => Ok(request),
         }
@@ -243,4 +255,6 @@ pub(super) enum LeaderReply {
     Programs(Vec<(ServerId, Option<u64>)>),
     /// Asks the server to convert a clone of a machine to this version. It arrives once `zxid` is applied.
     TryVersion { zxid: Zxid, name: Box<str>, version: u16 },
+    /// Like `QuorumSummary`, with the hashes of each machine's fields.
+    QuorumSummaryWithFields { zxid: Zxid, summary: Summary, fields: Vec<Option<FieldHashes>> },
 }

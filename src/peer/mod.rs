@@ -22,6 +22,7 @@
 //! | `protocol` | messages, and the outputs of the election and of ZAB |
 //! | `serving` | what a server does while it has a leader; which requests it has capacity for |
 //! | `lag` | whether a learner is too far behind to serve |
+//! | `start_check` | the comparison of the machines that a server waits for after its start |
 //! | `leader_link`, `leader_messages` | requests to the leader, and its replies |
 //! | `answers` | what a learner states about its machines, and which commands it understands |
 //! | `deliver` | committed transactions |
@@ -46,6 +47,7 @@ mod output;
 mod protocol;
 mod replica;
 mod serving;
+mod start_check;
 #[cfg(test)]
 mod tests;
 

@@ -418,7 +418,7 @@ pub struct Status {
     pub next_members: Option<Arc<Ensemble>>,
     /// Its role.
     pub role: Role,
-    /// Whether it serves clients.
+    /// Whether it serves clients. A leader that has just started accepts its own only once its machines were compared.
     pub serving: bool,
     /// Whether it has no leader, and serves reads to clients that [accept this](super::SessionRequest::accepts_read_only).
     pub read_only: bool,

@@ -1,5 +1,6 @@
 //! Starts and stops serving clients. A leader serves once its epoch is established. A learner serves while it is synced
-//! and connected to the leader, unless it [lags](super::lag) far.
+//! and connected to the leader, unless it [lags](super::lag) far. A server with machines first waits for their
+//! [comparison](super::start_check).
 
 use crate::types::{ClientId, Epoch};
 
@@ -17,7 +18,11 @@ impl Peer {
     }
 
     pub(super) fn serves_clients(&self) -> bool {
-        self.is_serving() && !self.lags_far()
+        self.is_serving() && !self.lags_far() && !self.is_unverified_learner()
+    }
+
+    pub(crate) fn accepts_clients(&self) -> bool {
+        self.serves_clients() && !self.is_unverified()
     }
 
     /// Returns whether this server follows a leader, but is too far behind it to serve clients.
@@ -30,7 +35,7 @@ impl Peer {
         self.core.protocol.begin_serving(self.core.now.time, epoch);
         self.handle_notices();
         self.next_tick = Some(self.core.now.time + self.core.config.timing.tick / 2);
-        if !self.lags_far() {
+        if self.serves_clients() {
             self.core.event(PeerEvent::Serving { epoch });
         }
         self.core.refresh_members();
@@ -40,12 +45,14 @@ impl Peer {
         if self.replica.disk_full {
             self.report_disk_full();
         }
+        self.continue_start_check();
+        self.request_start_check();
     }
 
     /// Disconnects all clients, because answers cannot be guaranteed without a leader.
     pub(super) fn stop_serving(&mut self) {
         self.next_tick = None;
-        if self.core.protocol.end_serving() && !self.lags_far() {
+        if self.core.protocol.end_serving() && !self.lags_far() && !self.is_unverified_learner() {
             self.core.event(PeerEvent::NotServing);
         }
         self.lag = Lag::default();
@@ -60,8 +67,10 @@ impl Peer {
     }
 
     pub(super) fn handle_connect(&mut self, client: ClientId, request: SessionRequest) {
-        let is_read_only = request.accepts_read_only && self.core.is_read_only(self.core.now.time);
-        let is_serving = self.serves_clients() || is_read_only;
+        let is_read_only = request.accepts_read_only
+            && self.core.is_read_only(self.core.now.time)
+            && self.replica.unconfirmed_error().is_none();
+        let is_serving = self.accepts_clients() || is_read_only;
         if let Some(request) = self.clients.handle_connect(&mut self.core, is_serving, client, request) {
             self.forward_connect(client, request);
         }
@@ -77,6 +86,8 @@ impl Peer {
         self.report_heartbeats();
         self.send_answers(true);
         self.check_lag();
+        self.continue_start_check();
+        self.request_start_check();
         self.compare_states();
         if let Some(leader) = &mut self.leader {
             leader.tick(&mut self.core);
@@ -94,7 +105,7 @@ impl Peer {
 
     /// Disconnects all clients when this server has fallen far behind, and accepts them again when it has caught up.
     fn check_lag(&mut self) {
-        if !self.lag.measure(&self.core) {
+        if !self.lag.measure(&self.core) || self.is_unverified() {
             return;
         }
         if self.lags_far() {

@@ -10,6 +10,7 @@
 //! | failure | `c1 c1` | a reply that has neither form; the reason follows as text |
 
 mod extend;
+mod fields;
 mod numbers;
 mod read;
 mod survey;
@@ -24,6 +25,8 @@ use serde::de::DeserializeOwned;
 use survey::{Survey, Unsurveyed};
 
 pub(super) use whole::decode_whole;
+
+pub(crate) use fields::FieldHashes;
 
 /// The one byte that MessagePack never uses.
 const UNUSED: u8 = 0xc1;
@@ -98,6 +101,16 @@ impl<T: Serialize + DeserializeOwned> Inspected<'_, T> {
         }
         Err(survey::explain(self.value, decode_here(&marked)))
     }
+}
+
+/// Returns the hashes of a state's fields. `bytes` is the encoded state. Needs a [large stack](on_large_stack).
+pub(super) fn hash_fields<T: Serialize + DeserializeOwned>(
+    state: &T,
+    bytes: Option<&[u8]>,
+) -> Option<FieldHashes> {
+    let mut hashes = survey::hash_fields(state)?;
+    hashes.keep_lists(bytes.map_or(0, <[u8]>::len), || survey::hash_fields(&decode_here::<T>(bytes?).ok()?));
+    Some(hashes)
 }
 
 /// Encodes a command or a query.

@@ -1,6 +1,6 @@
 //! Hashes by which two values are compared, although their type has no `Eq`.
 //!
-//! Nothing here depends on the order of a sequence, because serde cannot tell a sequence from a set. A field that is empty or
+//! Neither hash of a [`Survey`] depends on the order of a sequence, because serde cannot tell a sequence from a set. A field that is empty or
 //! zero adds nothing to the content, so a release that adds one still has the same state as the release before. Servers compare
 //! the content, so a change to it is a change of format.
 
@@ -11,7 +11,10 @@ use serde::ser::{self, Serialize};
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::super::fingerprint::is_hash_set;
 use super::MAX_DEPTH;
+use super::fields::{Field, FieldHashes};
+use super::numbers::{self, Ordinary};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Survey {
@@ -35,6 +38,16 @@ impl Survey {
             Err(error) => Err(Unsurveyed::Failed(format!("{error}{}", place(surveyor.field)))),
         }
     }
+}
+
+/// Returns the hashes of a value's fields, with the order of each sequence that may be a list.
+pub(super) fn hash_fields(value: &impl Serialize) -> Option<FieldHashes> {
+    let tally = Some(Box::default());
+    let mut surveyor = Surveyor { levels_left: MAX_DEPTH + 1, tally, ..Surveyor::default() };
+    let content = surveyor.descend_into(0, value).ok().filter(|_| !surveyor.is_too_deep)?;
+    let mut hashes = surveyor.tally?.hashes;
+    hashes.content = content;
+    Some(hashes)
 }
 
 /// Returns why `copy`, which was decoded from the bytes of `value`, is not that value.
@@ -88,6 +101,18 @@ struct Surveyor {
     wide_field: Option<&'static str>,
     /// For a message: a sum over the parts in each field.
     fields: Option<BTreeMap<&'static str, u64>>,
+    tally: Option<Box<Tally>>,
+}
+
+/// The [`FieldHashes`] so far, and the place in the value.
+#[derive(Default)]
+struct Tally {
+    hashes: FieldHashes,
+    /// The id of the innermost field, and what this occurrence of it has so far.
+    id: u64,
+    field: Field,
+    /// A hash of the keys of the maps around this place.
+    keys: u64,
 }
 
 /// A collection, and the content of its items so far.
@@ -98,6 +123,8 @@ struct Collection<'a> {
     key: u64,
     /// Whether its items are fields, so that an empty one adds nothing.
     has_fields: bool,
+    /// For a sequence: how many items it has so far, or `None` if it is known to be a set.
+    items: Option<u64>,
 }
 
 /// Returns a hash of two numbers, in this order.
@@ -130,7 +157,32 @@ impl Surveyor {
             let sum = fields.entry(self.field).or_default();
             *sum = sum.wrapping_add(mix(kind, content));
         }
+        self.tally_value(content);
         Ok(content)
+    }
+
+    /// Adds a value to the innermost field.
+    #[inline]
+    fn tally_value(&mut self, content: u64) {
+        if let Some(tally) = self.tally.as_mut().filter(|_| content != 0) {
+            tally.field.add_value(mix(tally.keys, content));
+        }
+    }
+
+    /// Like `descend`, for a value in a field of its own. `name` is the hash of its name or position.
+    #[inline]
+    fn descend_into(&mut self, name: u64, value: &(impl Serialize + ?Sized)) -> Content {
+        let outer = self.tally.as_mut().map(|tally| {
+            let id = mix(tally.id, name);
+            (std::mem::replace(&mut tally.id, id), std::mem::take(&mut tally.field))
+        });
+        let content = self.descend(value);
+        if let (Some(tally), Some((id, field))) = (&mut self.tally, outer) {
+            tally
+                .hashes
+                .add(std::mem::replace(&mut tally.id, id), std::mem::replace(&mut tally.field, field));
+        }
+        content
     }
 
     fn descend(&mut self, value: &(impl Serialize + ?Sized)) -> Content {
@@ -147,7 +199,8 @@ impl Surveyor {
     #[inline]
     fn begin(&mut self, kind: u64, variant: Option<&'static str>) -> Result<Collection<'_>, Failed> {
         self.count(kind, 0)?;
-        Ok(Collection { surveyor: self, variant, content: 0, key: 0, has_fields: true })
+        self.tally_value(variant.filter(|_| self.tally.is_some()).map_or(0, hash));
+        Ok(Collection { surveyor: self, variant, content: 0, key: 0, has_fields: true, items: Some(0) })
     }
 
     fn wide(&mut self, kind: u64, bits: u128, narrow: Option<u64>) -> Content {
@@ -212,6 +265,7 @@ impl<'a> ser::Serializer for &'a mut Surveyor {
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Content {
         self.count(const { kind("some") }, 0)?;
+        self.tally_value(1);
         Ok(mix(1, self.descend(value)?))
     }
 
@@ -241,6 +295,13 @@ impl<'a> ser::Serializer for &'a mut Surveyor {
 
     fn serialize_seq(self, _: Option<usize>) -> Result<Collection<'a>, Failed> {
         Ok(Collection { has_fields: false, ..self.begin(const { kind("sequence") }, None)? })
+    }
+
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Content {
+        let is_set = self.tally.is_some() && is_hash_set::<I>();
+        let mut sequence = Collection { items: (!is_set).then_some(0), ..self.serialize_seq(None)? };
+        items.into_iter().try_for_each(|item| sequence.element(&item))?;
+        sequence.finish()
     }
 
     fn serialize_tuple(self, _: usize) -> Result<Collection<'a>, Failed> {
@@ -289,20 +350,47 @@ impl Collection<'_> {
     }
 
     fn element(&mut self, value: &(impl Serialize + ?Sized)) -> Result<(), Failed> {
-        self.surveyor.descend(value).map(|content| self.add(self.key, content))
+        let content = self.surveyor.descend_into(0, value)?;
+        self.surveyor.tally_value(1);
+        if let (Some(tally), Some(index)) = (&mut self.surveyor.tally, &mut self.items) {
+            *index += 1;
+            tally.field.add_item(*index, mix(mix(tally.keys, *index), content));
+        }
+        self.add(0, content);
+        Ok(())
+    }
+
+    /// Adds the value of a map's last key.
+    fn entry(&mut self, value: &(impl Serialize + ?Sized)) -> Result<(), Failed> {
+        if self.has_fields {
+            return self.surveyor.descend_into(self.key, value).map(|content| self.add(self.key, content));
+        }
+        let outer = self.surveyor.tally.as_ref().map_or(0, |tally| tally.keys);
+        self.surveyor.tally.iter_mut().for_each(|tally| tally.keys = mix(outer, self.key));
+        self.surveyor.tally_value(1);
+        let content = self.surveyor.descend(value)?;
+        self.surveyor.tally.iter_mut().for_each(|tally| tally.keys = outer);
+        self.add(self.key, content);
+        Ok(())
     }
 
     /// Adds the next value of a tuple.
     fn position(&mut self, value: &(impl Serialize + ?Sized)) -> Result<(), Failed> {
         self.key += 1;
-        self.element(value)
+        self.entry(value)
     }
 
     fn field(&mut self, name: &'static str, value: &(impl Serialize + ?Sized)) -> Result<(), Failed> {
-        let outer = std::mem::replace(&mut self.surveyor.field, name);
-        let content = self.surveyor.descend(value)?;
+        if self.surveyor.tally.is_some()
+            && name == numbers::FIELD
+            && let Some(number) =
+                serde_json::to_value(value).ok().and_then(|it| Ordinary::parse(it.as_str()?))
+        {
+            return number.serialize(&mut *self.surveyor).map(|content| self.content = content);
+        }
+        let (outer, name) = (std::mem::replace(&mut self.surveyor.field, name), hash(name));
+        let content = self.surveyor.descend_into(name, value)?;
         self.surveyor.field = outer;
-        let name = hash(name);
         self.surveyor.types = self.surveyor.types.wrapping_add(name);
         self.add(name, content);
         Ok(())
@@ -344,11 +432,15 @@ impl ser::SerializeMap for Collection<'_> {
     type Error = Failed;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Failed> {
-        self.surveyor.descend(key).map(|content| self.key = content)
+        // The tally gets the key together with its value.
+        let tally = self.surveyor.tally.take();
+        self.key = self.surveyor.descend(key)?;
+        self.surveyor.tally = tally;
+        Ok(())
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Failed> {
-        self.element(value)
+        self.entry(value)
     }
 
     fn end(self) -> Content {

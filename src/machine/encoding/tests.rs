@@ -282,6 +282,7 @@ fn number_of_a_build_with_arbitrary_precision_stays_a_number() {
             assert_eq!(decode_whole(&bytes).as_ref(), Some(&expected), "{digits}");
             assert!(decode_whole::<(String, [serde_json::Number; 1])>(&bytes).is_some(), "{digits}");
         }
+        assert_eq!(survey::hash_fields(&value), survey::hash_fields(&expected), "{digits}");
     }
 }
 
@@ -298,4 +299,60 @@ fn object_that_looks_like_a_number_comes_back_or_is_refused() {
     assert!(!comes_back(BTreeMap::from([(numbers::FIELD.to_owned(), "5".to_owned())])));
     assert!(!comes_back(json!({ numbers::FIELD: "five" })));
     assert!(encode_request(&json!({ numbers::FIELD: "5" })).unwrap_err().contains("another value"));
+}
+
+fn fields<T: Serialize + DeserializeOwned>(value: T) -> FieldHashes {
+    hash_fields(&value, plain(&value).as_deref()).unwrap()
+}
+
+#[test]
+fn only_fields_that_both_releases_have_prove_a_difference() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "kind")]
+    enum Entry {
+        Paid {
+            amount: u64,
+            note: u64,
+        },
+        Owed {
+            amount: u64,
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            note: Option<u64>,
+            #[serde(default, skip_serializing_if = "Vec::is_empty")]
+            reminders: Vec<u64>,
+        },
+    }
+    let state = |key: u8, amount, note, reminders| {
+        fields(BTreeMap::from([(
+            key,
+            vec![Entry::Paid { amount: 1, note: 2 }, Entry::Owed { amount, note, reminders }],
+        )]))
+    };
+    let old = state(1, 5, None, vec![]);
+    assert!(!old.differs_in_shared_field(&state(1, 5, Some(3), vec![4])));
+    for other in [state(1, 6, Some(3), vec![4]), state(1, 0, None, vec![]), state(2, 5, None, vec![])] {
+        assert!(old.differs_in_shared_field(&other));
+    }
+}
+
+#[test]
+fn order_counts_for_a_list_beside_a_set_and_within_a_map() {
+    let state = |list: [u8; 2]| {
+        fields((imbl::HashSet::<u8>::from_iter(0..2_u8), HashMap::from([(1, list.to_vec()), (2, vec![])])))
+    };
+    for _ in 0..20 {
+        assert!(
+            !state([1, 2]).differs_in_order(&state([1, 2])) && state([1, 2]).differs_in_order(&state([2, 1]))
+        );
+    }
+}
+
+/// Servers of different releases compare them.
+#[test]
+fn field_hashes_are_unchanged() {
+    let value = (Tree::Leaf { size: 1 }, vec![Some(-1.5), None], BTreeMap::from([("a".to_owned(), 2)]));
+    assert_eq!(
+        xxhash_rust::xxh3::xxh3_64(&crate::codec::encode(&fields(value)).unwrap()),
+        444_883_547_737_122_905
+    );
 }

@@ -71,6 +71,8 @@ impl Clients {
             | LeaderRequest::Answers(_)
             | LeaderRequest::Summary { .. }
             | LeaderRequest::CompareMachines
+            | LeaderRequest::SummaryWithFields { .. }
+            | LeaderRequest::VerifyState
             | LeaderRequest::DiskFull(_) => {}
         }
     }

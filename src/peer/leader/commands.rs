@@ -1,9 +1,10 @@
 //! Checks the commands for the host's machines.
 
 use crate::machine::encoding::is_extended;
-use crate::machine::{Decoded, Rules, name_in};
+use crate::machine::{Decoded, Rules, hold_mark, name_in};
 use crate::types::{
-    Condition, Conditions, EntryKind, ErrorCode, ExpectedVersion, Permissions, Refusal, Txn, Write,
+    Acl, Condition, Conditions, CreateMode, EntryKind, ErrorCode, ExpectedVersion, Permissions, Refusal, Txn,
+    Write,
 };
 
 use super::super::core::Core;
@@ -25,6 +26,22 @@ impl Leader {
         };
         if self.level(core) < PROGRAMS_LEVEL && is_permitted().is_some() {
             self.allow_extended_values(core);
+        }
+    }
+
+    /// Records in the tree that a higher version is held, if the request is the first command for such a machine. The program
+    /// before may then [pass over](super::super::replica::StartCheck) the commands that it does not understand.
+    pub(super) fn mark_hold_for(&mut self, core: &mut Core, request: &LeaderRequest) {
+        let name = request.as_command().and_then(|(path, _)| name_in(path));
+        if let Some(name) = name.filter(|name| core.config.machines.program.holds(name))
+            && let Some(version) = self.versions.of(core, name)
+            && core.state.machines.newest_version(name) > Some(version)
+            && let path = hold_mark(name, version)
+            && core.state.tree.lookup(&path).is_none()
+        {
+            let (path, acl) = (path.as_str().into(), Acl::read_only());
+            let _already_proposed = self
+                .propose_own(core, &Write::Create { path, data: None, acl, mode: CreateMode::PERSISTENT });
         }
     }
 

@@ -7,7 +7,7 @@ use crate::types::{ServerId, Time, Zxid};
 
 use super::super::PeerEvent;
 use super::super::core::Core;
-use super::super::leader_messages::{LeaderReply, PROGRAMS_LEVEL};
+use super::super::leader_messages::{FIELDS_LEVEL, LeaderReply, PROGRAMS_LEVEL};
 use super::super::replica::Summary;
 use super::Leader;
 
@@ -25,8 +25,8 @@ pub(super) struct Comparison {
     next_request: Time,
     /// The earliest time for a snapshot after a quorum has hashed its machines without a result.
     next_snapshot: Time,
-    /// The identities of the other programs that learners have stated.
-    programs: BTreeSet<u64>,
+    /// The servers whose machines are compared at once, until a quorum has answered in a full comparison with them.
+    unverified: BTreeSet<ServerId>,
 }
 
 /// One comparison that the leader has started.
@@ -56,10 +56,15 @@ impl Comparison {
         self.full_at = self.full_at.or(Some(now.max(self.next_request)));
     }
 
-    /// Compares the machines at once if a learner has a new program. It may have replayed the log with another result.
-    pub(super) fn meet_program(&mut self, now: Time, identity: u64) {
-        if self.programs.insert(identity) {
-            self.full_at = Some(now);
+    /// Compares the machines at once, because this server may have replayed the log with another result.
+    pub(super) fn request_at_once(&mut self, server: ServerId) {
+        self.unverified.insert(server);
+    }
+
+    /// Compares the machines at once if a learner that has joined runs another program, or may decide a disagreement.
+    pub(super) fn meet_learner(&mut self, learner: ServerId, has_other_program: bool) {
+        if has_other_program || self.disagreement.is_some() {
+            self.request_at_once(learner);
         }
     }
 }
@@ -85,7 +90,10 @@ impl Round {
             };
             let agreed =
                 self.summaries.values().filter(|one| self.is_quorum(core, |other| agree(one, other)));
-            agreed.max_by_key(|one| one.has_parts())
+            let in_order = |one: &Summary| {
+                self.summaries.values().filter(|it| one.other_orders(it).next().is_none()).count()
+            };
+            agreed.max_by_key(|one| (one.has_parts(), one.has_fields(), in_order(one)))
         };
         let may_answer = |server: &ServerId| !self.summaries.contains_key(server) && core.is_synced(*server);
         find(true).or_else(|| if self.asked.iter().any(may_answer) { None } else { find(false) })
@@ -102,16 +110,27 @@ impl Leader {
         let synced =
             core.protocol.zab.learners().filter(|learner| learner.synced).map(|learner| learner.server);
         let servers: BTreeSet<ServerId> = synced.chain([core.config.server]).collect();
-        let Comparison { latest: last, disagreement, full_at, next_request, next_snapshot, .. } =
+        let Comparison { latest: last, disagreement, full_at, next_request, next_snapshot, unverified } =
             &mut self.comparison;
-        let is_requested = full_at.is_some_and(|at| at <= now);
-        let is_full = can_hash
-            && (wants_snapshot && *next_snapshot <= now || is_requested)
-            && disagreement.is_none_or(|last| now >= last.at + FULL_TIMEOUT);
-        let is_settled = last.verified || last.is_complete();
-        let is_known = last.zxid == zxid && servers.is_subset(&last.asked) && !is_full;
+        unverified.retain(|server| servers.contains(server) && !core.state.machines.is_empty());
         let may_answer = |server| last.asked.contains(&server) && servers.contains(&server);
+        let is_settled = last.verified || last.is_complete();
+        if last.is_full && (last.verified || is_settled && last.is_quorum(core, |_| true)) {
+            unverified.retain(|server| !last.asked.contains(server));
+        }
+        let is_urgent = can_hash && !unverified.is_empty();
+        let is_requested = full_at.is_some_and(|at| at <= now);
+        let is_full = is_urgent
+            || can_hash
+                && (wants_snapshot && *next_snapshot <= now || is_requested)
+                && disagreement.is_none_or(|last| now >= last.at + FULL_TIMEOUT);
+        // A server that waits learns from the next request that a full comparison has ended without a result.
+        let is_open = last.is_full && !last.verified;
+        let is_known = last.zxid == zxid && servers.is_subset(&last.asked) && !is_full && !is_open;
+        let is_stuck =
+            last.asked.iter().all(|server| last.summaries.contains_key(server) || !may_answer(*server));
         let timeout = match last.is_full && core.protocol.zab.quorum().is_reached(may_answer) {
+            _ if is_urgent && (is_stuck || !last.is_full) => Duration::ZERO,
             true => FULL_TIMEOUT,
             false => core.config.timing.sync_timeout(),
         };
@@ -186,7 +205,14 @@ impl Leader {
         // An older server stops if its digest differs, so it gets only one that a quorum has.
         let is_whole = round.is_quorum(core, |other| other.digest == digest);
         for server in round.asked.clone() {
-            if summary.has_parts() && core.level_shared_with(server) >= PROGRAMS_LEVEL {
+            if summary.has_fields() && core.level_shared_with(server) >= FIELDS_LEVEL {
+                let (fields, summary) = (summary.fields(), summary.clone());
+                self.reply(
+                    server,
+                    Zxid::ZERO,
+                    LeaderReply::QuorumSummaryWithFields { zxid, summary, fields },
+                );
+            } else if summary.has_parts() && core.level_shared_with(server) >= PROGRAMS_LEVEL {
                 self.reply(server, Zxid::ZERO, LeaderReply::QuorumSummary { zxid, summary: summary.clone() });
             } else if is_whole {
                 self.reply(server, Zxid::ZERO, LeaderReply::QuorumDigest { zxid, digest });

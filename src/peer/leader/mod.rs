@@ -170,6 +170,7 @@ impl Leader {
     /// Handles a request that does not have to wait for a new epoch or in the queue of expensive writes.
     pub(super) fn handle_request(&mut self, core: &mut Core, from: ServerId, request: LeaderRequest) {
         self.raise_level_for(core, &request);
+        self.mark_hold_for(core, &request);
         match request {
             LeaderRequest::Open { client, number, timeout_millis } => {
                 if !self.open_session(core, Origin { server: from, client, number }, timeout_millis) {
@@ -198,6 +199,7 @@ impl Leader {
                 self.programs.record_answers(from, answers);
             }
             LeaderRequest::CompareMachines => self.comparison.request_full(core.now.time),
+            LeaderRequest::VerifyState => self.comparison.request_at_once(from),
             LeaderRequest::DiskFull(full) => self.record_disk_full(from, full),
             LeaderRequest::Touch(sessions) => self.touch_sessions(core.now.time, &sessions),
             LeaderRequest::Heartbeats { mut sessions, round } => {
@@ -212,6 +214,9 @@ impl Leader {
             }
             LeaderRequest::Digest { zxid, digest } => self.record_summary(core, from, zxid, digest.into()),
             LeaderRequest::Summary { zxid, summary } => self.record_summary(core, from, zxid, summary),
+            LeaderRequest::SummaryWithFields { zxid, summary, fields } => {
+                self.record_summary(core, from, zxid, summary.with_fields(fields));
+            }
             // The peer passes these to `members`.
             LeaderRequest::ChangeMembers { .. } | LeaderRequest::ConfiguredMembers(_) => {}
         }

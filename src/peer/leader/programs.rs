@@ -164,11 +164,8 @@ impl Leader {
         else {
             return;
         };
-        if let Some(identity) =
-            program.identity.filter(|_| own.identity.is_some() && !program.is_same_as(own))
-        {
-            self.comparison.meet_program(core.now.time, identity);
-        }
+        let identities = program.identity.zip(own.identity);
+        self.comparison.meet_learner(from, identities.is_some_and(|(its, own)| its != own));
         let is_trusted = learner.is_trusted || program.is_same_as(own);
         *learner = Learner { program: Some(program), is_trusted, ..Learner::default() };
         let held = self.programs.held.iter().filter(|_| !is_trusted);

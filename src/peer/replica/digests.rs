@@ -15,7 +15,7 @@
 //! With machines, the servers take their snapshots only at these zxids.
 //!
 //! A server whose replies differ does not halt. It reports a problem, and asks for full digests. If the states agree, it continues
-//! with the quorum's hash of the replies.
+//! with the quorum's hash of the replies. A list in another order is only a problem too.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -28,13 +28,17 @@ use super::super::Halt;
 use super::super::core::Core;
 use super::super::leader_messages::LeaderRequest;
 use super::summary::Verdict;
-use super::{Replica, Summary};
+use super::{Replica, StartCheck, Summary};
 
 /// How many comparisons a slow server may have open. At this limit, it ignores further requests for a digest.
 const MAX_OPEN: usize = 64;
 
 /// For how long differing replies are a problem after they were last found.
 const REPLIES_MEMORY: Duration = Duration::from_secs(60);
+
+/// The likely cause of a list in another order.
+const ORDER: &str = "a conversion or `Default` fills the list from a HashMap or HashSet, or `apply` has changed without a branch on \
+                     the version. Sort first, or use a BTreeSet";
 
 /// The comparisons that this server takes part in. A *checkpoint* is a zxid at which the states are compared.
 #[derive(Debug, Default)]
@@ -46,6 +50,8 @@ pub(super) struct Checkpoints {
     other_replies: Option<(Vec<String>, Time)>,
     /// The zxid from which the machines differ without proof, and whether full digests have shown that.
     suspect: Option<(Zxid, bool)>,
+    /// The machines that had a list in another order at the last full comparison.
+    other_orders: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -73,7 +79,10 @@ impl Checkpoints {
     pub(super) fn problems(&self, now: Time) -> impl Iterator<Item = EnsembleProblem> {
         let recent = self.other_replies.iter().filter(move |(_, at)| now < *at + REPLIES_MEMORY);
         let replies = recent.map(|(names, _)| EnsembleProblem::RepliesDiffer { names: names.clone() });
-        replies.chain(self.suspect.map(|(zxid, _)| EnsembleProblem::MachinesDiffer { zxid }))
+        let names = Some(self.other_orders.clone()).filter(|names| !names.is_empty());
+        replies
+            .chain(self.suspect.map(|(zxid, _)| EnsembleProblem::MachinesDiffer { zxid }))
+            .chain(names.map(|names| EnsembleProblem::OrderDiffers { names }))
     }
 
     /// Drops all comparisons, because the leader is lost.
@@ -93,6 +102,9 @@ impl Replica {
     /// [`reach_checkpoint`](Self::reach_checkpoint).
     pub(in crate::peer) fn open_checkpoint(&mut self, core: &Core, zxid: Zxid, is_full: bool) -> bool {
         let open = &mut self.checkpoints.open;
+        if !is_full && open.iter().any(|open| open.is_full && open.own.is_some() && open.quorum.is_none()) {
+            self.start_check.iter_mut().for_each(StartCheck::handle_disagreement);
+        }
         // A new request means that the leader has abandoned earlier comparisons that have no result yet.
         open.retain(|open| open.quorum.is_some());
         let is_accepted = zxid >= core.state.applied && open.len() < MAX_OPEN;
@@ -100,6 +112,11 @@ impl Replica {
             open.push_back(PendingComparison { zxid, is_full, partial: None, own: None, quorum: None });
         }
         is_accepted
+    }
+
+    /// Returns whether this server takes part in a full comparison that has not ended.
+    pub(in crate::peer) fn has_full_comparison(&self) -> bool {
+        self.checkpoints.open.iter().any(|open| open.is_full)
     }
 
     /// Returns the digest of the current state if the leader asked for it, or starts the task for a full one.
@@ -128,10 +145,13 @@ impl Replica {
         zxid: Zxid,
         states: EncodedStates,
     ) -> Option<LeaderRequest> {
-        let mut request = None;
+        // Servers that have passed over the same command must not confirm each other, or outvote one that has executed it.
+        let (mut request, abstains) = (None, self.unconfirmed_error().is_some());
         for open in self.checkpoints.open.iter_mut().filter(|open| open.zxid == zxid) {
             if let Some(summary) = open.partial.take().map(|partial| partial.with_states(&states)) {
-                (open.own, request) = (Some(summary.clone()), Some(LeaderRequest::Summary { zxid, summary }));
+                open.own = Some(summary.clone());
+                let summary = if abstains { summary.without_states() } else { summary };
+                request = Some(LeaderRequest::Summary { zxid, summary });
             }
         }
         self.snapshots.end_task(core, zxid, states.section);
@@ -158,7 +178,17 @@ impl Replica {
         while let Some(PendingComparison { zxid, is_full, own: Some(own), quorum: Some(quorum), .. }) =
             self.checkpoints.take_complete()
         {
-            let Checkpoints { verified, other_replies, suspect, .. } = &mut self.checkpoints;
+            let Checkpoints { verified, other_replies, suspect, other_orders, .. } = &mut self.checkpoints;
+            if let Some(check) = self.start_check.as_mut().filter(|_| is_full) {
+                check.handle_result(zxid, own.is_confirmed_by(&quorum))?;
+            }
+            if is_full || core.state.machines.is_empty() {
+                *other_orders = own.other_orders(&quorum).map(str::to_owned).collect();
+            }
+            if let Some(name) = other_orders.first().filter(|_| core.config.machines.is_simulated).cloned() {
+                let input = "the order of a list in its state".to_owned();
+                return Err(MachineError::NotDeterministic { name, zxid, input, cause: ORDER }.into());
+            }
             let names: Vec<_> = own.other_replies(&quorum).map(str::to_owned).collect();
             if !names.is_empty() {
                 (*other_replies, wants_full) = (Some((names, core.now.time)), !is_full);

@@ -8,6 +8,7 @@ mod digests;
 mod machines;
 mod snapshot;
 mod snapshot_tasks;
+mod start_check;
 mod state;
 mod summary;
 
@@ -24,6 +25,7 @@ use snapshot_tasks::SnapshotTasks;
 pub(super) use apply_queue::{ApplyQueue, Committed};
 pub(super) use digest::Digest;
 pub(super) use machines::check_program;
+pub(super) use start_check::StartCheck;
 pub(super) use state::ApplyOutcome;
 pub(super) use summary::Summary;
 
@@ -43,6 +45,8 @@ pub(super) struct Replica {
     pub(super) apply_queue: ApplyQueue,
     snapshots: SnapshotTasks,
     checkpoints: Checkpoints,
+    /// Present from the start of a server with machines until it may serve clients.
+    pub(super) start_check: Option<StartCheck>,
     /// Whether the disk is full.
     pub(super) disk_full: bool,
 }
@@ -55,6 +59,7 @@ impl Replica {
             apply_queue: ApplyQueue::default(),
             snapshots: SnapshotTasks::new(core.config.seed),
             checkpoints: Checkpoints::default(),
+            start_check: (!core.config.machines.is_empty()).then(StartCheck::default),
             disk_full: false,
         }
     }
@@ -73,6 +78,13 @@ impl Replica {
         let Committed { zxid, kind, ref transaction, len } = *committed;
         let ends_version = core.state.ends_version(kind, &transaction.txn);
         let mut outcome = core.state.apply_entry(zxid, kind, transaction, &mut self.changes);
+        if let (Err(error), Some(check)) = (&outcome, &mut self.start_check) {
+            if let Some(lenient) = check.pass_over(&core.state, transaction, error) {
+                outcome = core.state.apply_entry(zxid, kind, &lenient, &mut self.changes);
+            }
+            // A command that was passed over is the likely cause of any later failure.
+            outcome = outcome.map_err(|error| check.error().cloned().unwrap_or(error));
+        }
         if let Err(MachineError::Panicked { last, .. }) = &mut outcome {
             *last = core.protocol.zab.tip().max(zxid);
         }
@@ -97,6 +109,11 @@ impl Replica {
         Ok(outcome)
     }
 
+    /// Returns the error of a command that was [passed over](StartCheck), until a quorum has confirmed the state.
+    pub(super) fn unconfirmed_error(&self) -> Option<&MachineError> {
+        self.start_check.as_ref()?.error()
+    }
+
     /// Returns the problems of this server's machines.
     pub(super) fn problems(&self, core: &Core, now: Time) -> impl Iterator<Item = EnsembleProblem> {
         self.snapshots.problem(core).into_iter().chain(self.checkpoints.problems(now))
@@ -105,6 +122,7 @@ impl Replica {
     /// Drops the open comparisons, any unverified snapshot and the proposed commands, because the leader is lost.
     pub(super) fn handle_leader_lost(&mut self, core: &mut Core) {
         self.checkpoints.clear();
+        self.start_check.iter_mut().for_each(StartCheck::handle_leader_lost);
         core.state.machines.forget_decoded();
         self.drop_unverified_snapshot(core);
     }

@@ -258,8 +258,12 @@ impl Replica {
             return Ok(());
         }
         // A new leader may need a snapshot to synchronise its followers. It cannot compare states until a quorum is
-        // synchronised, so it skips the verification.
-        if is_establishing && self.can_hash_machines(core) && self.wants_snapshot(core) {
+        // synchronised, so it skips the verification. Its machines may be wrong, so it saves them for no other reason.
+        let is_needed = is_establishing && self.snapshots.needed.is_some();
+        if is_needed && self.can_hash_machines(core) && self.wants_snapshot(core) {
+            if let Some(error) = self.unconfirmed_error() {
+                return Err(error.clone().into());
+            }
             self.begin_snapshot_with_machines(core);
             self.confirm_snapshot(Some(core.state.applied));
         } else if is_establishing || self.checkpoints.is_verified(core.state.applied) {

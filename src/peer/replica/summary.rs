@@ -1,5 +1,6 @@
 use serde::{Deserialize, Serialize};
 
+use crate::machine::encoding::FieldHashes;
 use crate::machine::{EncodedStates, MachineDigest};
 
 use super::{Digest, ReplicatedState};
@@ -28,7 +29,7 @@ pub(super) enum Verdict {
     Same,
     /// The digests have different versions.
     Incomparable,
-    /// The machines differ, but that may be due to replies, or to the fields of a version that is not in effect.
+    /// The machines differ, but that may be due to replies, or to the new fields of a version that is not in effect.
     Suspect,
     /// The tree or the sessions differ.
     Diverged,
@@ -45,15 +46,36 @@ impl Summary {
 
     /// Returns the full summary.
     pub(super) fn with_states(mut self, states: &EncodedStates) -> Self {
-        let machines = self.parts.iter_mut().flat_map(|parts| &mut parts.machines);
-        machines.zip(&states.contents).for_each(|(machine, content)| machine.state = *content);
-        Self { digest: self.digest.with_machines(states.hash), ..self }
+        self.machines_mut().zip(&states.contents).for_each(|(machine, content)| machine.state = *content);
+        Self { digest: self.digest.with_machines(states.hash), ..self }.with_fields(states.fields.clone())
+    }
+
+    /// Returns a full summary as if no state could be hashed. It counts neither for nor against any state.
+    pub(super) fn without_states(mut self) -> Self {
+        self.machines_mut().for_each(|machine| (machine.state, machine.fields) = (None, None));
+        self
+    }
+
+    /// Adds what [`fields`](Self::fields) has returned.
+    pub(in crate::peer) fn with_fields(mut self, fields: Vec<Option<FieldHashes>>) -> Self {
+        self.machines_mut().zip(fields).for_each(|(machine, fields)| machine.fields = fields);
+        self
+    }
+
+    /// Returns the hashes of each machine's fields. The encoded summary lacks them.
+    pub(in crate::peer) fn fields(&self) -> Vec<Option<FieldHashes>> {
+        self.machines().iter().map(|machine| machine.fields.clone()).collect()
+    }
+
+    pub(in crate::peer) fn has_fields(&self) -> bool {
+        self.machines().iter().any(|machine| machine.fields.is_some())
     }
 
     /// Returns a summary for tests.
     #[cfg(test)]
     pub(in crate::peer) fn example() -> Self {
-        let machine = MachineDigest { name: "a".into(), replies: 4, state: Some(5), newest_version: 6 };
+        let machine =
+            MachineDigest { name: "a".into(), replies: 4, state: Some(5), newest_version: 6, fields: None };
         Self { digest: Digest::example(), parts: Some(Parts { rest: 3, machines: vec![machine] }) }
     }
 
@@ -65,10 +87,14 @@ impl Summary {
         self.parts.as_ref().map_or(&[], |parts| &parts.machines)
     }
 
+    fn machines_mut(&mut self) -> impl Iterator<Item = &mut MachineDigest> {
+        self.parts.iter_mut().flat_map(|parts| &mut parts.machines)
+    }
+
     /// Returns whether both are known to be of the same state, whatever the replies.
     pub(in crate::peer) fn has_state_of(&self, other: &Self) -> bool {
         match self.rests(other) {
-            Some((own, its)) => own == its && self.pairs(other).all(|(own, its)| own.state == its.state),
+            Some((own, its)) => own == its && self.pairs(other).all(|(own, its)| own.has_state_of(its)),
             None => self.digest == other.digest,
         }
     }
@@ -83,6 +109,20 @@ impl Summary {
         self.pairs(other).filter(|(own, its)| own.replies != its.replies).map(|(own, _)| &*own.name)
     }
 
+    /// Returns the names of the machines whose states differ only in the order of a list.
+    pub(in crate::peer) fn other_orders<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a str> {
+        self.pairs(other).filter(|(own, its)| own.differs_in_order(its)).map(|(own, _)| &*own.name)
+    }
+
+    /// Returns whether the quorum's summary shows that the machines have the same state in all fields that both programs have.
+    pub(super) fn is_confirmed_by(&self, quorum: &Self) -> bool {
+        let is_confirmed = |(own, its): (&MachineDigest, &MachineDigest)| {
+            own.state.is_some() && own.has_state_of(its)
+                || own.fields.is_some() && its.fields.is_some() && !own.diverges_from(its)
+        };
+        self.rests(quorum).is_some() && self.pairs(quorum).all(is_confirmed)
+    }
+
     pub(super) fn compare(&self, quorum: &Self) -> Verdict {
         let Some((own, its)) = self.rests(quorum) else {
             return match self.digest.differs_from(quorum.digest) {
@@ -92,11 +132,9 @@ impl Summary {
                 false => Verdict::Incomparable,
             };
         };
-        let differing =
-            || self.pairs(quorum).filter(|(own, its)| own.state.zip(its.state).is_some_and(|(a, b)| a != b));
-        let proven = differing().filter(|(own, its)| own.newest_version == its.newest_version);
+        let proven = self.pairs(quorum).filter(|(own, its)| own.diverges_from(its));
         let names: Vec<_> = proven.map(|(own, _)| own.name.to_string()).collect();
-        match differing().next() {
+        match self.pairs(quorum).find(|(own, its)| own.differs_from(its)) {
             _ if own != its => Verdict::Diverged,
             None => Verdict::Same,
             Some(_) if names.is_empty() => Verdict::Suspect,

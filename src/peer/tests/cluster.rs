@@ -65,6 +65,8 @@ pub(super) struct Cluster {
     seed: u64,
     /// The server that is expected to halt.
     pub(super) may_halt: Option<ServerId>,
+    /// Whether the other servers may halt too. Their reasons are not kept.
+    pub(super) may_all_halt: bool,
     /// Whether the storages keep the entries that they may purge.
     pub(super) keeps_purged: bool,
     /// Servers that do not run the tasks of their machines for now.
@@ -129,6 +131,7 @@ impl Cluster {
             hung_reader: None,
             seed: 1,
             may_halt: None,
+            may_all_halt: false,
             keeps_purged: false,
             stalled_tasks: Vec::new(),
             halted: None,
@@ -521,6 +524,7 @@ impl Cluster {
                 }
                 Output::Event(event) => self.events.push((server, event)),
                 Output::Halt(why) if self.may_halt == Some(server) => self.halted = Some(why),
+                Output::Halt(_) if self.may_all_halt => {}
                 Output::Halt(why) => panic!("{server:?} halted: {why}"),
             }
         }

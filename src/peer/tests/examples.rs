@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::election::{Notification, ServerState, Vote};
+use crate::machine::encoding::FieldHashes;
 use crate::machine::{Offer, Program};
 use crate::peer::leader_messages::{
     Answers, ForwardedWrite, HeartbeatAck, LeaderReply, LeaderRequest, Question, Tried, UrgentReply,
@@ -171,6 +172,12 @@ pub(super) fn leader_requests() -> Vec<LeaderRequest> {
         }),
         LeaderRequest::Summary { zxid: ZXID, summary: Summary::example() },
         LeaderRequest::CompareMachines,
+        LeaderRequest::SummaryWithFields {
+            zxid: ZXID,
+            summary: Summary::example(),
+            fields: vec![Some(FieldHashes::example())],
+        },
+        LeaderRequest::VerifyState,
     ]
 }
 
@@ -210,6 +217,11 @@ pub(super) fn leader_replies() -> Vec<LeaderReply> {
         LeaderReply::QuorumSummary { zxid: ZXID, summary: Summary::example() },
         LeaderReply::Programs(vec![(ServerId::new(1), Some(2))]),
         LeaderReply::TryVersion { zxid: ZXID, name: "a".into(), version: 2 },
+        LeaderReply::QuorumSummaryWithFields {
+            zxid: ZXID,
+            summary: Summary::example(),
+            fields: vec![Some(FieldHashes::example())],
+        },
     ]
 }
 

@@ -238,6 +238,8 @@ fn new_leader_does_not_serve_while_a_clone_keeps_it_from_applying_its_log() {
     for sum in 1..=30 {
         assert_eq!(add(&mut cluster, client, 1), sum);
     }
+    // The next comparison starts the clones.
+    cluster.run_for(cluster.peer(leader).core.config.timing.tick);
     cluster.create(client, "/taken", CreateMode::PERSISTENT);
     // The others do not learn that this write is committed.
     cluster.isolate(leader);

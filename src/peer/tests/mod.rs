@@ -30,5 +30,6 @@ mod second_copies;
 mod session_end;
 mod sessions;
 mod snapshots;
+mod start_check;
 mod transcripts;
 mod upgrades;

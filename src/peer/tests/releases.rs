@@ -12,7 +12,7 @@ use crate::machine::{Context, Machine, MachineError, MachineStatus, Machines};
 use crate::peer::{EnsembleProblem, Halt, PeerConfig};
 use crate::types::{ClientId, CreateMode, Epoch, ErrorCode, VersionRange, Zxid};
 
-type Program = fn(&mut PeerConfig);
+pub(super) type Program = fn(&mut PeerConfig);
 
 /// Defines a machine with a sum, which its query returns, and further fields.
 macro_rules! machine {
@@ -44,15 +44,17 @@ macro_rules! machine {
     };
 }
 
+pub(super) use machine;
+
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "kind")]
-enum Before {
+pub(super) enum Before {
     Add,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "kind")]
-enum After {
+pub(super) enum After {
     Add {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         more: Option<u64>,
@@ -60,7 +62,7 @@ enum After {
     Reset,
 }
 
-const ADD: After = After::Add { more: None };
+pub(super) const ADD: After = After::Add { more: None };
 
 machine!(Old {}, 1, |it, Before::Add, _| it.sum += 1, Before => ());
 machine!(New { resets: u32 }, 1, |it, command, _| match command {
@@ -112,7 +114,7 @@ fn without_snapshots<M: Machine>(config: &mut PeerConfig) {
     config.limits.snapshot_every = 1_000;
 }
 
-fn restart(cluster: &mut Cluster, server: u64, program: Program) {
+pub(super) fn restart(cluster: &mut Cluster, server: u64, program: Program) {
     cluster.shut_down(sid(server));
     cluster.releases.insert(sid(server), program);
     cluster.start(sid(server));
@@ -126,12 +128,12 @@ fn roll_out(cluster: &mut Cluster, program: Program) {
     }
 }
 
-fn send(cluster: &mut Cluster, client: ClientId, value: After) -> Result<(), ErrorCode> {
+pub(super) fn send(cluster: &mut Cluster, client: ClientId, value: After) -> Result<(), ErrorCode> {
     cluster.ask(client, command(&value)).map(drop).map_err(|refusal| refusal.code)
 }
 
 /// Sends `count` commands through a new session, slowly enough for snapshots. Returns the sum afterwards.
-fn add(cluster: &mut Cluster, count: u64) -> u64 {
+pub(super) fn add(cluster: &mut Cluster, count: u64) -> u64 {
     let client = cluster.connect(sid(2));
     for _ in 0..count {
         send(cluster, client, ADD).unwrap();
@@ -144,7 +146,7 @@ fn status(cluster: &Cluster, server: u64) -> MachineStatus {
     cluster.peer(sid(server)).machines().remove(0)
 }
 
-fn problems(cluster: &Cluster) -> Vec<EnsembleProblem> {
+pub(super) fn problems(cluster: &Cluster) -> Vec<EnsembleProblem> {
     (1..=3).flat_map(|server| cluster.peer(sid(server)).problems(cluster.clock())).collect()
 }
 

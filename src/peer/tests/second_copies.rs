@@ -87,7 +87,7 @@ fn first_clone_runs_in_a_task_and_no_command_clones_meanwhile() {
     cluster.stop(sid(1));
     cluster.stalled_tasks.push(sid(1));
     cluster.start(sid(1));
-    cluster.await_serving();
+    cluster.run_until("it follows", |cluster| cluster.peer(sid(1)).is_serving());
     let commands = |cluster: &Cluster| cluster.peer(sid(1)).machines()[0].commands;
     let before = commands(&cluster);
     CLONES.set(0);

@@ -417,3 +417,40 @@ fn command_can_be_guarded_by_a_term() {
         assert!(count.send(Add::One).guarded_by(&ended).await.unwrap_err().is(ErrorCode::NoNode));
     });
 }
+
+/// The next type of `Tags`. Its conversion has the order of the set, unless it `SORTS`.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Queue<const SORTS: bool>(Vec<u64>);
+
+impl<const SORTS: bool> Machine for Queue<SORTS> {
+    const VERSION: u16 = 2;
+    type Command = u64;
+    type Reply = Tags;
+    type Query = ();
+    type Answer = ();
+
+    fn apply(&mut self, _: u64, _: &Context) -> Tags {
+        Tags::default()
+    }
+
+    fn query(&self, (): ()) {}
+}
+
+impl<const SORTS: bool> From<Tags> for Queue<SORTS> {
+    fn from(Tags(tags): Tags) -> Self {
+        let mut tags = Vec::from_iter(tags);
+        tags.sort_by_key(|tag| SORTS.then_some(*tag));
+        Self(tags)
+    }
+}
+
+#[test]
+fn check_of_two_releases_finds_a_conversion_with_the_order_of_a_hash_set() {
+    fn check<const SORTS: bool>() {
+        let old = Release::new::<Tags>(|rng| rng.below(20), |_| ());
+        check_releases([0], &[old, Release::upgrading::<Tags, Queue<SORTS>>(|rng| rng.below(20), |_| ())]);
+    }
+    check::<true>();
+    let message = message_of(check::<false>);
+    assert!(message.contains("the order of a list"), "{message}");
+}

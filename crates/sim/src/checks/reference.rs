@@ -305,7 +305,7 @@ impl ReferenceHistory {
         Ok(())
     }
 
-    /// Checks a transaction without a session. The leader creates such transactions only to change the membership, install or remove a machine,
+    /// Checks a transaction without a session. The leader creates such transactions only to change the membership, install, hold or remove a machine,
     /// raise the feature level, or delete emptied containers and expired TTL nodes. (ZooKeeper: `ContainerManager`.)
     fn check_cleanup(&self, zxid: Zxid, transaction: &Transaction) -> Result<(), Violation> {
         if changes_members(&transaction.txn) || installs_machine(&transaction.txn) {
@@ -339,7 +339,8 @@ impl ReferenceHistory {
 
 fn installs_machine(txn: &Txn) -> bool {
     let is_of_machines = |txn: &Txn| matches!(txn, Txn::Create { path, .. } | Txn::SetData { path, .. } | Txn::DeleteTree { path } if path.as_str().starts_with("/zookeeper/machines"));
-    matches!(txn, Txn::Multi(txns) if txns.iter().all(is_of_machines))
+    let marks_hold = matches!(txn, Txn::Create { path, .. } if path.name().starts_with("held-at-"));
+    marks_hold && is_of_machines(txn) || matches!(txn, Txn::Multi(txns) if txns.iter().all(is_of_machines))
 }
 
 /// Returns whether a transaction changes only the znodes that list the members of the ensemble.
