@@ -40,6 +40,8 @@ pub(crate) struct Machine {
     pub(crate) program: Machines,
     /// Whether it already has the program that is being rolled out.
     pub(crate) has_newer_program: bool,
+    /// Whether the program is known to compute a wrong state. That counts like damaged memory, at each start.
+    pub(crate) has_faulty_program: bool,
     pub(crate) node: Option<Node>,
     /// Incremented by every start.
     pub(crate) incarnation: u64,
@@ -113,6 +115,7 @@ impl Machine {
             timing: None,
             program: Machines::new(),
             has_newer_program: false,
+            has_faulty_program: false,
             node: None,
             incarnation: 0,
             exit_reason: None,

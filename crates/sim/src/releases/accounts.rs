@@ -11,13 +11,14 @@ use quorate::machine::{Context, Machine, Machines};
 use quorate::types::{SeededRng, SessionId};
 
 use super::NAME;
-use super::release::{Caller, Release, fail};
+use super::release::{Caller, Release, ReleaseKind, fail};
 
 #[derive(Serialize, Deserialize)]
 #[serde(bound = "")]
 struct Accounts<C, const VERSION: u16> {
     accounts: HashMap<SessionId, Account>,
     closed: u64,
+    executed: u64,
     #[serde(skip)]
     commands: PhantomData<fn(C)>,
 }
@@ -112,6 +113,7 @@ impl<C: Commands, const VERSION: u16> Machine for Accounts<C, VERSION> {
     type Answer = Account;
 
     fn apply(&mut self, command: C, at: &Context) -> Self::Reply {
+        self.executed += 1;
         let account = self.accounts.entry(at.session).or_default();
         *account = account.after(command.into(), at.version);
         (at.session, *account, at.version, C::TEXT.to_owned())
@@ -128,7 +130,7 @@ impl<C: Commands, const VERSION: u16> Machine for Accounts<C, VERSION> {
 
 impl<C, const VERSION: u16> Default for Accounts<C, VERSION> {
     fn default() -> Self {
-        Self { accounts: HashMap::new(), closed: 0, commands: PhantomData }
+        Self { accounts: HashMap::new(), closed: 0, executed: 0, commands: PhantomData }
     }
 }
 
@@ -140,8 +142,53 @@ impl<C, const VERSION: u16> Clone for Accounts<C, VERSION> {
 
 impl From<Accounts<Second, 2>> for Accounts<Second, 3> {
     fn from(old: Accounts<Second, 2>) -> Self {
-        Self { accounts: old.accounts, closed: 2 * old.closed, commands: PhantomData }
+        Self { accounts: old.accounts, closed: 2 * old.closed, executed: old.executed, commands: PhantomData }
     }
+}
+
+/// Version 2 without its branch for version 1.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+struct Unbranched(Accounts<Second, 2>);
+
+impl Machine for Unbranched {
+    const VERSION: u16 = 2;
+    type Command = Second;
+    type Reply = (SessionId, Account, u16, String);
+    type Query = SessionId;
+    type Answer = Account;
+
+    fn apply(&mut self, command: Second, at: &Context) -> Self::Reply {
+        self.0.apply(command, at)
+    }
+
+    fn query(&self, session: SessionId) -> Account {
+        self.0.query(session)
+    }
+
+    fn session_ended(&mut self, at: &Context) {
+        self.0.session_ended(at);
+    }
+}
+
+/// A faulty release. Its state differs from that of `Accounts` after the first command, whether it reads the log or a snapshot.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Forgetful<const VERSION: u16> {
+    #[serde(skip_deserializing)]
+    executed: u64,
+}
+
+impl<const VERSION: u16> Machine for Forgetful<VERSION> {
+    const VERSION: u16 = VERSION;
+    const OLDEST_VERSION: u16 = 1;
+    type Command = Second;
+    type Reply = ();
+    type Query = SessionId;
+    type Answer = ();
+
+    fn apply(&mut self, _: Second, _: &Context) {}
+
+    fn query(&self, _: SessionId) {}
 }
 
 /// What the clients of a release do, beside sending commands and queries.
@@ -155,6 +202,31 @@ struct Habits {
 
 /// Returns the releases of one world, in their order.
 pub(super) fn draw_releases(rng: &mut SeededRng) -> Vec<Release> {
+    let mut releases = draw_ordinary_releases(rng);
+    if let Some(last) = releases.last().cloned() {
+        let without_old_code = match last.version {
+            None => Some(Machines::new()),
+            Some(2) => Some(Machines::new().with::<Unbranched>(NAME)),
+            Some(3) => Some(Machines::new().with::<Accounts<Second, 3>>(NAME)),
+            Some(_) => None,
+        };
+        releases.extend(without_old_code.map(|machines| Release {
+            machines,
+            kind: ReleaseKind::DropsOldCode,
+            ..last
+        }));
+    }
+    if let Some(first) = releases.first().filter(|first| first.version == Some(1) && rng.chance(1, 2)) {
+        let machines = match rng.chance(1, 2) {
+            true => Machines::new().with::<Forgetful<1>>(NAME),
+            false => Machines::new().with::<Forgetful<2>>(NAME),
+        };
+        releases.insert(1, Release { machines, kind: ReleaseKind::Diverges, ..first.clone() });
+    }
+    releases
+}
+
+fn draw_ordinary_releases(rng: &mut SeededRng) -> Vec<Release> {
     let habits = Habits { has_nested_options: rng.chance(1, 3), asks_for_version: false, highest: 3 };
     let (first, second) = (release::<First, 1>(habits), release::<Second, 1>(habits));
     let third = release::<Second, 2>(habits);
@@ -193,6 +265,7 @@ fn release<C: Commands, const VERSION: u16>(habits: Habits) -> Release {
         machines: Machines::new().with::<Accounts<C, VERSION>>(NAME),
         version: Some(VERSION),
         call: Arc::new(move |caller| Box::pin(call::<C, VERSION>(caller, habits))),
+        kind: ReleaseKind::Ordinary,
     }
 }
 

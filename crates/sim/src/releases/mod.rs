@@ -38,7 +38,8 @@ pub fn check_machine<M: Machine>(
 /// them out in this order, one server after the other, under the commands of both programs.
 ///
 /// In a rollout, a command may be refused with `OtherTypes`, and replies may differ between the servers. Their states must not.
-/// So this finds an `apply` that has changed without a branch on the version.
+/// So this finds an `apply` that has changed without a branch on the version, and a conversion that gives a list the order of a
+/// hash set.
 ///
 /// # Panics
 ///
@@ -69,7 +70,7 @@ impl Swarm {
     }
 
     /// Like [`run`](Self::run), with a machine of the simulator whose releases are rolled out, held back, rolled back or removed.
-    /// Its clients know which replies and answers they must get.
+    /// Some releases drop old code, and some make a server diverge. Its clients know which replies and answers they must get.
     #[must_use]
     pub fn run_rollout(&self, seed: u64) -> SwarmReport {
         self.run_releases(

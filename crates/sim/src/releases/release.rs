@@ -23,6 +23,18 @@ pub struct Release {
     pub(super) version: Option<u16>,
     /// Makes some calls in one session.
     pub(super) call: Arc<dyn Fn(Caller) -> BoxFuture<'static, ()> + Send + Sync>,
+    pub(super) kind: ReleaseKind,
+}
+
+/// What the operator does with a release. All but the first kind are only for worlds without faults.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReleaseKind {
+    /// Gives it to one server after the other.
+    Ordinary,
+    /// Waits until no server needs the code that it lacks, and rolls it out. Then empties one server, and restarts all.
+    DropsOldCode,
+    /// Gives it to one server, whose state then differs. Restarts that server a few times, and goes back.
+    Diverges,
 }
 
 /// A session of a client.
@@ -62,7 +74,12 @@ impl Release {
         let call = move |caller| {
             Box::pin(call::<M>(caller, command.clone(), query.clone())) as BoxFuture<'static, ()>
         };
-        Self { machines: Machines::new().with::<M>(NAME), version: Some(M::VERSION), call: Arc::new(call) }
+        Self {
+            machines: Machines::new().with::<M>(NAME),
+            version: Some(M::VERSION),
+            call: Arc::new(call),
+            kind: ReleaseKind::Ordinary,
+        }
     }
 }
 

@@ -2,6 +2,9 @@
 //!
 //! A *calm* world has no faults, and the operator waits for each server. There no server may stop, and each release must take
 //! effect. Under faults, an old program may have been away when a new command was committed. It then stops, and gets the new one.
+//!
+//! Only calm worlds have the [other kinds](ReleaseKind) of releases. A fault could bring back a disk that needs the dropped code, or
+//! leave a diverged server without a quorum to compare with.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,17 +12,20 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use quorate::client::ClientOptions;
+use quorate::machine::MachineStatus;
 use quorate::peer::Limits;
 use quorate::types::{SeededRng, ServerId, Time};
 
-use super::release::{Caller, Release, fail};
-use crate::{Case, FinalFaults, Latency, Plan, Process, Swarm, SwarmReport, World};
+use super::release::{Caller, Release, ReleaseKind, fail};
+use crate::{Case, FinalFaults, Latency, Plan, Process, SimServer, Swarm, SwarmReport, World};
 
 /// How many processes send commands.
 const SENDERS: usize = 3;
 
 /// How long a server may take to serve in a calm world, and a release to take effect.
 const PATIENCE: Duration = Duration::from_secs(30);
+
+type Condition<'a> = &'a (dyn Fn(&MachineStatus) -> bool + Sync);
 
 #[derive(Clone)]
 struct Rollout {
@@ -33,14 +39,25 @@ struct Rollout {
 impl Swarm {
     pub(super) fn run_releases(&self, seed: u64, releases: &[Release]) -> SwarmReport {
         let (mut case, mut rng) = (self.case(seed), SeededRng::seed_from_u64(seed ^ 0x436f_7069_6573));
-        let draw_copies = |Release { machines, version, call }| Release {
-            machines: if rng.chance(1, 2) { machines.with_second_copies() } else { machines },
-            version,
-            call,
+        let draw_copies = |release: Release| Release {
+            machines: if rng.chance(1, 2) { release.machines.with_second_copies() } else { release.machines },
+            ..release
         };
-        let releases: Arc<[_]> = releases.iter().cloned().map(draw_copies).collect();
-        case.config.limits.data_len = Limits::default().data_len;
         let is_calm = releases.len() > 1 && seed.is_multiple_of(3);
+        let is_possible = |release: &&Release| match release.kind {
+            ReleaseKind::Ordinary => true,
+            ReleaseKind::DropsOldCode => is_calm,
+            ReleaseKind::Diverges => is_calm && case.config.voters >= 3,
+        };
+        let releases: Arc<[_]> = releases.iter().filter(is_possible).cloned().map(draw_copies).collect();
+        let limits = &mut case.config.limits;
+        limits.data_len = Limits::default().data_len;
+        if releases.iter().any(|release| release.kind == ReleaseKind::DropsOldCode) {
+            (limits.log_window, limits.snapshot_every) =
+                (limits.log_window.min(16), limits.snapshot_every.min(128));
+            // With large files, as in production, the storage keeps the entries that need the old code.
+            case.config.files.segment_len = 64 << 20;
+        }
         if is_calm {
             let final_faults = FinalFaults::healed((1..=case.config.voters).map(ServerId::new).collect());
             case = Case { plan: Plan::default(), final_faults, until: Time::from_millis(2_000), ..case };
@@ -69,6 +86,20 @@ impl Rollout {
         let restarts = (servers.len() * self.releases.len()) as u64;
         let longest_pause = if self.is_calm { 500_000 } else { faults_end.as_micros() / restarts.max(1) };
         for (index, release) in self.releases.iter().enumerate() {
+            match release.kind {
+                ReleaseKind::Ordinary => {}
+                ReleaseKind::DropsOldCode => {
+                    let is_free = |it: &MachineStatus| it.oldest_version == release.version;
+                    self.demand("old code is still needed", Some(&is_free)).await;
+                }
+                ReleaseKind::Diverges => {
+                    let server = servers.get(rng.below(servers.len() as u64) as usize);
+                    if let (Some(server), Some(before)) = (server, self.releases.get(index.wrapping_sub(1))) {
+                        self.try_faulty(server, release, before).await;
+                    }
+                    continue;
+                }
+            }
             world.lock().newer_program = (!self.is_calm && index > 0).then(|| release.machines.clone());
             world.lock().machines.values_mut().for_each(|machine| machine.has_newer_program = false);
             for place in shuffled(if index > 0 { servers.len() } else { 0 }, &mut rng) {
@@ -80,15 +111,58 @@ impl Rollout {
                 self.demand("not all servers serve", None).await;
             }
             let what = format!("version {:?} is not in effect", release.version);
-            self.demand(&what, Some(release)).await;
+            self.demand(&what, Some(&|it| it.version == release.version)).await;
+            if release.kind == ReleaseKind::DropsOldCode {
+                self.restart_all_and_empty_one(&mut rng).await;
+            }
             world.sleep(Duration::from_micros(rng.below(2 * longest_pause))).await;
         }
     }
 
-    /// In a calm world, waits until all servers serve, and the release is in effect if one is given.
-    async fn demand(&self, what: &str, release: Option<&Release>) {
+    /// Starts a server three times with a release whose state differs. It must stop each time, and never be ready.
+    async fn try_faulty(&self, server: &SimServer, faulty: &Release, before: &Release) {
+        let world = &self.world;
+        self.demand("no command was executed", Some(&|it| it.commands > 0)).await;
+        server.crash();
+        world.with_machine(server.id(), |machine| machine.has_faulty_program = true);
+        server.set_machines(&faulty.machines);
+        for start in 1..=3 {
+            server.restart();
+            let limit = world.now() + PATIENCE;
+            while let Some(node) = server.node() {
+                if world.now() > limit || node.is_ready().await == Ok(true) {
+                    return fail(
+                        world,
+                        format!(
+                            "S{} has diverged, but is ready or keeps running after start {start}",
+                            server.id()
+                        ),
+                    );
+                }
+                world.sleep(Duration::from_millis(5)).await;
+            }
+        }
+        world.with_machine(server.id(), |machine| machine.has_faulty_program = false);
+        server.set_machines(&before.machines);
+        server.restart();
+        self.demand("not all servers serve", None).await;
+    }
+
+    /// Restarts all servers, and empties one if the others are a quorum without it. They restart at once, because the next snapshot
+    /// purges the log again.
+    async fn restart_all_and_empty_one(&self, rng: &mut SeededRng) {
+        let (servers, voters) = (self.world.servers(), self.world.inner().config.voters);
+        servers.iter().for_each(SimServer::crash);
+        let mut others = shuffled(servers.len(), rng).into_iter().filter_map(|at| servers.get(at));
+        others.find(|server| voters >= 3 || server.id().number() > voters).inspect(|it| it.wipe_disk());
+        servers.iter().for_each(SimServer::restart);
+        self.demand("not all servers serve without the old code", None).await;
+    }
+
+    /// In a calm world, waits until all servers serve, and their machines fulfil the condition if one is given.
+    async fn demand(&self, what: &str, condition: Option<Condition<'_>>) {
         let limit = self.world.now() + PATIENCE;
-        while self.is_calm && !(self.all_serve() && self.is_in_effect(release).await) {
+        while self.is_calm && !(self.all_serve() && self.all_fulfil(condition).await) {
             if self.world.now() > limit {
                 return fail(&self.world, format!("in a rollout without faults, {what} after {PATIENCE:?}"));
             }
@@ -103,8 +177,8 @@ impl Rollout {
         })
     }
 
-    async fn is_in_effect(&self, release: Option<&Release>) -> bool {
-        let Some(release) = release else { return true };
+    async fn all_fulfil(&self, condition: Option<Condition<'_>>) -> bool {
+        let Some(condition) = condition else { return true };
         let nodes: Vec<_> = self.world.lock().machines.values().map(|machine| machine.node.clone()).collect();
         for node in nodes {
             let Some(node) = node else { return false };
@@ -112,7 +186,7 @@ impl Rollout {
             if let Some(cause) = machines.iter().find_map(|it| it.second_copy_failure.clone()) {
                 fail(&self.world, cause);
             }
-            if machines.iter().any(|it| it.version != release.version) {
+            if !machines.iter().all(condition) {
                 return false;
             }
         }

@@ -50,8 +50,8 @@ impl World {
             }
         };
         machine.incarnation += 1;
-        machine.memory_damaged = false;
-        let incarnation = machine.incarnation;
+        machine.memory_damaged = machine.has_faulty_program;
+        let (incarnation, is_faulty) = (machine.incarnation, machine.has_faulty_program);
         let mut seed = [0; 32];
         rng.fill(&mut seed);
         let ensemble = match machine.listing {
@@ -115,6 +115,9 @@ impl World {
         }
         drop(state);
         self.note(Actor::Server(server), "start", &[incarnation], String::new);
+        if is_faulty {
+            inner.checker().handle_event(self.now(), server, &ServerEvent::Flipped);
+        }
         let world = self.weak();
         inner.executor().spawn(Actor::Server(server), "node", async move {
             let ended = run.await;
