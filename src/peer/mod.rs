@@ -462,7 +462,7 @@ impl Peer {
     }
 
     /// Reaches a replica at the address that it has reported.
-    #[cfg(feature = "tokio")]
+    #[allow(dead_code, reason = "replicas are an optional feature")]
     pub(crate) fn reroute(&mut self, server: ServerId, address: String) {
         self.core.reroute(server, address);
     }

@@ -119,7 +119,6 @@ impl Members {
     }
 
     /// Records the address that a replica has reported for itself.
-    #[cfg(feature = "tokio")]
     pub(super) fn report_address(&mut self, server: ServerId, address: String) {
         let addresses = &mut self.addresses;
         addresses.has_changed |= addresses.reported.insert(server, address.clone()) != Some(address);

@@ -83,7 +83,6 @@ impl Core {
     }
 
     /// Reaches a replica at the address that it has reported.
-    #[cfg(feature = "tokio")]
     pub(in crate::peer) fn reroute(&mut self, server: ServerId, address: String) {
         self.members.report_address(server, address);
         self.send_addresses();

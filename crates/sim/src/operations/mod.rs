@@ -27,7 +27,7 @@ use std::time::Duration;
 use futures::future::select;
 use strum::VariantArray as _;
 
-use quorate::types::SeededRng;
+use quorate::types::{ClusterId, SeededRng};
 
 use self::operation::Operation;
 use self::operator::Operator;
@@ -35,6 +35,8 @@ use self::site::Site;
 use self::way::Way;
 use crate::host::Conditions;
 use crate::{Failure, KeptEvents, Swarm, SwarmReport, World, WorldConfig};
+
+const CLUSTER: ClusterId = ClusterId::new(1);
 
 /// How often an idle host is polled, and how often the operator looks at what it waits for.
 const TICK: Duration = Duration::from_millis(50);

@@ -13,7 +13,7 @@ use quorate::transport::Transport;
 use quorate::transport::streams::{StreamTransport, Streams};
 use quorate::types::{Lane, ServerId};
 
-use super::way::CLUSTER;
+use super::CLUSTER;
 use crate::net;
 
 /// Starts the links that a `TcpTransport` has, on the network of the hosts.

@@ -9,9 +9,10 @@ use quorate::hooks::restore_from_bytes;
 use quorate::storage::{FileStorageOptions, IfEmpty};
 use quorate::types::ServerId;
 
+use super::CLUSTER;
 use super::operator::{Operator, Outcome};
 use super::site::Process;
-use super::way::{BACKUP, CLUSTER, Listing, Parts, SESSION_MAX, Settings, Way};
+use super::way::{BACKUP, Listing, Parts, SESSION_MAX, Settings, Way};
 
 /// How long replicas are watched that must not found an ensemble.
 const WATCHED: Duration = Duration::from_secs(10);

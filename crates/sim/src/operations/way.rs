@@ -13,15 +13,14 @@ use quorate::service::BoxError;
 use quorate::storage::{FileStorage, MemoryStorage, Storage};
 use quorate::transport::streams::Streams;
 use quorate::transport::tcp::Security;
-use quorate::types::{ClusterId, SeededRng, ServerId};
+use quorate::types::{SeededRng, ServerId};
 use quorate::{Server, ServerBuilder};
 
+use super::CLUSTER;
 use super::own_parts::{self, ByAddress};
 use super::tally::Release;
 use crate::host::Starting;
 use crate::{Host, net};
-
-pub(super) const CLUSTER: ClusterId = ClusterId::new(1);
 
 /// The longest session timeout, and so the time that a restore waits for old locks.
 pub(super) const SESSION_MAX: Duration = Duration::from_secs(4);
