@@ -71,7 +71,7 @@ pub enum CodecError {
 /// An encoder that packs records, without an envelope, into shared blocks of memory.
 ///
 /// A short record needs no allocation of its own. A block stays in memory until all of its records have been dropped.
-// Public only for programs of e7dac91.
+// Public only for programs of 0.1.0.
 #[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct Encoder {
@@ -229,7 +229,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
 /// # Errors
 ///
 /// Returns an error if there are too few or too many bytes, or if they are not a valid record.
-// Public only for programs of e7dac91.
+// Public only for programs of 0.1.0.
 #[doc(hidden)]
 pub fn decode_shared<T: DeserializeOwned>(bytes: Bytes) -> Result<T, CodecError> {
     shared::decode_sharing(bytes, 1, decode)

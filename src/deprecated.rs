@@ -12,12 +12,12 @@ pub(crate) mod client {
     use crate::client::{Client, ClientError, SessionStates, Watch};
     use crate::types::Zxid;
 
-    #[deprecated = "use `SessionStates`"]
+    #[deprecated(since = "0.1.2", note = "use `SessionStates`")]
     pub type States = SessionStates;
 
     #[doc(hidden)]
     impl Client {
-        #[deprecated = "use `with_timeout`"]
+        #[deprecated(since = "0.1.2", note = "use `with_timeout`")]
         pub fn within(&self, timeout: Duration) -> Self {
             self.with_timeout(timeout)
         }
@@ -25,13 +25,13 @@ pub(crate) mod client {
 
     #[doc(hidden)]
     impl ClientError {
-        #[deprecated = "use `UnexpectedAnswer`"]
+        #[deprecated(since = "0.1.2", note = "use `UnexpectedAnswer`")]
         pub const Mismatched: Self = Self::UnexpectedAnswer;
     }
 
     #[doc(hidden)]
     impl Watch {
-        #[deprecated = "use `since`"]
+        #[deprecated(since = "0.1.2", note = "use `since`")]
         pub fn from(self, zxid: Zxid) -> Self {
             self.since(zxid)
         }
@@ -43,7 +43,7 @@ mod codec {
 
     #[doc(hidden)]
     impl CodecError {
-        #[deprecated = "use `Decode`"]
+        #[deprecated(since = "0.1.2", note = "use `Decode`")]
         pub fn Record(reason: String) -> Self {
             Self::Decode(reason)
         }
@@ -51,19 +51,19 @@ mod codec {
 }
 
 pub(crate) mod conformance {
-    #[deprecated = "use `TestNetwork`"]
+    #[deprecated(since = "0.1.2", note = "use `TestNetwork`")]
     pub use crate::transport::conformance::TestNetwork as Network;
 }
 
 pub(crate) mod election {
     use crate::election::{Election, ElectionOutput, Vote};
 
-    #[deprecated = "use `ElectionOutput`"]
+    #[deprecated(since = "0.1.2", note = "use `ElectionOutput`")]
     pub type Output = ElectionOutput;
 
     #[doc(hidden)]
     impl Election {
-        #[deprecated = "use `update_vote`"]
+        #[deprecated(since = "0.1.2", note = "use `update_vote`")]
         pub fn settle(&mut self, vote: Vote) {
             self.update_vote(vote);
         }
@@ -79,15 +79,15 @@ pub(crate) mod node {
     use crate::transport::Transport;
     use crate::types::ClientId;
 
-    #[deprecated = "use `Monitor`"]
+    #[deprecated(since = "0.1.2", note = "use `Monitor`")]
     pub use crate::node::Monitor as Observer;
 
-    #[deprecated = "use `peer::SessionRequest`"]
+    #[deprecated(since = "0.1.2", note = "use `peer::SessionRequest`")]
     pub type Attach = SessionRequest;
 
     #[doc(hidden)]
     impl Connection {
-        #[deprecated = "use `pair`"]
+        #[deprecated(since = "0.1.2", note = "use `pair`")]
         pub fn pair_within(
             client: ClientId,
             inbound: usize,
@@ -100,7 +100,7 @@ pub(crate) mod node {
 
     #[doc(hidden)]
     impl Node {
-        #[deprecated = "use `start_monitored`"]
+        #[deprecated(since = "0.1.2", note = "use `start_monitored`")]
         pub fn start_observed(
             config: NodeConfig,
             transport: Arc<dyn Transport>,
@@ -111,7 +111,10 @@ pub(crate) mod node {
             Self::start_monitored(config, transport, storage, clock, monitor)
         }
 
-        #[deprecated = "use `members`; this is only the list that the server was configured with"]
+        #[deprecated(
+            since = "0.1.2",
+            note = "use `members`; this is only the list that the server was configured with"
+        )]
         pub fn ensemble(&self) -> &Ensemble {
             &self.config().peer.ensemble
         }
@@ -121,15 +124,15 @@ pub(crate) mod node {
 pub(crate) mod peer {
     use crate::peer::{ConfigError, EnsembleError, ReplicatedState, RestoreError};
 
-    #[deprecated = "use `ReplicatedState`"]
+    #[deprecated(since = "0.1.2", note = "use `ReplicatedState`")]
     pub type State = ReplicatedState;
 
     #[doc(hidden)]
     impl ConfigError {
-        #[deprecated = "use `Ensemble(EnsembleError::NoVoters)`"]
+        #[deprecated(since = "0.1.2", note = "use `Ensemble(EnsembleError::NoVoters)`")]
         pub const NoVoters: Self = Self::Ensemble(EnsembleError::NoVoters);
 
-        #[deprecated = "use `ZeroDuration`"]
+        #[deprecated(since = "0.1.2", note = "use `ZeroDuration`")]
         pub fn ZeroSpan(name: &'static str) -> Self {
             Self::ZeroDuration(name)
         }
@@ -137,7 +140,7 @@ pub(crate) mod peer {
 
     #[doc(hidden)]
     impl RestoreError {
-        #[deprecated = "use `Truncated`"]
+        #[deprecated(since = "0.1.2", note = "use `Truncated`")]
         pub const Short: Self = Self::Truncated;
     }
 }
@@ -148,7 +151,7 @@ mod quorum {
 
     #[doc(hidden)]
     impl Quorum {
-        #[deprecated = "use `largest_reached`"]
+        #[deprecated(since = "0.1.2", note = "use `largest_reached`")]
         pub fn reached<T: Ord + Copy>(&self, of: impl Fn(ServerId) -> Option<T>) -> Option<T> {
             self.largest_reached(of)
         }
@@ -164,30 +167,30 @@ pub(crate) mod session {
     };
     use crate::types::{RequestId, SessionId, Time};
 
-    #[deprecated = "use `SessionDeadlines`"]
+    #[deprecated(since = "0.1.2", note = "use `SessionDeadlines`")]
     pub type Deadlines = SessionDeadlines;
-    #[deprecated = "use `SessionOwners`"]
+    #[deprecated(since = "0.1.2", note = "use `SessionOwners`")]
     pub type Owners = SessionOwners;
-    #[deprecated = "use `RecordedAnswer`"]
+    #[deprecated(since = "0.1.2", note = "use `RecordedAnswer`")]
     pub type Recorded = RecordedAnswer;
-    #[deprecated = "use `WriteStatus`"]
+    #[deprecated(since = "0.1.2", note = "use `WriteStatus`")]
     pub type Seen<'a> = WriteStatus<'a>;
-    #[deprecated = "use `MAX_UNACKNOWLEDGED_ANSWERS`"]
+    #[deprecated(since = "0.1.2", note = "use `MAX_UNACKNOWLEDGED_ANSWERS`")]
     pub const MAX_ANSWERS: usize = MAX_UNACKNOWLEDGED_ANSWERS;
 
-    #[deprecated = "use `negotiate_timeout`"]
+    #[deprecated(since = "0.1.2", note = "use `negotiate_timeout`")]
     pub fn negotiate(requested_millis: u32, min: Duration, max: Duration) -> u32 {
         negotiate_timeout(requested_millis, min, max)
     }
 
     #[doc(hidden)]
     impl SessionDeadlines {
-        #[deprecated = "use `advance_clock`"]
+        #[deprecated(since = "0.1.2", note = "use `advance_clock`")]
         pub fn observe(&mut self, now: Time) {
             self.advance_clock(now);
         }
 
-        #[deprecated = "use `next_deadline`"]
+        #[deprecated(since = "0.1.2", note = "use `next_deadline`")]
         pub fn next(&self) -> Option<Time> {
             self.next_deadline()
         }
@@ -195,12 +198,12 @@ pub(crate) mod session {
 
     #[doc(hidden)]
     impl Sessions {
-        #[deprecated = "use `recorded_answer`"]
+        #[deprecated(since = "0.1.2", note = "use `recorded_answer`")]
         pub fn recorded(&self, id: SessionId, request: RequestId) -> Option<&RecordedAnswer> {
             self.recorded_answer(id, request)
         }
 
-        #[deprecated = "use `write_status`"]
+        #[deprecated(since = "0.1.2", note = "use `write_status`")]
         pub fn seen(&self, id: SessionId, request: RequestId) -> WriteStatus<'_> {
             self.write_status(id, request)
         }
@@ -215,7 +218,7 @@ mod storage {
 
     #[doc(hidden)]
     impl FileStorage {
-        #[deprecated = "use `open_inline`"]
+        #[deprecated(since = "0.1.2", note = "use `open_inline`")]
         pub fn inline(fs: Arc<dyn FileSystem>, options: FileStorageOptions) -> Result<Self, StorageError> {
             Self::open_inline(fs, options)
         }
@@ -223,13 +226,13 @@ mod storage {
 
     #[doc(hidden)]
     impl IfEmpty {
-        #[deprecated = "use `SyncBeforeVoting`"]
+        #[deprecated(since = "0.1.2", note = "use `SyncBeforeVoting`")]
         pub const AwaitSync: Self = Self::SyncBeforeVoting;
     }
 
     #[doc(hidden)]
     impl MemoryStorage {
-        #[deprecated = "use `with_lost_data`"]
+        #[deprecated(since = "0.1.2", note = "use `with_lost_data`")]
         pub fn lost() -> Self {
             Self::with_lost_data()
         }
@@ -237,7 +240,7 @@ mod storage {
 
     #[doc(hidden)]
     impl StorageError {
-        #[deprecated = "use `NotFound`"]
+        #[deprecated(since = "0.1.2", note = "use `NotFound`")]
         pub fn Absent(what: String) -> Self {
             Self::NotFound(what)
         }
@@ -261,7 +264,7 @@ pub(crate) mod server {
     use crate::{Server, ServerBuilder, StartError};
 
     /// The options of [`Server::start`].
-    #[deprecated = "use `Server::builder`"]
+    #[deprecated(since = "0.1.2", note = "use `Server::builder`")]
     #[derive(Clone, Debug)]
     pub struct ServerOptions {
         /// The directory for the server's data. It is created if it does not exist.
@@ -321,7 +324,7 @@ pub(crate) mod server {
     impl Server {
         /// Starts a server for the first time. A majority of such servers founds the ensemble.
         #[doc(hidden)]
-        #[deprecated = "use `Server::builder`, which needs no special first start"]
+        #[deprecated(since = "0.1.2", note = "use `Server::builder`, which needs no special first start")]
         pub async fn create(options: ServerOptions) -> Result<Self, StartError> {
             let mut builder = options.into_builder();
             builder.founders = Some(Founders::Majority);
@@ -330,7 +333,7 @@ pub(crate) mod server {
 
         /// Starts a server that founds no ensemble.
         #[doc(hidden)]
-        #[deprecated = "use `Server::builder` with `members`"]
+        #[deprecated(since = "0.1.2", note = "use `Server::builder` with `members`")]
         pub async fn start(options: ServerOptions) -> Result<Self, StartError> {
             options.into_builder().start().await
         }
@@ -340,7 +343,7 @@ pub(crate) mod server {
         /// Prepares a server with files in `dir`, TCP between all `peers`, majority quorums and the system clock. Call this
         /// within a tokio runtime that has I/O and time enabled, and lives as long as the server.
         #[doc(hidden)]
-        #[deprecated = "use `Server::builder` with `members`, or else `Node::start`"]
+        #[deprecated(since = "0.1.3", note = "use `Server::builder` with `members`, or else `Node::start`")]
         pub fn embed(
             dir: impl Into<PathBuf>,
             options: FileStorageOptions,
@@ -367,22 +370,22 @@ pub(crate) mod tcp {
     use crate::transport::tcp::{ConnectionRefusal, LinkError, Security, TcpConfig, TransportError};
     use crate::types::{ClusterId, ServerId};
 
-    #[deprecated = "use `ConnectionRefusal`"]
+    #[deprecated(since = "0.1.2", note = "use `ConnectionRefusal`")]
     pub type Refusal = ConnectionRefusal;
 
     #[doc(hidden)]
     impl ConnectionRefusal {
-        #[deprecated = "use `WrongServer`"]
+        #[deprecated(since = "0.1.2", note = "use `WrongServer`")]
         pub const Addressee: Self = Self::WrongServer;
-        #[deprecated = "use `WrongCertificate`"]
+        #[deprecated(since = "0.1.2", note = "use `WrongCertificate`")]
         pub const Identity: Self = Self::WrongCertificate;
-        #[deprecated = "use `SameId`"]
+        #[deprecated(since = "0.1.2", note = "use `SameId`")]
         pub const OwnNumber: Self = Self::SameId;
     }
 
     #[doc(hidden)]
     impl LinkError {
-        #[deprecated = "use `NotLoopback`"]
+        #[deprecated(since = "0.1.2", note = "use `NotLoopback`")]
         pub fn Exposed(address: SocketAddr) -> Self {
             Self::NotLoopback(address)
         }
@@ -390,7 +393,7 @@ pub(crate) mod tcp {
 
     #[doc(hidden)]
     impl TcpConfig {
-        #[deprecated = "use `from_peers`"]
+        #[deprecated(since = "0.1.2", note = "use `from_peers`")]
         pub fn among(
             peers: BTreeMap<ServerId, String>,
             cluster: ClusterId,
@@ -403,7 +406,7 @@ pub(crate) mod tcp {
 
     #[doc(hidden)]
     impl TransportError {
-        #[deprecated = "use `NotLoopback`"]
+        #[deprecated(since = "0.1.2", note = "use `NotLoopback`")]
         pub fn Exposed(address: SocketAddr) -> Self {
             Self::NotLoopback(address)
         }
@@ -414,17 +417,17 @@ pub(crate) mod tree {
     use crate::tree::{OutstandingChanges, Tree};
     use crate::types::{WallTime, ZnodePath};
 
-    #[deprecated = "use `OutstandingChanges`"]
+    #[deprecated(since = "0.1.2", note = "use `OutstandingChanges`")]
     pub type Outstanding = OutstandingChanges;
 
     #[doc(hidden)]
     impl Tree {
-        #[deprecated = "use `nodes_to_reap`"]
+        #[deprecated(since = "0.1.2", note = "use `nodes_to_reap`")]
         pub fn due(&self, now: WallTime, limit: usize) -> Vec<ZnodePath> {
             self.nodes_to_reap(now, limit)
         }
 
-        #[deprecated = "use `next_reap_time`"]
+        #[deprecated(since = "0.1.2", note = "use `next_reap_time`")]
         pub fn next_due(&self) -> Option<WallTime> {
             self.next_reap_time()
         }
@@ -434,21 +437,21 @@ pub(crate) mod tree {
 pub(crate) mod types {
     use crate::types::{DiskState, ErrorCode, ExpectedVersion, Read, ReadResult, SeededRng, WriteResult};
 
-    #[deprecated = "use `ExpectedVersion`"]
+    #[deprecated(since = "0.1.2", note = "use `ExpectedVersion`")]
     pub type Expected = ExpectedVersion;
-    #[deprecated = "use `ReadResult`"]
+    #[deprecated(since = "0.1.2", note = "use `ReadResult`")]
     pub type Found = ReadResult;
-    #[deprecated = "use `DiskState`"]
+    #[deprecated(since = "0.1.2", note = "use `DiskState`")]
     pub type Standing = DiskState;
-    #[deprecated = "use `WriteResult`"]
+    #[deprecated(since = "0.1.2", note = "use `WriteResult`")]
     pub type Written = WriteResult;
 
     #[doc(hidden)]
     impl DiskState {
-        #[deprecated = "use `Intact`"]
+        #[deprecated(since = "0.1.2", note = "use `Intact`")]
         pub const Whole: Self = Self::Intact;
 
-        #[deprecated = "use `MaybeLost`"]
+        #[deprecated(since = "0.1.2", note = "use `MaybeLost`")]
         pub const fn Suspect(reason: String) -> Self {
             Self::MaybeLost(reason)
         }
@@ -456,12 +459,12 @@ pub(crate) mod types {
 
     #[doc(hidden)]
     impl ExpectedVersion {
-        #[deprecated = "use `Exactly`"]
+        #[deprecated(since = "0.1.2", note = "use `Exactly`")]
         pub const fn Version(version: i32) -> Self {
             Self::Exactly(version)
         }
 
-        #[deprecated = "use `matches`"]
+        #[deprecated(since = "0.1.2", note = "use `matches`")]
         pub const fn admits(self, version: i32) -> bool {
             self.matches(version)
         }
@@ -469,7 +472,7 @@ pub(crate) mod types {
 
     #[doc(hidden)]
     impl Read {
-        #[deprecated = "use `Multi`"]
+        #[deprecated(since = "0.1.2", note = "use `Multi`")]
         pub fn Many(reads: Vec<Self>) -> Self {
             Self::Multi(reads)
         }
@@ -477,7 +480,7 @@ pub(crate) mod types {
 
     #[doc(hidden)]
     impl ReadResult {
-        #[deprecated = "use `Multi`"]
+        #[deprecated(since = "0.1.2", note = "use `Multi`")]
         pub fn Many(results: Vec<Result<Self, ErrorCode>>) -> Self {
             Self::Multi(results)
         }
@@ -485,7 +488,7 @@ pub(crate) mod types {
 
     #[doc(hidden)]
     impl SeededRng {
-        #[deprecated = "use `seed_from_u64`"]
+        #[deprecated(since = "0.1.2", note = "use `seed_from_u64`")]
         pub fn from_number(seed: u64) -> Self {
             Self::seed_from_u64(seed)
         }
@@ -496,17 +499,17 @@ pub(crate) mod watch {
     use crate::types::{Change, Zxid};
     use crate::watch::{RecentChanges, WatchesToRestore};
 
-    #[deprecated = "use `WatchesToRestore`"]
+    #[deprecated(since = "0.1.2", note = "use `WatchesToRestore`")]
     pub type LostWatches = WatchesToRestore;
 
     #[doc(hidden)]
     impl RecentChanges {
-        #[deprecated = "use `record`"]
+        #[deprecated(since = "0.1.2", note = "use `record`")]
         pub fn take(&mut self, changes: &mut Vec<Change>) {
             self.record(changes);
         }
 
-        #[deprecated = "use `compacted_through`"]
+        #[deprecated(since = "0.1.2", note = "use `compacted_through`")]
         pub fn through(&self) -> Zxid {
             self.compacted_through()
         }
@@ -521,56 +524,59 @@ pub(crate) mod zab {
         JoinRefusal, Promise, ProposeError, StepDownReason, Zab, ZabEvent, ZabMessage, ZabOutput, ZabRole,
     };
 
-    #[deprecated = "use `ZabMessage`"]
+    #[deprecated(since = "0.1.2", note = "use `ZabMessage`")]
     pub type Message = ZabMessage;
-    #[deprecated = "use `ZabEvent`"]
+    #[deprecated(since = "0.1.2", note = "use `ZabEvent`")]
     pub type Note = ZabEvent;
-    #[deprecated = "use `ZabOutput`"]
+    #[deprecated(since = "0.1.2", note = "use `ZabOutput`")]
     pub type Output = ZabOutput;
-    #[deprecated = "use `JoinRefusal`"]
+    #[deprecated(since = "0.1.2", note = "use `JoinRefusal`")]
     pub type Refused = JoinRefusal;
-    #[deprecated = "use `ZabRole`"]
+    #[deprecated(since = "0.1.2", note = "use `ZabRole`")]
     pub type Role = ZabRole;
-    #[deprecated = "use `StepDownReason`"]
+    #[deprecated(since = "0.1.2", note = "use `StepDownReason`")]
     pub type StandDown = StepDownReason;
 
     #[doc(hidden)]
     impl Promise {
-        #[deprecated = "use `AlreadyGiven`"]
+        #[deprecated(since = "0.1.2", note = "use `AlreadyGiven`")]
         pub const Standing: Self = Self::AlreadyGiven;
     }
 
     #[doc(hidden)]
     impl ProposeError {
-        #[deprecated = "use `CounterExhausted`"]
+        #[deprecated(since = "0.1.2", note = "use `CounterExhausted`")]
         pub const CounterSpent: Self = Self::CounterExhausted;
     }
 
     #[doc(hidden)]
     impl StepDownReason {
-        #[deprecated = "use `EpochsExhausted`"]
+        #[deprecated(since = "0.1.2", note = "use `EpochsExhausted`")]
         pub const EpochsSpent: Self = Self::EpochsExhausted;
-        #[deprecated = "use `LeaderNotLeading`"]
+        #[deprecated(since = "0.1.2", note = "use `LeaderNotLeading`")]
         pub const LeaderGone: Self = Self::LeaderNotLeading;
-        #[deprecated = "use `LeaderProcessEnded`"]
+        #[deprecated(since = "0.1.2", note = "use `LeaderProcessEnded`")]
         pub const LeaderVanished: Self = Self::LeaderProcessEnded;
-        #[deprecated = "use `MustNotLead`"]
+        #[deprecated(since = "0.1.2", note = "use `MustNotLead`")]
         pub const Unfit: Self = Self::MustNotLead;
     }
 
     #[doc(hidden)]
     impl Zab {
-        #[deprecated = "use `reply`"]
+        #[deprecated(since = "0.1.2", note = "use `reply`")]
         pub fn answer(&mut self, to: ServerId, payload: Bytes) {
             self.reply(to, payload);
         }
 
-        #[deprecated = "use `follow`; the list of voters decides whether a server observes"]
+        #[deprecated(
+            since = "0.1.2",
+            note = "use `follow`; the list of voters decides whether a server observes"
+        )]
         pub fn observe(&mut self, now: Time, leader: ServerId) {
             self.follow(now, leader);
         }
 
-        #[deprecated = "use `step_down`"]
+        #[deprecated(since = "0.1.2", note = "use `step_down`")]
         pub fn stand_down(&mut self, now: Time) {
             self.step_down(now);
         }
@@ -578,7 +584,7 @@ pub(crate) mod zab {
 
     #[doc(hidden)]
     impl ZabOutput {
-        #[deprecated = "use `Event`"]
+        #[deprecated(since = "0.1.2", note = "use `Event`")]
         pub fn Note(event: ZabEvent) -> Self {
             Self::Event(event)
         }

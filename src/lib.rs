@@ -103,10 +103,10 @@ pub use types::{
 };
 
 #[doc(hidden)]
-#[expect(deprecated, reason = "programs of e7dac91 import it from here")]
+#[expect(deprecated, reason = "programs of 0.1.0 import it from here")]
 pub use types::Expected;
 
 #[cfg(feature = "tokio")]
 #[doc(hidden)]
-#[expect(deprecated, reason = "programs of 2886e264 import it from here")]
+#[expect(deprecated, reason = "programs of 0.1.1 import it from here")]
 pub use deprecated::server::ServerOptions;

@@ -1,4 +1,4 @@
-//! A data directory in file format 1, of the release e7dac91.
+//! A data directory in file format 1, of 0.1.0.
 //!
 //! The pieces of an input are the fields of the control record, the snapshot, and then the entries of the log. The snapshot and each entry
 //! begin with their zxid. A shorter piece is a missing snapshot, or the start of another segment. In raw mode, the content of the snapshot

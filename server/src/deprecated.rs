@@ -1,4 +1,4 @@
-//! What only programs of earlier releases use: the names that e7dac91 had for today's items, and `ZooCfg`. Nothing in this crate
+//! What only programs of earlier releases use: the names that 0.1.0 had for today's items, and `ZooCfg`. Nothing in this crate
 //! uses them.
 //!
 //! A module here is re-exported by the module of the same name. A renamed variant is a constant or a function.
@@ -11,7 +11,7 @@ mod admin {
 
     #[doc(hidden)]
     impl Admin {
-        #[deprecated = "use `record_history`"]
+        #[deprecated(since = "0.1.2", note = "use `record_history`")]
         pub async fn look(self: Arc<Self>) {
             self.record_history().await;
         }
@@ -23,21 +23,21 @@ pub(crate) mod config {
 
     pub use super::zoo_cfg::ZooCfg;
 
-    #[deprecated = "use `DataDirState`"]
+    #[deprecated(since = "0.1.2", note = "use `DataDirState`")]
     pub type Found = DataDirState;
-    #[deprecated = "use `ServerPlan`"]
+    #[deprecated(since = "0.1.2", note = "use `ServerPlan`")]
     pub type Plan = ServerPlan;
-    #[deprecated = "use `InvalidConfig`"]
+    #[deprecated(since = "0.1.2", note = "use `InvalidConfig`")]
     pub type Refused = InvalidConfig;
 
-    #[deprecated = "use `InvalidConfig`"]
+    #[deprecated(since = "0.1.2", note = "use `InvalidConfig`")]
     pub fn Refused(problems: Vec<Problem>) -> InvalidConfig {
         InvalidConfig(problems)
     }
 
     #[doc(hidden)]
     impl PeerSecurity {
-        #[deprecated = "use `Unspecified`"]
+        #[deprecated(since = "0.1.2", note = "use `Unspecified`")]
         pub const Unsaid: Self = Self::Unspecified;
     }
 }
@@ -47,7 +47,7 @@ pub(crate) mod process {
 
     use crate::process::{WordError, send_four_letter_word};
 
-    #[deprecated = "use `send_four_letter_word`"]
+    #[deprecated(since = "0.1.2", note = "use `send_four_letter_word`")]
     pub async fn ask(host: &str, port: u16, word: &str, limit: Duration) -> Result<String, WordError> {
         send_four_letter_word(host, port, word, limit).await
     }
@@ -62,14 +62,17 @@ pub(crate) mod run {
 
     pub use super::zoo_cfg::{LoadedConfig, load};
 
-    #[deprecated = "use `RunError`"]
+    #[deprecated(since = "0.1.2", note = "use `RunError`")]
     pub type Failure = RunError;
-    #[deprecated = "use `LoadedConfig`"]
+    #[deprecated(since = "0.1.2", note = "use `LoadedConfig`")]
     pub type Loaded = LoadedConfig;
-    #[deprecated = "use `RunningServer`"]
+    #[deprecated(since = "0.1.2", note = "use `RunningServer`")]
     pub type Server = RunningServer;
 
-    #[deprecated = "use `find_holder`, which also reports a process that is not visible from here"]
+    #[deprecated(
+        since = "0.1.2",
+        note = "use `find_holder`, which also reports a process that is not visible from here"
+    )]
     pub fn running(data_dir: &Path) -> io::Result<Option<u32>> {
         match find_holder(data_dir)? {
             Holder::None => Ok(None),
@@ -84,10 +87,10 @@ pub(crate) mod run {
 
     #[doc(hidden)]
     impl RunError {
-        #[deprecated = "use `EndedUnexpectedly`"]
+        #[deprecated(since = "0.1.2", note = "use `EndedUnexpectedly`")]
         pub const Vanished: Self = Self::EndedUnexpectedly;
 
-        #[deprecated = "use `InvalidConfig`"]
+        #[deprecated(since = "0.1.2", note = "use `InvalidConfig`")]
         pub fn Refused(problems: InvalidConfig) -> Self {
             Self::InvalidConfig(problems)
         }
@@ -95,7 +98,7 @@ pub(crate) mod run {
 
     #[doc(hidden)]
     impl RunningServer {
-        #[deprecated = "use `wait_for_failure`"]
+        #[deprecated(since = "0.1.2", note = "use `wait_for_failure`")]
         pub async fn ended(&mut self) -> RunError {
             self.wait_for_failure().await
         }
@@ -103,7 +106,7 @@ pub(crate) mod run {
 }
 
 pub(crate) mod up {
-    #[deprecated = "use `UpOptions`"]
+    #[deprecated(since = "0.1.2", note = "use `UpOptions`")]
     pub type Options = crate::up::UpOptions;
 }
 

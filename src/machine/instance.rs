@@ -26,16 +26,16 @@ pub(super) enum Call<'a> {
 /// How a logged command is executed. Its leader decides that, so the command has the same effect in every later release.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Rules {
-    /// As in the release 2cae4a54: unknown fields are dropped, and a command that cannot be decoded has no effect.
+    /// As in 0.1.2: unknown fields are dropped, and a command that cannot be decoded has no effect.
     Lenient,
     /// A server that cannot decode all of the command stops.
     Whole,
-    /// Like `Whole`, and a reply may be one that the release 2cae4a54 refuses, and so leaves out of its digest.
+    /// Like `Whole`, and a reply may be one that 0.1.2 refuses, and so leaves out of its digest.
     AnyReply,
 }
 
 impl Rules {
-    /// Returns the version in the command's transaction. The release 2cae4a54 has a positive one there, and does not read it.
+    /// Returns the version in the command's transaction. Quorate 0.1.2 has a positive one there, and does not read it.
     pub(crate) const fn to_version(self) -> i32 {
         match self {
             Self::Lenient => 1,

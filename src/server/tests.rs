@@ -252,7 +252,7 @@ async fn certificate_for_remote_clients_is_replaced_while_the_server_runs() {
 }
 
 #[tokio::test]
-#[expect(deprecated, reason = "programs of 2886e264 start their servers like this")]
+#[expect(deprecated, reason = "programs of 0.1.1 start their servers like this")]
 async fn create_founds_with_a_majority_and_only_once() {
     let (dir, addresses) = (Dir::new("create"), [(); 3].map(|()| free_address()));
     let options = |id: u64| crate::ServerOptions::new(dir.0.join(id.to_string()), id, &addresses);
@@ -268,7 +268,7 @@ async fn create_founds_with_a_majority_and_only_once() {
 }
 
 #[tokio::test]
-#[expect(deprecated, reason = "programs of e7dac91 start their servers like this")]
+#[expect(deprecated, reason = "programs of 0.1.0 start their servers like this")]
 async fn embedded_server_serves_from_a_formatted_directory() {
     use crate::storage::{FileStorage, FileStorageOptions, IfEmpty};
 

@@ -176,12 +176,12 @@ pub trait Transport: Send + Sync {
     ///
     /// The default implementation never reports a server.
     async fn next_gone(&self) -> ServerId {
-        #[expect(deprecated, reason = "a transport that was written for e7dac91 implements this one")]
+        #[expect(deprecated, reason = "a transport that was written for 0.1.0 implements this one")]
         self.gone().await
     }
 
     #[doc(hidden)]
-    #[deprecated = "use `next_gone`"]
+    #[deprecated(since = "0.1.2", note = "use `next_gone`")]
     async fn gone(&self) -> ServerId {
         std::future::pending().await
     }

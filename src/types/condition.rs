@@ -22,7 +22,7 @@ pub struct ConditionalWrite {
 pub enum Condition {
     /// The node was created by this transaction: this is its [`czxid`](super::Stat::czxid). If a later node has taken the
     /// path, the operation fails with [`NoNode`](super::ErrorCode::NoNode). A version cannot show this, because each new
-    /// node starts at version 0. Not allowed for a create. Servers of the release 2886e264 ignore it.
+    /// node starts at version 0. Not allowed for a create. Servers of 0.1.1 ignore it.
     CreatedAt(Zxid),
     /// The node's data was last written by this transaction: this is its [`mzxid`](super::Stat::mzxid). Otherwise the
     /// operation fails with [`BadVersion`](super::ErrorCode::BadVersion). Not allowed for a create.

@@ -14,7 +14,7 @@ from replica_network import Network, isolate
 
 
 def restart(network, name, program):
-    """Restarts a replica with its directory. The example of 2cae4a54 stops at a command, not at SIGTERM."""
+    """Restarts a replica with its directory. The example of 0.1.2 stops at a command, not at SIGTERM."""
     network.stop(name, command="stop")
     network.add(name, program=program)
     network.writer.await_writes()

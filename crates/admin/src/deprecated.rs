@@ -1,4 +1,4 @@
-//! The names that the release e7dac91 had for today's items, which were then in `quorate-server`.
+//! The names that 0.1.0 had for today's items, which were then in `quorate-server`.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::observe::{History, Summary, Totals};
 
 #[doc(hidden)]
 impl History {
-    #[deprecated = "use `record`"]
+    #[deprecated(since = "0.1.2", note = "use `record`")]
     pub fn look(&self, now: Now, totals: Totals, status: &Status) {
         self.record(now, totals, status);
     }
@@ -17,7 +17,7 @@ impl History {
 
 #[doc(hidden)]
 impl Summary {
-    #[deprecated = "use `add_duration`"]
+    #[deprecated(since = "0.1.2", note = "use `add_duration`")]
     pub fn add_span(&mut self, duration: Duration) {
         self.add_duration(duration);
     }

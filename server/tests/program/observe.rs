@@ -7,7 +7,7 @@ use quorate_server::observe::{Counters, History, Sample, Summary, Totals};
 
 /// The patterns name every field, so a new one does not compile.
 #[test]
-#[expect(deprecated, reason = "programs of e7dac91 use these names")]
+#[expect(deprecated, reason = "programs of 0.1.0 use these names")]
 fn items_of_the_release_are_unchanged() {
     let counters = Counters::default();
     let _: &dyn Monitor = &counters;

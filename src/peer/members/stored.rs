@@ -31,7 +31,7 @@ pub(in crate::peer) struct Configuration {
     /// missing from `lists`, and would count as edited after the next restart.
     pub(in crate::peer) outdated: Vec<u64>,
     pub(in crate::peer) version: Zxid,
-    /// The ensemble that has written the list, if that was founded from a copy. Releases up to 2cae4a54 name none.
+    /// The ensemble that has written the list, if that was founded from a copy. Releases up to 0.1.2 name none.
     pub(in crate::peer) ensemble: Option<EnsembleId>,
 }
 

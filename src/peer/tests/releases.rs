@@ -103,7 +103,7 @@ fn converting(config: &mut PeerConfig) {
     use_machines(config, Machines::new().with::<Old>("sum").with_upgrade::<Old, Converted>("sum"));
 }
 
-/// Like `with`, on the release 2cae4a54.
+/// Like `with`, on 0.1.2.
 fn older<M: Machine>(config: &mut PeerConfig) {
     with::<M>(config);
     config.levels = VersionRange::new(1, 4);
@@ -204,7 +204,7 @@ fn silent_server_delays_only_the_clients_of_commands_and_stops_later_as_too_old(
 }
 
 #[test]
-fn commands_of_the_release_2cae4a54_replay_as_they_did_there() {
+fn commands_of_0_1_2_replay_as_they_did_there() {
     let mut cluster = running([older::<New>; 3]);
     let client = cluster.connect(sid(1));
     for command in [After::Add { more: Some(5) }, After::Reset] {
@@ -217,7 +217,7 @@ fn commands_of_the_release_2cae4a54_replay_as_they_did_there() {
 }
 
 #[test]
-fn servers_of_the_release_2cae4a54_take_snapshots_in_one_ensemble_with_newer_ones() {
+fn servers_of_0_1_2_take_snapshots_in_one_ensemble_with_newer_ones() {
     for programs in [[older::<Old>, older::<Old>, with::<Old>], [with::<Old>, with::<Old>, older::<Old>]] {
         let mut cluster = running(programs);
         assert_eq!(add(&mut cluster, 30), 30);

@@ -11,7 +11,7 @@
 //! | `acknowledged` | how far each voter has acknowledged; a hint that may be missing |
 //! | `skipped` | the transactions that an operator has kept from the host's machines; usually missing |
 //! | `snapshot.new`, `control.new`, `skipped.new` | unfinished files |
-//! | `*.format-1` | the files of the release e7dac91, kept after their conversion and no longer read |
+//! | `*.format-1` | the files of 0.1.0, kept after their conversion and no longer read |
 //! | `*.converted`, `control.converting` | files of an unfinished conversion |
 //! | `reserve` | takes up space that the log can use when the disk is full |
 //! | `lock` | locked while the storage is open |
@@ -139,7 +139,7 @@ impl FileStorage {
     }
 
     /// Opens and locks the directory at `dir`. Creates it if it does not exist. Its data is read and validated later,
-    /// by [`recover`](Storage::recover). That call also converts the files of the release e7dac91, and keeps the old ones.
+    /// by [`recover`](Storage::recover). That call also converts the files of 0.1.0, and keeps the old ones.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! The conversion of directories that the release e7dac91 wrote.
+//! The conversion of directories that 0.1.0 wrote.
 
 use std::collections::BTreeMap;
 use std::fs;

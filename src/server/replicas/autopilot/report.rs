@@ -1,4 +1,4 @@
-//! What replicas send each other. A report travels as JSON, so a later release can add fields. The release 2cae4a54 lacks those
+//! What replicas send each other. A report travels as JSON, so a later release can add fields. Quorate 0.1.2 lacks those
 //! that have a default.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -170,7 +170,7 @@ impl Report {
         if let Standing::Promised(founding) = &self.standing { Some(founding) } else { None }
     }
 
-    /// Returns whether it comes from the release 2cae4a54.
+    /// Returns whether it comes from 0.1.2.
     pub(super) const fn is_older(&self) -> bool {
         self.sequence == 0
     }

@@ -20,7 +20,7 @@ pub(crate) struct Rules {
     /// at which it was entered. The entry precedes the removal, so it must stay while the members have that version.
     #[serde(rename = "welcome")]
     pub(super) may_join: BTreeMap<ServerId, Zxid>,
-    /// The last number of voters that all replicas were started with. `None` after a write of the release 2cae4a54.
+    /// The last number of voters that all replicas were started with. `None` after a write of 0.1.2.
     #[serde(default)]
     pub(super) setting: Option<usize>,
     /// Whether `voters` comes from `Server::set_voters`.

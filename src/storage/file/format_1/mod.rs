@@ -1,4 +1,4 @@
-//! Reads a directory in file format 1, which the release e7dac91 wrote, and converts it to today's format.
+//! Reads a directory in file format 1, which 0.1.0 wrote, and converts it to today's format.
 //!
 //! Format 1 never changes, so this folder has its own readers, and shares no parser with today's files. `control`, `log`
 //! and `snapshot` read the files, and `history` decides what they contain. `state` and `transaction` translate the

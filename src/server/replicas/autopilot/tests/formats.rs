@@ -1,4 +1,4 @@
-//! The reports and the rules, as the release 2cae4a54 writes and reads them.
+//! The reports and the rules, as 0.1.2 writes and reads them.
 
 use serde_json::{Value, json};
 
