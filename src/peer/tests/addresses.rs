@@ -34,6 +34,9 @@ fn given_addresses_enter_the_stored_list_all_at_once_and_stay_there() {
     let three = change(&mut cluster, admin, MemberChange::remove([sid(4)])).unwrap();
     assert_eq!(addresses_in(&three), at([]));
     start_new(&mut cluster, 5, &[1, 2, 3]);
+    // The removed server has led, so the first client has lost its connection.
+    cluster.run_for(Duration::from_secs(2));
+    let admin = cluster.connect_admin(sid(1));
     let four = change(&mut cluster, admin, add("5=s5:7100:1")).unwrap();
     assert_eq!(addresses_in(&four), at([1, 2, 3, 5]));
     let without = MemberChange::replace_all(Ensemble::majority([1, 2, 3].map(sid)).with_observers([sid(5)]));
