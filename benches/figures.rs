@@ -27,8 +27,10 @@ struct Case {
 
 fn main() {
     // `cargo test` also runs this bench, without `--bench`, as a short smoke test.
-    let usual = if std::env::args().any(|argument| argument == "--bench") { 200 } else { 1 };
-    let mut arguments = std::env::args().skip(1).filter(|argument| !argument.starts_with('-'));
+    // The arguments are then those of the tests.
+    let is_bench = std::env::args().any(|argument| argument == "--bench");
+    let usual = if is_bench { 200 } else { 1 };
+    let mut arguments = std::env::args().skip(1).filter(|argument| is_bench && !argument.starts_with('-'));
     let rounds: usize = arguments.next().map_or(usual, |rounds| rounds.parse().expect("a number of rounds"));
     let filter = arguments.next().unwrap_or_default();
     let mut cases = Vec::new();
