@@ -191,6 +191,10 @@ impl World {
             }
             Fault::SwapDisks(a, b) => return self.swap_disks(a, b),
             Fault::CopyDirectory(server) => {
+                // With a copy of a swapped disk, the server could never start again.
+                if self.with_machine(server, |machine| machine.disk_owner == server) != Some(true) {
+                    return false;
+                }
                 self.inner().checker().handle_event(self.now(), server, &ServerEvent::Copied);
                 return self.with_machine(server, Machine::copy_directory).is_some();
             }
