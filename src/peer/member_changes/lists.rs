@@ -188,7 +188,7 @@ impl MemberChanges {
         let Some(current) = &core.members.current else { return Vec::new() };
         let (old, new) = (fingerprint(&current.members), fingerprint(members));
         let edited = self.edited_lists(core);
-        let is_recent = |server| {
+        let has_recent_list = |server| {
             edited.get(&server).is_some_and(|list| {
                 let own = fingerprint(&self.as_stored(core, server, list));
                 // The server may have its own addresses for the others.
@@ -197,7 +197,18 @@ impl MemberChanges {
                 has_new_members || [old, new].contains(&own)
             })
         };
-        if Quorum::from(&members.voters()).is_reached(is_recent) {
+        // A new leader may complete the change before all who have agreed on it are back. The notes have the edits of members.
+        let is_recent_hash =
+            |hash| self.lists.iter().any(|(server, list)| list.1 == hash && has_recent_list(*server));
+        let is_recent = |server| match core.members.notes.edits.get(&server) {
+            Some(edit) if !edited.contains_key(&server) => is_recent_hash(edit.hash),
+            _ => has_recent_list(server),
+        };
+        let is_rolled_out = Quorum::from(&current.members.voters()).is_reached(is_recent);
+        let is_absent_and_new =
+            |server| current.members.member(server).is_none() && !edited.contains_key(&server);
+        let counts = |server| is_recent(server) || is_rolled_out && is_absent_and_new(server);
+        if Quorum::from(&members.voters()).is_reached(counts) {
             return Vec::new();
         }
         let mut outdated = current.outdated.clone();

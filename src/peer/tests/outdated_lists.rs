@@ -131,6 +131,25 @@ fn ensemble_shrinks_by_editing_although_one_server_was_edited_only_after_it_grew
 }
 
 #[test]
+fn ensemble_shrinks_by_editing_although_it_grew_without_some_who_had_agreed() {
+    let (three, five) = (in_network("zk", &[1, 2, 3]), in_network("zk", &[1, 2, 3, 4, 5]));
+    let mut cluster = Cluster::of(three.clone()).run();
+    cluster.run_for(Duration::from_secs(1));
+    (4..=5).for_each(|server| start_with(&mut cluster, server, five.clone()));
+    restart_with(&mut cluster, &[1], &five);
+    cluster.stop(sid(2));
+    cluster.lists.insert(sid(2), five.clone());
+    cluster.start(sid(2));
+    cluster.run_until("the voters change", |c| voters(c, 3) == five.voters());
+    [1, 5].into_iter().for_each(|server| cluster.stop(sid(server)));
+    cluster.run_until("the change is complete", |c| c.peer(sid(3)).core.members.next.is_none());
+    [1, 5].into_iter().for_each(|server| cluster.start(sid(server)));
+    restart_with(&mut cluster, &[3], &five);
+    restart_with(&mut cluster, &[3, 2, 1], &three);
+    assert_eq!(voters(&cluster, 1), three.voters());
+}
+
+#[test]
 fn edit_before_the_members_are_first_stored_counts() {
     let (three, two) = (in_network("zk", &[1, 2, 3]), in_network("zk", &[1, 2]));
     let mut cluster = Cluster::of(three);
