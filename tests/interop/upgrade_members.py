@@ -76,7 +76,8 @@ class Servers:
     def await_writes(self):
         """Waits until each running server has acknowledged another write."""
         for number, process in self.running.items():
-            until(f"server {number} writes", lambda it=process, before=len(process.acknowledged): len(it.acknowledged) > before + 1)
+            enough = len(process.acknowledged) + 2
+            until(f"server {number} writes", lambda it=process, enough=enough: len(it.acknowledged) >= enough)
 
     def change(self, command):
         answer = self.running[1].ask(command)
