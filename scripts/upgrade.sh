@@ -5,8 +5,8 @@
 #   scripts/upgrade.sh [COMMIT [OPTION…]]
 #
 # From the last release, the servers are upgraded one by one, go back, and are upgraded again. So are servers with `members`, and
-# replicas with seeds where the machine has network namespaces. From e7dac91, all servers are stopped and then started with the new program. With a COMMIT, only the
-# upgrade from that commit runs, and the options are passed to the script for its servers.
+# replicas with seeds where the machine has network namespaces. From e7dac91, all servers are stopped and then started with the new
+# program. With a COMMIT, only the upgrade from that commit runs, and the options are passed to the script for its servers.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

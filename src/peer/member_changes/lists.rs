@@ -204,6 +204,7 @@ impl MemberChanges {
             Some(edit) if !edited.contains_key(&server) => is_recent_hash(edit.hash),
             _ => has_recent_list(server),
         };
+        // They have none of new servers. In a rollout, those were started with the new list, so an absent one counts too.
         let is_rolled_out = Quorum::from(&current.members.voters()).is_reached(is_recent);
         let is_absent_and_new =
             |server| current.members.member(server).is_none() && !edited.contains_key(&server);
