@@ -247,7 +247,7 @@ mod storage {
     }
 }
 
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 #[expect(deprecated, reason = "these items use each other")]
 pub(crate) mod server {
     use std::collections::BTreeMap;
@@ -362,7 +362,7 @@ pub(crate) mod server {
     }
 }
 
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub(crate) mod tcp {
     use std::collections::BTreeMap;
     use std::net::SocketAddr;

@@ -19,20 +19,22 @@ pub use crate::load::Pacer;
 pub use crate::load::limits::ZOOKEEPER_DECODING;
 pub use crate::node::frames::{FrameEncoder, decode_message};
 pub use crate::node::host_state::ShardEvent;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub use crate::platform::{
     Platform, StartingServer, simulated as simulated_platform, substitute as substitute_platform,
 };
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub use crate::remote::connector::{Attempts, Dial, RemoteConnector};
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub use crate::remote::{operator::Operator, questions::MemberReport, questions::MemberState};
 #[cfg(feature = "tokio")]
+pub use crate::transport::links::crypto::ring_provider as crypto_provider;
+#[cfg(feature = "tokio-no-provider")]
 pub use crate::transport::links::trust::explain_io as explain_tls;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
+pub use crate::transport::links::trust::{host_verifier, own_certificate};
+#[cfg(feature = "tokio-no-provider")]
 pub use crate::transport::links::{Incoming, StreamNetwork, connect_in_turn, frames::Stream};
-#[cfg(feature = "tokio")]
-pub use crate::transport::links::{crypto::crypto_provider, trust::host_verifier, trust::own_certificate};
 pub use crate::tree::memory_faults::MemoryFault;
 pub use crate::types::address::{AddressParts, leading_host};
 
@@ -120,7 +122,7 @@ pub fn restore_from_bytes(
 /// # Errors
 ///
 /// Returns an error if the server would not start. The inner error is why the handshake fails.
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub async fn try_handshake(
     config: &crate::transport::tcp::TcpConfig,
 ) -> Result<Result<(), String>, crate::transport::tcp::TransportError> {
@@ -132,7 +134,7 @@ pub async fn try_handshake(
 /// # Errors
 ///
 /// Returns why the handshake has failed.
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub async fn accept_stream(
     tls: &crate::remote::ClientTls,
     stream: Box<dyn Stream>,

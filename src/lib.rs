@@ -72,15 +72,15 @@ mod local;
 pub mod machine;
 pub mod node;
 pub mod peer;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 mod platform;
 pub mod quorum;
 pub mod recipes;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub mod remote;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 mod server;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub mod service;
 pub mod session;
 pub mod storage;
@@ -93,7 +93,7 @@ pub mod zab;
 pub use client::Client;
 pub use local::LocalEnsemble;
 pub use node::Node;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub use server::{ReplicaError, Server, ServerBuilder, StartError, StopReason};
 // The types that most programs need. The others are in the modules; all plain data types are in `types`.
 pub use types::{
@@ -106,7 +106,7 @@ pub use types::{
 #[expect(deprecated, reason = "programs of 0.1.0 import it from here")]
 pub use types::Expected;
 
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 #[doc(hidden)]
 #[expect(deprecated, reason = "programs of 0.1.1 import it from here")]
 pub use deprecated::server::ServerOptions;

@@ -17,7 +17,7 @@ use crate::types::WallTime;
 
 /// Opens a directory. A missing one is not created: its disk may not be mounted.
 pub(super) fn directory(path: &Path) -> io::Result<Arc<dyn FileSystem>> {
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     if let Some(host) = crate::platform::simulated() {
         return host.directory(path);
     }
@@ -50,7 +50,7 @@ pub(super) fn read(file: &Path) -> io::Result<Box<dyn Read>> {
 
 /// Returns fresh random bytes, for the name of a file.
 pub(super) fn random() -> io::Result<[u8; 32]> {
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     if let Some(host) = crate::platform::simulated() {
         return host.entropy();
     }
@@ -59,7 +59,7 @@ pub(super) fn random() -> io::Result<[u8; 32]> {
 
 /// Returns the time of day.
 pub(super) fn now() -> io::Result<WallTime> {
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     if let Some(host) = crate::platform::simulated() {
         return Ok(host.clock()?.now().wall);
     }
@@ -89,9 +89,9 @@ pub(super) async fn off_the_executor<T: Send + 'static>(
 }
 
 fn is_simulated() -> bool {
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     return crate::platform::simulated().is_some();
-    #[cfg(not(feature = "tokio"))]
+    #[cfg(not(feature = "tokio-no-provider"))]
     false
 }
 

@@ -119,7 +119,7 @@ impl ClientDriver {
 
     /// Replaces the servers to which the client connects. An open connection is kept. If the current server is in the
     /// new list, it is tried last when that connection fails.
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn set_servers(&mut self, servers: Vec<Arc<dyn Connector>>) {
         let position = |current| servers.iter().position(|server| Arc::ptr_eq(server, current));
         self.server = self.servers.get(self.server).and_then(position).unwrap_or(0);

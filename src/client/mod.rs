@@ -284,7 +284,7 @@ impl Client {
     }
 
     /// Lets the recipes of this client count in the metrics of a server.
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn report_to(&self, server: &Arc<HostState>) {
         self.handle.host_state.get_or_init(|| Arc::clone(server));
     }

@@ -3,7 +3,7 @@ use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 use std::sync::Weak;
 use std::task::{Context, Poll, Waker};
 use std::thread;
@@ -71,7 +71,7 @@ impl SystemClock {
 
     /// Returns a process-wide clock, so that all callers share one timer thread. Starts a new clock if the previous one
     /// has been dropped.
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn shared() -> io::Result<Self> {
         static SHARED: Mutex<Weak<Handle>> = Mutex::new(Weak::new());
         let mut shared = SHARED.lock();

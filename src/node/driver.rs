@@ -76,11 +76,11 @@ pub(super) enum Command {
     Backup(oneshot::Sender<Option<StoredState>>),
     /// Asks for the next part of a backup.
     ReadState(StateReader, oneshot::Sender<StateRead>),
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     VersionedStatus(oneshot::Sender<(crate::types::Zxid, Status)>),
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     OfferMembers(crate::types::Zxid, crate::peer::Ensemble),
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     Reroute(ServerId, String),
     FlipBit(MemoryFault),
     Shutdown,
@@ -371,15 +371,15 @@ impl Driver {
                 }
                 Poll::Ready(Some(Command::Backup(answer))) => drop(answer.send(self.stored_state(now))),
                 Poll::Ready(Some(Command::ReadState(reader, answer))) => self.read_state(now, reader, answer),
-                #[cfg(feature = "tokio")]
+                #[cfg(feature = "tokio-no-provider")]
                 Poll::Ready(Some(Command::VersionedStatus(answer))) => {
                     drop(answer.send((self.peer.versioned_members().0, self.peer.status(now))))
                 }
-                #[cfg(feature = "tokio")]
+                #[cfg(feature = "tokio-no-provider")]
                 Poll::Ready(Some(Command::OfferMembers(version, members))) => {
                     self.peer.handle_members(version, members)
                 }
-                #[cfg(feature = "tokio")]
+                #[cfg(feature = "tokio-no-provider")]
                 Poll::Ready(Some(Command::Reroute(server, address))) => self.peer.reroute(server, address),
                 Poll::Ready(Some(Command::FlipBit(fault))) => self.peer.flip_bit(&fault),
                 Poll::Ready(Some(Command::Shutdown) | None) => {

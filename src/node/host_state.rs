@@ -31,7 +31,7 @@ pub enum ShardEvent {
 }
 
 impl HostState {
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn set_readiness(&self, readiness: Readiness) {
         self.readiness.get_or_init(|| readiness);
     }

@@ -12,7 +12,7 @@ mod connection;
 mod delivery;
 mod direct;
 mod driver;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 mod embed;
 mod entropy;
 mod error;
@@ -52,12 +52,12 @@ pub use connection::{
 };
 pub use delivery::Delivery;
 pub(crate) use direct::DirectReader;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub use embed::EmbedError;
 pub use entropy::entropy;
 pub use error::{NodeError, NodeStopped};
 pub use events::Events;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub(crate) use host_state::Readiness;
 pub(crate) use host_state::{HostState, ShardEvent};
 pub use monitor::Monitor;
@@ -272,7 +272,7 @@ impl Node {
         &self.shared.host_state
     }
 
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn set_ready(&self) {
         self.shared.awaits_readiness.store(false, Ordering::Relaxed);
     }
@@ -347,7 +347,7 @@ impl Node {
     }
 
     /// Returns the version of the members, and the status. The future does not keep the server running.
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn versioned_status(&self) -> oneshot::Receiver<(crate::types::Zxid, Status)> {
         let (sender, receiver) = oneshot::channel();
         // If the server has stopped, the receiver reports that.
@@ -356,19 +356,19 @@ impl Node {
     }
 
     /// Tells the server of a list of members. It uses the list to find a leader, if it has none and only an older list.
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn offer_members(&self, version: crate::types::Zxid, members: Ensemble) {
         let _stopped = self.command(Command::OfferMembers(version, members));
     }
 
     /// Lets the server reach a replica at the address that it has reported, whatever the list of members says.
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn reroute(&self, server: ServerId, address: String) {
         let _stopped = self.command(Command::Reroute(server, address));
     }
 
     /// Replaces the problems that [`problems`](Self::problems) adds to those of the peer.
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn set_problems(&self, problems: Vec<EnsembleProblem>) {
         *self.shared.problems.lock() = problems;
     }
@@ -449,7 +449,7 @@ impl Node {
         self.shared.forbids_remote_member_changes.store(true, Ordering::Relaxed);
     }
 
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn allows_remote_member_changes(&self) -> bool {
         !self.shared.forbids_remote_member_changes.load(Ordering::Relaxed)
     }

@@ -76,7 +76,7 @@ pub use registry::{Instances, Registry, ServiceInstance};
 pub use rw_lock::{RwLock, WriteGuard};
 pub use semaphore::Semaphore;
 pub use sessions::across_sessions;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub(crate) use sessions::{ENDING_PATIENCE, across_sessions_with};
 pub use several::{MultiGuard, MultiLock};
 pub use shards::{Route, Router, Shard, Shards, balance};

@@ -96,7 +96,7 @@ impl ClientTls {
         config: &ClientTlsConfig,
         is_allowed: impl Fn(&str, &str) -> bool,
     ) -> Result<Self, TlsError> {
-        let mut suites = crypto_provider().cipher_suites.clone();
+        let mut suites = crypto_provider().map_err(unusable("TLS"))?.cipher_suites.clone();
         suites.retain(|suite| {
             let name = suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_");
             is_allowed(if suite.tls13().is_some() { "TLSv1.3" } else { "TLSv1.2" }, &name)
@@ -162,7 +162,7 @@ fn server_config(
     config: &ClientTlsConfig,
     suites: &[SupportedCipherSuite],
 ) -> Result<(ServerConfig, Option<Arc<Trust>>), TlsError> {
-    let mut provider = Arc::unwrap_or_clone(crypto_provider());
+    let mut provider = Arc::unwrap_or_clone(crypto_provider().map_err(unusable("TLS"))?);
     provider.cipher_suites = suites.to_vec();
     let versions: Vec<_> = suites.iter().map(SupportedCipherSuite::version).collect();
     let builder = ServerConfig::builder_with_provider(Arc::new(provider)).with_protocol_versions(&versions);

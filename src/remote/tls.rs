@@ -41,7 +41,7 @@ impl ClientCertificates {
         for certificate in certificates(&self.authorities)? {
             roots.add(certificate).map_err(|error| format!("{}: {error}", self.authorities.display()))?;
         }
-        let builder = ClientConfig::builder_with_provider(crypto_provider())
+        let builder = ClientConfig::builder_with_provider(crypto_provider()?)
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
             .with_root_certificates(roots);

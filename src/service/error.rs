@@ -30,7 +30,7 @@ pub enum ServiceError {
     Failed(BoxError),
 }
 
-#[cfg(feature = "http")]
+#[cfg(feature = "http-no-provider")]
 impl From<Unavailable> for http::StatusCode {
     fn from(Unavailable: Unavailable) -> Self {
         Self::SERVICE_UNAVAILABLE

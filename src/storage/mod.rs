@@ -24,7 +24,7 @@ pub use file::{
     FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy, removed_entries_file_name, skip_transaction,
 };
 pub(crate) use file::{complete_records, has_format_1, owner};
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub(crate) use file::{has_data, io_error, lock_directory};
 pub use memory::MemoryStorage;
 pub use perform::perform;

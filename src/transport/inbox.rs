@@ -72,7 +72,7 @@ impl Inbox {
     }
 
     /// Adds a frame as soon as the sender's share has space. Returns false if the inbox is closed.
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub(super) async fn put(&self, from: ServerId, lane: Lane, frame: Bytes) -> bool {
         let mut frame = Some(frame);
         poll_fn(|context| {
@@ -188,7 +188,7 @@ fn wake(wakers: Vec<Waker>) {
     }
 }
 
-#[cfg(all(test, feature = "tokio"))]
+#[cfg(all(test, feature = "tokio-no-provider"))]
 mod tests {
     use futures::FutureExt as _;
     use futures::task::noop_waker_ref;

@@ -96,13 +96,13 @@ pub(crate) mod captured_log;
 pub mod conformance;
 mod hub;
 mod inbox;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub(crate) mod links;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub mod streams;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub mod tcp;
-#[cfg(feature = "http")]
+#[cfg(feature = "http-no-provider")]
 mod upgrade;
 
 use std::collections::BTreeMap;

@@ -39,20 +39,20 @@
 
 mod checks;
 mod consensus;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 #[doc(hidden)]
 mod deprecated;
 mod faults;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 mod host;
 mod machine;
 pub mod model;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub mod net;
-#[cfg(feature = "axum")]
+#[cfg(feature = "axum-no-provider")]
 mod operations;
 mod releases;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 mod replicas;
 mod report;
 mod search;
@@ -62,7 +62,7 @@ mod world;
 
 pub use checks::{CoveragePoint, OracleCounters, RegisterCounters};
 pub use faults::{CoreShape, Fault, FaultKind, FinalFaults, Outage, Plan, Recipe, Topology};
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub use host::Host;
 pub use machine::{
     Actor, Executor, ExecutorCounters, ExecutorLimits, FrameFault, JoinHandle, Killed, Latency, LinkFaults,

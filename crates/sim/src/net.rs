@@ -62,7 +62,7 @@ impl futures::Stream for Listener {
     }
 }
 
-#[cfg(feature = "axum")]
+#[cfg(feature = "axum-no-provider")]
 impl axum::serve::Listener for Listener {
     type Io = DuplexStream;
     type Addr = SocketAddr;

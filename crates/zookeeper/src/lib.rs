@@ -16,7 +16,7 @@ mod activity;
 mod connection;
 #[cfg(feature = "files")]
 pub mod files;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 mod listener;
 pub mod record;
 pub mod words;
@@ -26,7 +26,7 @@ pub use access::{Access, DigestAlgorithm, DigestResponse};
 pub use access::{Kerberos, KeytabError};
 pub use activity::{Activity, LastRequest, LatencyStats};
 pub use connection::{ClientConnection, ConnectionEvent, ConnectionOptions};
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub use listener::{ConnectionRegistry, ServeOptions, Service, ServiceDriver, serve, serve_with};
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub use quorate::remote::{ClientTls, ClientTlsConfig, TlsError};

@@ -47,7 +47,7 @@ pub(super) struct World {
     starts: u8,
     tune: fn(&mut PeerConfig),
     /// Connects the clients as if they were in another process.
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     remote: Option<super::remote::RemoteServers>,
 }
 
@@ -67,10 +67,10 @@ impl World {
             slots: (0..servers).map(|_| ServerSlot::default()).collect(),
             starts: 0,
             tune,
-            #[cfg(feature = "tokio")]
+            #[cfg(feature = "tokio-no-provider")]
             remote: None,
         };
-        #[cfg(feature = "tokio")]
+        #[cfg(feature = "tokio-no-provider")]
         if super::remote::is_remote() {
             world.remote = Some(super::remote::RemoteServers::new(&world.spawner));
         }
@@ -129,7 +129,7 @@ impl World {
     }
 
     fn connector(&self, slot: ServerSlot) -> Arc<dyn Connector> {
-        #[cfg(feature = "tokio")]
+        #[cfg(feature = "tokio-no-provider")]
         if let Some(remote) = &self.remote {
             return remote.connector(slot);
         }

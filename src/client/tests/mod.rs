@@ -6,7 +6,7 @@ mod direct;
 mod ensemble;
 mod heartbeats;
 mod one_shots;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 mod remote;
 mod resume;
 mod scenarios;

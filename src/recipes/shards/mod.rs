@@ -16,7 +16,7 @@ mod planner;
 mod router;
 mod strategy;
 mod target;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 mod tasks;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -352,7 +352,7 @@ fn os_file_system(dir: PathBuf) -> Result<Arc<dyn FileSystem>, StorageError> {
 }
 
 /// Returns whether a directory with these files has the data of a server, or has had it.
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub(crate) fn has_data(names: &[String]) -> bool {
     names
         .iter()

@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ring::hkdf::{HKDF_SHA256, Salt};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{AlwaysResolvesClientRawPublicKeys, Resumption};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
@@ -21,8 +20,8 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::version::TLS13;
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, PeerIncompatible,
-    ServerConfig, SignatureScheme,
+    CertificateError, CipherSuite, ClientConfig, DigitallySignedStruct, DistinguishedName, Error,
+    PeerIncompatible, ServerConfig, SignatureScheme,
 };
 
 use tokio_rustls::TlsConnector;
@@ -93,10 +92,10 @@ impl ServerSide {
         let public =
             |purpose| keys(purpose).map(|key| Ok(key?.public)).collect::<Result<Vec<_>, TransportError>>();
         let (replicas, workers) = (public(REPLICAS)?, public(WORKERS)?);
-        let server = ServerConfig::builder_with_provider(crypto_provider())
+        let server = ServerConfig::builder_with_provider(crypto_provider().map_err(unusable)?)
             .with_protocol_versions(&[&TLS13])
             .map_err(unusable)?
-            .with_client_cert_verifier(KnownKeys::new([&replicas[..], &workers].concat()))
+            .with_client_cert_verifier(KnownKeys::new([&replicas[..], &workers].concat())?)
             .with_cert_resolver(Arc::new(OwnKeys(keys(REPLICAS).collect::<Result<_, _>>()?)));
         Ok(Self { client: client_config(Key::derived(secret, REPLICAS)?, replicas)?, server, workers })
     }
@@ -129,11 +128,11 @@ impl CallerSide {
 }
 
 fn client_config(own: Key, expected: Vec<PublicKey>) -> Result<ClientConfig, TransportError> {
-    Ok(ClientConfig::builder_with_provider(crypto_provider())
+    Ok(ClientConfig::builder_with_provider(crypto_provider().map_err(unusable)?)
         .with_protocol_versions(&[&TLS13])
         .map_err(unusable)?
         .dangerous()
-        .with_custom_certificate_verifier(KnownKeys::new(expected))
+        .with_custom_certificate_verifier(KnownKeys::new(expected)?)
         .with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(own.signer))))
 }
 
@@ -155,8 +154,14 @@ fn seed(secret: &[u8], purpose: &[u8]) -> Result<[u8; SEED_LEN], TransportError>
     } else if secret.starts_with(WORKER_PREFIX.as_bytes()) {
         return Err(unusable("it is a worker's secret; use the replicas' own"));
     }
-    let key = Salt::new(HKDF_SHA256, b"quorate").extract(secret);
-    key.expand(&[purpose], HKDF_SHA256).and_then(|derived| derived.fill(&mut seed)).map_err(unusable)?;
+    // Each implementation of TLS 1.3 must have this suite (RFC 8446, section 9.1), and with it HKDF-SHA256.
+    let provider = crypto_provider().map_err(unusable)?;
+    let suite = provider.cipher_suites.iter().find(|it| it.suite() == CipherSuite::TLS13_AES_128_GCM_SHA256);
+    let suite = suite
+        .and_then(|it| it.tls13())
+        .ok_or_else(|| unusable("the crypto provider lacks TLS13_AES_128_GCM_SHA256"))?;
+    let key = suite.hkdf_provider.extract_from_secret(Some(b"quorate"), secret);
+    key.expand_slice(&[purpose], &mut seed).map_err(|_| unusable("no key can be derived"))?;
     Ok(seed)
 }
 
@@ -167,7 +172,11 @@ fn unusable(reason: impl ToString) -> TransportError {
 impl Key {
     fn new(seed: &[u8; SEED_LEN]) -> Result<Self, TransportError> {
         let private = PrivatePkcs8KeyDer::from([&PKCS8_PREFIX[..], seed].concat());
-        let key = crypto_provider().key_provider.load_private_key(private.into()).map_err(unusable)?;
+        let key = crypto_provider()
+            .map_err(unusable)?
+            .key_provider
+            .load_private_key(private.into())
+            .map_err(unusable)?;
         let public = key.public_key().ok_or_else(|| unusable("it has no public key"))?.to_vec();
         Ok(Self { signer: Arc::new(CertifiedKey::new(vec![public.clone().into()], key)), public })
     }
@@ -200,8 +209,9 @@ struct KnownKeys {
 }
 
 impl KnownKeys {
-    fn new(keys: Vec<PublicKey>) -> Arc<Self> {
-        Arc::new(Self { keys, algorithms: crypto_provider().signature_verification_algorithms })
+    fn new(keys: Vec<PublicKey>) -> Result<Arc<Self>, TransportError> {
+        let algorithms = crypto_provider().map_err(unusable)?.signature_verification_algorithms;
+        Ok(Arc::new(Self { keys, algorithms }))
     }
 
     fn check(&self, presented: &CertificateDer<'_>) -> Result<(), Error> {

@@ -236,13 +236,14 @@ impl Credentials {
         check_purposes(&trust, &chain)?;
         let key = PrivateKeyDer::from_pem_slice(&config.key).map_err(unusable("the private key"))?;
         let own = own_certificate(chain, key).map_err(unusable("the certificate with its key"))?;
-        let client = ClientConfig::builder_with_provider(crypto_provider())
+        let provider = crypto_provider().map_err(unusable("TLS"))?;
+        let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])
             .map_err(unusable("TLS 1.3"))?
             .dangerous()
             .with_custom_certificate_verifier(trust.clone())
             .with_client_cert_resolver(own.clone());
-        let server = ServerConfig::builder_with_provider(crypto_provider())
+        let server = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
             .map_err(unusable("TLS 1.3"))?
             .with_client_cert_verifier(trust.clone())

@@ -59,7 +59,7 @@ impl Anchors {
             roots.add(certificate.clone()).map_err(|error| explain(&error))?;
         }
         let roots = Arc::new(roots);
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), crypto_provider());
+        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), crypto_provider()?);
         Ok(Self { roots, of_clients: verifier.build().map_err(|error| error.to_string())? })
     }
 }
@@ -74,7 +74,7 @@ impl Trust {
             |der: &&CertificateDer<'_>| Certificate::parse(der).is_some_and(|own| !own.is_end_entity());
         let (all, issuers) =
             (Anchors::new(authorities.iter())?, Anchors::new(authorities.iter().filter(may_issue)).ok());
-        let algorithms = crypto_provider().signature_verification_algorithms;
+        let algorithms = crypto_provider()?.signature_verification_algorithms;
         let mut hints = all.of_clients.root_hint_subjects().to_vec();
         if is_mandatory {
             // Java presents a certificate only if it is asked for one of that issuer, even if the certificate itself is listed.
@@ -287,7 +287,7 @@ pub fn own_certificate(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<Arc<SingleCertAndKey>, String> {
-    let key = crypto_provider().key_provider.load_private_key(key).map_err(|_| {
+    let key = crypto_provider()?.key_provider.load_private_key(key).map_err(|_| {
         "the key is not RSA with 2,048 bits or more, ECDSA with P-256 or P-384, or Ed25519".to_owned()
     })?;
     let key_info = |der: &CertificateDer<'_>| match ParsedCertificate::try_from(der) {

@@ -140,7 +140,7 @@ impl Checker {
     }
 
     /// Returns a checker that counts its exemptions in `coverage`, for a world with several checkers.
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn with_coverage(self, coverage: Coverage) -> Self {
         Self { coverage, ..self }
     }
@@ -219,7 +219,7 @@ impl Checker {
     }
 
     /// Returns whether an operator has restored or recovered a server.
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn is_restored(&self) -> bool {
         self.state.lock().scope == Scope::Restored
     }

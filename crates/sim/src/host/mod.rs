@@ -28,7 +28,7 @@ use crate::disk::SimDisk;
 use crate::{Actor, Failure, SimClock, World, WorldCounters};
 
 pub(crate) use self::checks::EnsembleChecks;
-#[cfg(feature = "axum")]
+#[cfg(feature = "axum-no-provider")]
 pub(crate) use self::checks::Starting;
 pub(crate) use self::conditions::{Addresses, Conditions};
 
@@ -256,7 +256,7 @@ impl Host {
     }
 
     /// Returns the monitor that checks a bare `Node` on this host, and wraps its storage. The builder does that by itself.
-    #[cfg(feature = "axum")]
+    #[cfg(feature = "axum-no-provider")]
     pub(crate) fn observe(&self, server: Starting<'_>) -> Option<Arc<dyn quorate::node::Monitor>> {
         let disk = server.dir.map(|dir| self.disk(dir));
         HostWatcher::new(&self.world, self.actor(), &self.name).observe(server, disk)

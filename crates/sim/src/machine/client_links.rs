@@ -14,7 +14,7 @@ use quorate::peer::{Request, SessionRequest};
 use quorate::types::{SeededRng, ServerId, SessionId};
 
 use crate::checks::SessionCheck;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 use crate::machine::TokioTimers;
 use crate::report::hash_value;
 use crate::{Actor, Executor, Latency, SimClock, Trace};
@@ -33,7 +33,7 @@ pub(crate) struct ClientLinks {
     check: SessionCheck,
     state: Arc<Mutex<ClientLinksState>>,
     /// The timers for the remote client protocol. `None` if the clients connect in-process.
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub(super) timers: Option<Arc<TokioTimers>>,
 }
 
@@ -82,19 +82,19 @@ impl ClientLinks {
             trace,
             check,
             state,
-            #[cfg(feature = "tokio")]
+            #[cfg(feature = "tokio-no-provider")]
             timers: None,
         }
     }
 
     /// Makes the clients use the remote client protocol instead of in-process connections.
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn with_remote_clients(self, timers: TokioTimers) -> Self {
         Self { timers: Some(Arc::new(timers)), ..self }
     }
 
     /// Returns a second set of links for the same client. The new links have no latency and are never broken or blocked.
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub(super) fn perfect(&self) -> Self {
         let state =
             ClientLinksState::new(Latency::fixed(std::time::Duration::ZERO), SeededRng::seed_from_u64(0));
@@ -226,7 +226,7 @@ impl ClientLinks {
         }
     }
 
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub(super) fn fork_rng(&self) -> SeededRng {
         self.state.lock().rng.fork()
     }

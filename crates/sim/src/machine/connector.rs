@@ -5,13 +5,13 @@ use quorate::peer::SessionRequest;
 use quorate::types::ServerId;
 
 use crate::machine::ClientLinks;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 use crate::machine::remote::RemoteServer;
 
 impl ClientLinks {
     /// Returns the connector through which a client reaches this server.
     pub(crate) fn connector(&self, server: ServerId) -> Arc<dyn Connector> {
-        #[cfg(feature = "tokio")]
+        #[cfg(feature = "tokio-no-provider")]
         if let Some(timers) = &self.timers {
             return Arc::new(RemoteServer::new(self.clone(), server, Arc::clone(timers)));
         }

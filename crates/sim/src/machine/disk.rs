@@ -291,7 +291,7 @@ impl SimDisk {
     }
 
     /// Returns how often the files were changed from outside, and not by a process.
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn edits(&self) -> u64 {
         self.state.lock().edits
     }

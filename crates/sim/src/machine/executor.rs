@@ -207,7 +207,7 @@ impl Executor {
     }
 
     /// Sets a waker that the sleeps polled from now on also wake. A task that runs a runtime of its own needs that.
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn set_outer_waker(&self, waker: Option<Waker>) {
         self.lock().outer_waker = waker;
     }

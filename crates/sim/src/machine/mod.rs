@@ -10,10 +10,10 @@ mod link;
 mod machine;
 mod network;
 mod ready;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 mod remote;
 mod storage;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 mod tokio_timers;
 
 pub(crate) use client_links::ClientLinks;
@@ -24,5 +24,5 @@ pub use machine::StorageConfig;
 pub(crate) use machine::{Listing, Machine};
 pub use network::{Network, NetworkCounters, SimTransport};
 pub(crate) use storage::SimStorage;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub(crate) use tokio_timers::TokioTimers;

@@ -43,7 +43,7 @@ pub struct Swarm {
     /// Which events of the trace are kept.
     pub keep: KeptEvents,
     /// Whether the clients connect as if they ran outside the server processes; see [`WorldConfig::remote_clients`].
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub remote_clients: bool,
 }
 
@@ -122,7 +122,7 @@ impl Swarm {
             kinds: FaultKind::ALL.to_vec(),
             fault_duration,
             keep: KeptEvents::Nothing,
-            #[cfg(feature = "tokio")]
+            #[cfg(feature = "tokio-no-provider")]
             remote_clients: false,
         }
     }
@@ -141,7 +141,7 @@ impl Swarm {
             Mode::Safety | Mode::Liveness => self.case_with_faults(seed, rng),
             Mode::Stress => self.case_with_stress(seed, rng),
         };
-        #[cfg(feature = "tokio")]
+        #[cfg(feature = "tokio-no-provider")]
         let case =
             Case { config: WorldConfig { remote_clients: self.remote_clients, ..case.config }, ..case };
         case

@@ -26,6 +26,6 @@ pub(crate) use runner::chosen_seeds;
 pub use runner::{check, check_determinism, check_with};
 pub use server::SimServer;
 pub use workload::Workload;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 pub(crate) use world::WeakWorld;
 pub use world::{World, WorldConfig};

@@ -1,6 +1,6 @@
 mod conditions;
 mod direct_reads;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 mod in_host;
 mod requests;
 mod subtrees;

@@ -18,9 +18,9 @@ use quorate::types::{Identity, SeededRng, ServerId, Time};
 use crate::checks::{
     Checker, Coverage, Ensembles, Holders, Leases, Ledger, Oracle, QueueItems, Reach, Registers, SessionCheck,
 };
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 use crate::host::Hosts;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tokio-no-provider")]
 use crate::machine::TokioTimers;
 use crate::machine::disk::FaultCounters;
 use crate::machine::{ClientLinks, Machine};
@@ -52,7 +52,7 @@ pub struct WorldConfig {
     pub client_latency: Latency,
     /// Whether clients connect like [`Client::connect`](quorate::Client::connect), as if they ran outside the server
     /// processes. If so, their connections carry bytes, and can break in the middle of a message.
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub remote_clients: bool,
     /// The latency of disk operations.
     pub disk_latency: Latency,
@@ -83,7 +83,7 @@ impl Default for WorldConfig {
             limits: Limits::default(),
             links: LinkFaults::default(),
             client_latency: Latency::default(),
-            #[cfg(feature = "tokio")]
+            #[cfg(feature = "tokio-no-provider")]
             remote_clients: false,
             disk_latency: Latency::default(),
             work_time: Duration::ZERO,
@@ -149,7 +149,7 @@ pub(crate) struct WorldParts {
     pub(crate) ensembles: Ensembles,
     pub(crate) holders: Holders,
     pub(crate) queue_items: QueueItems,
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub(crate) hosts: Hosts,
     state: Mutex<WorldState>,
     running: AtomicBool,
@@ -220,7 +220,7 @@ impl World {
                 trace,
                 network,
                 checker,
-                #[cfg(feature = "tokio")]
+                #[cfg(feature = "tokio-no-provider")]
                 hosts: Hosts::default(),
                 state: Mutex::new(state),
                 running: AtomicBool::new(false),
@@ -344,7 +344,7 @@ impl World {
             self.inner.config.client_latency,
             state.rng.fork(),
         );
-        #[cfg(feature = "tokio")]
+        #[cfg(feature = "tokio-no-provider")]
         let links = if self.inner.config.remote_clients {
             #[expect(clippy::expect_used, reason = "remote clients cannot run without tokio's timers")]
             links.with_remote_clients(TokioTimers::new(self.inner.executor.clone()).expect("tokio starts"))
@@ -442,7 +442,7 @@ impl World {
     pub fn counters(&self) -> WorldCounters {
         let committed =
             self.inner.checker.with_cluster(|cluster| (cluster.ghost.len() as u64, cluster.ghost.last()));
-        #[cfg_attr(not(feature = "tokio"), expect(unused_mut, reason = "only hosts add to it"))]
+        #[cfg_attr(not(feature = "tokio-no-provider"), expect(unused_mut, reason = "only hosts add to it"))]
         let mut counters = WorldCounters {
             executor: self.inner.executor.counters(),
             network: self.inner.network.counters(),
@@ -455,7 +455,7 @@ impl World {
             coverage: self.inner.coverage.hits(),
             epochs: self.inner.checker.with_cluster(|cluster| cluster.established_epochs.len() as u64),
         };
-        #[cfg(feature = "tokio")]
+        #[cfg(feature = "tokio-no-provider")]
         self.inner.hosts.add_to(&mut counters);
         counters
     }
@@ -491,7 +491,7 @@ impl World {
                 && let Poll::Ready(value) = future.as_mut().poll(&mut Context::from_waker(&waker))
             {
                 self.inner.checker.finish(executor.now());
-                #[cfg(feature = "tokio")]
+                #[cfg(feature = "tokio-no-provider")]
                 self.inner.hosts.finish(self);
                 return self.inner.checker.failure().map_or(Ok(value), Err);
             }
@@ -511,9 +511,9 @@ impl World {
 
     /// Returns whether tokio may have made random choices that the seed does not decide.
     pub(super) fn may_not_replay(&self) -> bool {
-        #[cfg(feature = "tokio")]
+        #[cfg(feature = "tokio-no-provider")]
         return !cfg!(tokio_unstable) && !self.inner.hosts.is_empty();
-        #[cfg(not(feature = "tokio"))]
+        #[cfg(not(feature = "tokio-no-provider"))]
         false
     }
 

@@ -37,7 +37,7 @@ pub struct Access {
     digest_algorithm: DigestAlgorithm,
     pub(crate) keeps_failed_clients: bool,
     skips_acls: bool,
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     pub(crate) allows_plain: bool,
 }
 
@@ -129,7 +129,7 @@ impl Access {
     }
 
     /// Lets a port with TLS accept clients without it too.
-    #[cfg(feature = "tokio")]
+    #[cfg(feature = "tokio-no-provider")]
     #[must_use]
     pub fn allowing_plain(self) -> Self {
         Self { allows_plain: true, ..self }

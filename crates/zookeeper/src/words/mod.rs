@@ -77,7 +77,7 @@ words! {
 
 /// The data that must be queried to answer a word, besides the [`HostFacts`]. Each level includes those before it,
 /// and is more expensive.
-#[cfg(any(test, feature = "tokio"))]
+#[cfg(any(test, feature = "tokio-no-provider"))]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Needs {
     /// No data from the node.
@@ -120,7 +120,7 @@ impl Word {
     }
 
     /// Returns which data the response needs. Only that data is queried, because anyone may send words as often as they like.
-    #[cfg(any(test, feature = "tokio"))]
+    #[cfg(any(test, feature = "tokio-no-provider"))]
     pub(crate) const fn needs(self) -> Needs {
         match self {
             Self::Ruok | Self::Envi | Self::Gtmk | Self::Stmk => Needs::Nothing,
