@@ -21,7 +21,8 @@ pub use crate::node::frames::{FrameEncoder, decode_message};
 pub use crate::node::host_state::ShardEvent;
 #[cfg(feature = "tokio-no-provider")]
 pub use crate::platform::{
-    Platform, StartingServer, simulated as simulated_platform, substitute as substitute_platform,
+    Platform, QuorumThread, StartingServer, simulated as simulated_platform,
+    substitute as substitute_platform,
 };
 #[cfg(feature = "tokio-no-provider")]
 pub use crate::remote::connector::{Attempts, Dial, RemoteConnector};

@@ -240,7 +240,8 @@ pub fn main() -> ExitCode {
     let threads = std::thread::available_parallelism().map_or(1, |all| all.get().saturating_sub(1).max(1));
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(threads)
-        .event_interval(run::EVENT_INTERVAL)
+        // An expensive request can take milliseconds, and the other tasks get no I/O events until the next poll.
+        .event_interval(1)
         .enable_all()
         .build();
     match runtime {

@@ -54,6 +54,11 @@ pub enum ClientError {
     /// The list of servers was empty. Nothing was started.
     #[error("the list of servers is empty; pass at least one")]
     NoServers,
+    /// A server was asked for a client, and there is no tokio runtime for the client's driver. Nothing was started.
+    #[error(
+        "there is no tokio runtime for the client; create it with `Client::new`, and run its driver on your executor"
+    )]
+    NoRuntime,
     /// An option is zero. Nothing was started.
     #[error("the option `{0}` is zero; set it to at least 1, or to 1 ms if it is a duration")]
     ZeroOption(&'static str),

@@ -19,7 +19,7 @@ pub enum EmbedError {
     /// The address could not be bound, or is not allowed.
     #[error(transparent)]
     Transport(#[from] TransportError),
-    /// The operating system provided no entropy, or no thread for the clock.
+    /// The operating system provided no entropy, or no thread.
     #[error("the operating system provided no entropy or no thread ({0}); check its limits")]
     System(#[from] io::Error),
 }

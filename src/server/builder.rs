@@ -56,6 +56,7 @@ pub struct ServerBuilder {
     pub(super) limits: Option<Limits>,
     pub(super) machines: Machines,
     pub(super) direct_reads: Option<bool>,
+    pub(super) own_thread: Option<bool>,
     pub(super) monitors: Vec<Arc<dyn Monitor>>,
     pub(super) client_options: ClientOptions,
     pub(super) clients: Option<String>,
@@ -99,6 +100,7 @@ impl ServerBuilder {
             limits: None,
             machines: Machines::new(),
             direct_reads: None,
+            own_thread: None,
             monitors: Vec::new(),
             client_options: local_options(),
             clients: None,
@@ -269,6 +271,15 @@ impl ServerBuilder {
     /// Sets whether this server's own clients answer reads on their callers' threads. By default they do.
     pub fn direct_reads(self, allowed: bool) -> Self {
         Self { direct_reads: Some(allowed), ..self }
+    }
+
+    /// Sets whether the server runs on a thread of its own, so that a busy host causes no election. By default it does, unless it
+    /// has the host's [`transport`](Self::transport), [`storage`](Self::storage) or [`Streams::new`]. In the simulator it never does.
+    ///
+    /// Machines and monitors run on that thread too, but the tasks that they spawn go to the host's runtime. Clients always stay
+    /// on the host's runtime, so that a host that hangs loses its locks.
+    pub fn own_thread(self, has_own_thread: bool) -> Self {
+        Self { own_thread: Some(has_own_thread), ..self }
     }
 
     /// Adds a state machine of the host. It takes effect once all members have it. Clients reach it by

@@ -16,12 +16,13 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
 use futures::future::BoxFuture;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use self::replicas::{Departure, Replica};
 use crate::client::{Client, ClientError, ClientOptions};
 use crate::node::Node;
-use crate::platform::Platform;
+use crate::platform::{Platform, QuorumThread, run_on};
 use crate::recipes::{ENDING_PATIENCE, across_sessions_with};
 use crate::remote::{ClientTls, ClientTlsConfig, TlsError};
 use crate::transport::links::{Links, Task, TlsConfig, TransportError};
@@ -47,7 +48,10 @@ const MAX_VOTERS: usize = 31;
 /// # }
 /// ```
 ///
-/// Dropping it stops the server, unless you keep a clone of its [`Node`]. For another executor than tokio, use `Node` itself.
+/// Dropping it stops the server, unless you keep a clone of its [`Node`].
+///
+/// It runs on [a thread of its own](ServerBuilder::own_thread), so it also works without a tokio runtime. There, create its clients
+/// with [`Client::new`], and run their drivers yourself.
 pub struct Server {
     node: Node,
     /// The connections to the other servers. They are closed when the node stops.
@@ -62,6 +66,9 @@ pub struct Server {
     ended: watch::Receiver<Option<StopReason>>,
     dir: PathBuf,
     platform: Arc<dyn Platform>,
+    thread: Option<QuorumThread>,
+    /// The runtime in which it was started.
+    host: Option<Handle>,
 }
 
 impl Server {
@@ -74,7 +81,8 @@ impl Server {
     ///
     /// # Errors
     ///
-    /// Returns an error if the [session timeout](ServerBuilder::session_timeout) is zero.
+    /// Returns an error if the [session timeout](ServerBuilder::session_timeout) is zero, or if neither this call nor the start was
+    /// within a tokio runtime.
     pub fn client(&self) -> Result<Client, ClientError> {
         self.client_with(self.client_options.clone())
     }
@@ -83,8 +91,9 @@ impl Server {
     ///
     /// # Errors
     ///
-    /// Returns an error if an option is invalid.
+    /// Returns an error if an option is invalid, or there is no tokio runtime.
     pub fn client_with(&self, options: ClientOptions) -> Result<Client, ClientError> {
+        let _entered = self.host.as_ref().filter(|_| Handle::try_current().is_err()).map(Handle::enter);
         start_client(&self.node, options)
     }
 
@@ -171,7 +180,10 @@ impl Server {
     /// Returns an error if the server was started without seeds, or the number is not from 1 to 31.
     pub async fn set_voters(&self, voters: usize) -> Result<(), ReplicaError> {
         self.replica.as_ref().ok_or(ReplicaError::NoSeeds)?;
-        self.unless_stopped(replicas::set_voters(&self.node, voters)).await
+        let node = self.node.clone();
+        let set =
+            run_on(self.thread.as_ref(), Box::pin(async move { replicas::set_voters(&node, voters).await }));
+        self.unless_stopped(async { set.await.ok_or(ReplicaError::Stopped)? }).await
     }
 
     async fn unless_stopped(
@@ -234,7 +246,7 @@ impl fmt::Debug for Server {
 fn start_client(node: &Node, options: ClientOptions) -> Result<Client, ClientError> {
     let (client, driver) = Client::new([node], node.clock(), options)?;
     client.report_to(node.host_state());
-    tokio::spawn(driver);
+    Handle::try_current().map_err(|_| ClientError::NoRuntime)?.spawn(driver);
     Ok(client)
 }
 

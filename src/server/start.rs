@@ -4,19 +4,21 @@ use std::collections::BTreeMap;
 use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, OptionFuture, join};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use super::replicas::{self, Joined, Replica};
 use super::visitors::Visitors;
 use super::{ReplicaError, Server, ServerBuilder, StartError, StopReason, dropped, monitors};
 use crate::consensus::Founders;
-use crate::node::{EmbedError, Node, NodeConfig, NodeConnector, NodeDriver};
+use crate::node::{EmbedError, Node, NodeConfig, NodeConnector, NodeError};
 use crate::peer::{Ensemble, PeerConfig};
-use crate::platform::{self, Platform, StartingServer};
+use crate::platform::{self, Platform, QuorumThread, StartingServer, in_context, run_on};
 use crate::remote::{ClientTls, RemoteClients};
 use crate::storage::fs::FileSystem;
 use crate::storage::{FileStorage, FileStorageOptions, Storage, io_error};
@@ -25,6 +27,7 @@ use crate::transport::links::{
     Endpoint, Incoming, Links, Names, Port, Security, StreamNetwork, Task, TcpLimits, Tls, TransportError,
     check_runtime, listen_address, listen_as,
 };
+use crate::transport::streams::Streams;
 use crate::types::{ClusterId, ServerId};
 
 /// Runs beside the node. Returns only if the server must stop.
@@ -45,10 +48,14 @@ struct Parts {
 struct Start {
     settings: ServerBuilder,
     platform: Arc<dyn Platform>,
+    thread: Option<QuorumThread>,
+    /// The runtime of the caller, if it has one.
+    host: Option<Handle>,
 }
 
 impl ServerBuilder {
-    /// Starts the server. Call this within a tokio runtime that has I/O and time enabled and lives as long as the server.
+    /// Starts the server. With [a thread of its own](Self::own_thread), this works on any executor. Otherwise call it within a
+    /// tokio runtime that has I/O and time enabled. A server that was started within a tokio runtime ends with that runtime.
     ///
     /// A replica with seeds and an empty directory waits here until it has founded the ensemble with the others, or was admitted
     /// to it. Any other server waits only for its own data, and the calls of its clients wait for a quorum. Dropping the future
@@ -56,8 +63,8 @@ impl ServerBuilder {
     ///
     /// # Errors
     ///
-    /// Returns an error if the settings are invalid, an address cannot be bound, the directory or its data cannot be used, or the
-    /// replica must not take part.
+    /// Returns an error if the settings are invalid, an address cannot be bound, a thread cannot be started, the directory or its
+    /// data cannot be used, or the replica must not take part.
     pub async fn start(self) -> Result<Server, StartError> {
         self.boxed_start().await
     }
@@ -68,13 +75,22 @@ impl ServerBuilder {
     }
 
     async fn check_and_start(self) -> Result<Server, StartError> {
-        check_runtime()?;
         self.check()?;
         self.without_effect()
             .for_each(|(setting, why)| tracing::warn!("`{setting}` has no effect {why}; remove it"));
         let platform = platform::current();
-        dropped::wait_for(&platform, &self.dir).await;
-        Start { settings: self, platform }.run().await
+        let has_thread = platform.has_threads() && self.own_thread.unwrap_or(!self.has_parts_of_host());
+        let thread = has_thread.then(QuorumThread::start).transpose().map_err(EmbedError::System)?;
+        let start =
+            Start { settings: self, platform, thread: thread.clone(), host: Handle::try_current().ok() };
+        run_on(thread.as_ref(), start.run().boxed()).await.ok_or(StopReason::Aborted)?
+    }
+
+    /// Returns whether the server uses code of the host that may need the host's runtime.
+    fn has_parts_of_host(&self) -> bool {
+        self.transport.is_some()
+            || self.storage.is_some()
+            || self.streams.as_ref().is_some_and(|it| !it.is_http)
     }
 
     /// Returns the settings that have no effect, each with the reason. Earlier releases accepted them, so they are not refused.
@@ -83,6 +99,7 @@ impl ServerBuilder {
         let has_own_limits = self.link_limits != TcpLimits::default();
         let all = [
             ("replace_after", "with a fixed list", self.replace_after.is_some() && has_list),
+            ("zone", "with an empty name", self.zone.as_ref().is_some_and(|zone| zone.trim().is_empty())),
             ("link_limits", "with a `transport`", has_own_limits && self.transport.is_some()),
             ("client_tls", "without `clients`", self.client_tls.is_some() && self.clients.is_none()),
         ];
@@ -138,6 +155,8 @@ impl ServerBuilder {
 impl Start {
     async fn run(self) -> Result<Server, StartError> {
         let settings = &self.settings;
+        check_runtime()?;
+        dropped::wait_for(&self.platform, &settings.dir).await;
         let client_tls = settings.client_tls.as_ref().map(ClientTls::new).transpose()?.map(Arc::new);
         let clock = self.platform.clock().map_err(EmbedError::System)?;
         let listener = match &settings.clients {
@@ -153,22 +172,26 @@ impl Start {
         let observer =
             self.platform.observe(StartingServer { config: &config.peer, list, dir, storage: &mut storage });
         let monitor = monitors::combine(settings.monitors.iter().cloned().chain(observer).collect());
-        let (node, driver) = Node::start_with(config, transport, storage, clock, monitor)?;
+        let host = self.thread.as_ref().and(self.host.clone());
+        let attach = async { Node::start_with(config, transport, storage, clock, monitor) };
+        let (node, driver) = in_context(host.clone(), attach).await?;
         settings
             .readiness
             .iter()
             .for_each(|readiness| node.host_state().set_readiness(Arc::clone(readiness)));
         let (replica, companion) = replica.unzip();
         let (end, ended) = watch::channel(None);
-        let (connector, server) = (node.connector(), node.server());
+        let (connector, server, thread) = (node.connector(), node.server(), self.thread.clone());
         tokio::spawn(async move {
-            let reason = supervise(driver, connector, companion).await;
+            // A clone of the node may keep the server running after `Server` was dropped.
+            let _thread = thread;
+            let reason = supervise(in_context(host, driver), connector, companion).await;
             if reason != StopReason::Requested {
                 tracing::error!(%server, error = %reason, "the server has stopped");
             }
             end.send_replace(Some(reason));
         });
-        let Self { settings, platform } = self;
+        let Self { settings, platform, thread, host } = self;
         let ServerBuilder { dir, client_options, connections, waits_for_recovery, zone, secret, .. } =
             settings;
         let mut server = Server {
@@ -181,6 +204,8 @@ impl Start {
             ended,
             dir,
             platform,
+            thread,
+            host,
         };
         if waits_for_recovery && server.node.status().await.is_err() {
             return Err(server.stopped().await.into());
@@ -353,10 +378,13 @@ impl Start {
             None => (Arc::clone(&system), listen_as(address, listen, system, move |at| platform.listen(at))?),
         };
         let is_loopback_only = matches!(self.security(), Security::LoopbackOnly);
-        Ok(Port::open(
-            Endpoint { network, tls, is_loopback_only, limits: settings.link_limits.clone() },
-            incoming,
-        ))
+        let is_default = settings.link_limits == TcpLimits::default();
+        let limits = settings
+            .streams
+            .as_ref()
+            .filter(|_| is_default)
+            .map_or(settings.link_limits.clone(), Streams::limits);
+        Ok(Port::open(Endpoint { network, tls, is_loopback_only, limits }, incoming))
     }
 
     fn directory(&self) -> Result<Arc<dyn FileSystem>, StartError> {
@@ -381,7 +409,12 @@ fn start_links(port: Arc<Port>, config: &PeerConfig) -> (Arc<dyn Transport>, Wea
 }
 
 /// Runs the node and its companion. Returns once the node has released its storage and its transport.
-async fn supervise(mut driver: NodeDriver, node: NodeConnector, companion: Option<Companion>) -> StopReason {
+async fn supervise(
+    driver: impl Future<Output = Result<(), NodeError>>,
+    node: NodeConnector,
+    companion: Option<Companion>,
+) -> StopReason {
+    let mut driver = pin!(driver);
     // A task of its own, so that the node's many wakes do not poll it.
     let companion = companion.map(|run| Task(tokio::spawn(run(node.clone()))));
     let objection = async {

@@ -20,6 +20,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 use std::{fmt, io};
 
 use async_trait::async_trait;
@@ -46,7 +47,13 @@ const BACKLOG: usize = 1024;
 /// Small frames are collected up to this many bytes, because each write may become a message of the host's protocol.
 const WRITE_LEN: usize = 16 << 10;
 
-type Queue = mpsc::Sender<Box<dyn Stream>>;
+/// How long each half of a new connection may take in an HTTP port. It waits there behind the host's own requests.
+const HTTP_PATIENCE: Duration = Duration::from_secs(5);
+
+/// Returns an accepted stream. It is called within the server's runtime, so that it can register a socket there.
+pub(super) type Accepted = Box<dyn FnOnce() -> io::Result<Box<dyn Stream>> + Send>;
+
+type Queue = mpsc::Sender<Accepted>;
 
 /// Opens a stream to an address. It may use the network of the platform.
 pub(super) type Open =
@@ -60,6 +67,8 @@ pub struct Streams {
     accepted: Arc<Mutex<Option<Queue>>>,
     /// The network of the platform. It resolves seeds, which may stand for several servers.
     names: Arc<dyn StreamNetwork>,
+    /// Whether these are upgrades of HTTP, which need no code of the host to be opened.
+    pub(crate) is_http: bool,
 }
 
 impl Streams {
@@ -72,18 +81,35 @@ impl Streams {
         F: Future<Output = io::Result<S>> + Send + 'static,
         S: AsyncRead + AsyncWrite + Send + 'static,
     {
-        Self::opened_by(Arc::new(move |address, _| open(address).map(|opened| opened.map(boxed)).boxed()))
+        Self::opened_by(
+            Arc::new(move |address, _| open(address).map(|opened| opened.map(boxed)).boxed()),
+            false,
+        )
     }
 
-    pub(super) fn opened_by(open: Arc<Open>) -> Self {
-        Self { open, accepted: Arc::default(), names: Arc::new(TcpNetwork) }
+    pub(super) fn opened_by(open: Arc<Open>, is_http: bool) -> Self {
+        Self { open, accepted: Arc::default(), names: Arc::new(TcpNetwork), is_http }
     }
 
     /// Hands over a stream that another server has opened. It is dropped if no server runs, or 1,024 streams wait already.
     pub fn accept(&self, stream: impl AsyncRead + AsyncWrite + Send + 'static) {
+        self.hand_over(Box::new(|| Ok(boxed(stream))));
+    }
+
+    pub(super) fn hand_over(&self, stream: Accepted) {
         if let Some(accepted) = &*self.accepted.lock() {
             // The other server tries again.
-            drop(accepted.try_send(boxed(stream)));
+            drop(accepted.try_send(stream));
+        }
+    }
+
+    /// Returns the default limits of links over these streams.
+    pub(crate) fn limits(&self) -> TcpLimits {
+        let usual = TcpLimits::default();
+        if self.is_http {
+            TcpLimits { connect: HTTP_PATIENCE, handshake: HTTP_PATIENCE, ..usual }
+        } else {
+            usual
         }
     }
 
@@ -100,7 +126,7 @@ impl Streams {
         }
         *accepted = Some(sender);
         let streams = futures::stream::poll_fn(move |context| receiver.poll_recv(context));
-        Ok(streams.map(|stream| Ok((stream, "(a stream of the host)".to_owned()))).boxed())
+        Ok(streams.map(|stream| Ok((stream()?, "(a stream of the host)".to_owned()))).boxed())
     }
 }
 
@@ -156,7 +182,7 @@ impl StreamTransport {
     ) -> Result<Self, TransportError> {
         check_runtime()?;
         let network = Arc::new(streams.clone());
-        let endpoint = Endpoint { network, tls: None, is_loopback_only: false, limits: TcpLimits::default() };
+        let endpoint = Endpoint { network, tls: None, is_loopback_only: false, limits: streams.limits() };
         Ok(Self(Links::start(Port::open(endpoint, streams.incoming()?), cluster, server, peers)))
     }
 

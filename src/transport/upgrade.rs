@@ -12,12 +12,15 @@ use http::header::{CONNECTION, HOST, UPGRADE};
 use http::{HeaderValue, Request, Response, StatusCode};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
+use hyper_util::server::conn::auto;
+use tokio::io::{AsyncReadExt as _, join};
+use tokio::net::TcpStream;
 use tokio_util::compat::TokioAsyncReadCompatExt as _;
 use tower_service::Service;
 
 use super::links::connect_in_turn;
 use super::links::frames::Stream;
-use super::streams::{Streams, boxed};
+use super::streams::{Accepted, Streams, boxed};
 
 /// The name of the protocol in the header `Upgrade`.
 const PROTOCOL: &str = "quorate";
@@ -26,20 +29,26 @@ impl Streams {
     /// Returns streams that are opened by an upgrade of HTTP/1.1 at `path`, such as `/quorum`. Requires the feature `http`.
     ///
     /// `Streams` is also the `tower` service that accepts them, so mount a clone at that path. The HTTP is not encrypted, but the
-    /// [secret](crate::ServerBuilder::secret) encrypts what it carries. Set `TCP_NODELAY` on the connections that you accept.
+    /// [secret](crate::ServerBuilder::secret) encrypts what it carries.
+    ///
+    /// A connection that hyper has as a plain `TcpStream`, as under `axum::serve`, moves to the server's
+    /// [own thread](crate::ServerBuilder::own_thread). Any other stays on the host's runtime; set `TCP_NODELAY` on it.
     #[must_use]
     pub fn over_http(path: impl Into<String>) -> Self {
         let (path, turns) = (Arc::<str>::from(path.into()), AtomicUsize::new(0));
-        Self::opened_by(Arc::new(move |address, network| {
-            let (path, turn) = (Arc::clone(&path), turns.fetch_add(1, Ordering::Relaxed));
-            // The servers replace a leader at once if its port refuses connections, so the kind of that error must stay.
-            let open = async move {
-                let stream = connect_in_turn(&*network, &address, turn).await?;
-                let upgraded = upgrade(stream, &address, &path).await.map_err(io::Error::other)?;
-                Ok(boxed(TokioIo::new(upgraded).compat()))
-            };
-            open.boxed()
-        }))
+        Self::opened_by(
+            Arc::new(move |address, network| {
+                let (path, turn) = (Arc::clone(&path), turns.fetch_add(1, Ordering::Relaxed));
+                // The servers replace a leader at once if its port refuses connections, so the kind of that error must stay.
+                let open = async move {
+                    let stream = connect_in_turn(&*network, &address, turn).await?;
+                    let upgraded = upgrade(stream, &address, &path).await.map_err(io::Error::other)?;
+                    Ok(boxed(TokioIo::new(upgraded).compat()))
+                };
+                open.boxed()
+            }),
+            true,
+        )
     }
 }
 
@@ -68,6 +77,25 @@ async fn upgrade(
     }
 }
 
+/// Takes the socket of a connection from the host's runtime, which reports its events late when it is busy.
+fn detach(upgraded: Upgraded) -> Accepted {
+    type Socket = TokioIo<TcpStream>;
+    let of_hyper = |upgraded: Upgraded| upgraded.downcast::<Socket>().map(|parts| (parts.io, parts.read_buf));
+    match auto::upgrade::downcast::<Socket>(upgraded)
+        .map(|parts| (parts.io, parts.read_buf))
+        .or_else(of_hyper)
+    {
+        Ok((socket, unread)) => Box::new(|| {
+            let socket = TcpStream::from_std(socket.into_inner().into_std()?)?;
+            // This fails only for a broken connection, which its first read reports.
+            drop(socket.set_nodelay(true));
+            let (read, write) = socket.into_split();
+            Ok(Box::new(join(io::Cursor::new(unread).chain(read), write)))
+        }),
+        Err(other) => Box::new(|| Ok(boxed(TokioIo::new(other).compat()))),
+    }
+}
+
 /// Accepts the upgrades that [`Streams::over_http`] requests. Any other request gets the status 426.
 impl<Body> Service<Request<Body>> for Streams {
     type Response = Response<String>;
@@ -90,9 +118,7 @@ impl<Body> Service<Request<Body>> for Streams {
         {
             *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
             let (streams, upgrade) = (self.clone(), hyper::upgrade::on(request));
-            tokio::spawn(
-                async move { upgrade.await.map(|stream| streams.accept(TokioIo::new(stream).compat())) },
-            );
+            tokio::spawn(async move { upgrade.await.map(|stream| streams.hand_over(detach(stream))) });
         }
         ready(Ok(response))
     }

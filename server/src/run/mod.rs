@@ -11,7 +11,6 @@ pub(crate) mod log_file;
 mod log_limit;
 pub(crate) mod logging;
 mod peers;
-mod quorum_thread;
 mod server;
 pub(crate) mod signals;
 mod supervisor;
@@ -27,7 +26,6 @@ pub(crate) use certificates::expiry_warning;
 pub(crate) use clients::hold_client_ports;
 pub use logging::LogFormat;
 pub(crate) use peers::security as peer_security;
-pub(crate) use quorum_thread::EVENT_INTERVAL;
 pub use server::RunningServer;
 
 pub use crate::data_dir::{Holder, PidFile, find_holder};

@@ -2,6 +2,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate::hooks::QuorumThread;
 use quorate::node::{Monitor, Node};
 use quorate::{Server, StopReason};
 use quorate_zookeeper::Service;
@@ -12,7 +13,6 @@ use tokio::time::timeout;
 use super::audit::{self, Audit};
 use super::certificates::Certificates;
 use super::host::Host;
-use super::quorum_thread::QuorumThread;
 use super::{clients, dynamic_file, files, peers};
 use crate::admin::Admin;
 use crate::backup_schedule::run_schedule;
@@ -62,9 +62,10 @@ impl RunningServer {
             .map(|tls| certificates.acceptor("the admin server", tls))
             .transpose()?;
         let storage = Arc::new(files::open(plan)?);
-        let quorum = QuorumThread::start()?;
+        // The transport is bound before the server starts, and must be on its thread.
+        let quorum = QuorumThread::start().map_err(|source| RunError::System { what: "thread", source })?;
         let links = (plan.peers.as_ref(), settings.tls.peers.as_ref());
-        let transport = peers::open(&plan.node, links, &quorum.handle, &mut certificates).await?;
+        let transport = peers::open(&plan.node, links, quorum.handle(), &mut certificates).await?;
         let monitor: Arc<dyn Monitor> =
             if settings.features.audits { Arc::new(Audit::new(counters.clone())) } else { counters.clone() };
         let builder = Server::builder(&plan.directories.snapshots).config(plan.node.clone());
@@ -72,7 +73,7 @@ impl RunningServer {
         let builder =
             builder.transport(transport).storage(storage).monitor(monitor).waits_for_recovery(false);
         let server =
-            quorum.handle.spawn(builder.start()).await.map_err(|_| RunError::EndedUnexpectedly)??;
+            quorum.handle().spawn(builder.start()).await.map_err(|_| RunError::EndedUnexpectedly)??;
         let node = server.node().clone();
         clock.get_or_init(|| node.clock());
         if settings.ensemble.reconfig == Some(false) {

@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -20,6 +21,8 @@ pub(super) struct Shared {
     autopilot: Mutex<Autopilot>,
     /// The moment of `Time::ZERO`.
     origin: Instant,
+    /// The runtime whose clock counts. The host calls from another one, whose time may be paused.
+    runtime: Handle,
     was_fed: Notify,
 }
 
@@ -38,6 +41,7 @@ impl Shared {
     }
 
     fn now(&self) -> Time {
+        let _entered = self.runtime.enter();
         Time::ZERO + self.origin.elapsed()
     }
 }
@@ -48,6 +52,7 @@ impl Driver {
         let shared = Arc::new(Shared {
             autopilot: Mutex::new(autopilot),
             origin: Instant::now(),
+            runtime: Handle::current(),
             was_fed: Notify::new(),
         });
         let answering = Arc::clone(&shared);

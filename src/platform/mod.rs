@@ -3,6 +3,8 @@
 //! That is the operating system, unless the simulator has put itself in its place. So the code that starts a server runs
 //! unchanged in a test.
 
+mod thread;
+
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
@@ -16,6 +18,9 @@ use crate::storage::fs::{FileSystem, OsFileSystem};
 use crate::storage::{FileStorageOptions, IfEmpty, Storage};
 use crate::transport::links::{self, Incoming, StreamNetwork, TcpNetwork, TransportError};
 use crate::types::{ClusterId, ServerId};
+
+pub use self::thread::QuorumThread;
+pub(crate) use self::thread::{in_context, run_on};
 
 /// A machine: its clock, entropy, disk and network.
 pub trait Platform: Send + Sync {

@@ -1,0 +1,138 @@
+//! A private runtime, so that the quorum does not wait behind the tasks of its host.
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::panic::resume_unwind;
+use std::pin::pin;
+use std::sync::{Arc, Weak};
+use std::task::Poll;
+use std::time::Duration;
+use std::{io, thread};
+
+use futures::FutureExt as _;
+use futures::channel::oneshot;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio_util::task::AbortOnDropHandle;
+use tracing::subscriber::NoSubscriber;
+use tracing::{Dispatch, dispatcher};
+
+/// The size of the stack, in bytes. The host's machines run on it, and may rely on the large stacks of the host's own threads. Only
+/// the pages that are used take memory.
+const STACK_LEN: usize = if usize::BITS < 64 { 16 << 20 } else { 128 << 20 };
+
+/// How long the end of the host's runtime waits for this one.
+const END_LIMIT: Duration = Duration::from_secs(1);
+
+/// A runtime with one thread. It ends with its last clone, or with the runtime in which it was started.
+#[derive(Clone, Debug)]
+pub struct QuorumThread(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    handle: Handle,
+    runtime: Mutex<Option<Runtime>>,
+    /// Keeps the task that has the [`Tie`].
+    _tied: oneshot::Sender<Infallible>,
+}
+
+/// Lives in a task of the host's runtime, and ends the private runtime when it is dropped.
+struct Tie(Weak<Shared>);
+
+/// Work that a task polls, and that ends as soon as this is dropped. An abort would drop it only later.
+struct Lent<T>(Arc<Mutex<Option<BoxFuture<'static, T>>>>);
+
+impl QuorumThread {
+    /// Starts the thread. It logs to the caller's subscriber.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the operating system provides no thread.
+    pub fn start() -> io::Result<Self> {
+        // Tokio panics if it gets no thread, and the host may abort at a panic. So this tries first.
+        drop(thread::Builder::new().stack_size(STACK_LEN).spawn(|| {})?.join());
+        let subscriber = Some(dispatcher::get_default(Dispatch::clone)).filter(|it| !it.is::<NoSubscriber>());
+        // A runtime of the other kind would panic at `block_in_place` in a machine.
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(1)
+            .thread_name("quorate-quorum")
+            .thread_stack_size(STACK_LEN)
+            // A task can take milliseconds, and the others get no I/O events until the next poll.
+            .event_interval(1)
+            .on_thread_start(move || std::mem::forget(subscriber.as_ref().map(dispatcher::set_default)))
+            .enable_all()
+            .build()?;
+        let ((tied, untied), handle) = (oneshot::channel(), runtime.handle().clone());
+        let shared = Arc::new(Shared { handle, runtime: Mutex::new(Some(runtime)), _tied: tied });
+        if let Ok(host) = Handle::try_current() {
+            let tie = Tie(Arc::downgrade(&shared));
+            host.spawn(untied.map(move |_| drop(tie)));
+        }
+        Ok(Self(shared))
+    }
+
+    /// Returns the handle of its runtime.
+    #[must_use]
+    pub fn handle(&self) -> &Handle {
+        &self.0.handle
+    }
+}
+
+/// Runs `work` on `thread`, or here if there is none. Dropping the future drops the work. Returns `None` if the thread has ended.
+pub(crate) async fn run_on<T: Send + 'static>(
+    thread: Option<&QuorumThread>,
+    work: BoxFuture<'static, T>,
+) -> Option<T> {
+    let Some(thread) = thread else { return Some(work.await) };
+    let lent = Lent(Arc::new(Mutex::new(Some(work))));
+    let work = Arc::clone(&lent.0);
+    let task =
+        poll_fn(move |context| work.lock().as_mut().map_or(Poll::Pending, |work| work.poll_unpin(context)));
+    match AbortOnDropHandle::new(thread.handle().spawn(task)).await {
+        Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
+        ended => ended.ok(),
+    }
+}
+
+/// Runs `work` here, but the tasks that it spawns go to `runtime`.
+pub(crate) async fn in_context<T>(runtime: Option<Handle>, work: impl Future<Output = T>) -> T {
+    let mut work = pin!(work);
+    poll_fn(|context| {
+        let _entered = runtime.as_ref().map(Handle::enter);
+        work.as_mut().poll(context)
+    })
+    .await
+}
+
+impl Drop for Shared {
+    /// Does not wait for the thread, because async code must not block.
+    fn drop(&mut self) {
+        if let Some(runtime) = self.runtime.get_mut().take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+impl Drop for Tie {
+    /// Waits for the thread, so that the server's ports are free once the host's runtime has been dropped.
+    fn drop(&mut self) {
+        let Some(shared) = self.0.upgrade() else { return };
+        let mut runtime = shared.runtime.lock().take();
+        // Tokio refuses to wait within a runtime.
+        thread::scope(|scope| {
+            let end = || runtime.take().map(|runtime| runtime.shutdown_timeout(END_LIMIT));
+            drop(thread::Builder::new().spawn_scoped(scope, end));
+        });
+        if let Some(runtime) = runtime {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+impl<T> Drop for Lent<T> {
+    fn drop(&mut self) {
+        let work = self.0.lock().take();
+        drop(work);
+    }
+}
