@@ -20,6 +20,9 @@ use crate::transport::streams::Streams;
 use crate::types::Zxid;
 use crate::types::{ClusterId, Epoch, ServerId};
 
+/// The default of `stop_timeout`. Kubernetes waits for 30 seconds.
+const STOP_TIMEOUT: Duration = Duration::from_secs(25);
+
 /// The settings of a [`Server`](super::Server). [`start`](Self::start) checks them.
 ///
 /// The servers of an ensemble find each other in one of two ways. With an [`address`](Self::address) and
@@ -57,6 +60,7 @@ pub struct ServerBuilder {
     pub(super) machines: Machines,
     pub(super) direct_reads: Option<bool>,
     pub(super) own_thread: Option<bool>,
+    pub(super) stop_timeout: Duration,
     pub(super) monitors: Vec<Arc<dyn Monitor>>,
     pub(super) client_options: ClientOptions,
     pub(super) clients: Option<String>,
@@ -101,6 +105,7 @@ impl ServerBuilder {
             machines: Machines::new(),
             direct_reads: None,
             own_thread: None,
+            stop_timeout: STOP_TIMEOUT,
             monitors: Vec::new(),
             client_options: local_options(),
             clients: None,
@@ -280,6 +285,12 @@ impl ServerBuilder {
     /// on the host's runtime, so that a host that hangs loses its locks.
     pub fn own_thread(self, has_own_thread: bool) -> Self {
         Self { own_thread: Some(has_own_thread), ..self }
+    }
+
+    /// Sets how long a [stop](super::Server::stop) waits while the quorum needs this replica, or its disk hangs; 25 seconds by
+    /// default. In a service, it counts from the signal. Set it a few seconds below the time after which the process is killed.
+    pub fn stop_timeout(self, stop_timeout: Duration) -> Self {
+        Self { stop_timeout, ..self }
     }
 
     /// Adds a state machine of the host. It takes effect once all members have it. Clients reach it by

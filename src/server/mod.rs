@@ -13,25 +13,31 @@ mod visitors;
 use std::fmt;
 use std::future::ready;
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use self::replicas::{Departure, Replica};
+use self::replicas::Replica;
 use crate::client::{Client, ClientError, ClientOptions};
 use crate::node::Node;
 use crate::platform::{Platform, QuorumThread, run_on};
 use crate::recipes::{ENDING_PATIENCE, across_sessions_with};
 use crate::remote::{ClientTls, ClientTlsConfig, TlsError};
 use crate::transport::links::{Links, Task, TlsConfig, TransportError};
+use crate::types::Time;
 
 pub use self::builder::ServerBuilder;
 pub use self::error::{ReplicaError, StartError, StopReason};
+pub(crate) use self::replicas::Departure;
 
 /// The most voters. Each write waits for half of them, so more than seven are rarely useful.
 const MAX_VOTERS: usize = 31;
+
+/// How long a stop waits for the disk at least.
+const DISK_PATIENCE: Duration = Duration::from_secs(2);
 
 /// A running server of the ensemble, inside your own process.
 ///
@@ -69,6 +75,9 @@ pub struct Server {
     thread: Option<QuorumThread>,
     /// The runtime in which it was started.
     host: Option<Handle>,
+    stop_timeout: Duration,
+    /// When `stop_timeout` is over, once the stop has begun.
+    stop_deadline: OnceLock<Time>,
 }
 
 impl Server {
@@ -128,14 +137,28 @@ impl Server {
     /// process will return. Sessions continue at the other servers.
     ///
     /// A replica with seeds first hands its vote to an observer, if there is one. It stays a member for
-    /// [`replace_after`](ServerBuilder::replace_after). The handover takes at most five seconds, also without a quorum. The
+    /// [`replace_after`](ServerBuilder::replace_after). The handover takes at most five seconds, also without a quorum. It
+    /// takes longer only while the quorum would end without this replica, and a slow observer could still take the vote. The
     /// server then waits for its disk, and for a machine that is being cloned or encoded.
+    ///
+    /// After [`stop_timeout`](ServerBuilder::stop_timeout), this logs an error and returns all the same.
     pub async fn stop(self) {
         self.boxed_stop().await;
     }
 
+    /// Begins the stop, unless it has begun. The server continues to serve.
+    pub(crate) fn announce(&self, departure: Departure) {
+        self.stop_deadline();
+        self.replica.iter().for_each(|replica| replica.announce(departure));
+    }
+
+    fn stop_deadline(&self) -> Time {
+        *self.stop_deadline.get_or_init(|| self.node.clock().now().time + self.stop_timeout)
+    }
+
     fn boxed_stop(self) -> BoxFuture<'static, ()> {
         Box::pin(async {
+            self.announce(Departure::Stop);
             if let Some(replica) = &self.replica {
                 // This fails only if the server has stopped already.
                 let _stopped = self.unless_stopped(replica.depart(Departure::Stop)).await;
@@ -151,7 +174,15 @@ impl Server {
             drop((&mut accepting.0).await);
         }
         self.node.shutdown();
-        self.stopped().await;
+        let clock = self.node.clock();
+        tokio::select! {
+            biased;
+            _ = self.stopped() => {}
+            () = clock.sleep_until(self.stop_deadline().max(clock.now().time + DISK_PATIENCE)) => tracing::error!(
+                "the server has not stopped within `stop_timeout`, because its disk or a machine hangs. No acknowledged write is \
+                 lost, but the directory stays locked until that call or the process ends"
+            ),
+        }
     }
 
     /// Like [`stop`](Self::stop), but the replica is removed from the members at once. If this replica votes, an observer takes its place; without one, the ensemble has

@@ -5,7 +5,7 @@ use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, OptionFuture, join};
@@ -192,8 +192,16 @@ impl Start {
             end.send_replace(Some(reason));
         });
         let Self { settings, platform, thread, host } = self;
-        let ServerBuilder { dir, client_options, connections, waits_for_recovery, zone, secret, .. } =
-            settings;
+        let ServerBuilder {
+            dir,
+            client_options,
+            connections,
+            waits_for_recovery,
+            zone,
+            secret,
+            stop_timeout,
+            ..
+        } = settings;
         let mut server = Server {
             node,
             links,
@@ -206,6 +214,8 @@ impl Start {
             platform,
             thread,
             host,
+            stop_timeout,
+            stop_deadline: OnceLock::new(),
         };
         if waits_for_recovery && server.node.status().await.is_err() {
             return Err(server.stopped().await.into());

@@ -27,7 +27,7 @@ use self::driver::Shared;
 use super::ReplicaError;
 use crate::node::Node;
 
-pub(super) use self::autopilot::Departure;
+pub(crate) use self::autopilot::Departure;
 pub(super) use self::join::{Joined, join};
 pub(super) use self::settings::{malformed, settings_of};
 
@@ -38,6 +38,11 @@ pub(super) struct Replica {
 }
 
 impl Replica {
+    /// Announces the end of this replica. It gets no vote from now on, and hands over the one that it has.
+    pub(super) fn announce(&self, departure: Departure) {
+        self.shared.feed(Input::Announce(departure));
+    }
+
     /// Announces the end of this replica, and waits until its server may stop.
     pub(super) async fn depart(&self, departure: Departure) -> Result<(), ReplicaError> {
         self.shared.feed(Input::Depart(departure));

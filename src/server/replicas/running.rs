@@ -59,6 +59,10 @@ impl Running {
                 Output::AbandonRequest => drop(self.client.take().inspect(|(_, request)| request.abort())),
                 Output::Ready => node.set_ready(),
                 Output::Problems(problems) => node.set_problems(problems),
+                Output::LogLostQuorum => tracing::error!(
+                    "this replica stops although the quorum needs its vote, because no observer has taken it within \
+                     `stop_timeout`. Start this replica again with its directory"
+                ),
                 Output::Departed(result) => drop(self.departed.send_replace(Some(result))),
                 Output::Halt(reason) => return reason,
                 // The driver does the calls, and the other outputs precede the start.

@@ -50,6 +50,7 @@ pub(in crate::server) fn settings_of(builder: &ServerBuilder) -> Result<Settings
         voters: checked_voters(builder.voters.unwrap_or(3))?,
         may_found: builder.founders != Some(Founders::Nobody),
         replace_after: builder.replace_after.unwrap_or(Some(REPLACE_AFTER)),
+        stop_timeout: builder.stop_timeout,
         old_leases: builder.backup.as_ref().map(|_| builder.timing.clone().unwrap_or_default().session_max),
     })
 }

@@ -26,6 +26,7 @@ pub(crate) struct Settings {
     pub(crate) voters: usize,
     pub(crate) may_found: bool,
     pub(crate) replace_after: Option<Duration>,
+    pub(crate) stop_timeout: Duration,
     /// If a founding restores a backup: the longest time for which clients of the old ensemble may rely on their locks.
     pub(crate) old_leases: Option<Duration>,
 }

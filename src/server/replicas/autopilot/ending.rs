@@ -1,16 +1,21 @@
 //! The last seconds of a replica. It announces that it stops or leaves, and waits until the leader has done its part.
 //!
 //! An observer that stops waits too. Otherwise the leader might be giving it a vote just then.
+//!
+//! A voter waits longer while the quorum needs it. It counts on another voter only if that one has reported, after the own
+//! announcement, that it stays. So of two voters that stop at once, at least one knows of the other.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::contacts::Contact;
 use super::core::Core;
 use super::io::{Departure, Output, View};
 use super::report::{List, Membership, Report, voters, votes};
 use crate::server::ReplicaError;
 use crate::types::{ClusterId, ServerId, Time, Zxid};
 
-/// How long a stop waits at most. The server needs a moment more, and orchestrators wait ten seconds or longer.
+/// How long a stop waits, unless the quorum needs it. The server needs a moment more, and orchestrators wait ten seconds or longer.
 const STOP_LIMIT: Duration = Duration::from_millis(4_500);
 
 /// How long voters stay after most votes have moved. If the takers stop too in this time, the votes return.
@@ -23,10 +28,21 @@ const SEARCH_LIMIT: Duration = Duration::from_secs(1);
 const LINGER: Duration = Duration::from_secs(3);
 
 pub(super) struct Ending {
-    pub(super) departure: Departure,
+    departure: Departure,
+    /// When it was announced.
     began: Time,
     /// The voters at that time.
     voters: Vec<ServerId>,
+    /// Since when the host no longer needs the server.
+    departed_at: Option<Time>,
+    /// When a stop ends in any case.
+    deadline: Time,
+    /// The observers that a leader has named as takers since the announcement.
+    takers: BTreeSet<ServerId>,
+    /// Whether its end would destroy a quorum that an observer could still save.
+    is_needed: bool,
+    /// Whether a round has carried the announcement to all replicas.
+    has_called_all: bool,
     /// Since when this replica is the only member.
     alone_since: Option<Time>,
     /// The latest version of the members that includes this replica.
@@ -44,11 +60,24 @@ impl Ending {
             departure,
             began: core.now,
             voters,
+            departed_at: None,
+            deadline: core.now + core.settings.stop_timeout,
+            takers: BTreeSet::new(),
+            is_needed: false,
+            has_called_all: false,
             alone_since: None,
             listed_at: None,
             has_fresh_view: false,
             is_over: false,
         }
+    }
+
+    pub(super) fn depart(&mut self, now: Time) {
+        self.departed_at.get_or_insert(now);
+    }
+
+    pub(super) const fn handle_round(&mut self) {
+        self.has_called_all = true;
     }
 
     pub(super) const fn handle_view(&mut self) {
@@ -57,16 +86,25 @@ impl Ending {
 
     pub(super) fn advance(&mut self, core: &mut Core, view: &View, serving_changed_at: Time) {
         let Some(own) = core.own.membership().filter(|_| !self.is_over) else { return };
+        let report = self.leader(core, own, view).and_then(|(_, leader)| leader.leading.as_ref());
+        self.takers.extend(report.into_iter().flat_map(|report| &report.takers));
+        self.is_needed = self.holds_quorum(core, own, view) && self.has_taker(core, own, view);
+        if self.departed_at.is_none() {
+            return;
+        }
         let has_left = own.is_leaving && self.has_left(core, own);
         let is_late = self.poll_timeout().is_some_and(|deadline| deadline <= core.now);
         let result = match self.departure {
             Departure::Leave if has_left => Ok(()),
             Departure::Leave if is_late => Err(ReplicaError::LastMember),
             Departure::Leave => return,
-            Departure::Stop if has_left || is_late || self.may_stop(core, own, view, serving_changed_at) => {
+            _ if has_left => Ok(()),
+            _ if is_late && self.is_needed => {
+                core.emit(Output::LogLostQuorum);
                 Ok(())
             }
-            Departure::Stop => {
+            _ if is_late || !self.is_needed && self.may_stop(core, own, view, serving_changed_at) => Ok(()),
+            Departure::Stop | Departure::Fail => {
                 // An older leader moves a vote only for a replica that leaves. That replica may return all the same.
                 if !own.is_leaving
                     && self.leader(core, own, view).is_some_and(|(report, _)| report.is_older())
@@ -81,15 +119,49 @@ impl Ending {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Time> {
+        let departed_at = self.departed_at.filter(|_| !self.is_over)?;
         match self.departure {
-            _ if self.is_over => None,
-            Departure::Stop => Some(self.began + STOP_LIMIT),
             Departure::Leave => self.alone_since.map(|since| since + LINGER),
+            _ if self.is_needed => Some(self.deadline),
+            Departure::Stop | Departure::Fail => Some(self.deadline.min(departed_at + STOP_LIMIT)),
         }
     }
 
     pub(super) const fn is_waiting(&self) -> bool {
         !self.is_over
+    }
+
+    /// Returns whether the next round must reach all replicas, and not only the leader.
+    pub(super) fn calls_all(&self) -> bool {
+        self.departure == Departure::Leave || self.is_needed || !self.has_called_all
+    }
+
+    /// Returns whether this replica votes in a quorum that the voters who stay do not have.
+    fn holds_quorum(&self, core: &Core, own: &Membership, view: &View) -> bool {
+        let is_fresh = |contact: &Contact| contact.heard_at >= self.began && contact.is_recent(core.now);
+        let others: Vec<_> =
+            core.members(own.cluster).filter(|(it, _)| is_fresh(it)).map(|(_, member)| member).collect();
+        [&view.members].into_iter().chain(&view.next).filter(|list| votes(list, own.server)).any(|list| {
+            let running = others.iter().filter(|member| votes(list, member.server));
+            let is_majority = |count| 2 * count > voters(list).count();
+            (view.is_serving || is_majority(running.clone().count() + 1))
+                && !is_majority(running.filter(|member| member.stays()).count())
+        })
+    }
+
+    /// Returns whether an observer was heard lately that would get this replica's vote. It may be too busy to answer now.
+    fn has_taker(&self, core: &Core, own: &Membership, view: &View) -> bool {
+        let mut takers = self.takers.clone();
+        takers.retain(|server| view.members.contains_key(server));
+        for (_, member) in core.members(own.cluster) {
+            if member.stays() || member.lasts() && !own.has_failed {
+                takers.insert(member.server);
+            } else {
+                takers.remove(&member.server);
+            }
+        }
+        core.settings.replace_after.is_some()
+            && takers.iter().any(|server| *server != own.server && !votes(&view.members, *server))
     }
 
     fn may_stop(&self, core: &Core, own: &Membership, view: &View, serving_changed_at: Time) -> bool {
@@ -161,7 +233,8 @@ impl Ending {
 
 fn announce(core: &mut Core, departure: Departure) {
     if let Some(own) = core.own.membership_mut() {
-        own.is_stopping |= departure == Departure::Stop;
+        own.is_stopping |= departure != Departure::Leave;
+        own.has_failed |= departure == Departure::Fail;
         own.is_leaving |= departure == Departure::Leave;
     }
     core.has_news = true;
@@ -204,11 +277,13 @@ mod tests {
             voters: 1,
             may_found: true,
             replace_after: Some(Duration::from_secs(60)),
+            stop_timeout: Duration::from_secs(25),
             old_leases: None,
         };
         let mut core = Core::new(Time::ZERO, settings, &record, 1);
         let view = View { is_serving: true, members, ..View::default() };
         let mut ending = Ending::new(&mut core, &view, Departure::Stop);
+        ending.depart(Time::ZERO);
         ending.advance(&mut core, &view, Time::ZERO);
         assert!(ending.is_waiting());
         ending.handle_view();

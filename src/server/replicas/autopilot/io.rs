@@ -27,7 +27,9 @@ pub(crate) enum Input {
     Read(Option<Stored>),
     /// Whether [`Output::WriteRules`] or [`Output::ChangeMembers`] has succeeded.
     Written(bool),
-    /// The host wants to end this replica.
+    /// The host will end this replica soon, but still needs its server.
+    Announce(Departure),
+    /// The host wants to end this replica now. An earlier announcement decides how.
     Depart(Departure),
 }
 
@@ -63,6 +65,8 @@ pub(crate) enum Output {
     Ready,
     /// The conditions that an operator has to end have changed to these.
     Problems(Vec<EnsembleProblem>),
+    /// Log that the replica ends although the quorum needs it.
+    LogLostQuorum,
     /// The host may stop the server now. This answers [`Input::Depart`].
     Departed(Result<(), ReplicaError>),
     /// The replica must not take part. Stop it.
@@ -74,6 +78,8 @@ pub(crate) enum Output {
 pub(crate) enum Departure {
     /// It hands its vote over, and stays a member.
     Stop,
+    /// Like `Stop`, but its service has failed. It will probably be started again, which is not known of one that stops.
+    Fail,
     /// It is removed from the members.
     Leave,
 }

@@ -21,8 +21,8 @@ const GRACE: Duration = Duration::from_millis(500);
 /// How long an observer may need to find a new leader.
 const RECONNECTION: Duration = Duration::from_millis(1_500);
 
-/// How long the same members must be synced before the votes return to the oldest ones.
-const CALM: Duration = Duration::from_secs(60);
+/// How long the voters and the takers must be synced before the votes return to the oldest members.
+const STABLE: Duration = Duration::from_secs(60);
 
 /// How long a condition must last to be a problem. Rollouts cause the same conditions for a while.
 const LASTING: Duration = Duration::from_secs(30);
@@ -41,8 +41,8 @@ pub(super) struct Leader {
     last_view: Time,
     /// The members, and since when this leader has known them.
     members: (List, Time),
-    /// The servers that are synced, and since when they have been the same.
-    calm: (BTreeSet<ServerId>, Time),
+    /// Since when each synced server has been so.
+    synced: BTreeMap<ServerId, Time>,
     voter_stops: Since,
     settings_differ: Since,
     too_few: Since,
@@ -80,7 +80,7 @@ impl Leader {
             absences: BTreeMap::new(),
             last_view: now,
             members: (List::new(), now),
-            calm: (BTreeSet::new(), now),
+            synced: BTreeMap::new(),
             voter_stops: Since::default(),
             settings_differ: Since::default(),
             too_few: Since::default(),
@@ -101,9 +101,8 @@ impl Leader {
         if self.members.0 != view.members {
             self.members = (view.members.clone(), core.now);
         }
-        if self.calm.0 != view.synced {
-            self.calm = (view.synced.clone(), core.now);
-        }
+        self.synced =
+            view.synced.iter().map(|it| (*it, self.synced.get(it).copied().unwrap_or(core.now))).collect();
         if matches!(self.request, Some(Request::Change)) && is_stuck(view) {
             self.request = None;
             core.emit(Output::AbandonRequest);
@@ -141,6 +140,10 @@ impl Leader {
         if self.settings_differ.update(core.now, !differing.is_empty()) < LASTING {
             differing.clear();
         }
+        let is_taker = |server: &ServerId| {
+            !votes(members, *server)
+                && known.get(server).map_or(view.present.contains(server), |it| it.member.stays())
+        };
         let report = LeaderReport {
             version,
             members: members.keys().copied().collect(),
@@ -149,6 +152,7 @@ impl Leader {
             admitted: admitted.clone().into_iter().collect(),
             voters: rules.voters,
             released: self.released(core, view, &known, &next, situation.is_tied(&next)),
+            takers: members.keys().copied().filter(is_taker).collect(),
             differing,
             too_few: (self.too_few.update(core.now, count < rules.voters) >= LASTING).then_some(count),
         };
@@ -263,9 +267,11 @@ impl Leader {
         if self.voter_stops.update(core.now, stops) >= GRACE {
             yielding.extend(&stopping);
         }
-        let is_calm = replace_after.is_some()
-            && core.now.since(self.calm.1) >= CALM
-            && view.synced.iter().all(|server| known.get(server).is_some_and(|known| known.member.stays()));
+        let is_stable = |(server, since): &(&ServerId, &Time)| {
+            replace_after.is_some()
+                && core.now.since(**since) >= STABLE
+                && known.get(server).is_some_and(|it| it.member.stays())
+        };
         Situation {
             members: view.members.clone(),
             voters: rules.voters.max(1),
@@ -277,7 +283,8 @@ impl Leader {
             leaving,
             yielding,
             overdue,
-            is_calm,
+            failed: known.iter().filter(|(_, it)| it.member.has_failed).map(|(server, _)| *server).collect(),
+            stable: self.synced.iter().filter(is_stable).map(|(server, _)| *server).collect(),
         }
     }
 
@@ -290,7 +297,12 @@ impl Leader {
         next: &List,
         is_tied: bool,
     ) -> BTreeSet<u64> {
-        let goes = |server| known.get(server).is_some_and(|known| !known.member.stays());
+        // While a voter stops that may never return, the observers that have failed stay for its vote.
+        let needs_failed = known
+            .iter()
+            .any(|(server, it)| it.is_recent && !it.member.lasts() && votes(&view.members, *server));
+        let takes = |member: &Membership| member.stays() || needs_failed && member.lasts();
+        let goes = |server| known.get(server).is_some_and(|known| !takes(known.member));
         let heard = known.iter().filter(|(_, known)| known.is_recent).map(|(server, _)| server);
         let expected =
             self.absences.iter().filter(|(_, absence)| **absence < RECONNECTION).map(|(server, _)| server);
@@ -307,12 +319,12 @@ impl Leader {
         let is_changing = view.next.is_some() || !voters(next).eq(voters(&view.members));
         let can_hand_over = (has_taker || is_tied) && core.settings.replace_after.is_some();
         let keeps_vote = !is_changing && !can_hand_over;
-        let is_released = |server: ServerId| {
+        let is_released = |member: &Membership| {
             let mut lists = [&view.members, next].into_iter().chain(&view.next);
-            keeps_vote || !lists.any(|list| votes(list, server))
+            keeps_vote || !takes(member) && !lists.any(|list| votes(list, member.server))
         };
         let stopping =
-            known.iter().filter(|(server, known)| known.member.is_stopping && is_released(**server));
+            known.iter().filter(|(_, known)| known.member.is_stopping && is_released(known.member));
         stopping.map(|(_, known)| known.report.run).collect()
     }
 }

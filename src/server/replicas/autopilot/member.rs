@@ -117,8 +117,8 @@ impl Member {
         }
     }
 
-    pub(super) fn depart(&mut self, core: &mut Core, departure: Departure) {
-        self.ending.get_or_insert_with(|| Ending::new(core, &self.view, departure));
+    pub(super) fn announce(&mut self, core: &mut Core, departure: Departure) -> &mut Ending {
+        self.ending.get_or_insert_with(|| Ending::new(core, &self.view, departure))
     }
 
     pub(super) fn advance(&mut self, core: &mut Core) {
@@ -136,7 +136,9 @@ impl Member {
         if self.next_round(core).is_some_and(|at| at <= core.now) {
             core.search.pause(core.now);
             self.next_leader_round = core.now + LEADER_ROUNDS;
-            match self.leader_address(core).filter(|_| self.is_stopping() && self.leader.is_none()) {
+            let calls_all = self.ending.as_ref().is_none_or(Ending::calls_all);
+            self.ending.iter_mut().for_each(Ending::handle_round);
+            match self.leader_address(core).filter(|_| !calls_all && self.leader.is_none()) {
                 Some(address) => core.call_only(address),
                 None => core.begin_round(),
             }
@@ -156,15 +158,14 @@ impl Member {
     fn next_round(&self, core: &Core) -> Option<Time> {
         let is_settled =
             self.view.is_serving && self.is_ready && core.rank.is_listed && core.own.rank.is_none();
-        let waits_to_end = self.leader.is_none() && self.ending.as_ref().is_some_and(Ending::is_waiting);
+        let waits_to_end = self
+            .ending
+            .as_ref()
+            .is_some_and(|it| it.is_waiting() && (self.leader.is_none() || it.calls_all()));
         if !is_settled || waits_to_end {
             return Some(core.search.next_round());
         }
         self.leader.as_ref().map(|_| self.next_leader_round)
-    }
-
-    fn is_stopping(&self) -> bool {
-        self.ending.as_ref().is_some_and(|ending| ending.departure == Departure::Stop)
     }
 
     fn leader_address(&self, core: &Core) -> Option<String> {

@@ -20,12 +20,14 @@ pub(super) struct Situation {
     pub(super) staying: BTreeMap<ServerId, String>,
     pub(super) stopping: BTreeSet<ServerId>,
     pub(super) leaving: BTreeSet<ServerId>,
+    /// The servers that stop, or have stopped, because their service has failed.
+    pub(super) failed: BTreeSet<ServerId>,
     /// The members that should not vote if an observer can: they are absent, or about to be.
     pub(super) yielding: BTreeSet<ServerId>,
     /// The members that have been absent for so long that they should be removed.
     pub(super) overdue: BTreeSet<ServerId>,
-    /// Whether no replica has come or gone for a while.
-    pub(super) is_calm: bool,
+    /// The servers that stay, and have been synced for a while.
+    pub(super) stable: BTreeSet<ServerId>,
 }
 
 /// Returns the list that the members should change to. The next plan continues from there.
@@ -36,7 +38,7 @@ pub(super) fn plan(situation: &Situation) -> List {
     if synced.len() <= absent.len() {
         // Such a change would be refused. The leaving voters stay until others are ready to take over.
         situation.plan_without(&BTreeSet::new())
-    } else if situation.is_calm && absent.is_empty() && next == situation.members {
+    } else if next == situation.members && voters(&next).all(|server| situation.stable.contains(&server)) {
         situation.with_votes_at_home(next)
     } else if situation.synced.is_subset(&situation.stopping) {
         situation.with_votes_returned(next)
@@ -53,6 +55,7 @@ impl Situation {
         self.add_newcomers(&mut next);
         self.demote_surplus(&mut next);
         self.promote_observers(&mut next);
+        self.promote_failed(&mut next);
         self.break_tie(&mut next);
         // If all voters leave at once, the leader stays until another member can take over.
         if let Some(entry) = self.members.get(&self.leader).filter(|_| voters(&next).next().is_none()) {
@@ -141,6 +144,20 @@ impl Situation {
         }
     }
 
+    /// Gives the remaining votes of stopping members to observers that have failed. Only those will probably start again.
+    fn promote_failed(&self, next: &mut List) {
+        let gives = |it: &ServerId| {
+            self.stopping.contains(it) && self.yielding.contains(it) && !self.failed.contains(it)
+        };
+        let takers = self
+            .failed
+            .intersection(&self.synced)
+            .copied()
+            .filter(|it| next.get(it).is_some_and(|it| !it.votes));
+        let swaps = takers.zip(voters(next).filter(gives)).collect();
+        move_votes(next, swaps);
+    }
+
     /// Takes the vote of a stopping voter although no observer gets it, if the others are a quorum only then.
     fn break_tie(&self, next: &mut List) {
         let stops = |server: &ServerId| self.stopping.contains(server) && self.yielding.contains(server);
@@ -157,7 +174,9 @@ impl Situation {
 
     fn with_votes_at_home(&self, mut next: List) -> List {
         let home = self.home(next.keys().copied().filter(|server| self.can_vote(*server)).collect());
-        next.iter_mut().for_each(|(server, entry)| entry.votes = home.contains(server));
+        if home.iter().all(|server| self.stable.contains(server)) {
+            next.iter_mut().for_each(|(server, entry)| entry.votes = home.contains(server));
+        }
         next
     }
 
@@ -167,11 +186,9 @@ impl Situation {
         let home = self.home(next.keys().copied().collect());
         let takers =
             home.iter().copied().filter(|server| self.synced.contains(server) && !votes(&next, *server));
-        let swaps: Vec<_> = takers.zip(voters(&next).filter(|server| !home.contains(server))).collect();
-        for (taker, giver) in swaps {
-            set_vote(&mut next, taker, true);
-            set_vote(&mut next, giver, false);
-        }
+        let givers = voters(&next).filter(|server| !home.contains(server) && !self.failed.contains(server));
+        let swaps = takers.zip(givers).collect();
+        move_votes(&mut next, swaps);
         next
     }
 
@@ -194,6 +211,14 @@ impl Situation {
 
     fn can_vote(&self, server: ServerId) -> bool {
         self.synced.contains(&server) && !self.stopping.contains(&server) && !self.leaving.contains(&server)
+    }
+}
+
+/// Moves a vote for each pair of a taker and a giver.
+fn move_votes(list: &mut List, swaps: Vec<(ServerId, ServerId)>) {
+    for (taker, giver) in swaps {
+        set_vote(list, taker, true);
+        set_vote(list, giver, false);
     }
 }
 
@@ -235,8 +260,9 @@ mod tests {
             stopping: none.clone(),
             leaving: none.clone(),
             yielding: none.clone(),
-            overdue: none,
-            is_calm: false,
+            failed: none.clone(),
+            overdue: none.clone(),
+            stable: none,
         }
     }
 
@@ -347,6 +373,21 @@ mod tests {
     }
 
     #[test]
+    fn votes_go_from_members_that_stop_to_those_that_have_failed_and_never_back() {
+        let all = [1, 2, 3, 4, 5];
+        let stopping = |members| {
+            plan(&Situation {
+                stopping: ids(&all),
+                yielding: ids(&all),
+                failed: ids(&[4, 5]),
+                ..situation(members, &all, "")
+            })
+        };
+        assert_eq!(stopping("1A 2B 3C 4d 5e"), list("1a 2b 3C 4D 5E"));
+        assert_eq!(stopping("1a 2b 3C 4D 5E"), list("1a 2b 3C 4D 5E"));
+    }
+
+    #[test]
     fn vote_goes_to_the_zone_with_the_fewest() {
         let absent = Situation { yielding: ids(&[3]), ..situation("1A 2B 3C 4d 5e", &[1, 2, 4, 5], "") };
         assert_eq!(plan(&Situation { zones: zones("xyzxz"), ..absent }), list("1A 2B 3c 4d 5E"));
@@ -356,7 +397,12 @@ mod tests {
     fn calm_brings_the_votes_to_the_oldest_members_of_each_zone() {
         let moved = situation("1A 2b 3c 4D 5E 6f", &[1, 2, 3, 4, 5, 6], "");
         assert_eq!(plan(&moved), moved.members);
-        let calm = Situation { is_calm: true, ..moved };
+        assert_eq!(plan(&Situation { stable: ids(&[1, 2, 4, 5, 6]), ..moved.clone() }), moved.members);
+        assert_eq!(
+            plan(&Situation { stable: ids(&[1, 2, 3, 4, 5]), ..moved.clone() }),
+            list("1A 2B 3C 4d 5e 6f")
+        );
+        let calm = Situation { stable: moved.synced.clone(), ..moved };
         assert_eq!(plan(&calm), list("1A 2B 3C 4d 5e 6f"));
         assert_eq!(plan(&Situation { zones: zones("xxxyyz"), ..calm }), list("1A 2b 3c 4D 5e 6F"));
     }

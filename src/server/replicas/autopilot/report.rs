@@ -1,4 +1,4 @@
-//! What replicas send each other. A report travels as JSON, so a later release can add fields. Quorate 0.1.2 lacks those
+//! What replicas send each other. A report travels as JSON, so a later release can add fields. Earlier releases lack those
 //! that have a default.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,6 +88,9 @@ pub(super) struct Membership {
     pub(super) is_leaving: bool,
     #[serde(default)]
     pub(super) is_stopping: bool,
+    /// Whether it stops because its service has failed.
+    #[serde(default)]
+    pub(super) has_failed: bool,
     /// An older replica counts as serving if it answers.
     #[serde(default = "yes")]
     pub(super) is_serving: bool,
@@ -117,6 +120,9 @@ pub(super) struct LeaderReport {
     /// The runs of the stopping replicas that need not wait any longer.
     #[serde(default)]
     pub(super) released: BTreeSet<u64>,
+    /// The observers that could take a vote, if they were synced. Only the leader hears them regularly.
+    #[serde(default)]
+    pub(super) takers: BTreeSet<ServerId>,
     /// The members that were started with another number of voters, if that has lasted.
     #[serde(default)]
     pub(super) differing: Vec<ServerId>,
@@ -198,14 +204,29 @@ impl Report {
 impl Membership {
     /// Returns that of a replica whose server does not run yet.
     pub(super) fn new(cluster: ClusterId, server: ServerId, founding: Option<Founding>) -> Box<Self> {
-        let (is_leaving, is_stopping, is_serving) = (false, false, false);
+        let [is_leaving, is_stopping, has_failed, is_serving] = [false; 4];
         let (list, leading) = (None, None);
-        Box::new(Self { cluster, server, founding, is_leaving, is_stopping, is_serving, list, leading })
+        Box::new(Self {
+            cluster,
+            server,
+            founding,
+            is_leaving,
+            is_stopping,
+            has_failed,
+            is_serving,
+            list,
+            leading,
+        })
     }
 
     /// Returns whether it neither stops nor leaves.
     pub(super) const fn stays(&self) -> bool {
         !self.is_leaving && !self.is_stopping
+    }
+
+    /// Returns whether it stays, or will probably return.
+    pub(super) const fn lasts(&self) -> bool {
+        self.stays() || self.has_failed && !self.is_leaving
     }
 
     /// Returns the members, if its ensemble has served. Only then are they stored.

@@ -63,6 +63,7 @@ impl Net {
             voters,
             may_found: true,
             replace_after: None,
+            stop_timeout: Duration::from_secs(25),
             old_leases: None,
         };
         let record = Record::new(self.rng.next_u64(), settings.address.clone());
