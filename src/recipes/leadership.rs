@@ -66,7 +66,7 @@ impl Leadership {
     ///
     /// # Errors
     ///
-    /// Returns an error if the session ends, or if the servers refuse a request for a reason other than overload.
+    /// Returns an error if the session ends, or if the servers refuse a request for a reason other than overload or full disks.
     pub async fn lead<T, F: Future<Output = T>>(
         &self,
         mut work: impl FnMut(Term) -> F,

@@ -20,6 +20,9 @@ const MAX_ATTEMPTS: usize = 10;
 /// The pause after the servers have refused a request because of overload.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
+/// The same because of full disks, which last longer.
+const DISK_DELAY: Duration = Duration::from_secs(1);
+
 /// How many bytes of a contender's data are read as its name.
 const MAX_NAME_LEN: usize = 1 << 10;
 
@@ -296,18 +299,22 @@ pub(super) async fn wait_until_deleted(client: &Client, path: &ZnodePath) -> Res
     }
 }
 
-/// Runs `attempt` again, after a pause, for as long as the servers refuse it because of overload.
+/// Runs `attempt` again, after a pause, for as long as the servers refuse it because of overload or full disks.
 pub(super) async fn retry_if_overloaded<T, F: Future<Output = Result<T, RecipeError>>>(
     client: &Client,
     attempt: impl Fn() -> F,
 ) -> Result<T, RecipeError> {
     loop {
-        match attempt().await {
+        let delay = match attempt().await {
             Err(RecipeError::Client(error))
-                if error.is(ErrorCode::Throttled) || error.is(ErrorCode::TooManyWatches) => {}
+                if error.is(ErrorCode::Throttled) || error.is(ErrorCode::TooManyWatches) =>
+            {
+                RETRY_DELAY
+            }
+            Err(RecipeError::Client(error)) if error.is(ErrorCode::DiskFull) => DISK_DELAY,
             result => return result,
-        }
-        client.clock().sleep_until(client.clock().now().time + RETRY_DELAY).await;
+        };
+        client.clock().sleep_until(client.clock().now().time + delay).await;
     }
 }
 

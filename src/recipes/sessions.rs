@@ -96,8 +96,17 @@ fn expiry(client: &Client) -> BoxFuture<'_, ()> {
     })
 }
 
+/// Waits until the client has been disconnected for `patience`, but at most for `limit`.
+pub(crate) async fn give_up(client: &Client, patience: Duration, limit: Duration) {
+    select(
+        client.clock().sleep_until(client.clock().now().time + limit),
+        pin!(disconnected_for(client, patience)),
+    )
+    .await;
+}
+
 /// Waits until the client has not been connected for `duration` at a stretch.
-pub(super) async fn disconnected_for(client: &Client, duration: Duration) {
+async fn disconnected_for(client: &Client, duration: Duration) {
     let (mut states, clock) = (client.states(), client.clock());
     loop {
         while client.state() == SessionState::Connected {

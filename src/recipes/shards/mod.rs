@@ -33,13 +33,16 @@ use twox_hash::XxHash3_64;
 
 use super::RecipeError;
 use super::place::retry_if_overloaded;
-use super::sessions::{ENDING_PATIENCE, disconnected_for};
+use super::sessions::{ENDING_PATIENCE, give_up};
 use crate::client::{Client, ShardEvent};
 use crate::types::{ErrorCode, PathError, SessionId, ZnodePath};
 
 pub use owner::Shard;
 pub use router::{Route, Router};
 pub use strategy::balance;
+
+/// How long a member that stops waits for its hand-over, apart from the grace. With full disks, no plan can be written.
+const HAND_OVER_LIMIT: Duration = owner::REQUEST_LIMIT.saturating_mul(2);
 
 /// A function that assigns the shards; see [`Shards::strategy`].
 type Strategy = dyn Fn(&[String], &[Option<usize>]) -> Vec<usize> + Send + Sync;
@@ -148,7 +151,7 @@ impl Shards {
     /// # Errors
     ///
     /// Returns only with an error: if the session ends, the path has another count, the strategy's result is invalid, or the
-    /// servers refuse a request for a reason other than overload.
+    /// servers refuse a request for a reason other than overload or full disks.
     pub async fn serve<F: Future<Output = ()>>(
         &self,
         address: impl Into<String>,
@@ -159,7 +162,7 @@ impl Shards {
 
     /// Like [`serve`](Self::serve), but hands its shards over and returns once `stop` has completed. Each shard is released
     /// only when its next owner is known. Without a quorum, this drops the work and returns after 1.5 seconds, or after
-    /// the [grace](Self::grace) if that is longer.
+    /// the [grace](Self::grace) if that is longer. In any case, it returns ten seconds after the grace.
     ///
     /// # Errors
     ///
@@ -183,14 +186,18 @@ impl Shards {
         let owning = pin!(self.own_shards(&member, plans, left.clone(), &work));
         let cut_off = pin!(async {
             left.await;
-            let is_cut_off = disconnected_for(&self.client, self.grace.max(ENDING_PATIENCE));
+            let is_cut_off = give_up(
+                &self.client,
+                self.grace.max(ENDING_PATIENCE),
+                self.grace.saturating_add(HAND_OVER_LIMIT),
+            );
             select(pin!(self.client.session_lost()), pin!(is_cut_off)).await;
             Ok(())
         });
         select(cut_off, owning).await.factor_first().0
     }
 
-    /// Repeats `attempt` while the servers are overloaded, and creates the nodes again if someone has deleted them.
+    /// Repeats `attempt` while the servers are overloaded or full, and creates the nodes again if someone has deleted them.
     async fn persist<T, F: Future<Output = Result<T, RecipeError>>>(
         &self,
         attempt: impl Fn() -> F,

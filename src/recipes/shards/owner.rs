@@ -3,20 +3,25 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::panic::resume_unwind;
 use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
 
 use futures::channel::{mpsc, oneshot};
-use futures::future::{Either, Shared, select};
+use futures::future::{Either, Shared, join, select};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 
 use super::super::guard::{HasNode, run_while_held, write_while_held};
-use super::super::place::{Place, retry_if_overloaded, wait_until_deleted};
+use super::super::place::{Place, retry_if_overloaded, wait_until_deleted, within};
 use super::super::{Guard, RecipeError};
 use super::Shards;
-use super::member::Notice;
+use super::member::{Notice, Signal};
 use super::target::Member;
 use crate::client::{Client, ClientError, Created, Multi, ShardEvent};
 use crate::types::{WriteResult, Zxid};
+
+/// How long a shard that moves waits for the requests that a router has given it to.
+pub(super) const REQUEST_LIMIT: Duration = Duration::from_secs(5);
 
 /// Completes when a shard is no longer meant for this member.
 type Moving = Shared<oneshot::Receiver<Infallible>>;
@@ -28,6 +33,8 @@ pub struct Shard {
     number: u32,
     node: Created,
     moving: Moving,
+    /// Shared by the requests that have this shard from a router.
+    _request: Option<Arc<Signal>>,
 }
 
 impl HasNode for Shard {
@@ -70,27 +77,35 @@ impl Shard {
     }
 }
 
-/// Lists a shard among those that are owned, until it is dropped.
-struct Listed<'a>(&'a Shards, Shard);
+/// Counts a shard as owned until it is dropped, and lists it for the routers.
+struct Listed<'a> {
+    shards: &'a Shards,
+    number: u32,
+    token: Zxid,
+}
 
 impl<'a> Listed<'a> {
-    fn new(shards: &'a Shards, shard: &Shard) -> Self {
-        tracing::debug!(path = ?shards.path.as_str(), shard = shard.number, token = %shard.token(), "claimed a shard");
+    fn new(shards: &'a Shards, shard: Shard) -> Self {
+        let (number, token) = (shard.number, shard.token());
+        tracing::debug!(path = ?shards.path.as_str(), shard = number, %token, "claimed a shard");
         shards.client.report(ShardEvent::Claimed);
-        shards.local.lock().owned.insert(shard.number, shard.clone());
-        Self(shards, shard.clone())
+        shards.local.lock().owned.insert(number, shard);
+        Self { shards, number, token }
+    }
+
+    fn unlist(&self) {
+        let owned = &mut self.shards.local.lock().owned;
+        // Another member in this process may have claimed it since.
+        if owned.get(&self.number).is_some_and(|listed| listed.token() == self.token) {
+            owned.remove(&self.number);
+        }
     }
 }
 
 impl Drop for Listed<'_> {
     fn drop(&mut self) {
-        let Self(shards, shard) = self;
-        shards.client.report(ShardEvent::Ended);
-        let owned = &mut shards.local.lock().owned;
-        // Another member in this process may have claimed it since.
-        if owned.get(&shard.number).is_some_and(|listed| listed.token() == shard.token()) {
-            owned.remove(&shard.number);
-        }
+        self.shards.client.report(ShardEvent::Ended);
+        self.unlist();
     }
 }
 
@@ -155,33 +170,52 @@ impl Shards {
                 Either::Left(_) => return Ok(()),
                 Either::Right((guard, _)) => guard?,
             };
-            let shard = Shard {
-                client: self.client.clone(),
-                number,
-                node: guard.node().clone(),
-                moving: moving.clone(),
-            };
-            let grace_over = async {
-                if self.awaits_work {
-                    return pending().await;
-                }
-                shard.moving().await;
-                let clock = self.client.clock();
-                clock.sleep_until(clock.now().time + self.grace).await;
-            };
-            let holding = async {
-                select(pin!(work(shard.clone())), pin!(grace_over)).await;
-                shard.moving().await;
-            };
-            let listed = Listed::new(self, &shard);
-            let is_handed_over = run_while_held(&guard, holding).await.is_some();
-            drop(listed);
-            if is_handed_over {
+            if run_while_held(&guard, self.hold(number, &guard, &moving, work)).await.is_some() {
                 return guard.release().await;
             }
             tracing::warn!(path = ?self.path.as_str(), shard = number, "lost a shard, and claims it again");
             self.client.report(ShardEvent::Lost);
         }
+    }
+
+    /// Runs the work for a claimed shard. Once that is `moving`, waits for its open requests, and then for the work, which
+    /// those may need.
+    async fn hold<F: Future<Output = ()>>(
+        &self,
+        number: u32,
+        guard: &Guard,
+        moving: &Moving,
+        work: &impl Fn(Shard) -> F,
+    ) {
+        let ((request, requests_ended), (draining, drained)) = (oneshot::channel(), oneshot::channel());
+        let (client, node) = (self.client.clone(), guard.node().clone());
+        let shard = Shard { client, number, node, moving: drained.shared(), _request: None };
+        let listed = Listed::new(
+            self,
+            Shard { moving: moving.clone(), _request: Some(Arc::new(request)), ..shard.clone() },
+        );
+        let drain = async {
+            let _never_sent = moving.clone().await;
+            listed.unlist();
+            if within(&self.client, REQUEST_LIMIT, requests_ended).await.is_ok() {
+                let path = self.path.as_str();
+                tracing::warn!(
+                    ?path,
+                    shard = number,
+                    "a shard moves although a request still has it; keep no result of `route`"
+                );
+            }
+            drop(draining);
+        };
+        let grace_over = async {
+            if self.awaits_work {
+                return pending().await;
+            }
+            shard.moving().await;
+            let clock = self.client.clock();
+            clock.sleep_until(clock.now().time + self.grace).await;
+        };
+        join(drain, async { _ = select(pin!(work(shard.clone())), pin!(grace_over)).await }).await;
     }
 
     /// Waits until the shard has no owner, and becomes its owner.

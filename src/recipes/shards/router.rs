@@ -1,9 +1,13 @@
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::super::{Mirror, RecipeError};
 use super::{Shard, Shards};
 use crate::client::Background;
 use crate::types::ZnodePath;
+
+/// The first and the longest pause between two looks for an owner. A move takes a few writes.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
 
 /// A local copy of who owns each shard. It keeps itself up to date as long as the session lives, and a look-up sends no
 /// request. Cheap to clone.
@@ -21,11 +25,12 @@ pub struct Router {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Route {
-    /// This process owns the shard. Write through it, because the shard can move at any time.
+    /// This process owns the shard. A move waits until this value is dropped, for up to five seconds. Write through it, because
+    /// the shard can be lost at any time.
     Mine(Shard),
     /// The process at this address owned the shard a moment ago.
     There(String),
-    /// The shard is moving, or the owners are unknown. Try again soon.
+    /// The shard is moving, or the owners are unknown. [`Router::route_within`] waits for an owner.
     Nobody,
 }
 
@@ -64,6 +69,21 @@ impl Router {
             None => {
                 other.filter(|other| !local.addresses.contains(other)).map_or(Route::Nobody, Route::There)
             }
+        }
+    }
+
+    /// Like [`route`](Self::route), but waits while the shard moves. Returns [`Nobody`](Route::Nobody) only after `timeout`, or once
+    /// the session has ended. Cancel-safe.
+    pub async fn route_within(&self, key: impl AsRef<[u8]>, timeout: Duration) -> Route {
+        let (client, mut pause) = (&self.shards.client, PAUSES.0);
+        let deadline = client.clock().now().time + timeout;
+        loop {
+            let (route, now) = (self.route(key.as_ref()), client.clock().now().time);
+            if !matches!(route, Route::Nobody) || deadline <= now || client.state().is_final() {
+                return route;
+            }
+            client.clock().sleep_until(deadline.min(now + pause)).await;
+            pause = PAUSES.1.min(pause * 2);
         }
     }
 
