@@ -127,6 +127,13 @@ impl ClientDriver {
         self.history_refusals = 0;
     }
 
+    /// Makes a new client continue an existing session. It must not write, because it lacks the numbers of the earlier writes.
+    #[cfg(feature = "tokio-no-provider")]
+    pub(crate) fn resume(mut self, session: (crate::types::SessionId, crate::types::Password)) -> Self {
+        self.session.identity = Some(session);
+        self
+    }
+
     /// Does everything that can be done now. Returns whether anything was done.
     fn turn(&mut self, context: &mut Context<'_>, now: Time) -> Result<bool, SessionEnd> {
         let mut any = self.take_work(context)?;
@@ -355,7 +362,7 @@ impl ClientDriver {
         let session = self.session.id().map(tracing::field::display);
         tracing::info!(session, index_of_server = self.server, "the client is connected");
         self.report_validity();
-        self.shared.set_state(SessionState::Connected, self.session.id());
+        self.shared.set_state(SessionState::Connected, self.session.identity);
     }
 
     /// Publishes the session's `valid_until` to the `Client` handles, if it has changed.

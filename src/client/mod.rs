@@ -84,8 +84,8 @@ use crate::load::Load;
 use crate::node::{Clock, Connector, HostState};
 use crate::peer::{Answer, Request};
 use crate::types::{
-    Acl, Conditions, Credentials, ExpectedVersion, Identity, Read, ReadResult, RequestPath, SessionId, Stat,
-    Time, WatchMode, Write, WriteResult, Zxid,
+    Acl, Conditions, Credentials, ExpectedVersion, Identity, Password, Read, ReadResult, RequestPath,
+    SessionId, Stat, Time, WatchMode, Write, WriteResult, Zxid,
 };
 
 #[doc(hidden)]
@@ -283,6 +283,12 @@ impl Client {
         self.valid_until().is_some_and(|until| self.clock().now().time < until)
     }
 
+    /// Returns whether the session is being closed, or has ended. It never has a lease again.
+    #[cfg(feature = "tokio-no-provider")]
+    pub(crate) fn is_closing(&self) -> bool {
+        self.valid_until() == Some(Time::ZERO)
+    }
+
     /// Lets the recipes of this client count in the metrics of a server.
     #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn report_to(&self, server: &Arc<HostState>) {
@@ -302,6 +308,11 @@ impl Client {
     /// Returns the session's id; `None` until the first server has accepted the client.
     #[must_use]
     pub fn session_id(&self) -> Option<SessionId> {
+        self.session().map(|(id, _)| id)
+    }
+
+    /// Returns what another client needs to resume the session.
+    pub(crate) fn session(&self) -> Option<(SessionId, Password)> {
         self.handle.shared.session()
     }
 

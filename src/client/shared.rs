@@ -17,7 +17,7 @@ use crate::load::limits::{DIRECT_READ_WORK, TIME_SLICE};
 use crate::load::{Budget, Load};
 use crate::node::{Clock, DirectReader};
 use crate::peer::{ReadLevel, Reply, Request};
-use crate::types::{SessionId, Time, Zxid};
+use crate::types::{Password, SessionId, Time, Zxid};
 
 /// State that the handles of a client share with its driver: the window of calls, and the state of the session.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ struct SharedState {
     ended: Option<ClientError>,
     driver: Option<Waker>,
     state: SessionState,
-    session: Option<SessionId>,
+    session: Option<(SessionId, Password)>,
     last_seen: Zxid,
     valid_until: Option<Time>,
     listeners: Vec<StateListener>,
@@ -179,7 +179,7 @@ impl Shared {
         self.0.lock().state
     }
 
-    pub(super) fn session(&self) -> Option<SessionId> {
+    pub(super) fn session(&self) -> Option<(SessionId, Password)> {
         self.0.lock().session
     }
 
@@ -244,7 +244,7 @@ impl Shared {
         inner.last_seen = inner.last_seen.max(zxid);
     }
 
-    pub(super) fn set_state(&self, state: SessionState, session: Option<SessionId>) {
+    pub(super) fn set_state(&self, state: SessionState, session: Option<(SessionId, Password)>) {
         let mut inner = self.0.lock();
         inner.session = session.or(inner.session);
         if inner.state == state {
@@ -296,7 +296,7 @@ impl Future for WaitConnected {
         if let Some(error) = &inner.ended {
             return Poll::Ready(Err(error.clone()));
         }
-        if let (SessionState::Connected, Some(session)) = (inner.state, inner.session) {
+        if let (SessionState::Connected, Some((session, _))) = (inner.state, inner.session) {
             return Poll::Ready(Ok(session));
         }
         let number = *self.number.get_or_insert_with(|| {

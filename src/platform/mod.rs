@@ -12,6 +12,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
+use futures::channel::oneshot;
+
 use crate::node::{Clock, Monitor, SystemClock, entropy};
 use crate::peer::PeerConfig;
 use crate::storage::fs::{FileSystem, OsFileSystem};
@@ -87,6 +89,19 @@ pub(crate) fn current() -> Arc<dyn Platform> {
 /// Returns the platform of this thread, unless that is the operating system.
 pub fn simulated() -> Option<Arc<dyn Platform>> {
     SUBSTITUTE.with_borrow(Clone::clone)
+}
+
+/// Runs work that may wait long for the disk. It gets a thread of its own, because the end of a runtime waits for its blocking tasks.
+pub(crate) async fn off_the_runtime<T: Send + 'static>(
+    platform: &dyn Platform,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<T> {
+    if !platform.has_threads() {
+        return Ok(work());
+    }
+    let (done, result) = oneshot::channel();
+    std::thread::Builder::new().name("quorate-files".to_owned()).spawn(|| drop(done.send(work())))?;
+    result.await.map_err(io::Error::other)
 }
 
 struct System;

@@ -77,7 +77,7 @@ pub use rw_lock::{RwLock, WriteGuard};
 pub use semaphore::Semaphore;
 pub use sessions::across_sessions;
 #[cfg(feature = "tokio-no-provider")]
-pub(crate) use sessions::{ENDING_PATIENCE, across_sessions_with};
+pub(crate) use sessions::{ENDING_PATIENCE, give_up, until_result};
 pub use several::{MultiGuard, MultiLock};
 pub use shards::{Route, Router, Shard, Shards, balance};
 pub use value::{Counter, SharedValue};

@@ -41,15 +41,17 @@ where
     Opening: Future<Output = Result<Client, OpenError>>,
     Work: Future<Output = Result<T, E>>,
 {
-    across_sessions_with(open, work, None).await
+    let (client, result) = until_result(open, work).await?;
+    // The call fails only if the session has ended already.
+    drop(client.close().await);
+    Ok(result)
 }
 
-/// Like [`across_sessions`], but waits for the last session to close only until the client has been disconnected for `patience`.
-pub(crate) async fn across_sessions_with<T, E, OpenError, Opening, Work>(
+/// Like [`across_sessions`], but returns the client of the last session instead of closing it.
+pub(crate) async fn until_result<T, E, OpenError, Opening, Work>(
     mut open: impl FnMut() -> Opening,
     mut work: impl FnMut(Client) -> Work,
-    patience: Option<Duration>,
-) -> Result<Result<T, E>, OpenError>
+) -> Result<(Client, Result<T, E>), OpenError>
 where
     Opening: Future<Output = Result<Client, OpenError>>,
     Work: Future<Output = Result<T, E>>,
@@ -63,25 +65,10 @@ where
         if let Some(result) =
             result.filter(|result| result.is_ok() || client.state() != SessionState::Expired)
         {
-            close(&client, patience).await;
-            return Ok(result);
+            return Ok((client, result));
         }
         tracing::warn!(session = ?client.session_id(), "the session has expired; its work starts again in a new one");
     }
-}
-
-/// Closes the session, unless the client stays disconnected for `patience`.
-fn close(client: &Client, patience: Option<Duration>) -> BoxFuture<'_, ()> {
-    Box::pin(async move {
-        let gives_up = async {
-            match patience {
-                Some(patience) => disconnected_for(client, patience).await,
-                None => pending().await,
-            }
-        };
-        // The call fails only if the session has ended already.
-        select(pin!(client.close()), pin!(gives_up)).await;
-    })
 }
 
 /// Waits until the session has expired. Never completes if it is closed instead.

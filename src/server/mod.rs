@@ -1,6 +1,7 @@
 //! [`Server`], the way to embed a server in your own process. Requires the feature `tokio`.
 
 mod builder;
+mod closing;
 mod dropped;
 mod error;
 mod monitors;
@@ -20,11 +21,12 @@ use futures::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use self::closing::Closing;
 use self::replicas::Replica;
 use crate::client::{Client, ClientError, ClientOptions};
 use crate::node::Node;
 use crate::platform::{Platform, QuorumThread, run_on};
-use crate::recipes::{ENDING_PATIENCE, across_sessions_with};
+use crate::recipes::until_result;
 use crate::remote::{ClientTls, ClientTlsConfig, TlsError};
 use crate::transport::links::{Links, Task, TlsConfig, TransportError};
 use crate::types::Time;
@@ -71,6 +73,7 @@ pub struct Server {
     /// Set once the server has released its directory and its port.
     ended: watch::Receiver<Option<StopReason>>,
     dir: PathBuf,
+    closing: Closing,
     platform: Arc<dyn Platform>,
     thread: Option<QuorumThread>,
     /// The runtime in which it was started.
@@ -108,7 +111,7 @@ impl Server {
 
     /// Runs `work` with a new client, and again with another one each time the session expires; see
     /// [`across_sessions`](crate::recipes::across_sessions). Returns the result of `work` once its session is closed. Without a
-    /// quorum, it waits for that only 1.5 seconds.
+    /// quorum, it waits for that only 1.5 seconds, and the next start on this directory finishes the close.
     ///
     /// # Errors
     ///
@@ -117,10 +120,15 @@ impl Server {
         &self,
         work: impl FnMut(Client) -> Work,
     ) -> Result<Result<T, E>, StopReason> {
+        let sessions = async {
+            let (client, result) = until_result(|| ready(self.client()), work).await?;
+            self.closing.close(client).await;
+            Ok::<_, ClientError>(result)
+        };
         tokio::select! {
             biased;
             reason = self.stopped() => Err(reason),
-            result = across_sessions_with(|| ready(self.client()), work, Some(ENDING_PATIENCE)) => match result {
+            result = sessions => match result {
                 // The clients of a stopped server fail before its reason is known.
                 Ok(Err(_)) if self.node.status().await.is_err() => Err(self.stopped().await),
                 result => Ok(result.unwrap_or_else(|error| Err(error.into()))),

@@ -12,6 +12,7 @@ use futures::future::{BoxFuture, OptionFuture, join};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use super::closing::Closing;
 use super::replicas::{self, Joined, Replica};
 use super::visitors::Visitors;
 use super::{ReplicaError, Server, ServerBuilder, StartError, StopReason, dropped, monitors};
@@ -41,6 +42,8 @@ struct Parts {
     transport: Arc<dyn Transport>,
     links: Weak<Links>,
     storage: Arc<dyn Storage>,
+    /// `None` if the host has its own storage.
+    files: Option<Arc<dyn FileSystem>>,
     replica: Option<(Replica, Companion)>,
 }
 
@@ -164,7 +167,8 @@ impl Start {
             None => None,
         };
         let (config, list) = self.fixed_config()?.unzip();
-        let Parts { config, transport, links, mut storage, replica } = match config.zip(list.as_ref()) {
+        let Parts { config, transport, links, mut storage, files, replica } = match config.zip(list.as_ref())
+        {
             Some((config, peers)) => self.with_list(config, peers)?,
             None => self.with_seeds().await?,
         };
@@ -211,6 +215,7 @@ impl Start {
             client_options,
             ended,
             dir,
+            closing: Closing { files, platform: Arc::clone(&platform) },
             platform,
             thread,
             host,
@@ -220,6 +225,7 @@ impl Start {
         if waits_for_recovery && server.node.status().await.is_err() {
             return Err(server.stopped().await.into());
         }
+        server.closing.finish_earlier(&server.node);
         let clients = listener.map(|listener| {
             let clients = RemoteClients::new(&server.node).with_limit(connections);
             let clients =
@@ -321,17 +327,17 @@ impl Start {
                 start_links(port, &config.peer)
             }
         };
-        let storage = match &self.settings.storage {
-            Some(storage) => Arc::clone(storage),
+        let (storage, files) = match &self.settings.storage {
+            Some(storage) => (Arc::clone(storage), None),
             None => {
                 let (files, options) = (self.directory()?, self.platform.file_options(cluster, server));
                 if self.settings.founders == Some(Founders::Majority) {
                     FileStorage::format_on(Arc::clone(&files), &options)?;
                 }
-                self.open_storage(files, options)?
+                (self.open_storage(Arc::clone(&files), options)?, Some(files))
             }
         };
-        Ok(Parts { config, transport, links, storage, replica: None })
+        Ok(Parts { config, transport, links, storage, files, replica: None })
     }
 
     async fn with_seeds(&self) -> Result<Parts, StartError> {
@@ -349,11 +355,18 @@ impl Start {
         let files = self.directory()?;
         let Joined { cluster, server, initial, replica, running } =
             replicas::join(&self.settings, settings, &port, Arc::clone(&files), &*self.platform).await?;
-        let storage = self.open_storage(files, self.platform.file_options(cluster, server))?;
+        let storage = self.open_storage(Arc::clone(&files), self.platform.file_options(cluster, server))?;
         let companion: Companion = Box::new(move |node| running.run(node).boxed());
         let config = config(cluster, server, initial)?;
         let (transport, links) = start_links(port, &config.peer);
-        Ok(Parts { config, transport, links, storage, replica: Some((replica, companion)) })
+        Ok(Parts {
+            config,
+            transport,
+            links,
+            storage,
+            files: Some(files),
+            replica: Some((replica, companion)),
+        })
     }
 
     /// Returns the security that decides which addresses are allowed.

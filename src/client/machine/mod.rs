@@ -30,7 +30,7 @@ const MAX_MOVED_RETRIES: u8 = 3;
 /// The client's protocol state machine, without I/O: chooses the requests to send, and handles replies and watch events.
 #[derive(Debug)]
 pub(super) struct SessionMachine {
-    identity: Option<(SessionId, Password)>,
+    pub(super) identity: Option<(SessionId, Password)>,
     timeout: Duration,
     /// The largest zxid that the client has seen. A server that is behind this zxid refuses the client.
     last_seen: Zxid,

@@ -1,6 +1,5 @@
 //! The start of a replica, up to the point where it knows its ensemble and its id.
 
-use std::io;
 use std::sync::Arc;
 
 use tokio::sync::watch;
@@ -13,7 +12,7 @@ use super::running::Running;
 use crate::backup::{self, BackupError, FoundingOptions};
 use crate::node::EmbedError;
 use crate::peer::Ensemble;
-use crate::platform::Platform;
+use crate::platform::{Platform, off_the_runtime};
 use crate::server::{ServerBuilder, StartError};
 use crate::storage::fs::FileSystem;
 use crate::storage::{FileStorage, StorageError};
@@ -74,7 +73,9 @@ async fn until_start(
     loop {
         match (driver.next().await, builder.backup.clone()) {
             (Output::CheckBackup, Some(backup)) => {
-                off_the_runtime(platform, move || backup::check(backup)).await??;
+                off_the_runtime(platform, move || backup::check(backup))
+                    .await
+                    .map_err(EmbedError::System)??;
             }
             (Output::Persist(next), _) => {
                 file.write(&next)?;
@@ -107,22 +108,10 @@ async fn prepare_founder(
         Some(backup) => backup::restore_with(backup, files, &options, &founding).map(drop),
         None => Ok(FileStorage::format_on(files, &options)?),
     };
-    match off_the_runtime(platform, prepare).await? {
+    match off_the_runtime(platform, prepare).await.map_err(EmbedError::System)? {
         // An earlier start got this far. If its restore is incomplete, the server does not vote until it has the data.
         Ok(()) | Err(BackupError::Storage(StorageError::NotEmpty(_))) => Ok(()),
         Err(BackupError::Storage(error)) => Err(error.into()),
         Err(error) => Err(error.into()),
-    }
-}
-
-/// Runs work that may wait long for the disk.
-async fn off_the_runtime<T: Send + 'static>(
-    platform: &dyn Platform,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, EmbedError> {
-    if platform.has_threads() {
-        Ok(tokio::task::spawn_blocking(work).await.map_err(io::Error::from)?)
-    } else {
-        Ok(work())
     }
 }
