@@ -114,6 +114,8 @@ pub struct Client {
     /// The ACL of the nodes that it creates, if they are not open to everyone.
     default_acl: Option<Acl>,
     keeps_parents: bool,
+    /// Lets a service count the clones that its handlers have.
+    _handler: Option<Arc<()>>,
 }
 
 /// Shared by all clones of a client. Dropping it closes the session.
@@ -173,7 +175,7 @@ impl Client {
         );
         let handle =
             Arc::new(Handle { shared, options, clock, dropped, background, host_state: OnceLock::new() });
-        Ok((Self { handle, timeout: None, default_acl: None, keeps_parents: false }, driver))
+        Ok((Self { handle, timeout: None, default_acl: None, keeps_parents: false, _handler: None }, driver))
     }
 
     /// Returns a client that shares this session. Its calls fail with [`TimedOut`](ClientError::TimedOut) if there is no
@@ -287,6 +289,12 @@ impl Client {
     #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn is_closing(&self) -> bool {
         self.valid_until() == Some(Time::ZERO)
+    }
+
+    /// Returns a client that shares this session. It and its clones each hold a reference to `handlers`.
+    #[cfg(feature = "tokio-no-provider")]
+    pub(crate) fn counted_in(&self, handlers: &Arc<()>) -> Self {
+        Self { _handler: Some(Arc::clone(handlers)), ..self.clone() }
     }
 
     /// Lets the recipes of this client count in the metrics of a server.

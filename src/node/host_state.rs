@@ -11,10 +11,10 @@ pub(crate) type Readiness = Arc<dyn Fn() -> Option<&'static str> + Send + Sync>;
 pub(crate) struct HostState {
     readiness: OnceLock<Readiness>,
     /// One for each `ShardEvent`.
-    shard_events: [AtomicU64; 5],
+    shard_events: [AtomicU64; 6],
 }
 
-/// Something that happens to a member of shards.
+/// Something that happens to a member of shards, or to a job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum ShardEvent {
@@ -28,6 +28,8 @@ pub enum ShardEvent {
     Lost,
     /// The work for a shard has failed.
     Failed,
+    /// A singleton job has failed.
+    JobFailed,
 }
 
 impl HostState {

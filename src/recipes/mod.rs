@@ -35,6 +35,8 @@
 //!
 //! Recipes give the client's [default ACL](crate::client::Client::with_default_acl) to their nodes and to missing parents.
 
+#[cfg(feature = "tokio-no-provider")]
+mod back_off;
 mod barrier;
 mod config;
 mod double_barrier;
@@ -59,6 +61,8 @@ mod several;
 mod shards;
 mod value;
 
+#[cfg(feature = "tokio-no-provider")]
+pub(crate) use back_off::BackOff;
 pub use barrier::Barrier;
 pub use config::{Config, ConfigChanges};
 pub use double_barrier::{BarrierMember, DoubleBarrier};

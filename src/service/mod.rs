@@ -3,37 +3,44 @@
 //! ```no_run
 //! use quorate::Server;
 //! use quorate::recipes::Config;
-//! use quorate::service::ServiceHandle;
+//! use quorate::service::{ServiceHandle, shutdown_signal};
 //!
-//! # async fn example(sigterm: impl Future<Output = ()>) -> Result<(), Box<dyn std::error::Error>> {
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let service = ServiceHandle::<Config<u32>>::new();
 //! let handler = service.clone();
 //! tokio::spawn(async move { println!("the limit is {:?}", handler.current().map(|limit| limit.get())) });
 //!
 //! let builder = Server::builder("data").address("127.0.0.1:7100").seeds(["127.0.0.1:7100"]);
-//! service.run(builder, sigterm, |session| async move { Ok(Config::follow(session.client(), "/limit", 10).await?) }).await?;
+//! service.run(builder, shutdown_signal()?, |session| async move { Ok(Config::follow(session.client(), "/limit", 10).await?) }).await?;
 //! # Ok(())
 //! # }
 //! ```
 
 mod error;
 mod session;
+mod shutdown;
+mod work;
 
 use std::fmt;
+use std::future::pending;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
+use std::time::Duration;
 
-use futures::FutureExt as _;
-use futures::channel::oneshot;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
+use tokio_util::sync::CancellationToken;
 
-use self::session::{Stopping, Tasks};
-use crate::client::Client;
+use self::session::Tasks;
+use self::shutdown::Drain;
+use self::work::catching;
+use crate::client::{Client, SessionState};
 use crate::node::{Node, NodeConnector};
-use crate::server::{Server, ServerBuilder, StartError};
+use crate::server::{Departure, Server, ServerBuilder, StartError};
 
 pub use self::error::{BoxError, ServiceError, Unavailable};
 pub use self::session::SessionScope;
+pub use self::shutdown::shutdown_signal;
 
 /// A handle to a service, for its request handlers. It outlives sessions, and is cheap to clone.
 ///
@@ -43,8 +50,23 @@ pub struct ServiceHandle<T>(Arc<RwLock<State<T>>>);
 
 struct State<T> {
     node: Option<NodeConnector>,
-    session: Option<(Client, Arc<T>)>,
+    session: Option<Session<T>>,
     is_stopping: bool,
+    drain: Drain,
+}
+
+/// What the handlers get. A handler runs for as long as it has a reference to `objects` or to `clients`.
+struct Session<T> {
+    client: Client,
+    objects: Arc<T>,
+    clients: Arc<()>,
+}
+
+/// Why a session has ended without an error.
+enum End {
+    Shutdown,
+    /// The host has closed its client, or the server has stopped.
+    Closed,
 }
 
 /// Withdraws the objects of a session when it is dropped.
@@ -54,25 +76,41 @@ impl<T> ServiceHandle<T> {
     /// Creates the handle. The service is unavailable until it [runs](Self::run).
     #[must_use]
     pub fn new() -> Self {
-        Self(Arc::new(RwLock::new(State { node: None, session: None, is_stopping: false })))
+        Self(Arc::new(RwLock::new(State {
+            node: None,
+            session: None,
+            is_stopping: false,
+            drain: Drain::DEFAULT,
+        })))
     }
 
-    /// Returns the objects of the current session. Call this for each request, and do not keep the result.
+    /// Sets how the service drains at its shutdown, for this handle and its clones.
+    ///
+    /// After its readiness has ended, it keeps serving for `pause`. Choose the time that your load balancer needs to notice; by
+    /// default there is no pause. Then it waits up to `limit` for the handlers that still run; by default for five seconds.
+    #[must_use]
+    pub fn with_drain(self, pause: Duration, limit: Duration) -> Self {
+        self.0.write().drain = Drain { pause, limit };
+        self
+    }
+
+    /// Returns the objects of the current session. Call this for each request, and keep the result only until it is answered.
+    /// The shutdown waits until all results are dropped.
     ///
     /// # Errors
     ///
     /// Returns an error if there is no session, or its [lease](Client::valid_until) has run out. A change of the leader is shorter.
     pub fn current(&self) -> Result<Arc<T>, Unavailable> {
-        self.session().map(|(_, objects)| objects)
+        self.session(|session| Arc::clone(&session.objects))
     }
 
-    /// Returns the client of the current session.
+    /// Returns the client of the current session. The shutdown waits until it and its clones are dropped.
     ///
     /// # Errors
     ///
     /// Returns the same errors as [`current`](Self::current).
     pub fn client(&self) -> Result<Client, Unavailable> {
-        self.session().map(|(client, _)| client)
+        self.session(|session| session.client.counted_in(&session.clients))
     }
 
     /// Returns the server, for its status or a backup.
@@ -84,53 +122,60 @@ impl<T> ServiceHandle<T> {
         self.0.read().node.as_ref().and_then(NodeConnector::upgrade).ok_or(Unavailable)
     }
 
-    fn session(&self) -> Result<(Client, Arc<T>), Unavailable> {
-        self.0.read().session.clone().filter(|(client, _)| client.has_lease()).ok_or(Unavailable)
+    fn session<Part>(&self, part: impl FnOnce(&Session<T>) -> Part) -> Result<Part, Unavailable> {
+        self.0
+            .read()
+            .session
+            .as_ref()
+            .filter(|session| session.client.has_lease())
+            .map(part)
+            .ok_or(Unavailable)
     }
 }
 
 impl<T: Send + Sync + 'static> ServiceHandle<T> {
     /// Starts the server, and runs the service until `shutdown` completes.
     ///
-    /// `set_up` is called for each session: at the start, and after a session has expired. It starts the work of the session, and
+    /// `set_up` is called for each session: at the start, and after a session has expired or was closed. It starts the work of the session, and
     /// returns the objects for the handlers. The server [is ready](Node::is_ready) only while these are [available](Self::current).
     ///
-    /// `shutdown` ends the readiness at once. Then the shards are handed over, the other tasks are aborted, the session is closed,
-    /// the vote is handed over, and the server stops. It also ends a start that still waits. Without a quorum, all that takes at
-    /// most nine seconds, plus the [grace](crate::recipes::Shards::grace) of the shards.
+    /// `shutdown` ends the readiness at once, and the vote begins to move. After the [pause](Self::with_drain), the shards are
+    /// handed over, and the open requests finish. Then the other tasks are aborted, the session is closed, and the server
+    /// [stops](Server::stop). `shutdown` also ends a start that still waits. Without a quorum, all that takes at most nine seconds,
+    /// plus the drain and the [grace](crate::recipes::Shards::grace) of the shards.
     ///
     /// # Errors
     ///
-    /// Returns an error if the server cannot start or has stopped, or if `set_up` or a task of the session has failed. The server
+    /// Returns an error if the server cannot start or has stopped, or if `set_up` or a task of the session has failed or panicked. The server
     /// has then stopped too.
     pub async fn run<F: Future<Output = Result<T, BoxError>>>(
         &self,
         mut builder: ServerBuilder,
         shutdown: impl Future<Output = ()>,
-        mut set_up: impl FnMut(SessionScope) -> F,
+        set_up: impl FnMut(SessionScope) -> F,
     ) -> Result<(), ServiceError> {
-        let (stop, stopping) = oneshot::channel();
-        let (stopping, state) = (stopping.shared(), Arc::downgrade(&self.0));
+        let (stopping, state) = (CancellationToken::new(), Arc::downgrade(&self.0));
         self.0.write().is_stopping = false;
         builder.readiness =
             Some(Arc::new(move || state.upgrade().map_or(Some(STOPS), |it| Self(it).why_unready())));
         let life = async {
             let Some(server) = start_unless(builder, stopping.clone()).await? else { return Ok(()) };
             self.0.write().node = Some(server.node().connector());
-            let live = |client| {
-                let (session, tasks) = SessionScope::new(client, stopping.clone());
-                self.live(session.client().clone(), set_up(session), tasks, stopping.clone())
+            let ended = tokio::select! {
+                biased;
+                never = async { stopping.cancelled().await; server.announce(Departure::Stop); pending().await } => never,
+                ended = self.sessions(&server, set_up, &stopping) => ended,
             };
-            let ended = server.coordinate(live).await;
+            server.announce(if stopping.is_cancelled() { Departure::Stop } else { Departure::Fail });
             server.stop().await;
             self.0.write().node = None;
-            ended?.map_err(ServiceError::Failed)
+            ended
         };
         let signal = async {
             shutdown.await;
             self.0.write().is_stopping = true;
-            drop(stop);
-            std::future::pending().await
+            stopping.cancel();
+            pending().await
         };
         tokio::select! {
             biased;
@@ -139,47 +184,95 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
         }
     }
 
+    /// Runs one session after the other, until the shutdown or a failure.
+    async fn sessions<F: Future<Output = Result<T, BoxError>>>(
+        &self,
+        server: &Server,
+        mut set_up: impl FnMut(SessionScope) -> F,
+        stopping: &CancellationToken,
+    ) -> Result<(), ServiceError> {
+        let mut live = |client: Client| {
+            let (session, tasks) = SessionScope::new(client.clone());
+            let setting_up = catch_unwind(AssertUnwindSafe(|| set_up(session)));
+            let setting_up =
+                catching(async { setting_up.unwrap_or_else(|panic| resume_unwind(panic)).await });
+            self.live(client, setting_up, tasks, stopping.clone())
+        };
+        while let End::Closed = server.coordinate(&mut live).await?.map_err(ServiceError::Failed)? {
+            if server.node().status().await.is_err() {
+                return Err(server.stopped().await.into());
+            }
+            tracing::warn!("the client of the service was closed; its work starts again in a new session");
+        }
+        Ok(())
+    }
+
     /// Runs one session, until the service is stopping or a task fails.
     async fn live(
         &self,
         client: Client,
         setting_up: impl Future<Output = Result<T, BoxError>>,
         mut tasks: Tasks,
-        stopping: Stopping,
-    ) -> Result<(), BoxError> {
-        let _published = Published(self);
+        stopping: CancellationToken,
+    ) -> Result<End, BoxError> {
+        let (_published, is_set_up) = (Published(self), tasks.phases.is_set_up.clone());
         let serving = async {
             let objects = Arc::new(setting_up.await?);
             client.connected().await?;
-            self.0.write().session = Some((client, objects));
-            std::future::pending().await
+            self.0.write().session =
+                Some(Session { client: client.clone(), objects, clients: Arc::default() });
+            is_set_up.cancel();
+            let mut states = client.states();
+            loop {
+                client.connected().await?;
+                states.next().await;
+            }
         };
-        tokio::select! {
+        let ended = tokio::select! {
             biased;
-            ended = tasks.run_until(stopping) => ended?,
-            failed = serving => return failed,
+            ended = tasks.run_until(stopping) => ended,
+            failed = serving => failed,
+        };
+        // The tasks fail with the client.
+        if ended.is_err()
+            && is_set_up.is_cancelled()
+            && client.is_closing()
+            && client.state() != SessionState::Expired
+        {
+            return Ok(End::Closed);
         }
-        tasks.finish().await;
-        Ok(())
+        ended?;
+        let drain = self.0.read().drain;
+        drain.run(tasks, &|| self.withdraw_if_idle()).await;
+        Ok(End::Shutdown)
+    }
+
+    /// Makes the service unavailable, unless a handler runs. Returns whether it is.
+    fn withdraw_if_idle(&self) -> bool {
+        let is_idle =
+            |it: &mut Session<T>| Arc::strong_count(&it.objects) == 1 && Arc::strong_count(&it.clients) == 1;
+        // The host's destructors must run outside the lock.
+        let _ended = self.0.write().session.take_if(is_idle);
+        self.0.read().session.is_none()
     }
 
     fn why_unready(&self) -> Option<&'static str> {
         let is_stopping = self.0.read().is_stopping;
         is_stopping
             .then_some(STOPS)
-            .or_else(|| self.session().is_err().then_some("the service has no session"))
+            .or_else(|| self.session(|_| ()).is_err().then_some("the service has no session"))
     }
 }
 
 /// Starts the server. Returns `None` if the shutdown begins first.
 fn start_unless(
     builder: ServerBuilder,
-    stopping: Stopping,
+    stopping: CancellationToken,
 ) -> BoxFuture<'static, Result<Option<Server>, StartError>> {
     Box::pin(async {
         tokio::select! {
             biased;
-            _ = stopping => Ok(None),
+            () = stopping.cancelled_owned() => Ok(None),
             started = builder.start() => started.map(Some),
         }
     })
@@ -210,6 +303,8 @@ impl<T> Clone for ServiceHandle<T> {
 
 impl<T> fmt::Debug for ServiceHandle<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ServiceHandle").field("is_available", &self.session().is_ok()).finish_non_exhaustive()
+        f.debug_struct("ServiceHandle")
+            .field("is_available", &self.session(|_| ()).is_ok())
+            .finish_non_exhaustive()
     }
 }

@@ -2,28 +2,25 @@
 //!
 //! The futures that need no type of the host are boxed, so that they are not compiled again at each edit of the host's program.
 
-use std::convert::Infallible;
 use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures::channel::{mpsc, oneshot};
-use futures::future::{BoxFuture, Shared, join_all};
+use futures::channel::mpsc;
+use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::BoxError;
+use super::work::{self, Phases, Work};
 use crate::client::Client;
-use crate::recipes::{RecipeError, Router, Shard, Shards};
+use crate::recipes::{Leadership, RecipeError, Router, Shard, Shards, Term};
 
 /// How long a shutdown waits for aborted tasks that are blocked.
 const LINGER: Duration = Duration::from_secs(1);
-
-/// Completes when the shutdown has begun.
-pub(super) type Stopping = Shared<oneshot::Receiver<Infallible>>;
-
-type Work = BoxFuture<'static, Result<(), BoxError>>;
 
 type Task = AbortOnDropHandle<Result<(), BoxError>>;
 
@@ -31,23 +28,25 @@ type Task = AbortOnDropHandle<Result<(), BoxError>>;
 #[derive(Clone, Debug)]
 pub struct SessionScope {
     client: Client,
-    stopping: Stopping,
+    phases: Phases,
     /// Each with whether it ends by itself at the shutdown.
     tasks: mpsc::UnboundedSender<(Task, bool)>,
 }
 
 /// The tasks of a session. Dropping this aborts them.
 pub(super) struct Tasks {
+    pub(super) phases: Phases,
     new: mpsc::UnboundedReceiver<(Task, bool)>,
     members: FuturesUnordered<Task>,
     others: FuturesUnordered<Task>,
 }
 
 impl SessionScope {
-    pub(super) fn new(client: Client, stopping: Stopping) -> (Self, Tasks) {
+    pub(super) fn new(client: Client) -> (Self, Tasks) {
         let (tasks, new) = mpsc::unbounded();
         let (members, others) = Default::default();
-        (Self { client, stopping, tasks }, Tasks { new, members, others })
+        let phases = Phases::default();
+        (Self { client, phases: phases.clone(), tasks }, Tasks { phases, new, members, others })
     }
 
     /// Returns the client of this session.
@@ -56,14 +55,29 @@ impl SessionScope {
         &self.client
     }
 
-    /// Runs `task` until the session ends, for example to [lead](crate::recipes::Leadership::lead). If it returns an error or panics
-    /// while the session lives, the service ends with that error.
+    /// Runs `task` until the session ends. If it returns an error or panics while the session lives, the service ends with that
+    /// error. For a job that only one replica runs, use [`lead`](Self::lead).
     pub fn spawn(&self, task: impl Future<Output = Result<(), BoxError>> + Send + 'static) {
         self.add(task.boxed(), false);
     }
 
+    /// Runs a singleton job: `job` runs on the one replica that has the `leadership`, and is dropped when that is lost.
+    ///
+    /// A job that returns an error or panics is logged. After a pause, the next replica in line starts it again. The pause begins
+    /// at 0.1 seconds, and doubles up to 30. A job that returns `Ok` is done until the leadership moves.
+    pub fn lead<F: Future<Output = Result<(), BoxError>> + Send + 'static>(
+        &self,
+        leadership: Leadership,
+        job: impl Fn(Term) -> F + Send + Sync + 'static,
+    ) {
+        self.add_job(leadership, Arc::new(move |term| job(term).boxed()));
+    }
+
     /// Makes this process a member of `shards` until the session ends, and hands its shards over at the shutdown. `address` and
     /// `work` are as for [`Shards::serve_in_tasks`]. Returns the router for the handlers.
+    ///
+    /// The process gets shards once the set-up has returned. If that takes more than two seconds, it gets them meanwhile for
+    /// trials of 4, 8, 16 … seconds, so a set-up may wait for its own shards.
     ///
     /// # Errors
     ///
@@ -74,23 +88,27 @@ impl SessionScope {
         address: impl Into<String>,
         work: impl Fn(Shard) -> F + Send + Sync + 'static,
     ) -> Result<Router, RecipeError> {
-        self.join_shards(shards, address.into(), Box::new(move |shard| work(shard).boxed())).await
+        self.join_shards(shards, address.into(), Arc::new(move |shard| work(shard).boxed())).await
+    }
+
+    fn add_job(&self, leadership: Leadership, job: Work<Term>) {
+        self.add(work::lead(self.client.clone(), leadership, job).boxed(), false);
     }
 
     fn join_shards(
         &self,
         shards: Shards,
         address: String,
-        work: Box<dyn Fn(Shard) -> Work + Send + Sync>,
+        work: Work<Shard>,
     ) -> BoxFuture<'_, Result<Router, RecipeError>> {
         Box::pin(async move {
-            let (router, stop) = (shards.router().await?, self.stopping.clone().map(drop));
-            self.add(async move { Ok(shards.serve_in_tasks(address, stop, work).await?) }.boxed(), true);
+            let router = shards.router().await?;
+            self.add(work::serve(shards, address, work, self.phases.clone()).boxed(), true);
             Ok(router)
         })
     }
 
-    fn add(&self, task: Work, is_member: bool) {
+    fn add(&self, task: BoxFuture<'static, Result<(), BoxError>>, is_member: bool) {
         // If the session has ended, this drops the task.
         drop(self.tasks.unbounded_send((AbortOnDropHandle::new(tokio::spawn(task)), is_member)));
     }
@@ -98,11 +116,11 @@ impl SessionScope {
 
 impl Tasks {
     /// Waits until the shutdown has begun, or returns the error of a task that fails before.
-    pub(super) fn run_until(&mut self, stopping: Stopping) -> BoxFuture<'_, Result<(), BoxError>> {
+    pub(super) fn run_until(&mut self, stopping: CancellationToken) -> BoxFuture<'_, Result<(), BoxError>> {
         Box::pin(async {
             tokio::select! {
                 biased;
-                _ = stopping => Ok(()),
+                () = stopping.cancelled_owned() => Ok(()),
                 error = self.failure() => Err(error),
             }
         })
@@ -126,17 +144,20 @@ impl Tasks {
         }
     }
 
-    /// Waits until the shards are handed over, and then ends the other tasks.
-    pub(super) fn finish(mut self) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            self.new.close();
-            while let Some(new) = self.new.next().await {
-                self.push(new);
-            }
-            join_all(self.members).await;
-            self.others.iter().for_each(Task::abort);
-            drop(timeout(LINGER, join_all(self.others)).await);
-        })
+    /// Waits until the shards are handed over.
+    pub(super) async fn hand_over(&mut self) {
+        self.phases.hands_over.cancel();
+        self.new.close();
+        while let Some(new) = self.new.next().await {
+            self.push(new);
+        }
+        join_all(std::mem::take(&mut self.members)).await;
+    }
+
+    /// Ends the other tasks.
+    pub(super) async fn abort(self) {
+        self.others.iter().for_each(Task::abort);
+        drop(timeout(LINGER, join_all(self.others)).await);
     }
 
     fn push(&mut self, (task, is_member): (Task, bool)) {

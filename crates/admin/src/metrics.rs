@@ -120,15 +120,18 @@ fn machine_metrics(Facts { machines, problems, .. }: &Facts) -> Vec<Metric> {
     ]
 }
 
-/// Returns the metrics of the shards that the server's own clients serve, or none if they have never served any.
+/// Returns the metrics of the jobs of the server's own clients, and of their shards if they have ever served any.
 pub(crate) fn shard_metrics(node: &Node) -> Vec<Metric> {
-    use ShardEvent::{Claimed, Ended, Failed, Joined, Lost};
+    use ShardEvent::{Claimed, Ended, Failed, JobFailed, Joined, Lost};
     let [joined, ended, claimed, lost, failed] =
         [Joined, Ended, Claimed, Lost, Failed].map(|it| shard_events(node, it));
+    let jobs =
+        counter("job_failure_count", "Errors and panics of singleton jobs", shard_events(node, JobFailed));
     if joined == 0 {
-        return Vec::new();
+        return vec![jobs];
     }
     vec![
+        jobs,
         gauge("shards_owned", "Shards that this process owns", claimed.saturating_sub(ended) as f64),
         counter("shard_move_count", "Shards that have moved to this process", claimed),
         counter("shard_loss_count", "Shards that this process lost without handing them over", lost),

@@ -10,12 +10,9 @@ use futures::future::{join, select};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::super::RecipeError;
+use super::super::{BackOff, RecipeError};
 use super::{Shard, Shards};
 use crate::client::ShardEvent;
-
-/// The first and the longest pause before failed work starts again. Work that has run for the longest one starts afresh.
-const BACK_OFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
 
 /// How long a member that stops waits for a task that is blocked.
 const LINGER: Duration = Duration::from_secs(1);
@@ -60,7 +57,7 @@ impl Shards {
     where
         F: Future<Output = Result<(), Box<dyn Error + Send + Sync>>> + Send + 'static,
     {
-        let mut pause = BACK_OFF.0;
+        let mut back_off = BackOff::default();
         loop {
             let (began, client, work, own) =
                 (Instant::now(), self.client.clone(), Arc::clone(&work), shard.clone());
@@ -81,7 +78,7 @@ impl Shards {
                 }
             };
             let Err(error) = ended.unwrap_or_else(|panic| Err(panic.into())) else { return };
-            pause = if began.elapsed() >= BACK_OFF.1 { BACK_OFF.0 } else { pause };
+            let pause = back_off.after(began.elapsed());
             let (path, error) = (self.path.as_str(), error.to_string());
             tracing::warn!(
                 ?path,
@@ -95,7 +92,6 @@ impl Shards {
             if !shard.stays() && self.client.has_lease() {
                 return;
             }
-            pause = BACK_OFF.1.min(pause * 2);
         }
     }
 }

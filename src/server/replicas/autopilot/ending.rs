@@ -152,7 +152,6 @@ impl Ending {
     /// Returns whether an observer was heard lately that would get this replica's vote. It may be too busy to answer now.
     fn has_taker(&self, core: &Core, own: &Membership, view: &View) -> bool {
         let mut takers = self.takers.clone();
-        takers.retain(|server| view.members.contains_key(server));
         for (_, member) in core.members(own.cluster) {
             if member.stays() || member.lasts() && !own.has_failed {
                 takers.insert(member.server);

@@ -1,0 +1,87 @@
+//! The signal that ends a service, and the end of its last session.
+
+use std::io;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, select_all};
+use tokio::time::{sleep, timeout};
+
+use super::session::Tasks;
+
+/// How long the routers of other replicas may still name this one after its shards have moved.
+const ROUTER_LAG: Duration = Duration::from_secs(1);
+
+/// The time between two looks at the handlers.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// How long a service serves after the signal.
+#[derive(Clone, Copy)]
+pub(super) struct Drain {
+    pub(super) pause: Duration,
+    pub(super) limit: Duration,
+}
+
+impl Drain {
+    pub(super) const DEFAULT: Self = Self { pause: Duration::ZERO, limit: Duration::from_secs(5) };
+
+    /// Serves until no more requests are expected and none is open, and then ends the tasks. `withdraw_if_idle` returns whether the
+    /// session is unavailable afterwards.
+    pub(super) fn run(
+        self,
+        mut tasks: Tasks,
+        withdraw_if_idle: &(dyn Fn() -> bool + Sync),
+    ) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let pause = if tasks.phases.is_set_up.is_cancelled() { self.pause } else { Duration::ZERO };
+            sleep(pause).await;
+            tasks.hand_over().await;
+            sleep(pause.min(ROUTER_LAG)).await;
+            let handlers = async {
+                while !withdraw_if_idle() {
+                    sleep(POLL_INTERVAL).await;
+                }
+            };
+            if timeout(self.limit, handlers).await.is_err() {
+                tracing::warn!(
+                    limit = ?self.limit,
+                    "the service stops although handlers still run; keep no result of `current` or `client`, or raise the limit \
+                     of `with_drain`"
+                );
+            }
+            tasks.abort().await;
+        })
+    }
+}
+
+/// Returns a future that completes at SIGTERM or Ctrl-C, for [`run`](super::ServiceHandle::run). From this call on, these signals no
+/// longer end the process by themselves. On Windows, closing the console and shutting down count too. In the simulator, the future
+/// never completes.
+///
+/// # Errors
+///
+/// Returns an error outside a tokio runtime that has I/O enabled, or if a signal cannot be handled.
+pub fn shutdown_signal() -> io::Result<impl Future<Output = ()> + Send + 'static> {
+    if crate::platform::simulated().is_some() {
+        return Ok(std::future::pending().boxed());
+    }
+    Ok(select_all(crate::transport::links::with_runtime(signals).map_err(io::Error::other)??)
+        .map(drop)
+        .boxed())
+}
+
+fn signals() -> io::Result<Vec<BoxFuture<'static, ()>>> {
+    macro_rules! each {
+        ($($signal:expr),*) => { Ok(vec![$($signal.map(|mut signal| async move { _ = signal.recv().await }.boxed())?),*]) };
+    }
+    #[cfg(unix)]
+    {
+        use tokio::signal::unix::{SignalKind, signal};
+        each![signal(SignalKind::terminate()), signal(SignalKind::interrupt())]
+    }
+    #[cfg(windows)]
+    {
+        use tokio::signal::windows::{ctrl_c, ctrl_close, ctrl_shutdown};
+        each![ctrl_c(), ctrl_close(), ctrl_shutdown()]
+    }
+}

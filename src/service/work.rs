@@ -1,0 +1,87 @@
+//! The work of a session that outlives the host's mistakes: singleton jobs, and the membership in shards.
+
+use std::future::pending;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::BoxError;
+use crate::client::{Client, ShardEvent};
+use crate::recipes::{BackOff, Leadership, Shard, Shards, Term};
+
+/// How long a set-up may take before its replica gets shards for a trial.
+const SET_UP_TIME: Duration = Duration::from_secs(2);
+
+/// The first trial, and the pause after it. The trials double and the pauses triple, so a set-up that hangs harms less and less.
+const FIRST_TRIAL: (Duration, Duration) = (Duration::from_secs(4), Duration::from_secs(16));
+
+/// Code of the host, for a shard or a term.
+pub(super) type Work<T> = Arc<dyn Fn(T) -> BoxFuture<'static, Result<(), BoxError>> + Send + Sync>;
+
+/// The two moments between which a session has shards.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Phases {
+    pub(super) is_set_up: CancellationToken,
+    pub(super) hands_over: CancellationToken,
+}
+
+/// Runs `job` whenever this client leads. After a failure it pauses, and then lets the next candidate try.
+pub(super) async fn lead(client: Client, leadership: Leadership, job: Work<Term>) -> Result<(), BoxError> {
+    let back_off = parking_lot::Mutex::new(BackOff::default());
+    let (client, job, back_off) = (&client, &job, &back_off);
+    let run = move |term| async move {
+        let began = Instant::now();
+        let Err(error) = catching(async { job(term).await }).await else { return pending().await };
+        let pause = back_off.lock().after(began.elapsed());
+        tracing::warn!(error = ?error.to_string(), ?pause, "a job has failed, and starts again");
+        client.report(ShardEvent::JobFailed);
+        // The pause is within the term, so that many replicas together do not try more often than one.
+        sleep(pause).await;
+    };
+    loop {
+        leadership.lead(run).await?;
+    }
+}
+
+/// Is a member of `shards` from the end of the set-up until the hand-over.
+///
+/// A set-up that hangs must keep no shards, because its handlers are unavailable. But one that waits for its own shard looks the
+/// same. So a slow set-up gets shards for trials.
+pub(super) async fn serve(
+    shards: Shards,
+    address: String,
+    work: Work<Shard>,
+    phases: Phases,
+) -> Result<(), BoxError> {
+    let Phases { is_set_up, hands_over } = &phases;
+    let (mut pause, (mut trial, mut next_pause)) = (SET_UP_TIME, FIRST_TRIAL);
+    loop {
+        hands_over.run_until_cancelled(timeout(pause, is_set_up.cancelled())).await;
+        let trial_fails = async move {
+            if timeout(trial, is_set_up.cancelled()).await.is_ok() {
+                pending().await
+            }
+        };
+        let (stop, work) = (hands_over.run_until_cancelled(trial_fails).map(drop), Arc::clone(&work));
+        shards.serve_in_tasks(address.clone(), stop, move |shard| work(shard)).await?;
+        if hands_over.is_cancelled() {
+            return Ok(());
+        }
+        (pause, trial, next_pause) = (next_pause, trial.saturating_mul(2), next_pause.saturating_mul(3));
+        tracing::warn!(?pause, "`set_up` has not returned, so this replica gives its shards to the others");
+    }
+}
+
+/// Turns a panic of `work` into its error.
+pub(super) async fn catching<T>(work: impl Future<Output = Result<T, BoxError>>) -> Result<T, BoxError> {
+    AssertUnwindSafe(work).catch_unwind().await.unwrap_or_else(|panic| {
+        let message =
+            panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+        Err(format!("the service's code has panicked: {:?}", message.unwrap_or_default()).into())
+    })
+}
