@@ -50,6 +50,11 @@ pub fn why_unready(node: &Node) -> Option<&'static str> {
     node.host_state().why_unready()
 }
 
+/// Returns how many bytes a server's disk has room for, if that is known.
+pub async fn free_bytes(node: &Node) -> Option<u64> {
+    node.free_bytes().await
+}
+
 /// Returns how often something has happened to the shards of a server's own clients.
 #[must_use]
 pub fn shard_events(node: &Node, event: ShardEvent) -> u64 {

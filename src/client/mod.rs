@@ -303,6 +303,11 @@ impl Client {
         self.handle.host_state.get_or_init(|| Arc::clone(server));
     }
 
+    /// Returns the place for reports to the server that has started this client.
+    pub(crate) fn host_state(&self) -> Option<Arc<HostState>> {
+        self.handle.host_state.get().cloned()
+    }
+
     pub(crate) fn report(&self, event: ShardEvent) {
         self.handle.host_state.get().into_iter().for_each(|server| server.record(event));
     }

@@ -166,4 +166,38 @@ pub enum EnsembleProblem {
         /// The names of the machines.
         names: Vec<String>,
     },
+    /// This server's disk is full, and its log lives on the reserve.
+    #[error(
+        "the disk is full: free up space in {location}, or delete znodes. Writes that create or change znodes are refused unless \
+         a quorum of servers still has disk space"
+    )]
+    #[non_exhaustive]
+    DiskFull {
+        /// Where the storage is.
+        location: String,
+    },
+    /// A call of this server's storage has been running for five seconds or more.
+    #[error(
+        "the disk hangs: {operation} in {location} does not finish. Check the disk. The server stops once `storage_timeout` is \
+         over"
+    )]
+    #[non_exhaustive]
+    DiskHangs {
+        /// What the call does.
+        operation: String,
+        /// Where the storage is.
+        location: String,
+    },
+    /// A client of this server cannot decode a live configuration.
+    #[error(
+        "the configuration in {path:?} cannot be decoded: {cause:?}. Running processes keep their last value, but those that start \
+         use the initial one. Correct the node"
+    )]
+    #[non_exhaustive]
+    InvalidConfig {
+        /// The node.
+        path: String,
+        /// The error of serde.
+        cause: String,
+    },
 }

@@ -1,5 +1,6 @@
 mod acknowledged;
 mod backups;
+mod disk;
 mod held;
 mod inbounds;
 mod machines;
@@ -14,7 +15,6 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -26,6 +26,7 @@ use sync_wrapper::{SyncFuture, SyncWrapper};
 
 use acknowledged::SavedRecord;
 use backups::Backups;
+use disk::DiskSpace;
 use held::HeldRequests;
 use inbounds::Inbounds;
 use machines::MachineLog;
@@ -51,9 +52,6 @@ use crate::transport::Transport;
 use crate::tree::MemoryFault;
 use crate::types::{ClientId, Now, ServerId, Time};
 
-/// How often the storage is asked to free space while the disk is full.
-const FREE_SPACE_INTERVAL: Duration = Duration::from_secs(10);
-
 /// How many turns the driver runs in one poll before it yields to the executor.
 const TURNS_PER_POLL: usize = 16;
 
@@ -71,6 +69,7 @@ pub(super) enum Command {
     Machines(oneshot::Sender<Vec<MachineStatus>>),
     /// Asks whether the server serves, and waits for no comparison of its machines.
     AcceptsClients(oneshot::Sender<bool>),
+    FreeBytes(oneshot::Sender<Option<u64>>),
     Subscribe(EventSink),
     /// Asks for the data of a backup. The answer is `None` if the server does not serve.
     Backup(oneshot::Sender<Option<StoredState>>),
@@ -125,8 +124,7 @@ pub(super) struct Driver {
     calls: StorageCalls,
     backups: Backups,
     acknowledged: SavedRecord,
-    /// While the disk is full: when to ask the storage again to free space.
-    free_space_at: Option<Time>,
+    space: DiskSpace,
     alarm: SyncWrapper<Alarm>,
     events: Vec<EventSink>,
     monitor: Option<Arc<dyn Monitor>>,
@@ -195,7 +193,7 @@ impl Driver {
             calls: StorageCalls::new(shared.config.storage_timeout),
             backups: Backups::default(),
             acknowledged: SavedRecord::default(),
-            free_space_at: None,
+            space: DiskSpace::default(),
             peer,
             shared,
             transport,
@@ -259,44 +257,6 @@ impl Driver {
         });
     }
 
-    /// Informs the peer when the disk becomes full, and when it has space again. In between, regularly asks the storage to free
-    /// space. Returns whether anything happened.
-    fn check_disk_space(&mut self, now: Now) -> bool {
-        let (is_full, was_full) = (self.storage.is_full(), self.free_space_at.is_some());
-        if is_full != was_full {
-            if is_full {
-                let location = self.storage.location();
-                tracing::error!(
-                    server = %self.server,
-                    "the disk is full: free up space in {location}, or delete znodes. Writes that create or change znodes are \
-                     refused unless a quorum of servers still has disk space"
-                );
-            } else {
-                tracing::info!(server = %self.server, "the disk has space again");
-            }
-            self.feed(now, Input::DiskFull(is_full));
-        }
-        if !is_full {
-            self.free_space_at = None;
-            return was_full;
-        }
-        let is_due = self.free_space_at.is_none_or(|next| next <= now.time);
-        if is_due {
-            self.free_space_at = Some(now.time + FREE_SPACE_INTERVAL);
-            let storage = Arc::clone(&self.storage);
-            // This call has no time limit, because it may read a large snapshot first.
-            self.start_io(async move { (0, storage.free_space().await.map(|()| Completion::Done)) });
-        }
-        is_due
-    }
-
-    /// Fails if a storage call takes too long. A disk that hangs reports no error, and the server's clients would wait for ever.
-    fn check_hung_calls(&mut self, now: Now) -> Result<(), StorageError> {
-        let Some(operation) = self.calls.hung(now.time) else { return Ok(()) };
-        let operation = format!("{operation} in {}", self.storage.location());
-        Err(StorageError::Hung { operation, after: self.shared.config.storage_timeout })
-    }
-
     /// Passes all ready inputs to the peer, up to a limit for each source. Returns whether there were any.
     fn process_inputs(&mut self, context: &mut Context<'_>, now: Now) -> Result<bool, NodeError> {
         self.wakes.begin_turn(now.time, &self.clients);
@@ -340,6 +300,7 @@ impl Driver {
                 }
                 Completion::Done => continue,
             };
+            self.space.has_written |= matches!(input, Input::Persisted(_));
             self.feed(now, input);
             any = true;
         }
@@ -365,6 +326,7 @@ impl Driver {
                 Poll::Ready(Some(Command::AcceptsClients(answer))) => {
                     _ = answer.send(self.peer.accepts_clients())
                 }
+                Poll::Ready(Some(Command::FreeBytes(answer))) => _ = answer.send(self.free_bytes(now)),
                 Poll::Ready(Some(Command::Subscribe(sink))) => {
                     self.events.retain(|sink| !sink.is_closed());
                     self.events.push(sink);
@@ -448,6 +410,7 @@ impl Driver {
                 }
                 Output::Event(event) => {
                     events::trace(self.server, &event);
+                    self.space.handle_event(&event);
                     self.events.retain_mut(|sink| sink.offer(&event));
                 }
                 Output::Halt(why) => return Err(why.into()),

@@ -1,7 +1,11 @@
 //! What the code around a server reports to it, for its health checks and its metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
+
+use parking_lot::Mutex;
+
+use crate::peer::EnsembleProblem;
 
 /// Returns why the service is not ready, or `None` if it is.
 pub(crate) type Readiness = Arc<dyn Fn() -> Option<&'static str> + Send + Sync>;
@@ -12,6 +16,7 @@ pub(crate) struct HostState {
     readiness: OnceLock<Readiness>,
     /// One for each `ShardEvent`.
     shard_events: [AtomicU64; 6],
+    problems: Mutex<Vec<Weak<EnsembleProblem>>>,
 }
 
 /// Something that happens to a member of shards, or to a job.
@@ -40,6 +45,18 @@ impl HostState {
 
     pub(crate) fn why_unready(&self) -> Option<&'static str> {
         self.readiness.get()?()
+    }
+
+    /// Reports a problem until the result is dropped.
+    pub(crate) fn add_problem(&self, problem: EnsembleProblem) -> Arc<EnsembleProblem> {
+        let (problem, mut all) = (Arc::new(problem), self.problems.lock());
+        all.retain(|earlier| earlier.strong_count() > 0);
+        all.push(Arc::downgrade(&problem));
+        problem
+    }
+
+    pub(crate) fn problems(&self) -> Vec<EnsembleProblem> {
+        self.problems.lock().iter().filter_map(Weak::upgrade).map(Arc::unwrap_or_clone).collect()
     }
 
     pub(crate) fn record(&self, event: ShardEvent) {

@@ -390,6 +390,12 @@ impl Node {
         receiver.await.map_err(|_| NodeStopped)
     }
 
+    pub(crate) async fn free_bytes(&self) -> Option<u64> {
+        let (sender, receiver) = oneshot::channel();
+        self.command(Command::FreeBytes(sender)).ok()?;
+        receiver.await.ok()?
+    }
+
     /// Returns the status of each of the host's machines: its version, and how long its calls take.
     ///
     /// # Errors

@@ -8,6 +8,9 @@ use crate::types::Time;
 /// the whole machine, adds only one check, so the call still gets time to end.
 const CHECKS: u32 = 4;
 
+/// After this time a call is reported, long before it counts as hung.
+const SLOW: Duration = Duration::from_secs(5);
+
 /// The storage calls in progress, and the limit on how long each may take.
 #[derive(Debug)]
 pub(super) struct StorageCalls {
@@ -20,6 +23,7 @@ pub(super) struct StorageCalls {
 #[derive(Debug)]
 struct StorageCall {
     operation: &'static str,
+    began: Time,
     /// How many checks have found this call running.
     checks: u32,
 }
@@ -32,7 +36,7 @@ impl StorageCalls {
     /// Records the start of a call and returns an id to pass to `end`.
     pub(super) fn begin(&mut self, now: Time, operation: &'static str) -> u64 {
         self.next_number += 1;
-        self.running.insert(self.next_number, StorageCall { operation, checks: 0 });
+        self.running.insert(self.next_number, StorageCall { operation, began: now, checks: 0 });
         if self.next_check.is_none() {
             self.next_check = Some(now + self.limit / CHECKS);
         }
@@ -42,6 +46,11 @@ impl StorageCalls {
     /// Records the end of a call.
     pub(super) fn end(&mut self, number: u64) {
         self.running.remove(&number);
+    }
+
+    /// Returns the operation of the oldest call, if that has taken too long for a healthy disk.
+    pub(super) fn slow(&self, now: Time) -> Option<&'static str> {
+        self.running.values().next().filter(|call| now.since(call.began) >= SLOW).map(|call| call.operation)
     }
 
     /// Returns when to call [`hung`](Self::hung) next.

@@ -1,10 +1,12 @@
 //! Requests to the leader, and its replies. If this server is the leader, it handles its own requests directly.
 
-use crate::types::{ClientId, ErrorCode, Origin, ServerId, pop_front_if};
+use crate::types::{ClientId, ErrorCode, Now, Origin, ServerId, pop_front_if};
 use crate::zab::Confirmation;
 
 use super::leader::ConfirmedReply;
-use super::leader_messages::{DeferredReply, HeartbeatAck, LeaderReply, LeaderRequest, UrgentReply};
+use super::leader_messages::{
+    DeferredReply, HeartbeatAck, LeaderReply, LeaderRequest, PROGRAMS_LEVEL, UrgentReply,
+};
 use super::members::may_change_members;
 use super::{CloseReason, Connected, Peer};
 
@@ -148,6 +150,20 @@ impl Peer {
             request => leader.handle_request(core, from, request),
         }
         self.send_replies();
+    }
+
+    /// Takes a snapshot soon if the log is about to fill the disk, or has filled it. `free` is in bytes.
+    pub(crate) fn handle_free_space(&mut self, now: Now, free: Option<u64>) {
+        self.core.now = now;
+        let is_due = !self.halted && self.replica.make_space(&self.core, free);
+        // Machines are saved only at a full comparison, and the leader starts one by itself only for its own snapshots.
+        if is_due
+            && !self.core.state.machines.is_empty()
+            && self.leader.is_none()
+            && self.level_of_leader() >= PROGRAMS_LEVEL
+        {
+            let _lost_with_the_link = self.send_to_leader(LeaderRequest::CompareMachines);
+        }
     }
 
     /// Compares the states of the servers if this server leads.

@@ -9,6 +9,8 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
 use crate::client::{Background, Client, NodeData};
+use crate::node::HostState;
+use crate::peer::EnsembleProblem;
 use crate::types::ZnodePath;
 
 use super::{Mirror, MirrorChange, MirrorChanges, RecipeError};
@@ -80,11 +82,19 @@ impl<T: DeserializeOwned> Config<T> {
         };
         let current = Arc::new(Mutex::new(Arc::new(value)));
         let config = Self { current: Arc::clone(&current), _updating: None };
-        Ok((config, ConfigChanges { current, changes, first_error }))
+        let mut changes = ConfigChanges {
+            current,
+            changes,
+            first_error: first_error.clone(),
+            server: client.host_state(),
+            problem: None,
+        };
+        changes.report(first_error.as_ref());
+        Ok((config, changes))
     }
 
     /// Like [`open_or_initial`](Self::open_or_initial), but the value keeps itself up to date as long as the session lives.
-    /// Data that cannot be decoded is logged as a warning.
+    /// Data that cannot be decoded is logged as a warning. With a client of a `Server`, it is also a [problem](crate::Node::problems).
     ///
     /// # Errors
     ///
@@ -135,12 +145,27 @@ pub struct ConfigChanges<T> {
     changes: MirrorChanges,
     /// Why the data could not be decoded at the start, until that is reported.
     first_error: Option<RecipeError>,
+    /// The server of the client, and what it reports while the data cannot be decoded.
+    server: Option<Arc<HostState>>,
+    problem: Option<Arc<EnsembleProblem>>,
 }
 
 impl<T: DeserializeOwned> ConfigChanges<T> {
     /// Returns the next value, or `None` once an error has ended the stream. Dropping the future loses no change.
     pub async fn next(&mut self) -> Option<Result<Arc<T>, RecipeError>> {
         poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
+    }
+
+    fn report(&mut self, error: Option<&RecipeError>) {
+        self.problem = match (&self.server, error) {
+            (Some(server), Some(RecipeError::Undecodable { path, reason })) => {
+                Some(server.add_problem(EnsembleProblem::InvalidConfig {
+                    path: path.to_string(),
+                    cause: reason.clone(),
+                }))
+            }
+            _ => None,
+        };
     }
 }
 
@@ -156,11 +181,16 @@ impl<T: DeserializeOwned> Stream for ConfigChanges<T> {
                 Some(Ok(MirrorChange::Created(path, node) | MirrorChange::Changed(path, node))) => {
                     (path, node)
                 }
-                Some(Ok(MirrorChange::Deleted(..) | MirrorChange::Synced)) => continue,
+                Some(Ok(MirrorChange::Deleted(..))) => {
+                    self.report(None);
+                    continue;
+                }
+                Some(Ok(MirrorChange::Synced)) => continue,
                 Some(Err(error)) => return Poll::Ready(Some(Err(error))),
                 None => return Poll::Ready(None),
             };
             let value = decode(&path, &node).map(Arc::new);
+            self.report(value.as_ref().err());
             if let Ok(value) = &value {
                 *self.current.lock() = Arc::clone(value);
             }

@@ -106,11 +106,17 @@ impl OsFileSystem {
     pub fn new(dir: impl Into<PathBuf>) -> io::Result<Self> {
         // Absolute, because the process may change its working directory later.
         let dir = std::path::absolute(dir.into())?;
-        create_directory(&dir, &mut sync_directory)?;
-        if let Some(parent) = dir.parent() {
-            sync_directory(parent)?;
+        let sync = |parent: &Path| {
+            sync_directory(parent).map_err(|error| {
+                io::Error::new(error.kind(), format!("syncing {}: {error}", parent.display()))
+            })
+        };
+        create_directory(&dir, &mut { sync })?;
+        // An earlier start may have ended before this sync. Below a parent that cannot be read, another user has made the directory.
+        match dir.parent().map(sync) {
+            Some(Err(error)) if error.kind() != io::ErrorKind::PermissionDenied => Err(error),
+            _ => Ok(Self { dir }),
         }
-        Ok(Self { dir })
     }
 }
 

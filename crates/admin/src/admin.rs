@@ -75,7 +75,12 @@ impl AdminService {
             return Ok(metrics::text(&[metrics::serving(false)]));
         }
         let mut all = metrics::collect(&self.facts(Detail::Counts).await?);
-        all.extend(metrics::shard_metrics(&self.server()?.0));
+        let (node, _) = self.server()?;
+        all.extend(metrics::shard_metrics(&node));
+        let free = quorate::hooks::free_bytes(&node).await;
+        all.extend(free.map(|free| {
+            metrics::gauge("free_disk_bytes", "Free bytes on the disk of the data", free as f64)
+        }));
         Ok(metrics::text(&all))
     }
 

@@ -57,6 +57,7 @@ fn gauges(facts: &Facts) -> Vec<Metric> {
         EnsembleProblem::SecondEnsemble { addresses, .. } => addresses.len(),
         _ => 0,
     });
+    let has = |is: fn(&EnsembleProblem) -> bool| f64::from(u8::from(facts.problems.iter().any(is)));
     vec![
         gauge("ephemerals_count", "Ephemeral nodes", facts.inspection.ephemerals as f64),
         gauge(
@@ -80,6 +81,16 @@ fn gauges(facts: &Facts) -> Vec<Metric> {
             "other_ensemble_servers",
             "Listed servers or seeds with the data of another ensemble",
             foreign.sum::<usize>() as f64,
+        ),
+        gauge(
+            "disk_full",
+            "1 while the disk is full",
+            has(|it| matches!(it, EnsembleProblem::DiskFull { .. })),
+        ),
+        gauge(
+            "disk_hangs",
+            "1 while the disk hangs",
+            has(|it| matches!(it, EnsembleProblem::DiskHangs { .. })),
         ),
         gauge("quorum_size", "Voters of the ensemble, connected or not", voters as f64),
         gauge(

@@ -64,6 +64,11 @@ impl FileSystem for SplitFileSystem {
     fn display(&self, name: &str) -> String {
         self.directory_of(name).display(name)
     }
+
+    /// Returns the space for the log. A snapshot that does not fit on its own disk is only dropped.
+    fn free_bytes(&self) -> Option<u64> {
+        self.log.free_bytes()
+    }
 }
 
 /// The locks of both directories. Two servers must not share a directory.

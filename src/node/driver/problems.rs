@@ -37,7 +37,9 @@ impl Driver {
             }
             problem => problem,
         });
-        of_peer.chain(self.shared.problems.lock().clone()).collect()
+        let of_host =
+            self.shared.problems.lock().clone().into_iter().chain(self.shared.host_state.problems());
+        of_peer.chain(self.disk_problems(now)).chain(of_host).collect()
     }
 
     pub(super) fn log_problems(&mut self, now: Now) {

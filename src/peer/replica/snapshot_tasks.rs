@@ -50,6 +50,15 @@ const FIRST_COMMANDS: u32 = 100;
 /// The pause before the next snapshot, after a machine could not be saved.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
+/// About how many bytes a node takes in a snapshot, beside its name and data.
+const NODE_LEN: u64 = 64;
+
+/// The space that a full disk is assumed to have, if its storage does not know: half of the default reserve.
+const ASSUMED_SPACE: u64 = 8 << 20;
+
+/// The shortest time between two snapshots that replace little log on a full disk. They free the space of deleted nodes.
+const FULL_DISK_INTERVAL: Duration = Duration::from_secs(10);
+
 /// Snapshots in progress. At most one chunk is in flight to the storage at a time.
 #[derive(Debug)]
 pub(super) struct SnapshotTasks {
@@ -63,6 +72,8 @@ pub(super) struct SnapshotTasks {
     needed: Option<Zxid>,
     /// How many snapshots are due whatever the limits. Two purge the log past a skipped transaction or an old version.
     forced: u8,
+    /// The earliest time for the next snapshot that only a full disk asks for.
+    next_for_space: Time,
     /// How many commands precede the first snapshot of a new machine.
     until_first: Option<u32>,
     /// Why the last snapshot of the machines has failed, and when.
@@ -104,6 +115,7 @@ impl SnapshotTasks {
             rng,
             needed: None,
             forced: 0,
+            next_for_space: Time::ZERO,
             until_first: None,
             unsaved: None,
             not_before: Time::ZERO,
@@ -278,6 +290,22 @@ impl Replica {
         }
         self.save_chunk(core, chunk, true);
         Ok(())
+    }
+
+    /// Asks for a snapshot, so that the log can be purged, if the disk is full or the log has taken half of its space. Returns
+    /// whether it did. A snapshot that might not fit is not tried, because the log needs that space meanwhile.
+    pub(in crate::peer) fn make_space(&mut self, core: &Core, free: Option<u64>) -> bool {
+        let Some(free) = free.or(self.disk_full.then_some(ASSUMED_SPACE)) else { return false };
+        let (tasks, state) = (&mut self.snapshots, &core.state);
+        let len = state.tree.approximate_data_size()
+            + state.tree.len() as u64 * NODE_LEN
+            + state.machines.saved_len();
+        let is_full = self.disk_full && tasks.applied > 0 && tasks.next_for_space <= core.now.time;
+        let is_due = (is_full || tasks.applied_len >= free) && len + len / 2 <= free;
+        if is_due {
+            (tasks.forced, tasks.next_for_space) = (tasks.forced.max(1), core.now.time + FULL_DISK_INTERVAL);
+        }
+        is_due
     }
 
     /// Starts the next snapshot of a state without machines, if it is due. It is written once a quorum is known to have this state.

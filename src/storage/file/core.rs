@@ -148,11 +148,18 @@ impl Core {
     /// Keeps only the newest snapshot and the log after it. Then recreates the reserve file if there is enough space.
     pub(super) fn free_space(&self) -> Result<(), StorageError> {
         let index = self.index()?;
+        if let Some(log) = self.log.lock().as_mut().filter(|_| self.is_full()) {
+            self.check()?;
+            self.poison_on_error(log.roll_for_space())?;
+        }
         let has_more = {
             let Index { outline, segments } = &*index.lock();
             // The log starts after its first segment if one was found damaged.
             outline.usable_snapshots().count() > 1
                 || segments.first().is_some_and(|first| first.start < outline.start())
+                || segments
+                    .get(1)
+                    .is_some_and(|second| outline.usable_snapshots().any(|at| second.start <= at))
         };
         if has_more {
             self.purge_to(Zxid::from_u64(u64::MAX), 1)?;

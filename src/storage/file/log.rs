@@ -200,6 +200,17 @@ impl Log {
         Ok(())
     }
 
+    /// Starts the next segment early, so that a snapshot can replace the current one. Does nothing if that would gain little, or
+    /// the new segment might not fit.
+    pub(super) fn roll_for_space(&mut self) -> Result<(), StorageError> {
+        let cost = 2 * self.options.preallocate;
+        if self.active.end > cost && self.fs.free_bytes().is_none_or(|free| free > cost) {
+            self.roll()
+        } else {
+            Ok(())
+        }
+    }
+
     /// Starts the next segment. The current one is already durable.
     fn roll(&mut self) -> Result<(), StorageError> {
         self.active.file.evict(self.active.allocated);

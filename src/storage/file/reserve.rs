@@ -90,6 +90,10 @@ impl Reserve {
     }
 
     fn fill(&self) -> io::Result<()> {
+        // An attempt would take the space from a snapshot that is being saved.
+        if self.fs.free_bytes().is_some_and(|free| free < self.len * 2) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         let file = self.fs.create_new(RESERVE)?;
         // A file system may compress, or store equal blocks once. So no bytes repeat, not even in another server's reserve.
         let mut noise = Noise(xxh3_64(self.fs.display(RESERVE).as_bytes()));

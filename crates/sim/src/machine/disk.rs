@@ -436,6 +436,11 @@ impl FileSystem for SimDisk {
     fn display(&self, name: &str) -> String {
         name.to_owned()
     }
+
+    fn free_bytes(&self) -> Option<u64> {
+        let state = self.state.lock();
+        state.capacity.map(|capacity| capacity.saturating_sub(state.used()))
+    }
 }
 
 struct SimFile {

@@ -193,6 +193,10 @@ impl Storage for SimStorage {
         self.inner.is_full()
     }
 
+    fn free_bytes(&self) -> Option<u64> {
+        self.inner.free_bytes()
+    }
+
     async fn free_space(&self) -> Result<(), StorageError> {
         let (before, after) = self.draw();
         self.wait(before).await;
