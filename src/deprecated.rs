@@ -3,7 +3,7 @@
 //! Each module here is re-exported by the module of the same name. A renamed variant is a constant or a function; only the constant
 //! works in a pattern. A renamed trait is a re-export, for which the compiler gives no warning.
 //!
-//! `docs/operating/upgrading.md` lists what cannot be brought back.
+//! `CHANGELOG.md#renamed-names` lists what cannot be brought back.
 #![expect(non_snake_case, non_upper_case_globals, reason = "constants and functions stand in for variants")]
 
 pub(crate) mod client {

@@ -61,6 +61,11 @@ impl SecretOptions {
     }
 }
 
+/// Returns whether the ensemble has machines. Their states are not in the tree.
+pub(crate) async fn has_machines(client: &Client) -> bool {
+    matches!(client.exists("/zookeeper/machines").await, Ok(Some(stat)) if stat.num_children > 0)
+}
+
 /// Returns whether the servers are named as `http://host:port/path`, so that they are reached by an upgrade of HTTP.
 pub(crate) fn is_url(servers: &str) -> bool {
     servers.starts_with("http://")

@@ -1,3 +1,4 @@
+use std::fmt;
 use std::io;
 
 use thiserror::Error;
@@ -6,7 +7,7 @@ use super::InvalidServers;
 use crate::client::ClientError;
 
 /// Why [`Client::connect`](crate::Client::connect) failed. No session was opened.
-#[derive(Clone, PartialEq, Eq, Debug, Error)]
+#[derive(Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ConnectError {
     /// The connection string is invalid.
@@ -70,6 +71,13 @@ pub enum ConnectError {
         /// The server.
         server: String,
     },
+}
+
+/// Shows the message, because `main` prints its error with `Debug`.
+impl fmt::Debug for ConnectError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
 }
 
 impl ConnectError {

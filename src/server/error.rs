@@ -1,3 +1,4 @@
+use std::fmt;
 use std::io;
 
 use thiserror::Error;
@@ -13,7 +14,7 @@ use crate::transport::links::TransportError;
 use crate::types::ServerId;
 
 /// Why a [`Server`](super::Server) was not started. No port stays bound, and no data was lost.
-#[derive(Debug, Error)]
+#[derive(Error)]
 #[non_exhaustive]
 pub enum StartError {
     /// The settings are invalid, or the directory or the address cannot be used.
@@ -42,6 +43,13 @@ pub enum StartError {
     /// The server stopped while it recovered its data.
     #[error(transparent)]
     Stopped(StopReason),
+}
+
+/// Shows the message, because `main` prints its error with `Debug`.
+impl fmt::Debug for StartError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
 }
 
 /// Why a replica that was started with seeds cannot start, continue, or do what it was asked.
@@ -120,7 +128,7 @@ pub enum ReplicaError {
 }
 
 /// Why a [`Server`](super::Server) has stopped. All writes that it acknowledged are in its storage.
-#[derive(Clone, PartialEq, Debug, Error)]
+#[derive(Clone, PartialEq, Error)]
 #[non_exhaustive]
 pub enum StopReason {
     /// The host has stopped it.
@@ -135,6 +143,13 @@ pub enum StopReason {
     /// Its tokio runtime has ended, or a monitor, transport or storage of the host has panicked.
     #[error("the task of the server has ended: its runtime was shut down, or it has panicked")]
     Aborted,
+}
+
+/// Shows the message, because `main` prints its error with `Debug`.
+impl fmt::Debug for StopReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
 }
 
 impl From<ConfigError> for StartError {

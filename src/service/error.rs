@@ -1,4 +1,5 @@
 use std::error::Error;
+use std::fmt;
 
 use thiserror::Error;
 
@@ -16,7 +17,7 @@ pub type BoxError = Box<dyn Error + Send + Sync>;
 pub struct Unavailable;
 
 /// Why a [service](super::ServiceHandle) has ended before its shutdown.
-#[derive(Debug, Error)]
+#[derive(Error)]
 #[non_exhaustive]
 pub enum ServiceError {
     /// The server was not started.
@@ -28,6 +29,13 @@ pub enum ServiceError {
     /// The set-up of a session has failed, or one of its tasks.
     #[error(transparent)]
     Failed(BoxError),
+}
+
+/// Shows the message, because `main` prints its error with `Debug`.
+impl fmt::Debug for ServiceError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
 }
 
 #[cfg(feature = "http-no-provider")]

@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::Admin;
+use crate::embedded::has_machines;
 
 /// How long the nodes are counted at most.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -58,6 +59,7 @@ pub(super) async fn show(
 pub(crate) async fn measure(client: &Client, path: &str) -> Result<Value, (StatusCode, String)> {
     let mut subtrees = Vec::new();
     let note = match timeout(PATIENCE, count(client, path, &mut subtrees)).await {
+        Ok(Ok(())) if has_machines(client).await => "The states of the machines are not counted.".to_owned(),
         Ok(Ok(())) => String::new(),
         Ok(Err(error)) => return Err((StatusCode::BAD_REQUEST, error.to_string())),
         Err(_) if subtrees.is_empty() => {

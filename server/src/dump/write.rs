@@ -10,6 +10,8 @@ use thiserror::Error;
 
 use super::line::Line;
 use super::{AccessOptions, PARALLEL, QUOTAS, report, sequence};
+use crate::console::errln;
+use crate::embedded::has_machines;
 
 /// The options of `quorate dump`.
 #[derive(clap::Args, Clone, Debug)]
@@ -62,6 +64,9 @@ async fn write(options: &DumpOptions) -> Result<String, Box<dyn Error>> {
         dumped: Dumped::default(),
     };
     let Dumped { written, hidden, redacted } = dump.run(&top).await?;
+    if has_machines(&client).await {
+        errln!("the states of the machines are not in a dump; use `quorate backup` for them");
+    }
     drop(client.close().await);
     if hidden > 0 {
         return Err(format!(

@@ -128,6 +128,8 @@ impl Acceptor {
         match &problem {
             // A probe has found the server that it looked for.
             None if error == LinkError::Refused(ConnectionRefusal::SameId) => {}
+            // Replicas often end in the middle of a call.
+            None if self.listener.answerer.get().is_some() && matches!(error, LinkError::Closed(_)) => {}
             Some(_) if self.last_problem == problem => {}
             Some(_) if self.listener.answerer.get().is_some() && error.is_other_server() => {}
             Some(problem) => tracing::warn!(server, %address, "refused a connection: {problem}"),
@@ -195,7 +197,7 @@ impl Listener {
             None => (stream, None),
         };
         let mut greeting = [0; GREETING_LEN];
-        stream.read_exact(&mut greeting).await.map_err(LinkError::in_handshake)?;
+        stream.read_exact(&mut greeting).await.map_err(LinkError::closed)?;
         let rank =
             self.endpoint.tls.as_ref().zip(identity.as_ref()).and_then(|(tls, it)| tls.visitor_rank(it));
         if let Some(visit) = rank.and_then(|rank| Visit::of(rank, &greeting)) {
@@ -215,7 +217,7 @@ impl Listener {
         let Some(versions) = hello::PROTOCOL.decode(&greeting) else {
             // A replica that expects TLS must learn that one runs here. Otherwise it would found a second ensemble.
             if self.answerer.get().is_some() {
-                stream.write_all(&calls::PROTOCOL.encode()).await.map_err(LinkError::in_handshake)?;
+                stream.write_all(&calls::PROTOCOL.encode()).await.map_err(LinkError::closed)?;
                 close_after_refusal(stream).await?;
             }
             return Err(LinkError::Handshake("it uses another protocol".to_owned()));
@@ -243,7 +245,7 @@ async fn answer_hello(
         None => Err(ConnectionRefusal::Version),
         Some(_) => {
             let mut rest = [0; Hello::LEN - GREETING_LEN];
-            stream.read_exact(&mut rest).await.map_err(LinkError::in_handshake)?;
+            stream.read_exact(&mut rest).await.map_err(LinkError::closed)?;
             Hello::decode(&rest).and_then(|hello| {
                 // The certificate must be valid for the server that the hello names.
                 let is_proven = || is_proven(&shared.endpoint, identity.as_ref(), hello.from);
@@ -259,11 +261,8 @@ async fn answer_hello(
             })
         }
     };
-    stream
-        .write_all(&hello::encode_answer(versions, answer.map(|_| ())))
-        .await
-        .map_err(LinkError::in_handshake)?;
-    stream.flush().await.map_err(LinkError::in_handshake)?;
+    stream.write_all(&hello::encode_answer(versions, answer.map(|_| ()))).await.map_err(LinkError::closed)?;
+    stream.flush().await.map_err(LinkError::closed)?;
     match answer {
         Ok(Hello { from, lane, .. }) => Ok(PeerConnection { from, lane, stream, may_be_guest }),
         Err(refusal) => {
@@ -274,10 +273,10 @@ async fn answer_hello(
 }
 
 async fn close_after_refusal(mut stream: Box<dyn Stream>) -> Result<(), LinkError> {
-    stream.shutdown().await.map_err(LinkError::in_handshake)?;
+    stream.shutdown().await.map_err(LinkError::closed)?;
     // Closing a connection with unread bytes resets it, and the peer might never receive the refusal.
     let mut rest = stream.take(DRAIN_LEN);
-    tokio::io::copy(&mut rest, &mut tokio::io::sink()).await.map_err(LinkError::in_handshake)?;
+    tokio::io::copy(&mut rest, &mut tokio::io::sink()).await.map_err(LinkError::closed)?;
     Ok(())
 }
 

@@ -97,8 +97,8 @@ impl Endpoint {
         let question = self.receive(&mut stream).await?;
         let answer = PROTOCOL.versions.common_with(versions).and_then(|_| answerer(question));
         let greeting = PROTOCOL.encode_answer(versions, u8::from(answer.is_none()));
-        send(&mut stream, &greeting, &answer.unwrap_or_default()).await?;
         // The caller may have closed the stream already.
+        drop(send(&mut stream, &greeting, &answer.unwrap_or_default()).await);
         drop(stream.shutdown().await);
         Ok(())
     }

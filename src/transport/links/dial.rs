@@ -23,6 +23,9 @@ const MAX_ADDRESSES: usize = 4;
 /// Timeout for resolving a name while no address of the peer is known.
 pub(crate) const FIRST_LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// How long another replica may be out of reach without a warning. By default, one that has ended is removed before that.
+const USUAL_ABSENCE: Duration = Duration::from_secs(90);
+
 /// Keeps a connection to one peer open and sends the frames of one lane on it. Frames arrive on it only if this
 /// server is a guest of the peer.
 pub(super) struct Dialler {
@@ -36,6 +39,8 @@ pub(super) struct Dialler {
     /// The configured address and the resolved address of the last successful connection.
     last_address: Option<(String, String)>,
     lookup: Lookup,
+    /// Whether the current error still has to be logged.
+    has_new_error: bool,
 }
 
 impl Dialler {
@@ -46,7 +51,16 @@ impl Dialler {
         lane: Lane,
         address: watch::Receiver<String>,
     ) -> Self {
-        Self { shared, outbox, peer, lane, address, last_address: None, lookup: Lookup::default() }
+        Self {
+            shared,
+            outbox,
+            peer,
+            lane,
+            address,
+            last_address: None,
+            lookup: Lookup::default(),
+            has_new_error: false,
+        }
     }
 
     /// Runs until the peer is removed, or the future is dropped.
@@ -78,7 +92,7 @@ impl Dialler {
                 }
                 Err(error) => error,
             };
-            self.report(&error);
+            self.report(&error, last_connected.elapsed());
             if last_connected.elapsed() >= limits.idle_timeout {
                 self.outbox.drop_bulk();
             }
@@ -92,10 +106,12 @@ impl Dialler {
         self.address.has_changed().is_err()
     }
 
-    fn report(&self, error: &LinkError) {
+    fn report(&mut self, error: &LinkError, absence: Duration) {
         let (server, peer, lane) = (self.shared.server, self.peer, self.lane);
-        let is_expected = self.is_removed() || self.shared.is_replica && error.is_other_server();
-        if self.outbox.set_failed(error) && !is_expected {
+        let is_expected = self.is_removed()
+            || self.shared.is_replica && (error.is_other_server() || absence < USUAL_ABSENCE);
+        self.has_new_error |= self.outbox.set_failed(error);
+        if !is_expected && std::mem::take(&mut self.has_new_error) {
             tracing::warn!(%server, %peer, ?lane, %error, "no connection; trying again");
         } else {
             tracing::debug!(%server, %peer, ?lane, %error, "still no connection");

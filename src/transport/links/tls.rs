@@ -200,7 +200,10 @@ impl Tls {
             Some(threads) => threads.run(handshake).await.flatten(),
             None => handshake.await,
         };
-        let stream = stream.map_err(|error| LinkError::Tls(explain_io(&error)))?;
+        let stream = stream.map_err(|error| match error.kind() {
+            std::io::ErrorKind::InvalidData => LinkError::Tls(explain_io(&error)),
+            _ => LinkError::closed(error),
+        })?;
         Ok(self.identify(stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec(), stream))
     }
 }
