@@ -12,16 +12,19 @@ use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use quorate::service::BoxError;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-/// Marks a request that a replica has passed on. Two replicas can each think for a moment that the other is the owner.
-const FORWARDED: &str = "x-forwarded-job";
+/// Counts how often replicas have passed a request on.
+const HOPS: &str = "x-job-hops";
+
+/// A shard can move while its request is on the way. But two replicas can also each think for a moment that the other is the owner.
+const MAX_HOPS: u16 = 8;
 
 /// The largest job, in bytes.
 const MAX_JOB_LEN: usize = 64 << 10;
 
-/// How long a request to another replica may take.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a request may wait for an owner, or for another replica.
+pub const PATIENCE: Duration = Duration::from_secs(2);
 
 pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -40,6 +43,8 @@ pub struct App {
     pub address: String,
     pub seeds: Vec<String>,
     pub secret: Vec<u8>,
+    /// How long the load balancer needs to notice that this replica is no longer ready.
+    pub drain_pause: Duration,
     pub connect: Connect,
     pub runner: Arc<Run>,
     /// The planted bug: a request whose owner does not answer in time counts as accepted.
@@ -51,7 +56,7 @@ pub struct App {
 pub struct Job {
     pub name: String,
     pub content: Bytes,
-    was_forwarded: bool,
+    hops: u16,
 }
 
 impl<S: Send + Sync> FromRequest<S> for Job {
@@ -62,20 +67,22 @@ impl<S: Send + Sync> FromRequest<S> for Job {
         if name.len() > 100 || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
             return Err(StatusCode::BAD_REQUEST);
         }
-        let was_forwarded = request.headers().contains_key(FORWARDED);
+        let hops = request.headers().get(HOPS).and_then(|hops| hops.to_str().ok()?.parse().ok()).unwrap_or(0);
         let content =
             to_bytes(request.into_body(), MAX_JOB_LEN).await.map_err(|_| StatusCode::PAYLOAD_TOO_LARGE)?;
-        Ok(Self { name, content, was_forwarded })
+        Ok(Self { name, content, hops })
     }
 }
 
 impl App {
-    /// Passes a job to its owner, unless it has been passed on already.
+    /// Passes a job to its owner, unless it has been passed on too often.
     pub async fn forward(&self, owner: &str, job: Job) -> Result<StatusCode, StatusCode> {
-        if job.was_forwarded {
+        if job.hops >= MAX_HOPS {
             return Err(StatusCode::SERVICE_UNAVAILABLE);
         }
-        let request = Request::put(format!("/jobs/{}", job.name)).header(FORWARDED, "1");
+        // The pause lets the router of the other replica catch up.
+        sleep(Duration::from_millis(10) * u32::from(job.hops)).await;
+        let request = Request::put(format!("/jobs/{}", job.name)).header(HOPS, job.hops + 1);
         match timeout(PATIENCE, send(self.connect, owner, request, job.content)).await {
             Ok(Ok(status)) => Ok(status),
             #[cfg(test)]

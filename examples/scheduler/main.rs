@@ -5,15 +5,16 @@
 //! cargo run --features axum --example scheduler -- 127.0.0.1:8081 127.0.0.1:8081   # the same with 8082 and 8083 in front
 //! curl -X PUT -d hello 127.0.0.1:8082/jobs/first
 //! ```
+//!
+//! Behind a load balancer, set `DRAIN_SECONDS`. `LISTEN` is the address to bind, if that is not the first argument.
 
 mod app;
 mod service;
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use axum::serve::ListenerExt as _;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::signal::unix::{SignalKind, signal};
 
 use app::App;
 
@@ -29,12 +30,10 @@ async fn main() -> Result<(), quorate::service::BoxError> {
         address,
         seeds: arguments.collect(),
         secret: std::fs::read("secret").map_err(|error| format!("the file `secret`: {error}"))?,
+        drain_pause: Duration::from_secs(std::env::var("DRAIN_SECONDS").map_or(Ok(0), |text| text.parse())?),
         connect: |address| Box::pin(async { Ok(Box::new(TcpStream::connect(address).await?) as _) }),
         runner: Arc::new(|name, job| println!("job {name}: {}", job.escape_ascii())),
     };
-    let mut sigterm = signal(SignalKind::terminate())?;
-    // Nagle's algorithm would delay the quorum's small frames.
-    let listener = listener.tap_io(|tcp| drop(tcp.set_nodelay(true)));
     let serve = |routes| drop(tokio::spawn(axum::serve(listener, routes).into_future()));
-    service::run(app, serve, async { _ = sigterm.recv().await }).await
+    service::run(app, serve, quorate::service::shutdown_signal()?).await
 }

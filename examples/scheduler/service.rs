@@ -8,7 +8,7 @@ use quorate::service::{BoxError, ServiceHandle, SessionScope};
 use quorate::{Client, ExpectedVersion, Server, transport::streams::Streams};
 use quorate_admin::AdminService;
 
-use crate::app::{App, Job};
+use crate::app::{App, Job, PATIENCE};
 
 /// Runs the service until `shutdown`. `serve` must start an HTTP server for its routes.
 pub async fn run(
@@ -16,8 +16,8 @@ pub async fn run(
     serve: impl FnOnce(axum::Router),
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), BoxError> {
-    let (service, streams, admin) =
-        (ServiceHandle::new(), Streams::over_http("/quorum"), AdminService::new());
+    let service = ServiceHandle::new().with_drain(app.drain_pause, 2 * PATIENCE);
+    let (streams, admin) = (Streams::over_http("/quorum"), AdminService::new());
     let routes =
         axum::Router::new().route("/jobs/{name}", put(add).with_state((service.clone(), app.clone())));
     serve(routes.route_service("/quorum", streams.clone()).nest_service("/quorate/", admin.clone()));
@@ -40,7 +40,8 @@ async fn add(
     State((service, app)): State<(ServiceHandle<Router>, App)>,
     job: Job,
 ) -> Result<StatusCode, StatusCode> {
-    let shard = match service.current()?.route(&job.name) {
+    let router = service.current()?;
+    let shard = match router.route_within(&job.name, PATIENCE).await {
         Route::Mine(shard) => shard,
         Route::There(owner) => return app.forward(&owner, job).await,
         _ => return Err(StatusCode::SERVICE_UNAVAILABLE),

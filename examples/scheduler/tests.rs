@@ -45,6 +45,7 @@ fn start_replica(world: &World, number: u64, ledger: &Shared<Ledger>, has_bug: b
         address: address_of(number),
         seeds: vec!["app:8080".into()],
         secret: vec![7; 32],
+        drain_pause: Duration::from_millis(500),
         connect: CONNECT,
         runner: Arc::new(move |name, _| _ = ledger.lock().unwrap().ran.insert(name.to_owned())),
         has_bug,
