@@ -49,10 +49,14 @@ class Pod:
         home, mounts = Path(f"pod-{ip}"), ["hosts root/etc/hosts", "/dev root/dev"]
         for mount in container["volumeMounts"]:
             source = volumes.get(mount["name"], f"{home}/{mount['name']}")
-            sh(f"mkdir -p {source} root{mount['mountPath']} && chgrp 1000 {source} && chmod g+w {source}")
+            if "subPath" in mount:
+                source += f"/{mount['subPath']}"
+                sh(f"mkdir -p root{Path(mount['mountPath']).parent} && touch root{mount['mountPath']}")
+            else:
+                sh(f"mkdir -p {source} root{mount['mountPath']} && chgrp 1000 {source} && chmod g+w {source}")
             mounts.append(f"{source} root{mount['mountPath']}")
         steps = ["echo", "read go", f"hostname {name}", "mount -o bind,ro root root", "mount -t proc proc root/proc"]
-        steps += [f"mount --bind {mount}" for mount in mounts] + [f'exec chroot --userspec={image["User"]} root "$@"']
+        steps += [f"mount --bind {mount}" for mount in mounts] + [f'exec chroot --userspec={image["User"]} root "$@" >&2']
         environment = dict(variable.split("=", 1) for variable in image["Env"]) | {"PATH": os.environ["PATH"]}
         environment |= {variable["name"]: variable.get("value", "") for variable in container["env"]}
         command = [*UNSHARE, "--uts", "sh", "-c", " && ".join(steps), "sh", *image["Entrypoint"], *container.get("args", image["Cmd"])]
@@ -210,8 +214,8 @@ def unpack(image, checks_size):
     assert size <= MAX_IMAGE_SIZE or not checks_size
 
 
-def main(run, checks_size):
-    """Calls `run` in new namespaces, in a directory with the files of the image."""
+def main(run, make_image):
+    """Calls `run` in new namespaces, in a directory where `make_image` has created `root` and `image.json`."""
     if os.getpid() == 1:
         logging.getLogger("kazoo").setLevel(logging.CRITICAL)
         return run()
@@ -221,12 +225,12 @@ def main(run, checks_size):
         sys.exit(77)
     with tempfile.TemporaryDirectory() as folder:
         os.chdir(folder)
-        unpack(sys.argv[1], checks_size)
+        make_image()
         status = subprocess.run([*UNSHARE, "--mount-proc", sys.executable, script, *sys.argv[1:]], check=False).returncode
         if status != 0:
-            print(sh("for log in log-*; do echo $log; grep -v links::dial $log | tail -n 25; done"))
+            print(sh("for log in log-*; do echo $log; grep -v -e links::dial -e '^job ' $log | tail -n 25; done"))
         sys.exit(status)
 
 
 if __name__ == "__main__":
-    main(run, checks_size="--any-size" not in sys.argv)
+    main(run, lambda: unpack(sys.argv[1], checks_size="--any-size" not in sys.argv))

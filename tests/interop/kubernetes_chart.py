@@ -16,6 +16,7 @@ import random
 import signal
 import ssl
 import subprocess
+import sys
 import threading
 import time
 import traceback
@@ -79,7 +80,7 @@ def abandon(client):
     threading.Thread(target=client.stop, daemon=True).start()
 
 
-def start_control_plane():
+def start_control_plane(*more_controllers):
     sh("openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=api -addext subjectAltName=IP:127.0.0.1 -keyout api.key -out api.crt 2>&1")
     Path("tokens").write_text("test,admin,1,system:masters\n")
     config = {
@@ -97,11 +98,17 @@ def start_control_plane():
         "--service-account-issuer test --service-account-key-file api.key --service-account-signing-key-file api.key"
     )
     until("the API server runs", lambda: api("/api/v1/namespaces/default"))
-    controllers = "statefulset,job,garbagecollector,serviceaccount,pvc-protection,root-ca-cert-publisher"
+    controllers = ",".join(["statefulset,job,garbagecollector,serviceaccount,pvc-protection,root-ca-cert-publisher", *more_controllers])
     spawn(f"kube-controller-manager --kubeconfig kubeconfig --leader-elect=false --secure-port 0 --controllers {controllers}")
     until("the controllers run", lambda: api(f"{CORE}/serviceaccounts/default") and api(f"{CORE}/configmaps/kube-root-ca.crt"))
+
+
+def create_peer_secret():
     files = {name: base64.b64encode(Path("secret", name).read_bytes()).decode() for name in os.listdir("secret")}
     assert api(f"{CORE}/secrets", "POST", {"metadata": {"name": "peers"}, "data": files})
+
+
+def start_prometheus():
     Path("prometheus.yaml").write_text(PROMETHEUS)
     spawn("prometheus --config.file prometheus.yaml --web.listen-address 127.0.0.1:9090")
 
@@ -119,16 +126,19 @@ class Kubelet:
     def run(self):
         try:
             while True:
-                listed = {pod["metadata"]["name"]: pod for pod in api(f"{CORE}/pods")["items"]}
-                for name, pod in listed.items():
-                    self.synchronise(pod, name)
-                # A pod that has ended is deleted without its kubelet.
-                for name in set(self.pods) - set(listed):
-                    del self.pods[name]
+                self.poll()
                 time.sleep(0.2)
         except Exception:  # noqa: BLE001 - any failure here must end the test
             traceback.print_exc()
             os._exit(1)
+
+    def poll(self):
+        listed = {pod["metadata"]["name"]: pod for pod in api(f"{CORE}/pods")["items"]}
+        for name, pod in listed.items():
+            self.synchronise(pod, name)
+        # A pod that has ended is deleted without its kubelet.
+        for name in set(self.pods) - set(listed):
+            del self.pods[name]
 
     def synchronise(self, pod, name):
         path, running = f"{CORE}/pods/{name}", self.pods.get(name)
@@ -168,9 +178,12 @@ class Kubelet:
         for variable in container["env"]:
             if key := variable.get("valueFrom", {}).get("configMapKeyRef"):
                 variable["value"] = api(f"{CORE}/configmaps/{key['name']}")["data"][key["key"]]
-        self.pods[name] = Pod(name, next(self.addresses), container, sources)
+        self.pods[name] = self.launch(name, next(self.addresses), container, sources)
         self.publish()
         api(f"{CORE}/pods/{name}/status", "PATCH", {"status": {"phase": "Running", "podIP": self.pods[name].ip}})
+
+    def launch(self, name, ip, container, sources):
+        return Pod(name, ip, container, sources)
 
     def publish(self):
         Path("hosts").write_text("".join(f"{pod.ip} {name}.{DOMAIN}\n" for name, pod in self.pods.items()))
@@ -324,6 +337,8 @@ def run():
     max_pause = parser.parse_args().max_pause
     chart.prepare()
     start_control_plane()
+    create_peer_secret()
+    start_prometheus()
     test = Scenario(max_pause)
 
     def upgrade(values):
@@ -346,4 +361,4 @@ def run():
 
 
 if __name__ == "__main__":
-    chart.main(run, checks_size=False)
+    chart.main(run, lambda: chart.unpack(sys.argv[1], checks_size=False))

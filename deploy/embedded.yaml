@@ -1,0 +1,79 @@
+# A service that embeds quorate: the example `scheduler`. See "Where it runs" in docs/guide/replicas.md. Set the image, and then run:
+#
+#   kubectl create secret generic scheduler --from-literal=secret=$(openssl rand -hex 32)
+#   kubectl apply -f deploy/embedded.yaml
+
+# The seed. The pods must find each other before they are ready.
+apiVersion: v1
+kind: Service
+metadata: {name: scheduler-seeds}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {app: scheduler}
+  # Istio refuses the quorum's HTTP upgrade, unless both Services declare the port as TCP.
+  ports: [{port: 8080, appProtocol: tcp}]
+---
+# Requests go to the ready pods. Expose only /jobs/ outside the cluster, because /quorate/ has no authentication.
+apiVersion: v1
+kind: Service
+metadata: {name: scheduler}
+spec:
+  selector: {app: scheduler}
+  ports: [{port: 80, targetPort: app, appProtocol: tcp}]
+---
+# The budget limits evictions, as in `kubectl drain`. It limits neither rollouts nor scaling.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {name: scheduler}
+spec:
+  maxUnavailable: 1
+  selector: {matchLabels: {app: scheduler}}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: scheduler}
+spec:
+  serviceName: scheduler-seeds
+  replicas: 3
+  # No pod becomes ready alone, so the pods must start together. With this policy, a rollout can delete a pod while another is down.
+  # Three pods then have no quorum until one of the two is back. So start a rollout only while all pods are ready.
+  podManagementPolicy: Parallel
+  selector: {matchLabels: {app: scheduler}}
+  template:
+    metadata: {labels: {app: scheduler}}
+    spec:
+      # Longer than `stop_timeout`, which is 25 seconds from SIGTERM, draining included.
+      terminationGracePeriodSeconds: 30
+      securityContext: {runAsUser: 1000, runAsGroup: 1000, fsGroup: 1000}
+      topologySpreadConstraints:
+        - {topologyKey: kubernetes.io/hostname, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {app: scheduler}}}
+        - {topologyKey: topology.kubernetes.io/zone, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {app: scheduler}}}
+      containers:
+        - name: scheduler
+          image: registry.example/scheduler:1
+          workingDir: /app
+          # The example names its directory after its address, so a link leads each new address to the same directory.
+          # A service with a fixed directory needs neither this line nor a shell.
+          command: [sh, -c, 'mkdir -p data/replica && ln -sfn replica data/$(POD_IP)-8080 && exec scheduler "$@"', sh]
+          # The address and the seed. The address is not the pod's name, because DNS gives out the old IP for a while after a restart.
+          args: ["$(POD_IP):8080", "scheduler-seeds:8080"]
+          env:
+            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            - {name: RUST_LOG, value: info}
+            - {name: LISTEN, value: "0.0.0.0:8080"}
+            # Requests still arrive after SIGTERM, until every proxy has removed the endpoint.
+            - {name: DRAIN_SECONDS, value: "5"}
+          ports: [{name: app, containerPort: 8080}]
+          readinessProbe:
+            httpGet: {path: /quorate/health/ready, port: app}
+            periodSeconds: 2
+          volumeMounts:
+            - {name: data, mountPath: /app/data}
+            - {name: secret, mountPath: /app/secret, subPath: secret}
+      volumes: [{name: secret, secret: {secretName: scheduler}}]
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources: {requests: {storage: 1Gi}}
