@@ -280,6 +280,10 @@ impl Client {
         }
     }
 
+    pub(crate) const fn has_timeout(&self) -> bool {
+        self.timeout.is_some()
+    }
+
     /// Returns whether the session certainly lives.
     pub(crate) fn has_lease(&self) -> bool {
         self.valid_until().is_some_and(|until| self.clock().now().time < until)

@@ -326,7 +326,7 @@ impl Driver {
                 Poll::Ready(Some(Command::AcceptsClients(answer))) => {
                     _ = answer.send(self.peer.accepts_clients())
                 }
-                Poll::Ready(Some(Command::FreeBytes(answer))) => _ = answer.send(self.free_bytes(now)),
+                Poll::Ready(Some(Command::FreeBytes(answer))) => _ = answer.send(self.storage.free_bytes()),
                 Poll::Ready(Some(Command::Subscribe(sink))) => {
                     self.events.retain(|sink| !sink.is_closed());
                     self.events.push(sink);

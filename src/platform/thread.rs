@@ -1,21 +1,18 @@
 //! A private runtime, so that the quorum does not wait behind the tasks of its host.
 
-use std::convert::Infallible;
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::panic::resume_unwind;
 use std::pin::pin;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::Poll;
 use std::time::Duration;
 use std::{io, thread};
 
 use futures::FutureExt as _;
-use futures::channel::oneshot;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio_util::task::AbortOnDropHandle;
-use tracing::subscriber::NoSubscriber;
 use tracing::{Dispatch, dispatcher};
 
 /// The size of the stack, in bytes. The host's machines run on it, and may rely on the large stacks of the host's own threads. Only
@@ -25,7 +22,7 @@ const STACK_LEN: usize = if usize::BITS < 64 { 16 << 20 } else { 128 << 20 };
 /// How long the end of the host's runtime waits for this one.
 const END_LIMIT: Duration = Duration::from_secs(1);
 
-/// A runtime with one thread. It ends with its last clone, or with the runtime in which it was started.
+/// A runtime with one thread. It ends with its last clone.
 #[derive(Clone, Debug)]
 pub struct QuorumThread(Arc<Shared>);
 
@@ -33,8 +30,8 @@ pub struct QuorumThread(Arc<Shared>);
 struct Shared {
     handle: Handle,
     runtime: Mutex<Option<Runtime>>,
-    /// Keeps the task that has the [`Tie`].
-    _tied: oneshot::Sender<Infallible>,
+    /// The task that has the [`Tie`].
+    tie: OnceLock<AbortOnDropHandle<()>>,
 }
 
 /// Lives in a task of the host's runtime, and ends the private runtime when it is dropped.
@@ -51,8 +48,10 @@ impl QuorumThread {
     /// Returns an error if the operating system provides no thread.
     pub fn start() -> io::Result<Self> {
         // Tokio panics if it gets no thread, and the host may abort at a panic. So this tries first.
-        drop(thread::Builder::new().stack_size(STACK_LEN).spawn(|| {})?.join());
-        let subscriber = Some(dispatcher::get_default(Dispatch::clone)).filter(|it| !it.is::<NoSubscriber>());
+        let current = || dispatcher::get_default(Dispatch::clone);
+        let global = thread::Builder::new().stack_size(STACK_LEN).spawn(current)?.join().ok();
+        // Any scoped subscriber changes how the whole process logs, so none is set without need. `Debug` shows the address.
+        let subscriber = Some(current()).filter(|own| format!("{:?}", Some(own)) != format!("{global:?}"));
         // A runtime of the other kind would panic at `block_in_place` in a machine.
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
@@ -63,13 +62,14 @@ impl QuorumThread {
             .on_thread_start(move || std::mem::forget(subscriber.as_ref().map(dispatcher::set_default)))
             .enable_all()
             .build()?;
-        let ((tied, untied), handle) = (oneshot::channel(), runtime.handle().clone());
-        let shared = Arc::new(Shared { handle, runtime: Mutex::new(Some(runtime)), _tied: tied });
-        if let Ok(host) = Handle::try_current() {
-            let tie = Tie(Arc::downgrade(&shared));
-            host.spawn(untied.map(move |_| drop(tie)));
-        }
-        Ok(Self(shared))
+        let handle = runtime.handle().clone();
+        Ok(Self(Arc::new(Shared { handle, runtime: Mutex::new(Some(runtime)), tie: OnceLock::new() })))
+    }
+
+    /// Lets it end with `host` at the latest.
+    pub(crate) fn end_with(&self, host: &Handle) {
+        let tie = Tie(Arc::downgrade(&self.0));
+        self.0.tie.get_or_init(|| AbortOnDropHandle::new(host.spawn(pending().map(move |()| drop(tie)))));
     }
 
     /// Returns the handle of its runtime.
@@ -96,6 +96,8 @@ pub(crate) async fn run_on<T: Send + 'static>(
 }
 
 /// Runs `work` here, but the tasks that it spawns go to `runtime`.
+///
+/// At `block_in_place`, tokio takes the thread that replaces this one from `runtime` too. It has the stack that the host has chosen.
 pub(crate) async fn in_context<T>(runtime: Option<Handle>, work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
     poll_fn(|context| {

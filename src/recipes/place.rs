@@ -179,8 +179,14 @@ impl Place {
     ) -> Result<Self, RecipeError> {
         let path = parent.join(node)?;
         let create = || client.create_owned((&path).into(), data.as_bytes(), mode);
-        let node = create_with_containers(client, &path, create).await?;
-        Ok(Self { client: client.clone(), parent: parent.clone(), node })
+        loop {
+            match create_with_containers(client, &path, create).await {
+                // A contender waits for space as it waits for a quorum.
+                Err(error) if error.is(ErrorCode::DiskFull) && !client.has_timeout() => {}
+                node => return Ok(Self { client: client.clone(), parent: parent.clone(), node: node? }),
+            }
+            client.clock().sleep_until(client.clock().now().time + DISK_DELAY).await;
+        }
     }
 
     /// Waits until no contender of the `blocking` kinds is ahead in line. Wakes only when the nearest such contender

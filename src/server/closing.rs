@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, select};
 
 use super::local_options;
-use crate::client::{Client, ClientError};
+use crate::client::{Client, ClientError, SessionState};
 use crate::node::Node;
 use crate::platform::{Platform, off_the_runtime};
 use crate::recipes::{ENDING_PATIENCE, give_up};
@@ -39,10 +39,11 @@ impl Closing {
     /// Closes the session of `client`, or else leaves that to the next start.
     pub(super) fn close(&self, client: Client) -> BoxFuture<'_, ()> {
         Box::pin(async move {
+            let was_connected = client.state() == SessionState::Connected;
             tokio::select! {
                 biased;
-                // The call fails only if the session has ended already.
-                _ = client.close() => return,
+                // A client that has been without a server for long ends its session only for itself.
+                _ = client.close() => if was_connected { return },
                 () = give_up(&client, ENDING_PATIENCE, CLOSE_LIMIT) => {}
             }
             let session = client.session().filter(|_| client.is_closing());

@@ -38,8 +38,8 @@ pub(crate) use self::replicas::Departure;
 /// The most voters. Each write waits for half of them, so more than seven are rarely useful.
 const MAX_VOTERS: usize = 31;
 
-/// How long a stop waits for the disk at least.
-const DISK_PATIENCE: Duration = Duration::from_secs(2);
+/// How long each of the two steps of a stop may outlast `stop_timeout`.
+const OVERTIME: Duration = Duration::from_secs(1);
 
 /// A running server of the ensemble, inside your own process.
 ///
@@ -169,27 +169,39 @@ impl Server {
             self.announce(Departure::Stop);
             if let Some(replica) = &self.replica {
                 // This fails only if the server has stopped already.
-                let _stopped = self.unless_stopped(replica.depart(Departure::Stop)).await;
+                let _stopped = self.in_time(self.unless_stopped(replica.depart(Departure::Stop))).await;
             }
             self.shut_down().await;
         })
     }
 
     async fn shut_down(mut self) {
-        if let Some(mut accepting) = self.accepting.take() {
-            accepting.0.abort();
-            // Wait for the task to end, so that the port is free. The error only reports that the task was aborted.
-            drop((&mut accepting.0).await);
+        let accepting = self.accepting.take();
+        let end = async {
+            if let Some(mut accepting) = accepting {
+                accepting.0.abort();
+                // Wait for the task to end, so that the port is free. The error only reports that the task was aborted.
+                drop((&mut accepting.0).await);
+            }
+            self.node.shutdown();
+            self.stopped().await
+        };
+        if self.in_time(end).await.is_none() {
+            self.node.shutdown();
+            tracing::error!(
+                "the server has not stopped within `stop_timeout`, because its disk or a machine hangs. No acknowledged write is \
+                 lost, but the directory stays locked until that call or the process ends"
+            );
         }
-        self.node.shutdown();
+    }
+
+    /// Runs a step of the stop. Returns `None` if it takes too long, because the server's thread or disk hangs.
+    async fn in_time<T>(&self, step: impl Future<Output = T>) -> Option<T> {
         let clock = self.node.clock();
         tokio::select! {
             biased;
-            _ = self.stopped() => {}
-            () = clock.sleep_until(self.stop_deadline().max(clock.now().time + DISK_PATIENCE)) => tracing::error!(
-                "the server has not stopped within `stop_timeout`, because its disk or a machine hangs. No acknowledged write is \
-                 lost, but the directory stays locked until that call or the process ends"
-            ),
+            result = step => Some(result),
+            () = clock.sleep_until(self.stop_deadline().max(clock.now().time) + OVERTIME) => None,
         }
     }
 

@@ -28,7 +28,6 @@ use crate::transport::links::{
     Endpoint, Incoming, Links, Names, Port, Security, StreamNetwork, Task, TcpLimits, Tls, TransportError,
     check_runtime, listen_address, listen_as,
 };
-use crate::transport::streams::Streams;
 use crate::types::{ClusterId, ServerId};
 
 /// Runs beside the node. Returns only if the server must stop.
@@ -84,8 +83,9 @@ impl ServerBuilder {
         let platform = platform::current();
         let has_thread = platform.has_threads() && self.own_thread.unwrap_or(!self.has_parts_of_host());
         let thread = has_thread.then(QuorumThread::start).transpose().map_err(EmbedError::System)?;
-        let start =
-            Start { settings: self, platform, thread: thread.clone(), host: Handle::try_current().ok() };
+        let host = Handle::try_current().ok();
+        thread.iter().zip(&host).for_each(|(thread, host)| thread.end_with(host));
+        let start = Start { settings: self, platform, thread: thread.clone(), host };
         run_on(thread.as_ref(), start.run().boxed()).await.ok_or(StopReason::Aborted)?
     }
 
@@ -395,18 +395,15 @@ impl Start {
         };
         let tls = if self.platform.has_threads() { tls.map(Tls::on_threads).transpose()? } else { tls };
         let (platform, system) = (Arc::clone(&self.platform), self.platform.network());
+        let mut limits = settings.link_limits.clone();
         let (network, incoming): (Arc<dyn StreamNetwork>, _) = match &settings.streams {
-            Some(streams) => (Arc::new(streams.with_names(system)), streams.incoming()?),
+            Some(streams) => {
+                (Arc::new(streams.with_names(system).for_links(&mut limits)), streams.incoming()?)
+            }
             None if settings.listen.is_some() => (system, platform.listen(listen)?),
             None => (Arc::clone(&system), listen_as(address, listen, system, move |at| platform.listen(at))?),
         };
         let is_loopback_only = matches!(self.security(), Security::LoopbackOnly);
-        let is_default = settings.link_limits == TcpLimits::default();
-        let limits = settings
-            .streams
-            .as_ref()
-            .filter(|_| is_default)
-            .map_or(settings.link_limits.clone(), Streams::limits);
         Ok(Port::open(Endpoint { network, tls, is_loopback_only, limits }, incoming))
     }
 

@@ -1,5 +1,7 @@
 //! Servers with real files and ports. `tests/simulation/hosts` has the tests of several replicas under faults.
 
+mod own_thread;
+
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
@@ -143,7 +145,8 @@ async fn wrong_settings_are_named_and_leave_no_directory() {
         (listed().observers([2]), "the observer 2"),
         (listed().members(2, [(1, &address)]), "server 2"),
     ] {
-        let error = builder.start().await.unwrap_err().to_string();
+        // As `main` shows it.
+        let error = format!("{:?}", builder.start().await.unwrap_err());
         assert!(error.contains(expected), "{error}");
         assert!(!dir.0.exists(), "{error}");
     }

@@ -29,6 +29,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use self::session::Tasks;
@@ -36,7 +37,9 @@ use self::shutdown::Drain;
 use self::work::catching;
 use crate::client::{Client, SessionState};
 use crate::node::{Node, NodeConnector};
+use crate::recipes::BackOff;
 use crate::server::{Departure, Server, ServerBuilder, StartError};
+use crate::transport::links::check_runtime;
 
 pub use self::error::{BoxError, ServiceError, Unavailable};
 pub use self::session::SessionScope;
@@ -60,13 +63,14 @@ struct Session<T> {
     client: Client,
     objects: Arc<T>,
     clients: Arc<()>,
+    admits_requests: bool,
 }
 
 /// Why a session has ended without an error.
 enum End {
     Shutdown,
-    /// The host has closed its client, or the server has stopped.
-    Closed,
+    /// The host has closed its client, or the server has stopped. The error is that of the first task to end.
+    Closed(BoxError),
 }
 
 /// Withdraws the objects of a session when it is dropped.
@@ -87,7 +91,8 @@ impl<T> ServiceHandle<T> {
     /// Sets how the service drains at its shutdown, for this handle and its clones.
     ///
     /// After its readiness has ended, it keeps serving for `pause`. Choose the time that your load balancer needs to notice; by
-    /// default there is no pause. Then it waits up to `limit` for the handlers that still run; by default for five seconds.
+    /// default there is no pause. Then it waits up to `limit` for the handlers that still run; by default for five seconds. In the
+    /// second half of that time, it admits no new ones.
     #[must_use]
     pub fn with_drain(self, pause: Duration, limit: Duration) -> Self {
         self.0.write().drain = Drain { pause, limit };
@@ -127,7 +132,7 @@ impl<T> ServiceHandle<T> {
             .read()
             .session
             .as_ref()
-            .filter(|session| session.client.has_lease())
+            .filter(|session| session.admits_requests && session.client.has_lease())
             .map(part)
             .ok_or(Unavailable)
     }
@@ -198,11 +203,14 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
                 catching(async { setting_up.unwrap_or_else(|panic| resume_unwind(panic)).await });
             self.live(client, setting_up, tasks, stopping.clone())
         };
-        while let End::Closed = server.coordinate(&mut live).await?.map_err(ServiceError::Failed)? {
+        let (mut back_off, mut began) = (BackOff::default(), Instant::now());
+        while let End::Closed(error) = server.coordinate(&mut live).await?.map_err(ServiceError::Failed)? {
             if server.node().status().await.is_err() {
                 return Err(server.stopped().await.into());
             }
-            tracing::warn!("the client of the service was closed; its work starts again in a new session");
+            tracing::warn!(error = ?error.to_string(), "the client of the service was closed; its work starts again in a new session");
+            stopping.run_until_cancelled(sleep(back_off.after(began.elapsed()))).await;
+            began = Instant::now();
         }
         Ok(())
     }
@@ -219,8 +227,12 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
         let serving = async {
             let objects = Arc::new(setting_up.await?);
             client.connected().await?;
-            self.0.write().session =
-                Some(Session { client: client.clone(), objects, clients: Arc::default() });
+            self.0.write().session = Some(Session {
+                client: client.clone(),
+                objects,
+                clients: Arc::default(),
+                admits_requests: true,
+            });
             is_set_up.cancel();
             let mut states = client.states();
             loop {
@@ -233,24 +245,21 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
             ended = tasks.run_until(stopping) => ended,
             failed = serving => failed,
         };
-        // The tasks fail with the client.
-        if ended.is_err()
-            && is_set_up.is_cancelled()
-            && client.is_closing()
-            && client.state() != SessionState::Expired
-        {
-            return Ok(End::Closed);
+        if let Err(error) = ended {
+            let is_closed =
+                is_set_up.is_cancelled() && client.is_closing() && client.state() != SessionState::Expired;
+            return if is_closed { Ok(End::Closed(error)) } else { Err(error) };
         }
-        ended?;
         let drain = self.0.read().drain;
-        drain.run(tasks, &|| self.withdraw_if_idle()).await;
+        drain.run(tasks, &|admits| self.withdraw_if_idle(admits)).await;
         Ok(End::Shutdown)
     }
 
     /// Makes the service unavailable, unless a handler runs. Returns whether it is.
-    fn withdraw_if_idle(&self) -> bool {
+    fn withdraw_if_idle(&self, admits_requests: bool) -> bool {
         let is_idle =
             |it: &mut Session<T>| Arc::strong_count(&it.objects) == 1 && Arc::strong_count(&it.clients) == 1;
+        self.0.write().session.iter_mut().for_each(|it| it.admits_requests = admits_requests);
         // The host's destructors must run outside the lock.
         let _ended = self.0.write().session.take_if(is_idle);
         self.0.read().session.is_none()
@@ -270,6 +279,8 @@ fn start_unless(
     stopping: CancellationToken,
 ) -> BoxFuture<'static, Result<Option<Server>, StartError>> {
     Box::pin(async {
+        // The server checks only the runtime that it runs on.
+        check_runtime()?;
         tokio::select! {
             biased;
             () = stopping.cancelled_owned() => Ok(None),

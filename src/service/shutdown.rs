@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, select_all};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::session::Tasks;
 
@@ -25,12 +25,12 @@ pub(super) struct Drain {
 impl Drain {
     pub(super) const DEFAULT: Self = Self { pause: Duration::ZERO, limit: Duration::from_secs(5) };
 
-    /// Serves until no more requests are expected and none is open, and then ends the tasks. `withdraw_if_idle` returns whether the
-    /// session is unavailable afterwards.
+    /// Serves until no more requests are expected and none is open, and then ends the tasks. `withdraw_if_idle` gets whether new
+    /// requests are still admitted, and returns whether the last one has ended.
     pub(super) fn run(
         self,
         mut tasks: Tasks,
-        withdraw_if_idle: &(dyn Fn() -> bool + Sync),
+        withdraw_if_idle: &(dyn Fn(bool) -> bool + Sync),
     ) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let pause = if tasks.phases.is_set_up.is_cancelled() { self.pause } else { Duration::ZERO };
@@ -38,7 +38,9 @@ impl Drain {
             tasks.hand_over().await;
             sleep(pause.min(ROUTER_LAG)).await;
             let handlers = async {
-                while !withdraw_if_idle() {
+                // Requests on connections that are kept alive may overlap for ever. A refusal is better for those than a cut.
+                let began = Instant::now();
+                while !withdraw_if_idle(began.elapsed() < self.limit / 2) {
                     sleep(POLL_INTERVAL).await;
                 }
             };

@@ -62,13 +62,21 @@ pub(super) async fn serve(
     let (mut pause, (mut trial, mut next_pause)) = (SET_UP_TIME, FIRST_TRIAL);
     loop {
         hands_over.run_until_cancelled(timeout(pause, is_set_up.cancelled())).await;
+        let has_shard = CancellationToken::new();
+        let first_shard = has_shard.clone();
         let trial_fails = async move {
+            // The session of a killed predecessor may still have the shards.
+            first_shard.cancelled().await;
             if timeout(trial, is_set_up.cancelled()).await.is_ok() {
                 pending().await
             }
         };
         let (stop, work) = (hands_over.run_until_cancelled(trial_fails).map(drop), Arc::clone(&work));
-        shards.serve_in_tasks(address.clone(), stop, move |shard| work(shard)).await?;
+        let work = move |shard| {
+            has_shard.cancel();
+            work(shard)
+        };
+        shards.serve_in_tasks(address.clone(), stop, work).await?;
         if hands_over.is_cancelled() {
             return Ok(());
         }

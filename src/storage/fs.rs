@@ -181,7 +181,9 @@ impl FileSystem for OsFileSystem {
 
     #[cfg(any(target_os = "linux", target_os = "macos"))]
     fn free_bytes(&self) -> Option<u64> {
-        rustix::fs::statvfs(&self.dir).ok().map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+        // Some file systems, such as ramfs, report only zeros.
+        let disk = rustix::fs::statvfs(&self.dir).ok().filter(|disk| disk.f_blocks > 0)?;
+        Some(disk.f_bavail.saturating_mul(disk.f_frsize))
     }
 }
 

@@ -47,17 +47,18 @@ const BACKLOG: usize = 1024;
 /// Small frames are collected up to this many bytes, because each write may become a message of the host's protocol.
 const WRITE_LEN: usize = 16 << 10;
 
-/// How long each half of a new connection may take in an HTTP port. It waits there behind the host's own requests.
-const HTTP_PATIENCE: Duration = Duration::from_secs(5);
+/// How long each half of a new connection may wait in an HTTP port, behind the host's own requests.
+const HTTP_PATIENCE: Duration = Duration::from_secs(4);
 
 /// Returns an accepted stream. It is called within the server's runtime, so that it can register a socket there.
 pub(super) type Accepted = Box<dyn FnOnce() -> io::Result<Box<dyn Stream>> + Send>;
 
 type Queue = mpsc::Sender<Accepted>;
 
-/// Opens a stream to an address. It may use the network of the platform.
-pub(super) type Open =
-    dyn Fn(String, Arc<dyn StreamNetwork>) -> BoxFuture<'static, io::Result<Box<dyn Stream>>> + Send + Sync;
+/// Opens a stream to an address. It may use the network of the platform, with a limit for the connect.
+pub(super) type Open = dyn Fn(String, Arc<dyn StreamNetwork>, Duration) -> BoxFuture<'static, io::Result<Box<dyn Stream>>>
+    + Send
+    + Sync;
 
 /// The host's way to open byte streams, and the place where it hands over those that it accepts. Cheap to clone.
 #[derive(Clone)]
@@ -69,6 +70,7 @@ pub struct Streams {
     names: Arc<dyn StreamNetwork>,
     /// Whether these are upgrades of HTTP, which need no code of the host to be opened.
     pub(crate) is_http: bool,
+    connect_limit: Duration,
 }
 
 impl Streams {
@@ -82,13 +84,19 @@ impl Streams {
         S: AsyncRead + AsyncWrite + Send + 'static,
     {
         Self::opened_by(
-            Arc::new(move |address, _| open(address).map(|opened| opened.map(boxed)).boxed()),
+            Arc::new(move |address, _, _| open(address).map(|opened| opened.map(boxed)).boxed()),
             false,
         )
     }
 
     pub(super) fn opened_by(open: Arc<Open>, is_http: bool) -> Self {
-        Self { open, accepted: Arc::default(), names: Arc::new(TcpNetwork), is_http }
+        Self {
+            open,
+            accepted: Arc::default(),
+            names: Arc::new(TcpNetwork),
+            is_http,
+            connect_limit: Duration::MAX,
+        }
     }
 
     /// Hands over a stream that another server has opened. It is dropped if no server runs, or 1,024 streams wait already.
@@ -103,14 +111,14 @@ impl Streams {
         }
     }
 
-    /// Returns the default limits of links over these streams.
-    pub(crate) fn limits(&self) -> TcpLimits {
-        let usual = TcpLimits::default();
-        if self.is_http {
-            TcpLimits { connect: HTTP_PATIENCE, handshake: HTTP_PATIENCE, ..usual }
-        } else {
-            usual
-        }
+    /// Returns the streams for links with these `limits`. In an HTTP port, it adds the wait for the other host to them. A machine
+    /// that does not answer at all gets no more time.
+    pub(crate) fn for_links(self, limits: &mut TcpLimits) -> Self {
+        let (connect_limit, extra) =
+            (limits.connect, if self.is_http { HTTP_PATIENCE } else { Duration::ZERO });
+        (limits.connect, limits.handshake) =
+            (limits.connect.saturating_add(extra), limits.handshake.saturating_add(extra));
+        Self { connect_limit, ..self }
     }
 
     /// Returns the same streams, with the network `names`.
@@ -150,7 +158,7 @@ impl StreamNetwork for Streams {
     }
 
     async fn connect(&self, resolved: &str) -> io::Result<Box<dyn Stream>> {
-        (self.open)(resolved.to_owned(), Arc::clone(&self.names)).await
+        (self.open)(resolved.to_owned(), Arc::clone(&self.names), self.connect_limit).await
     }
 }
 
@@ -181,8 +189,9 @@ impl StreamTransport {
         peers: &BTreeMap<ServerId, String>,
     ) -> Result<Self, TransportError> {
         check_runtime()?;
-        let network = Arc::new(streams.clone());
-        let endpoint = Endpoint { network, tls: None, is_loopback_only: false, limits: streams.limits() };
+        let mut limits = TcpLimits::default();
+        let network = Arc::new(streams.clone().for_links(&mut limits));
+        let endpoint = Endpoint { network, tls: None, is_loopback_only: false, limits };
         Ok(Self(Links::start(Port::open(endpoint, streams.incoming()?), cluster, server, peers)))
     }
 

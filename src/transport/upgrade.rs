@@ -15,6 +15,7 @@ use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto;
 use tokio::io::{AsyncReadExt as _, join};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 use tokio_util::compat::TokioAsyncReadCompatExt as _;
 use tower_service::Service;
 
@@ -37,11 +38,11 @@ impl Streams {
     pub fn over_http(path: impl Into<String>) -> Self {
         let (path, turns) = (Arc::<str>::from(path.into()), AtomicUsize::new(0));
         Self::opened_by(
-            Arc::new(move |address, network| {
+            Arc::new(move |address, network, limit| {
                 let (path, turn) = (Arc::clone(&path), turns.fetch_add(1, Ordering::Relaxed));
                 // The servers replace a leader at once if its port refuses connections, so the kind of that error must stay.
                 let open = async move {
-                    let stream = connect_in_turn(&*network, &address, turn).await?;
+                    let stream = timeout(limit, connect_in_turn(&*network, &address, turn)).await??;
                     let upgraded = upgrade(stream, &address, &path).await.map_err(io::Error::other)?;
                     Ok(boxed(TokioIo::new(upgraded).compat()))
                 };

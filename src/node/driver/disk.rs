@@ -47,7 +47,7 @@ impl Driver {
         let is_due = is_full && self.space.free_at.is_none_or(|next| next <= now.time);
         if is_due || self.space.has_written && self.space.next_look <= now.time {
             (self.space.has_written, self.space.next_look) = (false, now.time + MEASURE_INTERVAL);
-            self.peer.handle_free_space(now, self.free_bytes(now));
+            self.peer.handle_free_space(now, self.storage.free_bytes());
         }
         if is_due {
             self.space.free_at = Some(now.time + FREE_SPACE_INTERVAL);
@@ -56,11 +56,6 @@ impl Driver {
             self.start_io(async move { (0, storage.free_space().await.map(|()| Completion::Done)) });
         }
         is_due || is_full != was_full
-    }
-
-    /// Returns the free space, unless the disk hangs. Then the question could hang too.
-    pub(super) fn free_bytes(&self, now: Now) -> Option<u64> {
-        if self.calls.slow(now.time).is_some() { None } else { self.storage.free_bytes() }
     }
 
     /// Fails if a storage call takes too long. A disk that hangs reports no error, and the server's clients would wait for ever.

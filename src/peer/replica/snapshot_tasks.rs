@@ -292,8 +292,10 @@ impl Replica {
         Ok(())
     }
 
-    /// Asks for a snapshot, so that the log can be purged, if the disk is full or the log has taken half of its space. Returns
-    /// whether it did. A snapshot that might not fit is not tried, because the log needs that space meanwhile.
+    /// Asks for a snapshot, so that the log can be purged, if the disk is full, the log has taken half of its space, or a later
+    /// snapshot would not fit. Returns whether it did.
+    ///
+    /// A snapshot that might not fit is not tried, because the log needs that space meanwhile.
     pub(in crate::peer) fn make_space(&mut self, core: &Core, free: Option<u64>) -> bool {
         let Some(free) = free.or(self.disk_full.then_some(ASSUMED_SPACE)) else { return false };
         let (tasks, state) = (&mut self.snapshots, &core.state);
@@ -301,7 +303,8 @@ impl Replica {
             + state.tree.len() as u64 * NODE_LEN
             + state.machines.saved_len();
         let is_full = self.disk_full && tasks.applied > 0 && tasks.next_for_space <= core.now.time;
-        let is_due = (is_full || tasks.applied_len >= free) && len + len / 2 <= free;
+        let is_last_chance = free <= 2 * len && tasks.applied_len >= len / 4;
+        let is_due = (is_full || is_last_chance || tasks.applied_len >= free) && len + len / 2 <= free;
         if is_due {
             (tasks.forced, tasks.next_for_space) = (tasks.forced.max(1), core.now.time + FULL_DISK_INTERVAL);
         }

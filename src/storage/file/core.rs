@@ -30,7 +30,7 @@ pub(super) struct Core {
     options: FileStorageOptions,
     fs: Arc<dyn FileSystem>,
     /// The same file system as `fs`, with the methods that manage the disk space reserve.
-    reserve: ReserveFileSystem,
+    pub(super) reserve: ReserveFileSystem,
     /// Set when the storage is closed or dropped, to cancel its purges. A purge may take minutes, and cancelling it is
     /// safe: the next purge removes the files that are left.
     closing: AtomicBool,

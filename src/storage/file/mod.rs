@@ -295,7 +295,11 @@ impl Storage for FileStorage {
     }
 
     fn free_bytes(&self) -> Option<u64> {
-        self.core.fs().free_bytes()
+        let Some(threads) = &self.threads else { return self.core.fs().free_bytes() };
+        // The caller must not wait for a disk that hangs, so it gets the result of the call before.
+        let reserve = self.core.reserve.clone();
+        threads.post(Worker::Reads, Box::new(move || reserve.measure())).ok()?;
+        self.core.reserve.measured()
     }
 
     fn location(&self) -> String {

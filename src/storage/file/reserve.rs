@@ -33,6 +33,7 @@ struct Reserve {
     is_used: AtomicBool,
     /// Locked while the reserve file is created or removed.
     file: Mutex<()>,
+    free: Mutex<Option<u64>>,
 }
 
 struct ReservedFile {
@@ -43,8 +44,24 @@ struct ReservedFile {
 impl ReserveFileSystem {
     /// Adds a reserve of `len` bytes to a file system. With 0 there is no reserve.
     pub(super) fn new(fs: Arc<dyn FileSystem>, len: u64) -> Self {
-        let reserve = Reserve { fs, len, is_used: AtomicBool::new(false), file: Mutex::new(()) };
+        let reserve = Reserve {
+            fs,
+            len,
+            is_used: AtomicBool::new(false),
+            file: Mutex::new(()),
+            free: Mutex::default(),
+        };
         Self { reserve: Arc::new(reserve) }
+    }
+
+    /// Measures the free space. The disk may hang at that.
+    pub(super) fn measure(&self) {
+        self.reserve.measure();
+    }
+
+    /// Returns the free space at the last measurement, or at the last use or restore of the reserve.
+    pub(super) fn measured(&self) -> Option<u64> {
+        *self.reserve.free.lock()
     }
 
     /// Returns whether the disk is full and the log uses the reserve.
@@ -54,11 +71,16 @@ impl ReserveFileSystem {
 
     /// Creates the reserve file if it is missing and the free disk space is at least twice the size of the reserve.
     pub(super) fn restore(&self) -> io::Result<()> {
-        self.reserve.restore()
+        self.reserve.restore().inspect(|()| self.measure())
     }
 }
 
 impl Reserve {
+    fn measure(&self) {
+        let free = self.fs.free_bytes();
+        *self.free.lock() = free;
+    }
+
     fn restore(&self) -> io::Result<()> {
         if self.len == 0 {
             return Ok(());
@@ -91,7 +113,9 @@ impl Reserve {
 
     fn fill(&self) -> io::Result<()> {
         // An attempt would take the space from a snapshot that is being saved.
-        if self.fs.free_bytes().is_some_and(|free| free < self.len * 2) {
+        if self.is_used.load(Ordering::Relaxed)
+            && self.fs.free_bytes().is_some_and(|free| free < self.len * 2)
+        {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let file = self.fs.create_new(RESERVE)?;
@@ -121,8 +145,9 @@ impl Reserve {
         match work() {
             Err(error) if is_full(&error) && self.len > 0 => {
                 let _file = self.file.lock();
-                self.is_used.store(true, Ordering::Relaxed);
                 self.remove()?;
+                self.measure();
+                self.is_used.store(true, Ordering::Relaxed);
                 work()
             }
             done => done,

@@ -128,7 +128,7 @@ impl Acceptor {
         match &problem {
             // A probe has found the server that it looked for.
             None if error == LinkError::Refused(ConnectionRefusal::SameId) => {}
-            // Replicas often end in the middle of a call.
+            // Replicas often end in the middle of a call, and their callers then probe them.
             None if self.listener.answerer.get().is_some() && matches!(error, LinkError::Closed(_)) => {}
             Some(_) if self.last_problem == problem => {}
             Some(_) if self.listener.answerer.get().is_some() && error.is_other_server() => {}

@@ -310,6 +310,14 @@ mod tests {
         tokio::join!(send, receive).1.is_ok()
     }
 
+    #[test]
+    fn key_is_that_of_earlier_releases() {
+        assert_eq!(
+            URL_SAFE_NO_PAD.encode(seed(&[7; 32], REPLICAS).unwrap()),
+            "fqHwSajVgt73jzWOWUcMAwqSedG8-dTvc4qiMmU-Sxg"
+        );
+    }
+
     #[tokio::test]
     async fn secret_as_people_save_it_is_the_same_secret() {
         for saved in [format!("{SECRET}\n"), format!("\u{feff}{SECRET}\r\n"), format!(" {SECRET}")] {

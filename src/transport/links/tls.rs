@@ -200,10 +200,12 @@ impl Tls {
             Some(threads) => threads.run(handshake).await.flatten(),
             None => handshake.await,
         };
-        let stream = stream.map_err(|error| match error.kind() {
-            std::io::ErrorKind::InvalidData => LinkError::Tls(explain_io(&error)),
-            _ => LinkError::closed(error),
-        })?;
+        let stream =
+            stream.map_err(|error| match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+                // The connection has broken, or is a probe without TLS. Neither is a matter of credentials.
+                None | Some(rustls::Error::InvalidMessage(_)) => LinkError::Closed(explain_io(&error)),
+                Some(_) => LinkError::Tls(explain_io(&error)),
+            })?;
         Ok(self.identify(stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec(), stream))
     }
 }
