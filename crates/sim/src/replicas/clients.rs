@@ -21,12 +21,12 @@ use crate::{CoveragePoint, Workload};
 const WRITES: &str = "/writes";
 
 /// The number of the lock among the resources.
-const LOCK: u32 = SHARDS;
+pub(super) const LOCK: u32 = SHARDS;
 
 #[derive(Clone, Copy)]
-struct Clients<'a> {
-    service: &'a Service,
-    index: usize,
+pub(super) struct Clients<'a> {
+    pub(super) service: &'a Service,
+    pub(super) index: usize,
 }
 
 /// Works until the clients must rest.
@@ -45,9 +45,8 @@ pub(super) async fn work(service: &Service, index: usize, server: &Server) {
 }
 
 /// Checks that the server has all writes that were acknowledged so far.
-pub(super) async fn find_writes(service: &Service, index: usize, server: &Server) {
+pub(super) async fn find_writes(service: &Service, index: usize, client: &Client) {
     let acknowledged = service.lock().acknowledged.clone();
-    let Ok(client) = server.client() else { return };
     let list = async {
         client.create(WRITES, "").if_absent().await?;
         client.children(WRITES).await
@@ -74,7 +73,7 @@ impl Clients<'_> {
     }
 
     /// Creates nodes, and records each acknowledgement.
-    async fn write(self, client: &Client) -> Result<(), ClientError> {
+    pub(super) async fn write(self, client: &Client) -> Result<(), ClientError> {
         let (service, mut rng) = (self.service, self.service.world.fork_rng());
         loop {
             let number = {
@@ -127,7 +126,7 @@ impl Clients<'_> {
     }
 
     /// Acts as the holder of a resource, until the future is dropped.
-    async fn hold(self, resource: u32, asked: Asked, token: Zxid) {
+    pub(super) async fn hold(self, resource: u32, asked: Asked, token: Zxid) {
         let Some(holders) = self.service.holders.get(resource as usize) else { return };
         let name = if resource == LOCK { "the lock".to_owned() } else { format!("shard {resource}") };
         let holding = holders.enter(self.index as u64, &name, asked, token);

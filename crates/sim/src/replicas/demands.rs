@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use quorate::peer::EnsembleProblem;
+use quorate::recipes::Route;
 use quorate::types::ServerId;
 
 use super::Excused;
@@ -82,13 +83,41 @@ fn missing_quorum(service: &Service) -> Option<String> {
     })
 }
 
+/// Checks that a quorum of the voters runs on its own disks.
+pub(super) fn quorum_is_left(service: &Service) {
+    if let Some(missing) = missing_quorum(service) {
+        service.violated("QuorumStays", &format!("a planned change has ended the quorum: {missing}"));
+    }
+}
+
+/// Returns how long a stop may take that begins now. A voter may wait for an observer that has ended or is cut off.
+pub(super) fn stop_time(service: &Service) -> Duration {
+    let state = service.lock();
+    let may_have_observers =
+        state.replicas.len() > state.voters || state.last_mishap.is_some() || !service.setup.has_disks;
+    drop(state);
+    let drain = if service.setup.is_whole { service.setup.drain_pause + seconds(2) } else { Duration::ZERO };
+    if may_have_observers && !service.is_undisturbed() { seconds(27) } else { seconds(5) + drain }
+}
+
+/// Demands that the replicas of a whole service whose handlers are available own all shards.
+pub(super) async fn shards_are_served(service: &Service, limit: Duration) {
+    let are_served = |state: &State| {
+        let routers: Vec<_> =
+            state.replicas.iter().filter_map(|replica| replica.process.handle.current().ok()).collect();
+        // These keys cover all shards.
+        (0..16).all(|key| routers.iter().any(|router| matches!(router.route([key]), Route::Mine(_))))
+    };
+    if service.setup.is_whole && !service.within(limit, are_served).await {
+        service.violated("ShardsAreServed", &format!("a shard has had no owner that serves for {limit:?}"));
+    }
+}
+
 /// Checks that a quorum runs and acknowledges writes, until the future is dropped.
 pub(super) async fn quorum_stays(service: &Service) -> Infallible {
     let began = service.world.now();
     loop {
-        if let Some(missing) = missing_quorum(service) {
-            service.violated("QuorumStays", &format!("a planned change has ended the quorum: {missing}"));
-        }
+        quorum_is_left(service);
         let pause = service.world.now().since(service.lock().last_acknowledged.max(began));
         if pause > with_names(service, WRITE_PAUSE) {
             service.violated("QuorumStays", &format!("a planned change has paused the writes for {pause:?}"));

@@ -50,6 +50,7 @@ pub(super) fn crash(service: &Service, rng: &mut SeededRng, index: usize) {
     let (name, fault): (_, fn(&Host)) =
         if rng.chance(1, 2) { ("crash", Host::crash) } else { ("power_loss", Host::power_loss) };
     service.world.count_fault(name);
+    service.note_mishap();
     service.on_host(index, fault);
 }
 

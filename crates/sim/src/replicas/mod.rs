@@ -2,6 +2,8 @@
 //!
 //! The operator knows only whether a replica is ready, and can only start it and ask it to end. In a *calm* world nothing else
 //! happens, so each step must meet tight demands. In the others, random faults hit during the founding and the steps.
+//!
+//! In some worlds, each replica runs a *whole service* in a `ServiceHandle`, with shards, a job and requests.
 
 mod clients;
 mod demands;
@@ -10,6 +12,7 @@ mod foundings;
 mod operator;
 mod program;
 mod replica;
+mod requests;
 mod service;
 mod setup;
 

@@ -1,5 +1,7 @@
 //! The operator of a service: it starts the replicas, takes some random steps, and demands a healthy ensemble.
 
+mod mishaps;
+
 use std::pin::pin;
 use std::time::Duration;
 
@@ -13,8 +15,8 @@ use super::service::{DIR, Service, State};
 use super::setup::{below, millis, pick, seconds, up_to};
 use super::{Excused, demands, faults};
 
-/// How long a replica may take to end before it is killed.
-const GRACE: Duration = seconds(10);
+/// How long the operator waits beyond the time for a stop, before it kills the replica.
+const GRACE: Duration = seconds(5);
 
 /// How long the operator waits for a replica to become ready.
 const READY_TIME: Duration = seconds(20);
@@ -83,17 +85,23 @@ impl<'a> Operator<'a> {
         if self.service.setup.is_calm {
             demands::leavers_stay_out(self.service);
         }
+        // The sessions of killed replicas must expire first.
+        demands::shards_are_served(self.service, seconds(30)).await;
         Ok(())
     }
 
     async fn step(&mut self) {
         let setup = &self.service.setup;
+        if setup.is_whole && setup.is_calm && self.rng.chance(1, 2) {
+            return self.mishap().await;
+        }
         match self.rng.below(16) {
             0..=2 => self.roll_with_surge().await,
             3..=5 => self.roll_in_place().await,
             6 | 7 => self.scale_up(),
             8..=10 => self.scale_down().await,
-            11 if setup.is_calm => self.change_voters().await,
+            11 if setup.is_calm && !setup.is_whole => self.change_voters().await,
+            11 | 12 if setup.has_disks && setup.is_whole => self.restart_all().await,
             12 if setup.has_disks => self.restart_all().await,
             13 if setup.has_disks => self.restore_an_image().await,
             _ => self.lose_machines().await,
@@ -204,10 +212,20 @@ impl<'a> Operator<'a> {
     async fn restart_all(&mut self) {
         let (all, service) = (self.shuffled(), self.service);
         self.begin("restart_all", format!("{all:?}"));
-        join_all(all.iter().map(|index| end(service, *index, Order::Stop))).await;
+        // The last service to stop has no quorum for the close of its session.
+        let (gap, was_undisturbed) =
+            (millis(if service.setup.is_whole { 100 } else { 0 }), service.is_undisturbed());
+        let stop = async |(index, place): (&usize, u32)| {
+            service.world.sleep(gap * place).await;
+            end(service, *index, Order::Stop).await;
+        };
+        join_all(all.iter().zip(0..).map(stop)).await;
         for index in all {
             self.sleep_up_to(seconds(3)).await;
             service.revive(index);
+        }
+        if was_undisturbed && service.within(READY_TIME, State::is_ready).await {
+            demands::shards_are_served(service, seconds(3)).await;
         }
     }
 
@@ -288,7 +306,10 @@ impl<'a> Operator<'a> {
     /// Runs a change that must keep the quorum if it `is_safe` and nothing else happens.
     async fn planned(&self, is_safe: bool, change: impl Future) {
         if is_safe && self.service.setup.is_calm {
+            let is_undisturbed = self.service.is_undisturbed();
+            self.service.lock().requests_must_succeed = is_undisturbed;
             beside(change, demands::quorum_stays(self.service)).await;
+            self.service.lock().requests_must_succeed = false;
         } else {
             change.await;
         }
@@ -307,9 +328,10 @@ impl<'a> Operator<'a> {
         are_ready
     }
 
-    /// Draws how replicas end for good. Without `replace_after`, they must leave.
+    /// Draws how replicas end for good. Without `replace_after`, they must leave. A whole service only stops.
     fn removal(&mut self) -> Order {
-        if self.service.setup.replace_after.is_none() || self.rng.chance(1, 4) {
+        if self.service.setup.replace_after.is_none() || !self.service.setup.is_whole && self.rng.chance(1, 4)
+        {
             Order::Leave
         } else {
             Order::Stop
@@ -371,7 +393,10 @@ async fn end(service: &Service, index: usize, order: Order) {
     let runs = |state: &State| {
         state.replicas.get(index).is_some_and(|own| own.process.number == number && own.host.is_running())
     };
-    if !service.within(demands::with_names(service, GRACE), |state| !runs(state)).await {
+    if !service
+        .within(demands::with_names(service, demands::stop_time(service) + GRACE), |state| !runs(state))
+        .await
+    {
         if service.setup.is_calm {
             service
                 .violated("StopsInTime", &format!("replica {index} does not end after the order {order:?}"));

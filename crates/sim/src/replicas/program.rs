@@ -1,5 +1,7 @@
 //! The program of a replica: it starts its server, reports when it is ready, and ends when it is asked to.
 
+mod whole;
+
 use std::convert::Infallible;
 use std::future::pending;
 use std::net::IpAddr;
@@ -15,15 +17,12 @@ use quorate::node::{Monitor, NodeConnector};
 use quorate::peer::{Input, Output, Role, Status};
 use quorate::transport::tcp::Security;
 use quorate::types::Now;
-use quorate::{ReplicaError, Server, ServerBuilder, StartError, StopReason};
+use quorate::{Node, ReplicaError, Server, ServerBuilder, StartError, StopReason};
 
 use super::replica::{Order, Replica};
 use super::service::{DIR, Service};
 use super::{clients, demands, foundings};
 use crate::CoveragePoint;
-
-/// How long `stop` may take.
-const STOP_TIME: Duration = Duration::from_secs(5);
 
 /// How often a replica that was ready is asked again.
 const SLOW_PROBE_PERIOD: Duration = Duration::from_secs(2);
@@ -86,6 +85,9 @@ impl Program {
 
     async fn run(self, ip: IpAddr) {
         let Some(mut orders) = self.with(|replica| replica.process.inbox.take()) else { return };
+        if self.service.setup.is_whole {
+            return self.run_whole(ip, orders).await;
+        }
         let ended = orders.by_ref().any(|order| ready(matches!(order, Order::Stop | Order::Leave)));
         let server = match select(pin!(self.builder(ip).start()), ended).await {
             Either::Left((Ok(server), _)) => server,
@@ -108,7 +110,8 @@ impl Program {
     /// Works until the replica must end. Returns that order, or else why the server has stopped.
     async fn serve(&self, server: &Server, orders: UnboundedReceiver<Order>) -> Result<Order, StopReason> {
         let work = pin!(
-            join(self.probe(server), clients::work(&self.service, self.index, server)).then(|_| pending())
+            join(self.probe(server.node()), clients::work(&self.service, self.index, server))
+                .then(|_| pending())
         );
         let (stopped, obeyed) = (pin!(server.stopped().map(Err)), pin!(self.obey(server, orders).map(Ok)));
         let ended = select(stopped, obeyed).map(|ended| ended.factor_first().0);
@@ -122,21 +125,26 @@ impl Program {
                     Ok(()) => self.service.lock().voters = voters,
                     Err(error) => self.service.violated("VotesMove", &format!("`set_voters` fails: {error}")),
                 },
-                Order::FindWrites => clients::find_writes(&self.service, self.index, server).await,
+                Order::FindWrites => {
+                    if let Ok(client) = server.client() {
+                        clients::find_writes(&self.service, self.index, &client).await
+                    }
+                }
                 order @ (Order::Stop | Order::Leave) => return order,
             }
         }
     }
 
     /// Asks the server again and again whether it is ready.
-    async fn probe(&self, server: &Server) {
+    async fn probe(&self, node: &Node) {
         let (world, mut was_ready) = (&self.service.world, false);
         loop {
             let asked = world.now();
-            let Ok(is_ready) = server.node().is_ready().await else { return };
+            let Ok(is_ready) = node.is_ready().await else { return };
             let has_served =
                 self.with(|replica| replica.process.serving_since.is_some_and(|since| since < asked));
-            if was_ready && has_served && !is_ready {
+            // A whole service also needs its session.
+            if was_ready && has_served && !is_ready && !self.service.setup.is_whole {
                 self.service
                     .violated("StaysReady", &format!("{} serves, but is no longer ready", self.name()));
             }
@@ -152,12 +160,12 @@ impl Program {
 
     async fn stop(&self, server: Server) {
         let (world, began) = (&self.service.world, self.service.world.now());
-
-        if world.timeout(STOP_TIME, server.stop()).await.is_none()
+        let limit = demands::stop_time(&self.service);
+        if world.timeout(limit, server.stop()).await.is_none()
             && self.with(|replica| replica.paused_until < began)
         {
             self.service
-                .violated("StopsInTime", &format!("{} needs more than {STOP_TIME:?} to stop", self.name()));
+                .violated("StopsInTime", &format!("{} needs more than {limit:?} to stop", self.name()));
         }
     }
 

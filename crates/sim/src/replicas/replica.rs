@@ -8,6 +8,8 @@ use futures::channel::mpsc;
 
 use quorate::node::NodeConnector;
 use quorate::peer::Ensemble;
+use quorate::recipes::Router;
+use quorate::service::ServiceHandle;
 use quorate::types::{ClusterId, Epoch, ServerId, Time};
 
 use crate::Host;
@@ -30,6 +32,8 @@ pub(super) struct Replica {
     /// When its last partition or pause has ended.
     pub(super) disturbed_until: Time,
     pub(super) paused_until: Time,
+    /// The bug of its release, if it runs a whole service.
+    pub(super) flaw: Option<Flaw>,
     /// The last process.
     pub(super) process: Process,
 }
@@ -52,12 +56,23 @@ pub(super) struct Process {
     /// The epoch and the members, while its server leads and no change of members is in progress.
     pub(super) leads: Option<(Epoch, Arc<Ensemble>)>,
     pub(super) is_ready: bool,
+    /// Its service, if it runs a whole one.
+    pub(super) handle: ServiceHandle<Router>,
     /// Whether `leave` has succeeded.
     pub(super) has_left: bool,
     /// Whether it has found all writes that were acknowledged before [`Order::FindWrites`].
     pub(super) has_found_writes: bool,
     /// What its clients hold, by the number of the resource.
     pub(super) holdings: BTreeMap<u32, Holding>,
+}
+
+/// A bug of a release.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Flaw {
+    SetUpHangs,
+    SetUpPanics,
+    /// The service ends with an error soon after it gets the job.
+    TaskFails,
 }
 
 /// What the operator asks a process to do.
@@ -79,6 +94,7 @@ impl Replica {
             must_be_emptied: false,
             disturbed_until: Time::ZERO,
             paused_until: Time::ZERO,
+            flaw: None,
             process: Process::default(),
         }
     }

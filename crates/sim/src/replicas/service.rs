@@ -25,6 +25,9 @@ pub(super) const DIR: &str = "data";
 /// The number of shards. The lock is the resource with this number.
 pub(super) const SHARDS: u32 = 3;
 
+/// How long a stopping voter hopes for an observer that it has heard.
+const MEMORY: Duration = Duration::from_secs(30);
+
 /// A service. Its replicas are known by their indices. A clone is another handle to the same service.
 #[derive(Clone)]
 pub(super) struct Service(Arc<Parts>);
@@ -58,6 +61,10 @@ pub(super) struct State {
     pub(super) acknowledged: BTreeSet<u64>,
     pub(super) last_acknowledged: Time,
     pub(super) clients_rest: bool,
+    /// When a process was last killed or disturbed, or has failed.
+    pub(super) last_mishap: Option<Time>,
+    /// Whether a planned change is in progress that must fail no request.
+    pub(super) requests_must_succeed: bool,
     /// The tasks that wait for a second ensemble, or for the clients to rest.
     pub(super) waiting: Vec<Waker>,
 }
@@ -108,8 +115,20 @@ impl Service {
         index.checked_rem(self.setup.zones)
     }
 
+    pub(super) fn note_mishap(&self) {
+        self.lock().last_mishap = Some(self.world.now());
+    }
+
+    /// Returns whether the world is calm, and the replicas have forgotten the last process that has ended without notice.
+    pub(super) fn is_undisturbed(&self) -> bool {
+        self.setup.is_calm && self.lock().last_mishap.is_none_or(|at| self.world.now().since(at) > MEMORY)
+    }
+
     /// Kills the process of a replica, and empties its directory.
     pub(super) fn wipe(&self, index: usize) {
+        if self.with(index, |replica| replica.host.is_running()) {
+            self.note_mishap();
+        }
         self.on_host(index, Host::wipe_disk);
         self.with(index, |replica| {
             (replica.member, replica.is_restored, replica.must_be_emptied) = (None, false, false)
@@ -143,6 +162,7 @@ impl Service {
     pub(super) fn heal(&self, index: usize) {
         let now = self.world.now();
         if self.with(index, |replica| replica.disturbed_until == NEVER) {
+            self.note_mishap();
             self.on_host(index, Host::resume);
             self.on_host(index, Host::rejoin);
             self.with(index, |replica| {

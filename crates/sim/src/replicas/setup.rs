@@ -48,6 +48,12 @@ pub(super) struct Setup {
     pub(super) is_calm: bool,
     /// The number of the operator's steps.
     pub(super) steps: u64,
+    /// Whether each replica runs a whole service.
+    pub(super) is_whole: bool,
+    /// How long such a service serves after its readiness has ended.
+    pub(super) drain_pause: Duration,
+    /// Whether its job fails from time to time.
+    pub(super) job_fails: bool,
 }
 
 impl WorldSetup {
@@ -83,6 +89,11 @@ impl WorldSetup {
             time_limit: Duration::from_secs(3_600),
             ..WorldConfig::without_servers()
         };
+        for setup in services.iter_mut().take(1).filter(|setup| setup.replace_after.is_some()) {
+            setup.is_whole = rng.chance(2, 5);
+            (setup.drain_pause, setup.job_fails) =
+                (millis(pick(rng, [0, 500, 2_000, 6_000])), rng.chance(1, 2));
+        }
         Self { config, conditions, services }
     }
 }
@@ -112,6 +123,9 @@ impl Setup {
             has_random_clients: rng.chance(1, 6),
             is_calm: rng.chance(1, 2),
             steps: pick(rng, [1, 1, 1, 2, 2, 3]),
+            is_whole: false,
+            drain_pause: Duration::ZERO,
+            job_fails: false,
         }
     }
 

@@ -1,0 +1,162 @@
+//! The steps in which the host of a whole service misbehaves. They run only in calm worlds, so the quorum must outlast each.
+
+use futures::future::{join, join_all};
+
+use quorate::ErrorCode;
+use quorate::peer::EnsembleProblem;
+
+use super::super::demands;
+use super::super::program::add_replica;
+use super::super::replica::{Flaw, Order};
+use super::super::service::DIR;
+use super::super::setup::{millis, pick, seconds};
+use super::{Operator, end, remove};
+
+impl Operator<'_> {
+    pub(super) async fn mishap(&mut self) {
+        match self.rng.below(6) {
+            0 => self.try_a_broken_canary().await,
+            1 => self.roll_out_a_failing_release().await,
+            2 => self.scale_down_to_slow_takers().await,
+            3 => self.fill_disks_with_log().await,
+            4 => self.hang_a_disk().await,
+            _ => self.fill_disks_with_files().await,
+        }
+    }
+
+    /// Starts a replica whose set-up never returns. It must keep no shards.
+    async fn try_a_broken_canary(&mut self) {
+        let (service, flaw) = (self.service, pick(&mut self.rng, [Flaw::SetUpHangs, Flaw::SetUpPanics]));
+        self.begin("broken_canary", format!("{flaw:?}"));
+        let canary = add_replica(service);
+        service.with(canary, |replica| replica.flaw = Some(flaw));
+        service.world.sleep(demands::with_names(service, seconds(4))).await;
+        demands::shards_are_served(service, seconds(10)).await;
+        remove(service, canary, Order::Stop).await;
+        service.with(canary, |replica| replica.flaw = None);
+    }
+
+    /// Replaces all replicas at once by some that fail one after the other. These keep their directories, and get a correction.
+    async fn roll_out_a_failing_release(&mut self) {
+        let (service, (old, new)) = (self.service, self.surge("failing_release").await);
+        new.iter().for_each(|index| service.with(*index, |replica| replica.flaw = Some(Flaw::TaskFails)));
+        join_all(old.iter().map(|index| remove(service, *index, Order::Stop))).await;
+        self.sleep_up_to(seconds(20)).await;
+        for index in new {
+            service.on_host(index, crate::Host::crash);
+            service.with(index, |replica| {
+                replica.flaw = None;
+                replica.begin_process(service.world.now());
+            });
+            service.on_host(index, crate::Host::restart);
+        }
+        service.note_mishap();
+        demands::quorum_is_left(service);
+    }
+
+    /// Ends all old replicas at once, while the new ones are too busy to take their votes.
+    async fn scale_down_to_slow_takers(&mut self) {
+        let (service, (old, new)) = (self.service, self.surge("slow_takers").await);
+        let busy = async {
+            new.iter().for_each(|index| service.pause(*index));
+            service.world.sleep(millis(self.rng.below(12_000))).await;
+            new.iter().for_each(|index| service.heal(*index));
+        };
+        join(busy, join_all(old.iter().map(|index| remove(service, *index, Order::Stop)))).await;
+        demands::quorum_is_left(service);
+    }
+
+    /// Adds as many replicas as there are voters, for a mishap. Returns the old and the new ones.
+    async fn surge(&mut self, step: &'static str) -> (Vec<usize>, Vec<usize>) {
+        let (old, voters) = (self.shuffled(), self.service.lock().voters);
+        let new: Vec<_> = (0..voters).map(|_| add_replica(self.service)).collect();
+        self.await_ready(&new).await;
+        self.begin(step, format!("{old:?} to {new:?}"));
+        self.service.note_mishap();
+        (old, new)
+    }
+
+    /// Overwrites one node with three times what the disks have room for.
+    async fn fill_disks_with_log(&mut self) {
+        let (service, room) = (self.service, 40_000 + self.rng.below(100_000));
+        self.begin("log_fills_disks", format!("{room} bytes"));
+        self.limit_disks(Some(room));
+        let writes = async {
+            for _ in 0..3 * room / VALUE_LEN {
+                while self.is_refused("/cursor").await {
+                    service.world.sleep(seconds(1)).await;
+                }
+                service.world.sleep(millis(20)).await;
+            }
+        };
+        if service.world.timeout(seconds(120), writes).await.is_none() {
+            service.violated("DisksRecover", "the log has filled the disks, and they stay full");
+        }
+        self.free_disks().await;
+    }
+
+    /// Leaves the disks no room, and adds data until that is refused. That must be a problem, and end no replica.
+    async fn fill_disks_with_files(&mut self) {
+        let service = self.service;
+        self.begin("full_disks", String::new());
+        self.limit_disks(Some(0));
+        while !self.is_refused(&format!("/data-{}", service.world.now().as_micros())).await {
+            service.world.sleep(millis(20)).await;
+        }
+        let nodes: Vec<_> =
+            service.lock().replicas.iter().filter_map(|it| it.process.handle.node().ok()).collect();
+        let mut problems =
+            join_all(nodes.iter().map(quorate::Node::problems)).await.into_iter().flatten().flatten();
+        if !problems.any(|problem| matches!(problem, EnsembleProblem::DiskFull { .. }))
+            && self.is_refused("/cursor").await
+        {
+            service.violated("DisksRecover", "writes are refused, and no replica reports a full disk");
+        }
+        // Its set-up must wait for the disks.
+        self.scale_up();
+        self.sleep_up_to(seconds(10)).await;
+        self.free_disks().await;
+    }
+
+    /// Lets a disk hang. That must be a problem, and its replica must still end in time.
+    async fn hang_a_disk(&mut self) {
+        let (service, Some(index)) = (self.service, self.dispensable()) else { return };
+        let Some(node) = service.with(index, |replica| replica.process.handle.node().ok()) else { return };
+        self.begin("hung_disk", format!("{index}"));
+        service.on_host(index, |host| host.disk(DIR).set_hung(true));
+        service.world.sleep(seconds(8)).await;
+        let problems = node.problems().await.unwrap_or_default();
+        if !problems.iter().any(|problem| matches!(problem, EnsembleProblem::DiskHangs { .. })) {
+            service.violated("DisksRecover", "a disk hangs, and its replica does not report that");
+        }
+        service.note_mishap();
+        end(service, index, Order::Stop).await;
+        service.on_host(index, |host| host.disk(DIR).set_hung(false));
+        service.note_mishap();
+        service.revive(index);
+    }
+
+    /// Writes a node, and returns whether full disks have refused that.
+    async fn is_refused(&self, path: &str) -> bool {
+        let client =
+            self.service.lock().replicas.iter().find_map(|replica| replica.process.handle.client().ok());
+        let Some(client) = client else { return false };
+        client.put(path, [7; VALUE_LEN as usize]).await.is_err_and(|error| error.is(ErrorCode::DiskFull))
+    }
+
+    /// Gives all disks room, and waits until the servers have noticed.
+    async fn free_disks(&self) {
+        self.limit_disks(None);
+        self.service.world.sleep(seconds(11)).await;
+    }
+
+    fn limit_disks(&self, room: Option<u64>) {
+        for index in self.service.desired() {
+            let used: usize = self.image_of(index).iter().map(|(_, contents)| contents.len()).sum();
+            self.service.on_host(index, |host| host.disk(DIR).limit(room.map(|room| used as u64 + room)));
+        }
+    }
+}
+
+/// The length of the values that fill a disk, in bytes.
+const VALUE_LEN: u64 = 1_500;

@@ -1,0 +1,75 @@
+//! The requests of a whole service. None may fail during a planned change.
+
+use std::time::Duration;
+
+use quorate::Node;
+use quorate::recipes::{Route, Router};
+use quorate::service::{BoxError, ServiceHandle};
+
+use super::service::Service;
+use super::setup::{millis, seconds};
+
+/// A request that fails the world if it is dropped without a result, as when its process ends.
+struct Open {
+    service: Service,
+    index: usize,
+    failure: Option<String>,
+}
+
+/// Sends requests to a replica as a load balancer does: while it is ready, and for most of the drain's pause afterwards.
+pub(super) async fn send(service: &Service, index: usize, handle: &ServiceHandle<Router>, node: &Node) {
+    let (world, mut rng, mut until) = (&service.world, service.world.fork_rng(), None);
+    loop {
+        world.sleep(millis(1 + rng.below(500))).await;
+        if !service.lock().requests_must_succeed {
+            continue;
+        }
+        if node.is_ready().await == Ok(true) {
+            until = Some(world.now() + service.setup.drain_pause * 3 / 4);
+        }
+        if until.is_some_and(|until| world.now() <= until) {
+            let open =
+                Open { service: service.clone(), index, failure: Some("its process has ended".to_owned()) };
+            let answer = answer(handle.clone(), rng.next_u64(), millis(rng.below(800)));
+            tokio::spawn(async move { open.end(answer.await) });
+        }
+    }
+}
+
+/// Works for `duration`, and then writes.
+fn answer(
+    handle: ServiceHandle<Router>,
+    key: u64,
+    duration: Duration,
+) -> impl Future<Output = Result<(), BoxError>> {
+    let router = handle.current();
+    async move {
+        let route = router?.route_within(key.to_be_bytes(), seconds(3)).await;
+        let client = handle.client()?;
+        tokio::time::sleep(duration).await;
+        match route {
+            Route::Mine(shard) => drop(shard.write(|multi| multi.put("/request", "")).await?),
+            Route::There(_) => drop(client.put("/request", "").await?),
+            _ => return Err("its shard has no owner".into()),
+        }
+        Ok(())
+    }
+}
+
+impl Open {
+    fn end(mut self, result: Result<(), BoxError>) {
+        self.failure = result.err().map(|error| error.to_string());
+    }
+}
+
+impl Drop for Open {
+    fn drop(&mut self) {
+        let must_succeed = self.service.lock().requests_must_succeed;
+        if let Some(failure) = self.failure.as_ref().filter(|_| must_succeed) {
+            self.service.violated(
+                "RequestsSucceed",
+                &format!("a request at replica {} fails: {failure}", self.index),
+            );
+        }
+    }
+}
