@@ -39,7 +39,7 @@ DNS_LAG, PROXY_LAG = 10, 2
 def make_image(scheduler):
     """Copies the binary, a shell and their libraries into the root directory of the pods."""
     sh("mkdir -p root/usr/bin root/etc && echo 'multi on' > root/etc/host.conf && echo 'hosts: files' > root/etc/nsswitch.conf")
-    for name in ("scheduler", "env", "sh", "mkdir", "ln"):
+    for name in ("scheduler", "env"):
         copy = shutil.copy(scheduler if name == "scheduler" else sh(f"command -v {name}"), f"root/usr/bin/{name}")
         for library in re.findall(r"/\S+", sh(f"ldd {copy}")):
             sh(f"cp --parents {library} root")

@@ -8,6 +8,7 @@ mod random_worlds;
 mod replicas;
 mod secrets;
 mod service;
+mod service_faults;
 mod support;
 mod surroundings;
 mod tokio_code;
