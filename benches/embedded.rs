@@ -3,12 +3,15 @@
 //! Each process writes and reads 100 bytes through its own `Client`. The first table shows the calls per second of the
 //! leader alone, of a follower alone, and of all three together. The second table shows `local` reads of several users of
 //! one `Client`, and the share of direct reads among them. The data is in the directory for temporary files.
+//!
+//! A second ensemble has `own_thread(false)`, and the two take turns. Each rate is followed by its ratio to that ensemble's.
 
 #![expect(clippy::disallowed_methods, reason = "this program measures real time")]
 
 use std::future::ready;
 use std::io::{self, BufRead as _, BufReader, Lines, Write as _};
 use std::net::TcpListener;
+use std::ops::Range;
 use std::path::Path;
 use std::pin::pin;
 use std::process::{Child, ChildStdout, Command, Stdio};
@@ -31,52 +34,47 @@ const ROUND: Duration = Duration::from_millis(400);
 const DATA: [u8; 100] = [7; 100];
 
 fn main() -> Result<()> {
-    if let [_, command, dir, number, peers @ ..] = env::args().collect::<Vec<_>>().as_slice()
+    if let [_, command, dir, number, own_thread, peers @ ..] = env::args().collect::<Vec<_>>().as_slice()
         && command == "serve"
     {
-        return serve(Path::new(dir), number.parse()?, peers);
+        return serve(Path::new(dir), number.parse()?, own_thread.parse()?, peers);
     }
     let dir = env::temp_dir().join(format!("quorate-embedded-{}", std::process::id()));
     let listeners = (24_000..30_000).filter_map(|port| TcpListener::bind(("127.0.0.1", port)).ok());
-    let peers = listeners.take(3).map(|one| Ok(one.local_addr()?.to_string())).collect::<Result<Vec<_>>>()?;
-    let mut processes =
-        (1..=3).map(|number| Process::start(&dir, number, &peers)).collect::<Result<Vec<_>>>()?;
-    let measured = print_calls(&mut processes).and_then(|()| print_local_reads(&mut processes));
-    for Process { child, .. } in &mut processes {
+    let peers = listeners.take(6).map(|one| Ok(one.local_addr()?.to_string())).collect::<Result<Vec<_>>>()?;
+    let (some, others) = peers.split_at(3);
+    let mut ensembles = [start(&dir, true, some)?, start(&dir, false, others)?];
+    let measured = print_calls(&mut ensembles).and_then(|()| print_local_reads(&mut ensembles));
+    for Process { child, .. } in ensembles.iter_mut().flatten() {
         child.kill()?;
         child.wait()?;
     }
     measured.and(fs::remove_dir_all(dir).map_err(Into::into))
 }
 
-/// Prints the first table. Moves the leader to the front of `processes`.
-fn print_calls(processes: &mut [Process]) -> Result<()> {
+/// Starts an ensemble. Returns its processes, the leader first.
+fn start(dir: &Path, own_thread: bool, peers: &[String]) -> Result<Vec<Process>> {
+    let mut processes =
+        (1..=3).map(|number| Process::start(dir, number, own_thread, peers)).collect::<Result<Vec<_>>>()?;
     let roles = processes.iter_mut().map(Process::receive).collect::<Result<Vec<_>>>()?;
     processes.swap(0, roles.iter().position(|role| role == "leader").ok_or("no server is the leader")?);
+    Ok(processes)
+}
+
+fn print_calls(ensembles: &mut [Vec<Process>; 2]) -> Result<()> {
     println!("| calls per second | leader | follower | all three |\n|---|---:|---:|---:|");
     for (call, in_flight) in [("set", 1), ("set", 256), ("get", 1), ("get", 256)] {
-        let mut rates = [[0.0; ROUNDS]; 3];
-        for round in 0..ROUNDS {
-            for (range, rates) in [0..1, 1..2, 0..3].into_iter().zip(&mut rates) {
-                #[expect(
-                    clippy::indexing_slicing,
-                    reason = "there are three processes, and a rate for each round"
-                )]
-                let (busy, rate) = (&mut processes[range], &mut rates[round]);
-                busy.iter_mut().try_for_each(|process| process.send(call, in_flight))?;
-                for process in busy {
-                    *rate += process.receive()?.parse::<f64>()?;
-                }
-            }
+        print!("| {call}, {in_flight} in flight |");
+        for busy in [0..1, 1..2, 0..3] {
+            let [(rate, ratio)] = measure(ensembles, busy, call, in_flight)?;
+            print!(" {rate:.0} ({ratio:.2} ×) |");
         }
-        let [leader, follower, all] = rates.map(median);
-        println!("| {call}, {in_flight} in flight | {leader:.0} | {follower:.0} | {all:.0} |");
+        println!();
     }
     Ok(())
 }
 
-/// Prints the second table. The leader must be the first of `processes`.
-fn print_local_reads(processes: &mut [Process]) -> Result<()> {
+fn print_local_reads(ensembles: &mut [Vec<Process>; 2]) -> Result<()> {
     println!("\n| `local` reads | at | per second | direct | sets per second |\n|---|---|---:|---:|---:|");
     for (title, readers, number) in [
         ("one task", "task", 0),
@@ -84,20 +82,39 @@ fn print_local_reads(processes: &mut [Process]) -> Result<()> {
         ("one thread", "threads", 1),
         ("two threads", "threads", 2),
     ] {
-        for (process, role) in processes.iter_mut().zip(["leader", "follower"]) {
-            let mut figures = [[0.0; ROUNDS]; 3];
-            let [reads, direct, sets] = &mut figures;
-            for ((reads, direct), sets) in reads.iter_mut().zip(direct).zip(sets) {
-                process.send(readers, number)?;
-                for figure in [reads, direct, sets] {
-                    *figure = process.receive()?.parse::<f64>()?;
-                }
-            }
-            let [reads, direct, sets] = figures.map(median);
-            println!("| {title} | {role} | {reads:.0} | {direct:.1} % | {sets:.0} |");
+        for (busy, role) in [(0..1, "leader"), (1..2, "follower")] {
+            let [(reads, ratio), (direct, _), (sets, _)] = measure(ensembles, busy, readers, number)?;
+            println!("| {title} | {role} | {reads:.0} ({ratio:.2} ×) | {direct:.1} % | {sets:.0} |");
         }
     }
     Ok(())
+}
+
+/// Runs the rounds of a call, and adds up the figures of the `busy` processes. Returns the median of each figure in the first
+/// ensemble, with its ratio to that in the second.
+fn measure<const FIGURES: usize>(
+    ensembles: &mut [Vec<Process>; 2],
+    busy: Range<usize>,
+    call: &str,
+    number: usize,
+) -> Result<[(f64, f64); FIGURES]> {
+    let mut rounds = [[[0.0; FIGURES]; 2]; ROUNDS];
+    for round in &mut rounds {
+        for (ensemble, figures) in ensembles.iter_mut().zip(round) {
+            let busy = ensemble.get_mut(busy.clone()).ok_or("there are three processes")?;
+            busy.iter_mut().try_for_each(|process| process.send(call, number))?;
+            for process in busy {
+                for figure in &mut *figures {
+                    *figure += process.receive()?.parse::<f64>()?;
+                }
+            }
+        }
+    }
+    Ok(std::array::from_fn(|figure| {
+        #[expect(clippy::indexing_slicing, reason = "the arrays have these lengths")]
+        let [own, shared] = [0, 1].map(|ensemble| median(rounds.map(|round| round[ensemble][figure])));
+        (own, own / shared)
+    }))
 }
 
 fn median(mut figures: [f64; ROUNDS]) -> f64 {
@@ -112,9 +129,9 @@ struct Process {
 }
 
 impl Process {
-    fn start(dir: &Path, number: u64, peers: &[String]) -> Result<Self> {
+    fn start(dir: &Path, number: u64, own_thread: bool, peers: &[String]) -> Result<Self> {
         let mut command = Command::new(env::current_exe()?);
-        command.arg("serve").arg(dir).arg(number.to_string()).args(peers);
+        command.arg("serve").arg(dir).arg(number.to_string()).arg(own_thread.to_string()).args(peers);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let output = BufReader::new(child.stdout.take().ok_or("the process has no output")?).lines();
         Ok(Self { child, output })
@@ -130,10 +147,11 @@ impl Process {
 }
 
 /// Starts a server and prints its role. Then runs a round for each line of input, and prints its figures, one in a line.
-fn serve(dir: &Path, number: u64, peers: &[String]) -> Result<()> {
+fn serve(dir: &Path, number: u64, own_thread: bool, peers: &[String]) -> Result<()> {
     let (runtime, path) = (Runtime::new()?, format!("/{number}"));
-    let builder = Server::builder(dir.join(number.to_string())).members(number, (1..).zip(peers));
-    let server = runtime.block_on(builder.start())?;
+    let builder =
+        Server::builder(dir.join(format!("{own_thread}-{number}"))).members(number, (1..).zip(peers));
+    let server = runtime.block_on(builder.own_thread(own_thread).start())?;
     let client = runtime.block_on(async {
         let client = server.client()?;
         client.create(path.as_str(), DATA).await?;

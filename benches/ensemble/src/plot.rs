@@ -32,9 +32,15 @@ pub fn caption(options: &Options) -> Result<String> {
         [first, _, ..] => format!("\nIn brackets: the ratio to {}.", first.name()),
         _ => String::new(),
     };
+    let has_etcd = options.systems.iter().any(|system| system.name() == "etcd");
+    let note = if has_etcd {
+        " gRPC costs the load generator more CPU time, which lowers etcd's figures."
+    } else {
+        ""
+    };
     Ok(format!(
         "{servers} servers with synced logs and {clients} clients share {cores} cores. Each client has {in_flight} \
-         requests in flight.{ratio}"
+         requests in flight.{ratio}{note}"
     ))
 }
 
