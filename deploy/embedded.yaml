@@ -53,14 +53,12 @@ spec:
         - name: scheduler
           image: registry.example/scheduler:1
           workingDir: /app
-          # The example names its directory after its address, so a link leads each new address to the same directory.
-          # A service with a fixed directory needs neither this line nor a shell.
-          command: [sh, -c, 'mkdir -p data/replica && ln -sfn replica data/$(POD_IP)-8080 && exec scheduler "$@"', sh]
           # The address and the seed. The address is not the pod's name, because DNS gives out the old IP for a while after a restart.
           args: ["$(POD_IP):8080", "scheduler-seeds:8080"]
           env:
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: RUST_LOG, value: info}
+            - {name: DATA_DIR, value: data/replica}
             - {name: LISTEN, value: "0.0.0.0:8080"}
             # Requests still arrive after SIGTERM, until every proxy has removed the endpoint.
             - {name: DRAIN_SECONDS, value: "5"}

@@ -50,7 +50,7 @@ async fn run_replica(dir: &str, address: &str, seeds: &str, clients: &str) -> Re
         zone: env::var("ZONE").ok(),
         backup: env::var_os("BACKUP").map(Into::into),
     };
-    let (admin, terminated) = (AdminService::new(), terminated()?);
+    let (admin, terminated) = (AdminService::new(), quorate::service::shutdown_signal()?);
     let commands = tokio::spawn(obey(admin.clone()));
     let stop = async {
         tokio::select! {
@@ -59,19 +59,6 @@ async fn run_replica(dir: &str, address: &str, seeds: &str, clients: &str) -> Re
         }
     };
     service::run(&replica, &admin, &Counter(|_: &Shard, _| ()), stop).await
-}
-
-/// Catches SIGTERM from now on. The future completes at that signal.
-#[cfg(unix)]
-fn terminated() -> io::Result<impl Future<Output = ()>> {
-    use tokio::signal::unix::{SignalKind, signal};
-    let mut signals = signal(SignalKind::terminate())?;
-    Ok(async move { signals.recv().await.unwrap_or_default() })
-}
-
-#[cfg(not(unix))]
-fn terminated() -> io::Result<impl Future<Output = ()>> {
-    Ok(async { tokio::signal::ctrl_c().await.unwrap_or_default() })
 }
 
 /// Reads the commands for a replica, until one stops it. A real service would mount `admin` in its HTTP router.

@@ -23,7 +23,7 @@ const MAX_HOPS: u16 = 8;
 /// The largest job, in bytes.
 const MAX_JOB_LEN: usize = 64 << 10;
 
-/// How long a request may wait for an owner, or for another replica.
+/// How long a request may wait for an owner. It waits twice as long for another replica.
 pub const PATIENCE: Duration = Duration::from_secs(2);
 
 pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -83,7 +83,7 @@ impl App {
         // The pause lets the router of the other replica catch up.
         sleep(Duration::from_millis(10) * u32::from(job.hops)).await;
         let request = Request::put(format!("/jobs/{}", job.name)).header(HOPS, job.hops + 1);
-        match timeout(PATIENCE, send(self.connect, owner, request, job.content)).await {
+        match timeout(2 * PATIENCE, send(self.connect, owner, request, job.content)).await {
             Ok(Ok(status)) => Ok(status),
             #[cfg(test)]
             Err(_) if self.has_bug => Ok(StatusCode::ACCEPTED),

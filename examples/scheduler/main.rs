@@ -7,6 +7,7 @@
 //! ```
 //!
 //! Behind a load balancer, set `DRAIN_SECONDS`. `LISTEN` is the address to bind, if that is not the first argument.
+//! If the address changes between starts, set `DATA_DIR`.
 
 mod app;
 mod service;
@@ -26,7 +27,7 @@ async fn main() -> Result<(), quorate::service::BoxError> {
         arguments.next().ok_or("usage: scheduler ADDRESS SEED… [with the secret in the file `secret`]")?;
     let listener = TcpListener::bind(std::env::var("LISTEN").unwrap_or(address.clone())).await?;
     let app = App {
-        dir: format!("data/{}", address.replace(':', "-")).into(),
+        dir: std::env::var("DATA_DIR").unwrap_or(format!("data/{}", address.replace(':', "-"))).into(),
         address,
         seeds: arguments.collect(),
         secret: std::fs::read("secret").map_err(|error| format!("the file `secret`: {error}"))?,

@@ -64,7 +64,7 @@ fn start_replica(world: &World, number: u64, ledger: &Shared<Ledger>, has_bug: b
 }
 
 async fn request(replica: u64, request: axum::http::request::Builder) -> Option<StatusCode> {
-    timeout(Duration::from_secs(3), send(CONNECT, &address_of(replica), request, "job".into()))
+    timeout(Duration::from_secs(5), send(CONNECT, &address_of(replica), request, "job".into()))
         .await
         .ok()?
         .ok()
