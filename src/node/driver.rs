@@ -141,6 +141,8 @@ pub(super) struct Driver {
     wrote_final_batch: bool,
     /// Whether the storage was asked to close.
     closing: bool,
+    /// Whether the storage is closed, and only the transport may still have work.
+    closed: bool,
     problems: ProblemLog,
     machine_log: MachineLog,
     /// When to check again whether the server serves.
@@ -221,6 +223,7 @@ impl Driver {
             work_done: 0,
             wrote_final_batch: false,
             closing: false,
+            closed: false,
             problems: ProblemLog::default(),
             machine_log: MachineLog::default(),
             serving_check_at: Time::ZERO,
@@ -513,7 +516,11 @@ impl Future for Driver {
             }
             let was_closing = (self.wrote_final_batch, self.closing);
             if self.stopping && self.close_storage(now) {
-                return Poll::Ready(Ok(()));
+                if std::mem::replace(&mut self.closed, true) {
+                    return Poll::Ready(Ok(()));
+                }
+                // The transport ends with the driver. Its tasks must first send the last frames, such as a leader's hand-over.
+                break;
             }
             any |= was_closing != (self.wrote_final_batch, self.closing);
             // If anything happened, there is another turn: new storage calls must be polled before the task may sleep.
