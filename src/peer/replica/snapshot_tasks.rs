@@ -305,8 +305,9 @@ impl Replica {
         let is_full = self.disk_full && tasks.applied > 0 && tasks.next_for_space <= core.now.time;
         let is_last_chance = free <= 2 * len && tasks.applied_len >= len / 4;
         let is_due = (is_full || is_last_chance || tasks.applied_len >= free) && len + len / 2 <= free;
-        if is_due {
-            (tasks.forced, tasks.next_for_space) = (tasks.forced.max(1), core.now.time + FULL_DISK_INTERVAL);
+        tasks.forced = tasks.forced.max(is_due.into());
+        if is_due && is_full {
+            tasks.next_for_space = core.now.time + FULL_DISK_INTERVAL;
         }
         is_due
     }

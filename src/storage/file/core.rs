@@ -115,7 +115,12 @@ impl Core {
         {
             self.poison_on_error(self.remove_unfinished())?;
         }
-        self.poison_on_error(log.apply(batch.ops))
+        let purge = self.poison_on_error(log.apply(batch.ops))?;
+        // Only whole segments can be purged, so they shrink with the free space.
+        if self.reserve.measured().is_some_and(|free| log.active.end > free / 2) {
+            self.poison_on_error(log.roll_for_space())?;
+        }
+        Ok(purge)
     }
 
     pub(super) fn segment_check(&self) -> Result<SegmentCheck, StorageError> {

@@ -295,10 +295,12 @@ impl Storage for FileStorage {
     }
 
     fn free_bytes(&self) -> Option<u64> {
-        let Some(threads) = &self.threads else { return self.core.fs().free_bytes() };
-        // The caller must not wait for a disk that hangs, so it gets the result of the call before.
         let reserve = self.core.reserve.clone();
-        threads.post(Worker::Reads, Box::new(move || reserve.measure())).ok()?;
+        match &self.threads {
+            // The caller must not wait for a disk that hangs, so it gets the result of the call before.
+            Some(threads) => threads.post(Worker::Reads, Box::new(move || reserve.measure())).ok()?,
+            None => reserve.measure(),
+        }
         self.core.reserve.measured()
     }
 

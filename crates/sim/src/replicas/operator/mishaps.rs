@@ -2,8 +2,8 @@
 
 use futures::future::{join, join_all};
 
-use quorate::ErrorCode;
-use quorate::peer::EnsembleProblem;
+use quorate::peer::{Detail, EnsembleProblem};
+use quorate::{ErrorCode, Node};
 
 use super::super::demands;
 use super::super::program::add_replica;
@@ -78,7 +78,10 @@ impl Operator<'_> {
 
     /// Overwrites one node with three times what the disks have room for.
     async fn fill_disks_with_log(&mut self) {
-        let (service, room) = (self.service, 40_000 + self.rng.below(100_000));
+        let (service, Some(node)) = (self.service, self.nodes().pop()) else { return };
+        // No purge helps a disk on which the state itself has no room.
+        let state_len = node.inspect(Detail::Counts).await.unwrap_or_default().data_size;
+        let room = 60_000 + 8 * state_len + self.rng.below(100_000);
         self.begin("log_fills_disks", format!("{room} bytes"));
         self.limit_disks(Some(room));
         let writes = async {
@@ -103,10 +106,8 @@ impl Operator<'_> {
         while !self.is_refused(&format!("/data-{}", service.world.now().as_micros())).await {
             service.world.sleep(millis(20)).await;
         }
-        let nodes: Vec<_> =
-            service.lock().replicas.iter().filter_map(|it| it.process.handle.node().ok()).collect();
-        let mut problems =
-            join_all(nodes.iter().map(quorate::Node::problems)).await.into_iter().flatten().flatten();
+        let nodes = self.nodes();
+        let mut problems = join_all(nodes.iter().map(Node::problems)).await.into_iter().flatten().flatten();
         if !problems.any(|problem| matches!(problem, EnsembleProblem::DiskFull { .. }))
             && self.is_refused("/cursor").await
         {
@@ -134,6 +135,16 @@ impl Operator<'_> {
         service.on_host(index, |host| host.disk(DIR).set_hung(false));
         service.note_mishap();
         service.revive(index);
+    }
+
+    fn nodes(&self) -> Vec<Node> {
+        let state = self.service.lock();
+        state
+            .replicas
+            .iter()
+            .filter(|it| it.host.is_running())
+            .filter_map(|it| it.process.handle.node().ok())
+            .collect()
     }
 
     /// Writes a node, and returns whether full disks have refused that.
