@@ -5,6 +5,12 @@
 //! its own process through a [`Client`]. On top of the client, [`recipes`] offers shards, locks, leadership, membership and
 //! configuration. A [`Machine`](machine::Machine) replicates a state of your own beside the tree.
 //!
+#![cfg_attr(
+    feature = "tokio-no-provider",
+    doc = " **Start with [`Server`],** or with [`service`] for shards, readiness and a graceful shutdown."
+)]
+//! The guide is in the repository, and begins at `docs/guide/setup.md`.
+//!
 //! The [`election`], [`zab`], the [`tree`], [sessions](session) and [watches](watch) are pure state machines. They take
 //! inputs and the time, and return outputs such as "persist this" or "send that". A *host* carries those out. So the same
 //! code runs on any executor, and in the crate `quorate-sim`, which tests your service under repeatable faults.
@@ -20,6 +26,11 @@
 //!    [`Hub`](transport::Hub) and [`MemoryStorage`](storage::MemoryStorage).
 //! 3. **The pure parts** are for a host of your own. [`Peer`](peer::Peer) is a whole server as one state machine.
 //!    [`Consensus`](consensus::Consensus) is only the election and ZAB: one ordered log of bytes.
+//!
+//! # Features
+//!
+//! `tokio` adds `Server`, services and remote clients, and `http` the quorum within your HTTP port. Both use ring for TLS. They
+//! include `tokio-no-provider` and `http-no-provider`, which alone use the crypto provider that you have chosen for rustls.
 //!
 //! # What we promise
 //!
@@ -54,6 +65,7 @@
 //! # }
 //! ```
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 #![warn(unreachable_pub)]
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]

@@ -34,6 +34,7 @@
 //! | `report` | the trace and its hash, failures, cases as text, and the page |
 //! | `model` | not a simulation: a model checker for the election, ZAB and whole peers, which explores every behaviour within small bounds |
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 #![warn(unreachable_pub)]
 

@@ -7,6 +7,7 @@
 //! * `serve` (feature `tokio`): accepts clients over TCP or TLS for a [`Node`](quorate::node::Node).
 //! * `files` (feature `files`): reads the data of ZooKeeper, from the directory of a server or from a running leader.
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 #![warn(unreachable_pub)]
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
