@@ -142,6 +142,10 @@ impl Member {
                 Some(address) => core.call_only(address),
                 None => core.begin_round(),
             }
+            // A stop may be over before the seeds have resolved, and all members must hear of it.
+            if self.ending.is_some() {
+                core.search.call_remembered();
+            }
         }
     }
 

@@ -96,9 +96,16 @@ impl Search {
     }
 
     pub(super) fn handle_timeout(&mut self, now: Time) {
-        let is_due =
-            |(at, _): &mut (Time, _)| *at <= now || self.lookups.open.iter().all(|name| !name.is_seed);
-        for address in self.deferred.take_if(is_due).map(|(_, addresses)| addresses).unwrap_or_default() {
+        if self.poll_timeout().is_some_and(|at| at <= now)
+            || self.lookups.open.iter().all(|name| !name.is_seed)
+        {
+            self.call_remembered();
+        }
+    }
+
+    /// Ends the head start of the seeds.
+    pub(super) fn call_remembered(&mut self) {
+        for address in self.deferred.take().map(|(_, addresses)| addresses).unwrap_or_default() {
             self.resolve(address, false);
         }
     }
