@@ -105,6 +105,8 @@ impl Operator<'_> {
         self.limit_disks(Some(0));
         while !self.is_refused(&format!("/data-{}", service.world.now().as_micros())).await {
             service.world.sleep(millis(20)).await;
+            // The other files take what a purge frees. A disk that alone is full would stop its server.
+            self.limit_disks(Some(0));
         }
         let nodes = self.nodes();
         let mut problems = join_all(nodes.iter().map(Node::problems)).await.into_iter().flatten().flatten();
@@ -161,9 +163,14 @@ impl Operator<'_> {
         self.service.world.sleep(seconds(11)).await;
     }
 
+    /// Gives each disk this much room beyond its files and its reserve.
     fn limit_disks(&self, room: Option<u64>) {
         for index in self.service.desired() {
-            let used: usize = self.image_of(index).iter().map(|(_, contents)| contents.len()).sum();
+            let files = self.image_of(index);
+            if room.is_some() && files.iter().all(|(name, _)| name != "reserve") {
+                continue;
+            }
+            let used: usize = files.iter().map(|(_, contents)| contents.len()).sum();
             self.service.on_host(index, |host| host.disk(DIR).limit(room.map(|room| used as u64 + room)));
         }
     }
