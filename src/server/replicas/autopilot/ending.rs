@@ -24,6 +24,9 @@ const RETURN_WINDOW: Duration = Duration::from_millis(2_500);
 /// How long a stopping replica without a leader looks for an observer that stays.
 const SEARCH_LIMIT: Duration = Duration::from_secs(1);
 
+/// How long an election may take before only the voters count that still answer.
+const ELECTION_TIME: Duration = Duration::from_secs(3);
+
 /// How long the last member stays, so that those who leave at the same time learn that they have left.
 const LINGER: Duration = Duration::from_secs(3);
 
@@ -88,7 +91,8 @@ impl Ending {
         let Some(own) = core.own.membership().filter(|_| !self.is_over) else { return };
         let report = self.leader(core, own, view).and_then(|(_, leader)| leader.leading.as_ref());
         self.takers.extend(report.into_iter().flat_map(|report| &report.takers));
-        self.is_needed = self.holds_quorum(core, own, view) && self.has_taker(core, own, view);
+        self.is_needed =
+            self.holds_quorum(core, own, view, serving_changed_at) && self.has_taker(core, own, view);
         if self.departed_at.is_none() {
             return;
         }
@@ -137,8 +141,11 @@ impl Ending {
     }
 
     /// Returns whether this replica votes in a quorum that the voters who stay do not have.
-    fn holds_quorum(&self, core: &Core, own: &Membership, view: &View) -> bool {
-        let is_fresh = |contact: &Contact| contact.heard_at >= self.began && contact.is_recent(core.now);
+    fn holds_quorum(&self, core: &Core, own: &Membership, view: &View, serving_changed_at: Time) -> bool {
+        let is_leaderless = !view.is_serving && core.now.since(serving_changed_at) >= ELECTION_TIME;
+        let since =
+            if is_leaderless { self.began.max(serving_changed_at + SEARCH_LIMIT) } else { self.began };
+        let is_fresh = |contact: &Contact| contact.heard_at >= since && contact.is_recent(core.now);
         let others: Vec<_> =
             core.members(own.cluster).filter(|(it, _)| is_fresh(it)).map(|(_, member)| member).collect();
         [&view.members].into_iter().chain(&view.next).filter(|list| votes(list, own.server)).any(|list| {
