@@ -1,0 +1,88 @@
+"""One round: the longest pause of writes after a fault."""
+
+import asyncio
+import math
+import os
+from contextlib import suppress
+from itertools import pairwise
+from time import monotonic
+
+from clients import FAILURES, Client
+from faults import Fault
+from network import SERVERS
+from servers import PATIENCE, Failed, running
+from systems import System
+
+VALUE = os.urandom(3000)
+# All times are in seconds.
+INTERVAL = 0.05
+RETRY_AFTER = 0.1
+LIMIT = 20
+
+
+class Writer:
+    """The load on one server. It is the same for all systems."""
+
+    def __init__(self, client: Client) -> None:
+        self.client = client
+        self.acknowledged: list[float] = []
+
+    async def run(self) -> None:
+        try:
+            async with asyncio.TaskGroup() as writes:
+                while True:
+                    due = monotonic() + INTERVAL
+                    # A retry does not cancel the earlier write. Otherwise, slow writes would look like none at all.
+                    await asyncio.wait([writes.create_task(self._write())], timeout=RETRY_AFTER)
+                    await asyncio.sleep(due - monotonic())
+        finally:
+            self.client.close()
+
+    async def _write(self) -> None:
+        with suppress(*FAILURES):
+            async with asyncio.timeout(LIMIT):
+                await self.client.write(VALUE)
+            self.acknowledged.append(monotonic())
+
+    def longest_pause(self, since: float) -> float:
+        """Returns the longest time between two acknowledgements that ends after `since`. Includes a pause that still lasts."""
+        return max(end - start for start, end in pairwise([-math.inf, *self.acknowledged, monotonic()]) if end >= since)
+
+    def is_steady(self) -> bool:
+        return self.longest_pause(monotonic() - 2) < 0.5
+
+
+async def observe(writers: list[Writer], seconds: float) -> float:
+    """Returns the longest pause from now on, or infinity if a pause reaches the limit."""
+    start = monotonic()
+    while True:
+        await asyncio.sleep(0.1)
+        longest = max(writer.longest_pause(start) for writer in writers)
+        if longest >= LIMIT:
+            return math.inf
+        has_recovered = monotonic() > start + seconds and all(writer.is_steady() for writer in writers)
+        if has_recovered or all(writer.acknowledged[-1] > start + LIMIT for writer in writers):
+            return longest
+
+
+async def measure(system: System, fault: Fault) -> float:
+    """Returns the longest pause at a healthy server of a new ensemble. Infinity means "no end"."""
+    async with running(system) as ensemble:
+        writers = {server: Writer(system.client(server)) for server in SERVERS}
+        tasks = [asyncio.create_task(writer.run()) for writer in writers.values()]
+        try:
+            deadline = monotonic() + PATIENCE
+            while not (all(writer.is_steady() for writer in writers.values()) and (leader := await ensemble.leader())):
+                if monotonic() > deadline:
+                    raise Failed(f"writes to {system.name} pause even without a fault; use an idle machine")
+                await asyncio.sleep(0.1)
+            followers = [server for server in SERVERS if server != leader]
+            await asyncio.to_thread(fault.inject, ensemble, leader, followers[0])
+            measured = followers[:1] if fault.measures_one_follower else followers
+            return await observe([writers[server] for server in measured], fault.seconds)
+        finally:
+            for task in tasks:
+                task.cancel()
+                # A writer that has crashed raises its error here, and does not pass for an outage.
+                with suppress(asyncio.CancelledError):
+                    await task

@@ -1,0 +1,93 @@
+#!/usr/bin/env python3
+"""Measures how long writes pause after a fault, in ZooKeeper, etcd and quorate. README.md has the method."""
+
+import argparse
+import asyncio
+import sys
+from collections.abc import Collection
+from itertools import product
+from pathlib import Path
+
+import network
+import outage
+import report
+import steady
+from faults import FAULTS
+from servers import Failed
+from systems import Etcd, Quorate, System, ZooKeeper
+
+
+def add_list(parser: argparse.ArgumentParser, option: str, known: Collection[str]) -> None:
+    """Adds an option that selects some of the known names."""
+
+    def parse(text: str) -> list[str]:
+        if unknown := [name for name in text.split(",") if name not in known]:
+            raise argparse.ArgumentTypeError(f"{unknown[0]!r} is unknown; choose from {','.join(known)}")
+        return list(dict.fromkeys(text.split(",")))
+
+    parser.add_argument(option, type=parse, default=",".join(known), help="default: %(default)s")
+
+
+def parse_options() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--program", default="target/production/quorate", help="the quorate binary; default: %(default)s")
+    add_list(parser, "--systems", ["zookeeper", "etcd", "quorate"])
+    add_list(parser, "--faults", FAULTS)
+    parser.add_argument("--rounds", type=int, default=3, help="default: %(default)s")
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--plot", type=Path, metavar="FILE", help="write an SVG chart")
+    mode.add_argument("--steady", type=float, metavar="MINUTES", help="quorate only: no faults, writes of 1 MB; fail after an election")
+    options = parser.parse_args()
+    if options.rounds < 1 or not (options.steady is None or options.steady > 0):
+        parser.error("--rounds and --steady must be above 0")
+    if options.plot and not options.plot.parent.is_dir():
+        parser.error(f"the directory {options.plot.parent} does not exist; create it")
+    if (options.steady or "quorate" in options.systems) and not Quorate(options.program).is_installed():
+        parser.error(f"cannot run {options.program}; build it, or use --program")
+    return options
+
+
+def installed_systems(options: argparse.Namespace) -> list[System]:
+    known = {"zookeeper": ZooKeeper(), "etcd": Etcd(), "quorate": Quorate(options.program)}
+    systems = []
+    for name in options.systems:
+        if known[name].is_installed():
+            systems.append(known[name])
+        else:
+            print(f"SKIPPED: {name} is not installed; see benches/outages/README.md", file=sys.stderr)
+    if not systems:
+        raise Failed("none of the selected systems can run")
+    return systems
+
+
+def compare(options: argparse.Namespace) -> None:
+    systems = installed_systems(options)
+    versions = ", ".join(system.version() for system in systems)
+    results: report.Results = {}
+    for number, name, system in product(range(1, options.rounds + 1), options.faults, systems):
+        pause = asyncio.run(outage.measure(system, FAULTS[name]))
+        results.setdefault(FAULTS[name].title, {}).setdefault(system.name, []).append(pause)
+        print(f"round {number}, {name}, {system.name}: {report.duration(pause)}", file=sys.stderr)
+    rounds = "One round" if options.rounds == 1 else f"Medians of {options.rounds} rounds"
+    caption = f"{versions}. Three servers, with a timeout of 1 s for a silent leader. {rounds}."
+    print(f"{report.table(results)}\n\n{caption}")
+    if options.plot:
+        options.plot.write_text(report.chart(results, caption))
+
+
+def main() -> None:
+    options = parse_options()
+    network.isolate()
+    try:
+        if options.steady:
+            system = Quorate(options.program)
+            print(system.version())
+            asyncio.run(steady.check(system, options.steady))
+        else:
+            compare(options)
+    except Failed as error:
+        sys.exit(f"FAILED: {error}")
+
+
+if __name__ == "__main__":
+    main()

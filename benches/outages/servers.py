@@ -1,0 +1,81 @@
+"""Starts and ends the three processes of an ensemble."""
+
+import asyncio
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import AsyncIterator, Iterator
+from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
+from pathlib import Path
+
+import network
+from clients import FAILURES
+from systems import System
+
+# Seconds for what a healthy ensemble does at once. Long enough for a busy machine.
+PATIENCE = 60
+
+
+class Failed(Exception):
+    """The reason why a run has no valid result."""
+
+
+class Ensemble:
+    def __init__(self, system: System) -> None:
+        self.system = system
+        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+
+    def check_processes(self) -> None:
+        for server, process in self.processes.items():
+            if process.poll() is not None:
+                raise Failed(f"server {server} of {self.system.name} has exited with {process.returncode}; see its log")
+
+    async def leader(self) -> int | None:
+        async with asyncio.timeout(PATIENCE):
+            leaders = [server for server in self.processes if await self.system.leads(server)]
+        return leaders[0] if len(leaders) == 1 else None
+
+    async def create_key(self, server: int) -> None:
+        """Waits until the server accepts writes, and creates the key for its clients."""
+        with closing(self.system.client(server)) as client:
+            async with asyncio.timeout(PATIENCE):
+                while True:
+                    self.check_processes()
+                    with suppress(*FAILURES):
+                        async with asyncio.timeout(1):
+                            return await client.create()
+                    await asyncio.sleep(0.1)
+
+
+@contextmanager
+def server_process(system: System, server: int, folder: Path, prefix: list[str]) -> Iterator[subprocess.Popen[bytes]]:
+    """Starts a server. Afterwards, kills the server and removes its data."""
+    with tempfile.TemporaryDirectory(dir=folder) as home, open(folder / f"{server}.log", "wb") as log:
+        # Linux shares the CPUs among sessions, so each server gets a share of its own.
+        process = subprocess.Popen([*prefix, *system.configure(Path(home), server)], stdout=log, stderr=log, start_new_session=True)
+        try:
+            yield process
+        finally:
+            process.kill()
+            process.wait()
+
+
+@asynccontextmanager
+async def running(system: System, offload: bool = False) -> AsyncIterator[Ensemble]:
+    """Yields a new ensemble in which all servers accept writes. Its logs stay only after a failure."""
+    folder, ensemble = Path(tempfile.mkdtemp(prefix="quorate-outages-")), Ensemble(system)
+    network.drop([])
+    try:
+        with ExitStack() as cleanup:
+            prefixes = {server: cleanup.enter_context(network.namespace(server, offload)) for server in network.SERVERS}
+            for server, prefix in prefixes.items():
+                ensemble.processes[server] = cleanup.enter_context(server_process(system, server, folder, prefix))
+            for server in network.SERVERS:
+                await ensemble.create_key(server)
+            yield ensemble
+            ensemble.check_processes()
+    except BaseException:
+        print(f"The logs of the servers are in {folder}", file=sys.stderr)
+        raise
+    shutil.rmtree(folder)
