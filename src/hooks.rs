@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::backup::{self, BackupError, FoundingOptions};
 use crate::codec::CodecError;
 use crate::consensus::{Consensus, ConsensusMessage, Content};
-use crate::election::Election;
+use crate::election::{Election, Pause, Vote};
 use crate::node::{Connection, Node, Requests};
 use crate::peer::{self, Message, PeerConfig};
 use crate::storage::fs::FileSystem;
@@ -152,6 +152,15 @@ pub async fn accept_stream(
 #[must_use]
 pub fn complete_log_records(file: &[u8]) -> &[u8] {
     storage::complete_records(file)
+}
+
+/// Starts an election that the server sits out, at most until `until`.
+pub fn sit_out(election: &mut Election, now: Time, candidate: Option<Vote>, until: Time) {
+    election.start_after(
+        now,
+        candidate,
+        Some(Pause { until, wait: until.since(now) / 2, committed: Zxid::ZERO }),
+    );
 }
 
 /// Shifts all timestamps in an election so that `now` becomes `to`. Elections that differ only by a clock offset become

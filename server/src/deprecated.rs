@@ -310,6 +310,7 @@ mod zoo_cfg {
                     words: self.words,
                     extended_types: self.extended_types,
                     ignores_quotas: false,
+                    gives_way: false,
                     audits: false,
                 },
                 tls,
@@ -330,6 +331,7 @@ mod zoo_cfg {
         let ends = [".keyLocation", "Store.password", "Store.passwordPath"];
         match key {
             "enforceQuota" => settings.features.ignores_quotas,
+            "leaderGivesWay" => settings.features.gives_way,
             "skipACL" => settings.login.skips_acls,
             "ensembleAuthName" | "ssl.ciphersuites" | "ssl.enabledProtocols" | JAAS => true,
             _ => key.starts_with("superUser") || ends.iter().any(|end| key.ends_with(end)),

@@ -38,6 +38,8 @@ pub struct ConsensusConfig {
     /// Whether the server withholds its vote until a leader has synchronised it. Set this for one start, after its disk was
     /// restored from an older image.
     pub waits_for_sync: bool,
+    /// Whether a leader hands over to a voter that reaches more members, or reaches a quorum much faster; by default it does.
+    pub gives_way: bool,
 }
 
 impl ConsensusConfig {
@@ -58,6 +60,7 @@ impl ConsensusConfig {
             snapshot_every: 100_000,
             may_found: true,
             waits_for_sync: false,
+            gives_way: true,
         }
     }
 
@@ -96,6 +99,7 @@ impl ConsensusConfig {
                 init_timeout: self.init_timeout,
                 ..ZabConfig::majority(self.server, self.members())
             },
+            gives_way: self.gives_way,
             founding: FoundingPolicy {
                 founders: Founders::all_voters_if(self.may_found),
                 waits_for_sync: self.waits_for_sync,

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `protocol` | the rules that join the election and ZAB; a `Peer` runs on them too |
 //! | `founding`, `claims` | whether a server may found an ensemble |
+//! | `health` | what happens if a server or a link half works |
 //! | `persist_queue` | batches the writes to the log |
 //! | `acknowledged` | the record by which a leader recognises an older disk image |
 //! | `loading`, `running`, `snapshots` | a `Consensus` while it reads its storage, and afterwards |
@@ -15,6 +16,7 @@ mod acknowledged;
 mod claims;
 mod config;
 mod founding;
+mod health;
 mod io;
 mod loading;
 mod persist_queue;
@@ -38,6 +40,7 @@ use loading::Loading;
 use running::Running;
 
 pub(crate) use founding::{Founders, FoundingPolicy, claim_while_loading, epoch_by_clock, other_voters};
+pub(crate) use health::is_about_health;
 pub(crate) use io::Content;
 pub(crate) use protocol::{Fatal, Notice, Protocol, ProtocolConfig};
 
@@ -187,7 +190,7 @@ impl Consensus {
     /// Returns the conditions that an operator has to end. Usually there are none.
     #[must_use]
     pub fn problems(&self, now: Now) -> Vec<EnsembleProblem> {
-        self.running().and_then(|running| running.protocol.founding_problem(now.time)).into_iter().collect()
+        self.running().map(|running| running.protocol.problems(now.time)).unwrap_or_default()
     }
 
     pub(crate) fn zab(&self) -> Option<&Zab> {

@@ -2,6 +2,7 @@ use thiserror::Error;
 
 use crate::election::Servers;
 use crate::types::{ServerId, Zxid};
+use crate::zab::StepDownReason;
 
 /// A condition that an operator should look at, and usually has to end. Nothing was changed because of it.
 ///
@@ -199,5 +200,64 @@ pub enum EnsembleProblem {
         path: String,
         /// The error of serde.
         cause: String,
+    },
+    /// This server could not lead, and sat out while another one took over. It reports that until it has served for a minute.
+    #[error(
+        "server {server} could not lead, and another server has taken over: {cause}. Check its disk, and whether its network loses \
+         large packets, as with a wrong MTU"
+    )]
+    #[non_exhaustive]
+    CannotLead {
+        /// This server.
+        server: ServerId,
+        /// Why it stepped down.
+        cause: StepDownReason,
+    },
+    /// Heartbeats pass between this server and another, but requests or entries do not.
+    #[error(
+        "large frames from server {from} do not reach server {to}, although small ones do. Check the MTU of both and of the \
+         network between them, and any limit on the size of messages. A server with such a link to its leader serves no clients"
+    )]
+    #[non_exhaustive]
+    LargeFramesLost {
+        /// The sender.
+        from: ServerId,
+        /// The receiver.
+        to: ServerId,
+    },
+    /// Two members run, but do not reach each other. Only the leader reports this, for one link at a time.
+    #[error(
+        "the link between server {server} and server {other} does not work, although both run. Check their addresses, \
+         firewalls, routes and MTU. While one of them leads, the other serves no clients"
+    )]
+    #[non_exhaustive]
+    LinkBroken {
+        /// A voter.
+        server: ServerId,
+        /// The member that it does not reach.
+        other: ServerId,
+    },
+    /// The leader's links delay every write, and a follower's would not. Only the leader reports this.
+    #[error(
+        "the links of the leader, server {leader}, are much slower than those of server {faster}, or lose more. Check its network \
+         and its CPU. To move the leadership, restart it or set leaderGivesWay=true, which is the default of embedded servers"
+    )]
+    #[non_exhaustive]
+    SlowLeader {
+        /// This server.
+        leader: ServerId,
+        /// A voter that would commit faster.
+        faster: ServerId,
+    },
+    /// Wall clocks are more than ten seconds apart. The leader reports this, and so does each of the servers.
+    #[error(
+        "the wall clock of {} agrees with no majority of the voters. Check NTP. Meanwhile a majority's clocks bound the time of \
+         writes, and decide when TTL nodes expire",
+        Servers(.servers)
+    )]
+    #[non_exhaustive]
+    ClocksDiffer {
+        /// The servers whose clocks may be wrong.
+        servers: Vec<ServerId>,
     },
 }

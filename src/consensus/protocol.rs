@@ -9,10 +9,11 @@ use crate::types::{
     DiskState, EnsembleId, Epoch, Lineage, LogOp, Now, PersistId, Recovered, SeededRng, ServerId, Time,
     WriteBatch, Zxid,
 };
-use crate::zab::{Conflict, JoinRefusal, StepDownReason, Ticket, Zab, ZabConfig};
+use crate::zab::{Conflict, JoinRefusal, StepDownReason, Ticket, Zab, ZabConfig, ZabMessage};
 
 use super::Role;
 use super::founding::{Founding, FoundingPolicy};
+use super::health::Health;
 use super::persist_queue::PersistQueue;
 
 /// The election and ZAB of one server, without any state that the log describes. [`Consensus`](super::Consensus) and `Peer`
@@ -27,6 +28,7 @@ pub(crate) struct Protocol {
     pub(super) server: ServerId,
     pub(super) election: Election,
     pub(super) founding: Founding,
+    pub(super) health: Health,
     pub(super) role: Role,
     pub(super) is_serving: bool,
     /// When this server last lost its leader, or started.
@@ -34,11 +36,11 @@ pub(crate) struct Protocol {
     /// Whether to start an election as soon as no write or read of the log is in progress.
     pub(super) wants_election: bool,
     /// The servers that take part in elections or learn their results.
-    members: BTreeSet<ServerId>,
-    is_removed: bool,
+    pub(super) members: BTreeSet<ServerId>,
+    pub(super) is_removed: bool,
     highest_level: u16,
     writes: PersistQueue,
-    notices: VecDeque<Notice>,
+    pub(super) notices: VecDeque<Notice>,
 }
 
 /// The configuration of a [`Protocol`].
@@ -46,12 +48,15 @@ pub(crate) struct ProtocolConfig {
     pub(crate) election: ElectionConfig,
     pub(crate) zab: ZabConfig,
     pub(crate) founding: FoundingPolicy,
+    /// Whether a leader hands over to a voter with clearly better links.
+    pub(crate) gives_way: bool,
 }
 
-/// A vote to send, or a report about the election or the role.
+/// A message to send, or a report about the election or the role.
 #[derive(Debug)]
 pub(crate) enum Notice {
     Vote { to: ServerId, ensemble: Option<EnsembleId>, notification: Notification },
+    Health { to: ServerId, message: ZabMessage },
     ElectionStarted { round: u64 },
     VoteChanged { vote: Vote, proposed_by: ServerId },
     Elected { leader: ServerId, round: u64 },
@@ -77,7 +82,7 @@ impl Protocol {
         lineage: Lineage,
         rng: &mut SeededRng,
     ) -> Self {
-        let ProtocolConfig { election, zab, founding: policy } = config;
+        let ProtocolConfig { election, zab, founding: policy, gives_way } = config;
         if policy.waits_for_sync {
             recovered.disk_state = DiskState::MaybeLost("it was started without a vote".to_owned());
         }
@@ -93,6 +98,7 @@ impl Protocol {
                 next_probe: Time::ZERO,
                 least_epoch: Epoch::ZERO,
             },
+            health: Health::new(&zab, election.grace(), gives_way),
             election: Election::new(election, rng.fork()),
             zab: Zab::new(zab, recovered, lineage, rng.fork()),
             role: Role::Looking,
@@ -109,6 +115,7 @@ impl Protocol {
     /// Starts to look for a leader.
     pub(crate) fn start(&mut self, now: Time) {
         self.looking_since = now;
+        self.health.schedule(now);
         self.count_as_new_if_all_are();
         self.begin_election(now);
     }
@@ -200,20 +207,23 @@ impl Protocol {
     pub(crate) fn handle_timeout(&mut self, now: Time) {
         self.election.handle_timeout(now);
         self.zab.handle_timeout(now);
+        self.check_health(now);
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Time> {
-        Time::earliest([self.election.poll_timeout(), self.zab.poll_timeout()])
+        Time::earliest([self.election.poll_timeout(), self.zab.poll_timeout(), self.health.next_check])
     }
 
     pub(crate) fn take_notice(&mut self) -> Option<Notice> {
         self.notices.pop_front()
     }
 
-    /// Carries out the next output of the election, which leaves notices. Returns whether there was one.
+    /// Carries out the next output of the election, or else sends the reports of health that are due. Both leave notices.
+    /// Returns whether there was anything to do.
     #[inline]
     pub(crate) fn advance_election(&mut self, now: Now) -> bool {
         self.election.poll_output().map(|output| self.handle_election_output(now, output)).is_some()
+            || self.send_reports(now)
     }
 
     fn handle_election_output(&mut self, now: Now, output: ElectionOutput) {
@@ -255,6 +265,7 @@ impl Protocol {
             self.election.update_vote(Vote { epoch, zxid: Zxid::new(epoch, 0), sid: leader });
         }
         self.update_role(now);
+        self.record_service(now);
     }
 
     /// Records that the server no longer serves. Returns whether it did.
@@ -277,6 +288,7 @@ impl Protocol {
     /// Looks for the next leader, after a `ZabOutput::SteppedDown` that is not [fatal](Self::fatal). A successor that the
     /// previous leader has named needs no election, unless it is unknown or this server was removed.
     pub(crate) fn find_leader(&mut self, now: Time, reason: StepDownReason) {
+        self.record_end_of_role(now, reason);
         let StepDownReason::HandedOver(leader) = reason else {
             // The next election starts once the disk is idle. That can take long if the disk hangs.
             self.election.stop();
@@ -292,22 +304,27 @@ impl Protocol {
         self.election.appoint(Vote { epoch, zxid: Zxid::new(epoch, 0), sid: leader });
     }
 
-    /// Ends the leadership of a server that has lost its vote in a change of the voters. If it did, stop serving, and pass the
-    /// result to [`find_leader`](Self::find_leader).
-    pub(crate) fn hand_over_without_vote(&mut self, now: Time) -> Option<StepDownReason> {
+    /// Ends the leadership of a server that has lost its vote in a change of the voters, or has found a clearly better voter. If it
+    /// did, stop serving, and pass the result to [`find_leader`](Self::find_leader).
+    pub(crate) fn hand_over_if_due(&mut self, now: Time) -> Option<StepDownReason> {
         let has_vote = self.zab.quorum().weight(self.server) > 0;
         // An observer that founds an ensemble completes that first.
         let is_founding = self.zab.membership().previous.is_some();
-        if has_vote || is_founding { None } else { self.zab.hand_over(now).map(StepDownReason::HandedOver) }
+        let successor = match has_vote {
+            _ if is_founding => None,
+            true => self.give_way(now),
+            false => self.hand_over(now),
+        };
+        successor.map(StepDownReason::HandedOver)
     }
 
     /// Gives up the role permanently, because the host stops the server. A leader names a successor if it can.
     pub(crate) fn stop(&mut self, now: Time) {
-        if self.zab.hand_over(now).is_none() {
+        if self.hand_over(now).is_none() {
             self.zab.step_down(now);
         }
         self.election.stop();
-        self.wants_election = false;
+        (self.wants_election, self.health.next_check) = (false, None);
         if self.role != Role::Looking {
             self.set_role(now, Role::Looking, None, "the server is stopping");
         }
@@ -325,7 +342,8 @@ impl Protocol {
         self.wants_election = false;
         self.election.set_quorum(self.zab.quorum().clone());
         self.election.restrain(self.restraint());
-        self.election.start(now, self.candidate());
+        let pause = self.take_pause(now);
+        self.election.start_after(now, self.candidate(), pause);
         true
     }
 

@@ -8,6 +8,7 @@ use crate::load::{Load, Window, limits};
 use crate::types::{Lane, Lineage, Now, Recovered, SeededRng, ServerId, Time, Zxid};
 use crate::zab::{ForwardError, MAX_PAYLOAD_LEN, ZabOutput};
 
+use super::health::is_about_health;
 use super::io::Content;
 use super::protocol::{Fatal, Notice, Protocol};
 use super::snapshots::Snapshots;
@@ -98,6 +99,9 @@ impl Running {
             Content::Vote { ensemble, notification } => {
                 protocol.handle_vote(now, from, ensemble, notification)
             }
+            Content::Zab(message) if is_about_health(&message) => {
+                protocol.handle_health(self.now, from, &message)
+            }
             Content::Zab(message) => protocol.zab.handle_message(now, from, message),
         }
     }
@@ -153,6 +157,10 @@ impl Running {
             Notice::Vote { to, ensemble, notification } => {
                 let message = ConsensusMessage(Content::Vote { ensemble, notification });
                 outputs.push_back(ConsensusOutput::Send { to, lane: Lane::Urgent, message });
+            }
+            Notice::Health { to, message } => {
+                let (lane, message) = (message.lane(), ConsensusMessage(Content::Zab(message)));
+                outputs.push_back(ConsensusOutput::Send { to, lane, message });
             }
             Notice::Elected { .. } => self.snapshots.forget_transfer(),
             _ => {}
@@ -214,7 +222,7 @@ impl Running {
         let (protocol, now) = (&mut self.protocol, self.now.time);
         protocol.update_role(now);
         let is_settled = protocol.zab.membership().previous.is_none() && self.proposed.is_empty();
-        let Some(reason) = is_settled.then(|| protocol.hand_over_without_vote(now)).flatten() else {
+        let Some(reason) = is_settled.then(|| protocol.hand_over_if_due(now)).flatten() else {
             return false;
         };
         self.stop_serving(outputs);
@@ -236,7 +244,8 @@ impl Running {
     /// Returns whether a leader takes no further proposals for now.
     fn is_full(&self) -> bool {
         let zab = &self.protocol.zab;
-        let is_leaving = !self.proposed.is_empty() && zab.quorum().weight(self.server) == 0;
+        let is_leaving = !self.proposed.is_empty()
+            && (zab.quorum().weight(self.server) == 0 || self.protocol.wants_to_give_way());
         is_leaving || !self.awaiting_epoch.is_empty() || self.proposed.load().reaches(limits::PROPOSALS)
     }
 

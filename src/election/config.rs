@@ -39,7 +39,7 @@ impl ElectionConfig {
     }
 
     /// Returns the grace period: how long a candidate may take to show that it has links in both directions to a quorum.
-    pub(super) fn grace(&self) -> Duration {
+    pub(crate) fn grace(&self) -> Duration {
         self.notification_min.saturating_mul(4)
     }
 

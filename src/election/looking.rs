@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use crate::types::{Epoch, ServerId, Time};
 
-use super::{ElectionConfig, Notification, ServerState, Vote};
+use super::{ElectionConfig, Notification, Pause, ServerState, Vote};
 
 /// How many consecutive requests (notifications with `wants_answer`) a peer may leave unanswered before its last
 /// notification is forgotten.
@@ -34,6 +34,10 @@ pub(super) struct Looking {
     pub(super) join_at: Option<(Vote, Time)>,
     /// When the next grace period of a candidate ends.
     pub(super) grace_ends_at: Option<Time>,
+    /// Set while this server sits out.
+    pause: Option<Pause>,
+    /// When it stops sitting out, unless the others show by then that they are a quorum.
+    needed_at: Option<Time>,
 }
 
 /// The last notification of a peer.
@@ -55,9 +59,15 @@ pub(super) struct JoinableLeader {
 }
 
 impl Looking {
-    pub(super) fn new(now: Time, history: Option<Vote>, may_lead: bool, interval: Duration) -> Self {
+    pub(super) fn new(
+        now: Time,
+        history: Option<Vote>,
+        may_lead: bool,
+        interval: Duration,
+        pause: Option<Pause>,
+    ) -> Self {
         Self {
-            candidate: history.filter(|_| may_lead),
+            candidate: history.filter(|_| may_lead && pause.is_none()),
             may_lead,
             history,
             since: now,
@@ -68,7 +78,41 @@ impl Looking {
             lead_at: None,
             join_at: None,
             grace_ends_at: None,
+            pause,
+            needed_at: None,
         }
+    }
+
+    pub(super) const fn sits_out(&self) -> bool {
+        self.pause.is_some()
+    }
+
+    /// Returns when this server stops sitting out, unless a notification changes that.
+    pub(super) fn returns_at(&self) -> Option<Time> {
+        Time::earliest([self.pause.map(|pause| pause.until), self.needed_at])
+    }
+
+    /// Lets a server that sits out take part again, if its pause is over or the others need it. Returns whether it does so now.
+    pub(super) fn end_pause(&mut self, config: &ElectionConfig, now: Time) -> bool {
+        let Some(pause) = self.pause else { return false };
+        let others = || self.reports.values().map(|report| &report.notification);
+        let have_lost_data = others().any(|other| {
+            other.reaches_quorum && other.candidate.is_some_and(|vote| vote.zxid < pause.committed)
+        });
+        // A candidate that this server does not hear may have a quorum.
+        let is_unheard = |vote: Vote| vote.sid != config.server && !self.hears(vote.sid);
+        let may_succeed = others().any(|other| match other.state {
+            ServerState::Looking => other.reaches_quorum || other.vote.is_some_and(is_unheard),
+            ServerState::Leading | ServerState::Following => true,
+            ServerState::Observing => false,
+        });
+        self.needed_at = (!may_succeed).then(|| self.needed_at.unwrap_or(now + pause.wait));
+        let returns = have_lost_data || self.returns_at().is_some_and(|at| at <= now);
+        if returns {
+            (self.pause, self.needed_at, self.since) = (None, None, now);
+            self.candidate = self.history.filter(|_| self.may_lead);
+        }
+        returns
     }
 
     /// Stores the notification of a peer. Returns whether it is the first one from this peer.
@@ -97,7 +141,7 @@ impl Looking {
         // Only a server that has had a leader can have missed a change of voters.
         let may_be_new =
             !config.is_voter() && own.epoch > Epoch::ZERO && candidate.freshness() >= own.freshness();
-        if candidate.epoch > own.epoch || (is_stuck && may_be_new) {
+        if (candidate.epoch > own.epoch || (is_stuck && may_be_new)) && !self.sits_out() {
             self.candidate = self.history;
         }
     }
@@ -250,6 +294,8 @@ impl Looking {
     /// If a leader's epoch is older than this server's, that leader has been replaced or is about to start a new epoch.
     /// So this server does not join it at first. If a quorum still follows it after the grace period, that quorum's
     /// history conflicts with this server's. In that case this server joins after all, so that the leader detects the conflict.
+    ///
+    /// A server that sits out joins no bid with an older history than its own, because the bidder would have to step down.
     pub(super) fn joinable_leader(
         &self,
         config: &ElectionConfig,
@@ -257,7 +303,11 @@ impl Looking {
         vote: Option<Vote>,
         now: Time,
     ) -> Option<JoinableLeader> {
-        let epoch = self.candidate.map(|own| own.epoch);
+        let withheld = self.history.filter(|_| self.sits_out());
+        let epoch = self.candidate.or(withheld).map(|own| own.epoch);
+        let would_depose = |leader: &Vote| {
+            !leader.is_for_leader() && withheld.is_some_and(|own| own.freshness() > leader.freshness())
+        };
         let is_followed = |leader, leader_round| {
             config.quorum.is_reached(|server| {
                 self.last_notification(server)
@@ -267,7 +317,7 @@ impl Looking {
         let leaders = self.reports.values().filter_map(|report| {
             let notification = &report.notification;
             let leads = notification.state == ServerState::Leading && notification.hears_you;
-            let vote = notification.vote.filter(|_| leads)?;
+            let vote = notification.vote.filter(|vote| leads && !would_depose(vote))?;
             let is_lasting = || report.since + config.grace() <= now && is_followed(vote, notification.round);
             (Some(vote.epoch) >= epoch || is_lasting()).then_some((vote, notification.round))
         });
@@ -286,6 +336,7 @@ impl Looking {
     /// Applies `change` to every deadline.
     pub(super) fn change_deadlines(&mut self, mut change: impl FnMut(&mut Time)) {
         change(&mut self.resend_at);
+        self.pause.iter_mut().map(|pause| &mut pause.until).chain(&mut self.needed_at).for_each(&mut change);
         let join_at = self.join_at.as_mut().map(|(_, at)| at);
         [self.lead_at.as_mut(), join_at, self.grace_ends_at.as_mut()].into_iter().flatten().for_each(change);
     }

@@ -6,7 +6,7 @@ use crate::types::{SeededRng, ServerId, Time};
 
 use super::looking::Looking;
 use super::missing::MissingVoters;
-use super::{ElectionConfig, Notification, Restraint, ServerState, Vote};
+use super::{ElectionConfig, Notification, Pause, Restraint, ServerState, Vote};
 
 /// The election state machine of one server.
 ///
@@ -133,13 +133,18 @@ impl Election {
     /// without knowing. It may therefore start to vote when another server asks for its vote, provided that `candidate` is
     /// `Some`.
     pub fn start(&mut self, now: Time, candidate: Option<Vote>) {
+        self.start_after(now, candidate, None);
+    }
+
+    /// Like [`start`](Self::start). With a `pause`, the server sits out first.
+    pub(crate) fn start_after(&mut self, now: Time, candidate: Option<Vote>, pause: Option<Pause>) {
         let may_lead =
             self.config.quorum.weight(self.config.server) > 0 || self.restraint.stands_without_vote;
         let history = candidate.map(|candidate| Vote { sid: self.config.server, ..candidate });
         self.state = ServerState::Looking;
         self.round = self.round.saturating_add(1);
         self.vote = None;
-        self.looking = Some(Looking::new(now, history, may_lead, self.config.notification_min));
+        self.looking = Some(Looking::new(now, history, may_lead, self.config.notification_min, pause));
         self.pending.clear();
         self.events.push_back(ElectionOutput::Started { round: self.round });
         self.ask_voters(now);
@@ -290,7 +295,13 @@ impl Election {
     pub fn poll_timeout(&self) -> Option<Time> {
         let looking = self.looking.as_ref()?;
         let join_at = looking.join_at.map(|(_, at)| at);
-        [Some(looking.resend_at), looking.lead_at, join_at, looking.grace_ends_at].into_iter().flatten().min()
+        Time::earliest([
+            Some(looking.resend_at),
+            looking.lead_at,
+            join_at,
+            looking.grace_ends_at,
+            looking.returns_at(),
+        ])
     }
 
     /// Returns the state of the server. This is [`Looking`](ServerState::Looking) before the first start too.
@@ -325,7 +336,7 @@ impl Election {
         for voter in self.config.quorum.voters() {
             missing.voter_count += 1;
             let has_data = if voter == self.config.server {
-                Some(looking.candidate.is_some())
+                Some(looking.candidate.is_some() || looking.sits_out())
             } else {
                 looking.has_data(voter)
             };
@@ -341,6 +352,9 @@ impl Election {
     /// Updates the vote, and leads or joins a leader if the election is decided. `from` is the sender of the
     /// notification that caused this update.
     fn update(&mut self, now: Time, from: Option<ServerId>) {
+        if self.looking.as_mut().is_some_and(|looking| looking.end_pause(&self.config, now)) {
+            self.ask_voters(now);
+        }
         if self.try_join(now) {
             return;
         }
@@ -451,7 +465,7 @@ impl Election {
         }
         // A candidate keeps this server's vote while it claims to reach a quorum. If it has failed meanwhile, the election waits
         // until it is forgotten. That takes several intervals, so they must stay short.
-        if self.vote.is_some_and(|vote| looking.claims_quorum(vote.sid)) {
+        if looking.sits_out() || self.vote.is_some_and(|vote| looking.claims_quorum(vote.sid)) {
             looking.interval = looking.interval.min(self.config.grace());
         }
         looking.resend_at = now + with_jitter(&mut self.rng, looking.interval);
@@ -489,7 +503,8 @@ impl Election {
                 wants_answer: false,
             };
         };
-        let hears_you = looking.hears(to);
+        // A server that sits out hides its history, so it must not count as one that has answered.
+        let hears_you = looking.hears(to) && !looking.sits_out();
         Notification {
             state,
             round,

@@ -1,4 +1,4 @@
-//! Leader election, as a pure state machine. This is ZooKeeper's fast leader election with four rules of our own.
+//! Leader election, as a pure state machine. This is ZooKeeper's fast leader election with five rules of our own.
 //!
 //! # How an election works
 //!
@@ -30,6 +30,8 @@
 //!    But no server ever votes for a candidate with an older history than its own.
 //! 4. *No server waits for a process that is known to have ended.* If the host detects such an exit, a candidate that has
 //!    the votes of all other voters leads without the finalise wait.
+//! 5. *A server that has failed as the leader sits out.* In a `Peer` or a `Consensus`, it neither stands nor votes while the others
+//!    can elect a leader without it.
 //!
 //! One limitation remains. Suppose that only one candidate has links to a quorum. Servers with a fresher history cannot
 //! vote for that candidate. If it needs their votes, no leader is elected until a link heals or the candidate has been
@@ -54,6 +56,7 @@ mod looking;
 mod machine;
 mod missing;
 mod notification;
+mod pause;
 mod restraint;
 mod vote;
 
@@ -62,6 +65,7 @@ pub use machine::{Election, ElectionOutput};
 pub use missing::MissingVoters;
 pub(crate) use missing::Servers;
 pub use notification::{Notification, ServerState};
+pub(crate) use pause::Pause;
 pub(crate) use restraint::Restraint;
 pub use vote::Vote;
 

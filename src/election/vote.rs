@@ -37,6 +37,11 @@ impl Vote {
     pub(super) fn freshness(&self) -> (Epoch, Zxid) {
         (self.epoch, self.zxid)
     }
+
+    /// Returns whether the vote is for an established or appointed leader.
+    pub(super) fn is_for_leader(&self) -> bool {
+        self.epoch > Epoch::ZERO && self.zxid == Zxid::new(self.epoch, 0)
+    }
 }
 
 impl fmt::Display for Vote {

@@ -219,6 +219,7 @@ pub struct PeerConfig {
     pub(crate) machines: Machines,
     pub(crate) enforces_quotas: bool,
     pub(crate) allows_direct_reads: bool,
+    pub(crate) gives_way: bool,
     pub(crate) founding: FoundingPolicy,
     /// Whether `ensemble` counts only until the server has stored members. Then nobody edits it, and it is never adopted.
     pub(crate) list_is_only_initial: bool,
@@ -245,6 +246,7 @@ impl PeerConfig {
             machines: Machines::new(),
             enforces_quotas: true,
             allows_direct_reads: true,
+            gives_way: true,
             founding: FoundingPolicy::new(Founders::Nobody),
             list_is_only_initial: false,
             levels: LEVELS,
@@ -272,6 +274,12 @@ impl PeerConfig {
     /// Sets whether the clients in the process of a [`Node`](crate::Node) answer reads on their own threads. By default they do.
     pub fn set_direct_reads(&mut self, allowed: bool) {
         self.allows_direct_reads = allowed;
+    }
+
+    /// Sets whether this server, while it leads, hands over to a voter that reaches more members, or reaches a quorum much faster. By
+    /// default it does. All clients then reconnect, and keep their sessions.
+    pub fn set_gives_way(&mut self, gives_way: bool) {
+        self.gives_way = gives_way;
     }
 
     /// Sets the host's own state machines. The host of a [`Peer`](super::Peer) must then run its
@@ -354,7 +362,12 @@ impl PeerConfig {
     }
 
     pub(super) fn protocol_config(&self) -> ProtocolConfig {
-        ProtocolConfig { election: self.election_config(), zab: self.zab_config(), founding: self.founding }
+        ProtocolConfig {
+            election: self.election_config(),
+            zab: self.zab_config(),
+            founding: self.founding,
+            gives_way: self.gives_way,
+        }
     }
 
     fn election_config(&self) -> ElectionConfig {

@@ -5,7 +5,7 @@ use crate::codec::Encoder;
 use crate::consensus::Protocol;
 use crate::election::Notification;
 use crate::machine::MachineError;
-use crate::types::{EnsembleId, Now, Recovered, SeededRng, ServerId, Time};
+use crate::types::{EnsembleId, Now, Recovered, SeededRng, ServerId, Time, WallTime};
 
 use super::leader_messages::MACHINES_LEVEL;
 use super::members::Members;
@@ -80,6 +80,11 @@ impl Core {
     /// Returns the work that the server has done since it started, in visited nodes and outputs.
     pub(super) fn work_done(&self) -> u64 {
         self.work_done + self.state.tree.visits() + self.state.machines.work_done()
+    }
+
+    /// Returns the time for a transaction.
+    pub(super) fn wall_time(&self) -> WallTime {
+        self.protocol.wall_time(self.now)
     }
 
     /// Returns whether this server is in read-only mode. It enters the mode after looking for a leader for

@@ -21,7 +21,7 @@
 //! | `mod` | the methods that the host calls |
 //! | `protocol` | messages, and the outputs of the election and of ZAB |
 //! | `serving` | what a server does while it has a leader; which requests it has capacity for |
-//! | `lag` | whether a learner is too far behind to serve |
+//! | `lag` | whether a learner is too far behind to serve, or cannot write |
 //! | `start_check` | the comparison of the machines that a server waits for after its start |
 //! | `leader_link`, `leader_messages` | requests to the leader, and its replies |
 //! | `answers` | what a learner states about its machines, and which commands it understands |
@@ -388,7 +388,8 @@ impl Peer {
     /// Returns the conditions that an operator has to end. Usually there are none.
     #[must_use]
     pub fn problems(&self, now: Now) -> Vec<EnsembleProblem> {
-        let mut problems = Vec::from_iter(self.core.protocol.founding_problem(now.time));
+        let mut problems = self.core.protocol.problems(now.time);
+        problems.extend(self.core.protocol.clock_problem(now));
         if let Some(leader) = &self.leader {
             problems.extend(leader.disagreement().map(|zxid| EnsembleProblem::StatesDiffer { zxid }));
             problems.extend(leader.failed_versions(now.time));

@@ -1,7 +1,7 @@
 //! Connects the election and ZAB with the rooms: passes on messages, and carries out the outputs.
 
 use crate::codec;
-use crate::consensus::{Fatal, Notice};
+use crate::consensus::{Fatal, Notice, is_about_health};
 use crate::election::Vote;
 use crate::types::{Now, ServerId};
 use crate::zab::{StepDownReason, ZabEvent, ZabOutput};
@@ -13,6 +13,12 @@ use super::{Halt, LearnerLag, Message, Output, Peer, PeerEvent, Role, Unsupporte
 
 impl Peer {
     pub(super) fn handle_message(&mut self, from: ServerId, message: Message) {
+        if let Message::Zab(message) = &message
+            && is_about_health(message)
+        {
+            self.core.protocol.handle_health(self.core.now, from, message);
+            return self.handle_notices();
+        }
         let changes = self.leader.as_mut().map(|leader| (&mut self.member_changes, leader));
         let is_passed_on = screen_message(&mut self.core, changes, from, &message);
         let (protocol, now) = (&mut self.core.protocol, self.core.now.time);
@@ -57,7 +63,7 @@ impl Peer {
             // Held transactions are applied last, because the other servers do not wait for them.
             idle &= !self.apply_some_held();
             idle &= !self.core.protocol.begin_election(self.core.now.time);
-            if self.halted || idle && !self.hand_over_without_vote() {
+            if self.halted || idle && !self.hand_over_if_due() {
                 break;
             }
         }
@@ -83,14 +89,12 @@ impl Peer {
         self.core.protocol.zab.poll(!self.clients.has_pending_events())
     }
 
-    /// Hands the leadership over if this leader no longer has voting weight after a membership change. Returns whether
-    /// it did.
-    fn hand_over_without_vote(&mut self) -> bool {
+    /// Hands the leadership over if this leader has lost its vote, or has found a clearly better voter. Returns whether it did.
+    fn hand_over_if_due(&mut self) -> bool {
         let is_settled =
             self.leader.is_some() && !self.clients.has_pending_events() && self.core.members.next.is_none();
         let now = self.core.now.time;
-        let Some(reason) = is_settled.then(|| self.core.protocol.hand_over_without_vote(now)).flatten()
-        else {
+        let Some(reason) = is_settled.then(|| self.core.protocol.hand_over_if_due(now)).flatten() else {
             return false;
         };
         self.stop_serving();
@@ -105,6 +109,9 @@ impl Peer {
         while let Some(notice) = core.protocol.take_notice() {
             match notice {
                 Notice::Vote { to, ensemble, notification } => core.send_vote(to, ensemble, notification),
+                Notice::Health { to, message } => {
+                    core.emit(Output::Send { to, lane: message.lane(), message: Message::Zab(message) });
+                }
                 Notice::ElectionStarted { round } => core.event(PeerEvent::ElectionStarted { round }),
                 Notice::VoteChanged { vote: Vote { epoch, zxid, sid }, proposed_by } => {
                     core.event(PeerEvent::VoteChanged { candidate: sid, epoch, zxid, proposed_by });

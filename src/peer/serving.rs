@@ -1,5 +1,5 @@
 //! Starts and stops serving clients. A leader serves once its epoch is established. A learner serves while it is synced
-//! and connected to the leader, unless it [lags](super::lag) far. A server with machines first waits for their
+//! and connected to the leader, unless it [lags](super::lag) far or cannot write. A server with machines first waits for their
 //! [comparison](super::start_check).
 
 use crate::types::{ClientId, Epoch};
@@ -18,7 +18,7 @@ impl Peer {
     }
 
     pub(super) fn serves_clients(&self) -> bool {
-        self.is_serving() && !self.lags_far() && !self.is_unverified_learner()
+        self.is_serving() && !self.lag.is_unfit() && !self.is_unverified_learner()
     }
 
     pub(crate) fn accepts_clients(&self) -> bool {
@@ -32,6 +32,9 @@ impl Peer {
 
     pub(super) fn serve(&mut self, epoch: Epoch) {
         self.replica.forget_transfer();
+        if !self.is_serving() {
+            self.lag = Lag::new(&self.core);
+        }
         self.core.protocol.begin_serving(self.core.now.time, epoch);
         self.handle_notices();
         self.next_tick = Some(self.core.now.time + self.core.config.timing.tick / 2);
@@ -52,7 +55,7 @@ impl Peer {
     /// Disconnects all clients, because answers cannot be guaranteed without a leader.
     pub(super) fn stop_serving(&mut self) {
         self.next_tick = None;
-        if self.core.protocol.end_serving() && !self.lags_far() && !self.is_unverified_learner() {
+        if self.core.protocol.end_serving() && !self.lag.is_unfit() && !self.is_unverified_learner() {
             self.core.event(PeerEvent::NotServing);
         }
         self.lag = Lag::default();
@@ -103,12 +106,12 @@ impl Peer {
         self.handle_notices();
     }
 
-    /// Disconnects all clients when this server has fallen far behind, and accepts them again when it has caught up.
+    /// Disconnects all clients when this server has fallen far behind or cannot write, and accepts them again when that has ended.
     fn check_lag(&mut self) {
         if !self.lag.measure(&self.core) || self.is_unverified() {
             return;
         }
-        if self.lags_far() {
+        if self.lag.is_unfit() {
             self.core.event(PeerEvent::NotServing);
             self.clients.close_all(&mut self.core);
         } else {

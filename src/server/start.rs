@@ -396,6 +396,9 @@ impl Start {
         let tls = if self.platform.has_threads() { tls.map(Tls::on_threads).transpose()? } else { tls };
         let (platform, system) = (Arc::clone(&self.platform), self.platform.network());
         let mut limits = settings.link_limits.clone();
+        let timing = settings.timing.as_ref().or(settings.config.as_ref().map(|config| &config.peer.timing));
+        // A new connection loses frames, and so disconnects the clients that the sync timeout would have spared.
+        limits.idle_timeout = limits.idle_timeout.max(timing.cloned().unwrap_or_default().sync_timeout());
         let (network, incoming): (Arc<dyn StreamNetwork>, _) = match &settings.streams {
             Some(streams) => {
                 (Arc::new(streams.with_names(system).for_links(&mut limits)), streams.incoming()?)

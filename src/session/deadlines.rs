@@ -42,6 +42,8 @@ pub struct SessionDeadlines {
     /// The total length of all excused stalls. The times in `entries` and `queue` are measured in *running time*: a
     /// clock that stands still during excused stalls.
     stalled: Duration,
+    /// Whether the running time stands still anyway.
+    is_paused: bool,
     // For look-ups only: nothing depends on the random order of a hash map.
     entries: HashMap<SessionId, SessionDeadline>,
     /// One entry per session, ordered by time. The time is the session's deadline or earlier.
@@ -67,6 +69,7 @@ impl SessionDeadlines {
             excused: Duration::ZERO,
             latest: None,
             stalled: Duration::ZERO,
+            is_paused: false,
             entries: HashMap::new(),
             queue: BTreeSet::new(),
         }
@@ -77,7 +80,9 @@ impl SessionDeadlines {
     pub fn advance_clock(&mut self, now: Time) {
         if let Some(latest) = self.latest {
             let gap = now.since(latest);
-            if gap <= self.stall_guard {
+            if self.is_paused {
+                self.stalled = self.stalled.saturating_add(gap);
+            } else if gap <= self.stall_guard {
                 self.excused = self.excused.saturating_sub(gap);
             } else if self.excused <= self.max_excused {
                 self.stalled = self.stalled.saturating_add(gap);
@@ -85,6 +90,11 @@ impl SessionDeadlines {
             }
         }
         self.latest = self.latest.max(Some(now));
+    }
+
+    /// Sets whether the time from the last call on counts against no session.
+    pub(crate) fn set_paused(&mut self, is_paused: bool) {
+        self.is_paused = is_paused;
     }
 
     /// Adds a session, or restarts its timeout: it expires when `timeout` has passed from `now` without a
@@ -168,7 +178,7 @@ impl SessionDeadlines {
 /// Prints the sessions in order, so that equal values print alike.
 impl fmt::Debug for SessionDeadlines {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { stall_guard, max_excused, excused, latest, stalled, entries, queue } = self;
+        let Self { stall_guard, max_excused, excused, latest, stalled, is_paused, entries, queue } = self;
         let entries: BTreeMap<_, _> = entries.iter().collect();
         f.debug_struct("SessionDeadlines")
             .field("stall_guard", stall_guard)
@@ -176,6 +186,7 @@ impl fmt::Debug for SessionDeadlines {
             .field("excused", excused)
             .field("latest", latest)
             .field("stalled", stalled)
+            .field("is_paused", is_paused)
             .field("entries", &entries)
             .field("queue", queue)
             .finish()

@@ -13,8 +13,10 @@ use super::config::ZabConfig;
 use super::conflict::{CONFLICT_HELP, Conflict};
 use super::disk_watch::DiskWatch;
 use super::history::{History, entry_size};
+use super::link::Undelivered;
 use super::message::{LinkId, Timeouts, ZabMessage};
 use super::output::{Confirmation, StepDownReason, Ticket, ZabEvent, ZabOutput};
+use super::patience::Patience;
 
 /// The state of a server that does not depend on its role.
 #[derive(Clone, Hash, Debug)]
@@ -64,6 +66,9 @@ pub(super) struct Core {
     pub(super) generation: u64,
     /// The last leadership confirmation that was requested.
     pub(super) confirmation: Confirmation,
+    pub(super) patience: Patience,
+    /// Requests that were in flight when a link to a leader was reset.
+    pub(super) lost: Option<Undelivered>,
     /// The conflict that ended this server's role. `SteppedDown` reports it once the write with this ticket is durable.
     pending_conflict: Option<(Ticket, Conflict)>,
     incarnation: u64,
@@ -88,6 +93,7 @@ impl Core {
     /// Sets the clock to `to` and returns the old time. For model checking.
     pub(super) fn shift_clock(&mut self, to: Time) -> Time {
         self.disk.forget_times(to);
+        self.lost = None;
         std::mem::replace(&mut self.now, to)
     }
 }
@@ -137,6 +143,8 @@ impl Core {
             reads: VecDeque::new(),
             generation: 0,
             confirmation: Confirmation::default(),
+            patience: Patience::default(),
+            lost: None,
             pending_conflict: None,
             incarnation,
             link_count: 0,
@@ -420,6 +428,11 @@ impl Core {
             sync: config.sync_timeout,
             init: config.init_timeout.max(self.disk.recent().saturating_mul(4)),
         }
+    }
+
+    /// Returns how long recent writes took.
+    pub(super) const fn write_time(&self) -> Duration {
+        self.disk.recent()
     }
 
     /// Returns when this server must give up its role because its disk hangs while a quorum continues without it. `None`

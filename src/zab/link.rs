@@ -9,6 +9,26 @@ use super::message::{Body, LinkId, ZabMessage};
 /// second.
 const MIN_BANDWIDTH: u64 = 32;
 
+/// A stream joins small frames into packets of up to this size, in bytes.
+const MAX_PACKET_LEN: usize = 16 << 10;
+
+/// A synchronisation that was interrupted this often is taken to fail for the same reason each time.
+pub(super) const MAX_BROKEN_SYNCS: u32 = 3;
+
+/// Returns how long `len` bytes take on the slowest link that timeouts allow for.
+pub(crate) const fn transfer_time(len: usize) -> Duration {
+    Duration::from_millis(len as u64 / MIN_BANDWIDTH)
+}
+
+/// Messages that have not arrived.
+#[derive(Clone, Copy, Hash, Debug)]
+pub(super) struct Undelivered {
+    /// The size of the largest frame or packet among them, in bytes.
+    pub(super) len: usize,
+    /// When the first would have arrived on a slow link.
+    pub(super) due: Time,
+}
+
 /// One end of a link. It assigns sequence numbers to outgoing messages, checks those of incoming messages, and tracks
 /// which messages the other end has received.
 ///
@@ -114,7 +134,23 @@ impl LinkEnd {
 
     /// Returns how long the messages in flight may take to arrive.
     pub(super) fn transfer_time(&self) -> Duration {
-        Duration::from_millis(self.in_flight_bytes as u64 / MIN_BANDWIDTH)
+        transfer_time(self.in_flight_bytes)
+    }
+
+    /// Returns when the next message in flight would have arrived on a slow link.
+    pub(super) fn next_due(&self) -> Option<Time> {
+        self.in_flight.front().map(|len| self.progress + transfer_time(*len))
+    }
+
+    pub(super) fn undelivered(&self) -> Option<Undelivered> {
+        let len = self.largest_up_to(self.sent).max(self.in_flight_bytes.min(MAX_PACKET_LEN));
+        Some(Undelivered { len, due: self.next_due()? })
+    }
+
+    /// Returns the size of the largest message in flight whose number is at most `sequence`.
+    pub(super) fn largest_up_to(&self, sequence: u64) -> usize {
+        let later = usize::try_from(self.sent.saturating_sub(sequence)).unwrap_or(usize::MAX);
+        self.in_flight.iter().rev().skip(later).copied().max().unwrap_or(0)
     }
 
     /// Returns when to give up the link if none of the messages in flight arrives: after `timeout`, plus the time that

@@ -19,6 +19,7 @@ mod learner;
 mod link;
 mod message;
 mod output;
+mod patience;
 mod shift_clock;
 mod sync;
 
@@ -35,6 +36,9 @@ use crate::types::{
 use self::core::Core;
 use self::leader::Leader;
 use self::learner::{Learner, answer_unknown_link};
+
+pub(crate) use link::transfer_time;
+pub(crate) use patience::Patience;
 
 pub use config::{MAX_PAYLOAD_LEN, ZabConfig};
 pub use conflict::{CONFLICT_HELP, Conflict};
@@ -166,9 +170,18 @@ impl Zab {
     ///
     /// Returns `None` if this server does not lead, or if no follower can lead now. Then nothing has changed.
     pub fn hand_over(&mut self, now: Time) -> Option<ServerId> {
+        self.hand_over_to(now, |_| Some(()))
+    }
+
+    /// Like [`hand_over`](Self::hand_over), but only to a follower that has a `rank`, and preferably a high one.
+    pub(crate) fn hand_over_to<R: Ord>(
+        &mut self,
+        now: Time,
+        rank: impl Fn(ServerId) -> Option<R>,
+    ) -> Option<ServerId> {
         self.core.advance(now);
         let RoleState::Leader(leader) = &mut self.role else { return None };
-        let successor = leader.hand_over(&mut self.core)?;
+        let successor = leader.hand_over(&mut self.core, rank)?;
         self.end_role(now);
         Some(successor)
     }
@@ -207,18 +220,22 @@ impl Zab {
     /// Steps down if this server is a leader that is not established yet, or a learner that is not synced yet.
     pub(crate) fn give_up_joining(&mut self, now: Time) {
         if !matches!(self.role, RoleState::Idle) && !self.is_established() && !self.is_synced() {
-            self.core.advance(now);
-            self.end_role_on_error(Err(StepDownReason::NoQuorum));
+            self.give_up(now, StepDownReason::NoQuorum);
         }
     }
 
-    /// Handles a report that `peer` is a candidate in an election, with a history of `epoch`. If this server is synced
-    /// with `peer` as its leader, then `peer` has restarted or stepped down, so this server steps down at once. The
-    /// report is ignored if `epoch` is older than this server's current epoch, because such a report may be stale.
+    /// Ends the role, and reports that with [`ZabOutput::SteppedDown`].
+    pub(crate) fn give_up(&mut self, now: Time, reason: StepDownReason) {
+        self.core.advance(now);
+        self.end_role_on_error(Err(reason));
+    }
+
+    /// Handles a report that `peer` is a candidate in an election, with a history of `epoch`. If `peer` has led this server in
+    /// that epoch or an earlier one, it has restarted or stepped down since, so this server steps down at once. Any other report is
+    /// ignored, because it may be stale.
     pub fn handle_candidate(&mut self, now: Time, peer: ServerId, epoch: Epoch) {
-        if self.is_synced() && self.leader() == Some(peer) && epoch >= self.core.current {
-            self.core.advance(now);
-            self.end_role_on_error(Err(StepDownReason::LeaderNotLeading));
+        if matches!(&self.role, RoleState::Learner(learner) if learner.was_led_by(peer, epoch)) {
+            self.give_up(now, StepDownReason::LeaderNotLeading);
         }
     }
 
@@ -472,6 +489,12 @@ impl Zab {
             leader.confirm(self.core.confirmation);
         }
         self.core.confirmation
+    }
+
+    /// Returns whether a request that `learner` has forwarded is itself a [confirmation](Self::confirm), for the time at which it was
+    /// sent. That holds if the two servers are a quorum: a newer leader needs the promise of one of them, and neither had given it.
+    pub(crate) fn is_confirmed_by(&self, learner: ServerId) -> bool {
+        matches!(&self.role, RoleState::Leader(leader) if leader.is_quorum_with(&self.core, learner))
     }
 
     /// Sends a request to the leader. Requests arrive in order, each at most once. Learner only.

@@ -161,6 +161,9 @@ pub enum StepDownReason {
     /// The leader refuses this server.
     #[error("the leader refuses this server: {0:?}")]
     Refused(JoinRefusal),
+    /// The leader hears a quorum, but entries or requests do not get through.
+    #[error("the other servers answer, but entries or requests do not get through")]
+    NoProgress,
 }
 
 /// An event to log or to show.

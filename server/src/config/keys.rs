@@ -48,6 +48,7 @@ const IMPLEMENTED: &[(&str, &str)] = &[
     ("jute.maxbuffer", "1048575"),
     ("kerberos.removeHostFromPrincipal", "true"),
     ("kerberos.removeRealmFromPrincipal", "true"),
+    ("leaderGivesWay", "true"),
     ("maxClientCnxns", "60"),
     ("maxClientIdentities", "64"),
     ("maxClientWatches", "1000000"),

@@ -344,6 +344,7 @@ fn features(settings: &mut Settings) -> FeatureSettings {
         words: words(settings, read_only_mode),
         extended_types: settings.flag("extendedTypesEnabled").unwrap_or(false),
         audits: settings.enabled("audit.enable").is_some(),
+        gives_way: settings.flag("leaderGivesWay").unwrap_or(false),
         ignores_quotas: settings.flag("enforceQuota") == Some(false),
     }
 }

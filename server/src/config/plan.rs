@@ -127,7 +127,7 @@ impl ServerPlan {
         if let Some(kib) = settings.storage.preallocate_kib {
             storage.preallocate = u64::from(kib).saturating_mul(1024);
         }
-        let plan = Self {
+        let mut plan = Self {
             node: node(settings, cluster, server, seed),
             directories: directories(settings),
             storage,
@@ -136,6 +136,7 @@ impl ServerPlan {
             clients: clients(settings, own),
             warnings,
         };
+        plan.node.peer.set_gives_way(settings.features.gives_way);
         plan.node.validate().map_err(|error| {
             let fix = "correct the related settings";
             InvalidConfig(vec![Problem::missing(&settings.file, error.to_string(), fix)])

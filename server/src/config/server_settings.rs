@@ -89,6 +89,8 @@ pub(crate) struct FeatureSettings {
     pub(crate) extended_types: bool,
     /// Whether `enforceQuota` is set to false.
     pub(crate) ignores_quotas: bool,
+    /// `leaderGivesWay`: whether a leader hands over to a voter with clearly better links.
+    pub(crate) gives_way: bool,
     /// `audit.enable`.
     pub(crate) audits: bool,
 }

@@ -31,7 +31,8 @@ pub(super) async fn open(
     let listen = own_address(&plan.listen).await;
     let _guard = thread.enter();
     let bind = |security| {
-        let config = TcpConfig::new(cluster, server, listen, plan.addresses.clone(), security);
+        let mut config = TcpConfig::new(cluster, server, listen, plan.addresses.clone(), security);
+        config.limits.idle_timeout = config.limits.idle_timeout.max(node.peer.timing.sync_timeout());
         Ok::<_, RunError>(Arc::new(TcpTransport::bind(config)?))
     };
     let Some(stores) = stores else { return Ok(bind(security(plan, None)?)?) };

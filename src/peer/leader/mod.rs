@@ -62,7 +62,8 @@ pub(super) struct Leader {
     versions: Versions,
     /// The servers whose disks are full.
     full_disks: BTreeSet<ServerId>,
-    clock: TrustedClock,
+    /// `None` until a quorum has reported its clocks.
+    clock: Option<TrustedClock>,
     /// Requests that arrived while the next epoch was starting, and their senders. They wait until that epoch is
     /// established.
     awaiting_epoch: Vec<(ServerId, LeaderRequest)>,
@@ -95,7 +96,7 @@ impl Leader {
             programs: Programs::new(core),
             versions: Versions::new(core),
             full_disks: BTreeSet::new(),
-            clock: TrustedClock::new(core.now),
+            clock: TrustedClock::new(core),
             awaiting_epoch: Vec::new(),
             expensive: ExpensiveQueue::default(),
             proposed_level: 0,
@@ -208,6 +209,9 @@ impl Leader {
                 let ack = HeartbeatAck { round, ended: sessions };
                 self.send_if_leading(core, from, ConfirmedReply::Heartbeats(ack));
             }
+            LeaderRequest::ReadIndex { token } if core.protocol.zab.is_confirmed_by(from) => {
+                self.reply(from, core.protocol.zab.committed(), LeaderReply::ReadIndex { token });
+            }
             LeaderRequest::ReadIndex { token } => {
                 let committed = core.protocol.zab.committed();
                 self.reply_if_leading(core, from, committed, LeaderReply::ReadIndex { token });
@@ -268,9 +272,10 @@ impl Leader {
     }
 
     /// Returns when the next sessions are to be closed. None are closed while the next epoch is starting: the requests
-    /// that wait for that epoch may show that a session is alive.
+    /// that wait for that epoch may show that a session is alive. Nor are any closed while the quorum is missing.
     pub(super) fn next_expiry(&self, core: &Core) -> Option<Time> {
-        if self.epoch_accepts_proposals(core) { self.sessions.next_expiry() } else { None }
+        let may_expire = self.epoch_accepts_proposals(core) && !core.protocol.zab.misses_quorum();
+        if may_expire { self.sessions.next_expiry() } else { None }
     }
 
     /// Returns whether there is capacity for writes of this server's own clients (`own`), or for those of other
@@ -306,7 +311,7 @@ impl Leader {
     /// Proposes a write of the servers themselves.
     pub(super) fn propose_own(&mut self, core: &mut Core, write: &Write) -> Result<Zxid, ErrorCode> {
         let zxid = core.protocol.zab.next_zxid().ok_or(ErrorCode::Throttled)?;
-        let txn = core.state.tree.prepare(&mut self.outstanding, &superuser(), zxid, core.now.wall, write);
+        let txn = core.state.tree.prepare(&mut self.outstanding, &superuser(), zxid, core.wall_time(), write);
         self.propose(core, zxid, SessionId::NONE, None, None, txn.map_err(|refusal| refusal.code)?);
         Ok(zxid)
     }
@@ -320,7 +325,7 @@ impl Leader {
         request: Option<NumberedRequest>,
         txn: Txn,
     ) {
-        let transaction = Transaction { session, time: core.now.wall, origin, request, txn };
+        let transaction = Transaction { session, time: core.wall_time(), origin, request, txn };
         self.propose_entry(core, zxid, EntryKind::Plain, transaction);
     }
 

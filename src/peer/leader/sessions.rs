@@ -121,7 +121,10 @@ impl Leader {
         let now = core.now.time;
         // A leader that runs but cannot propose is not stalled. Otherwise it would have no excuse left for a real stall.
         self.sessions.deadlines.advance_clock(now);
-        if self.sessions.expire_from > now {
+        // Without a quorum, no client can renew its session. An expiry would wait in the log, and count if this server leads again.
+        let misses_quorum = core.protocol.zab.misses_quorum();
+        self.sessions.deadlines.set_paused(misses_quorum);
+        if misses_quorum || self.sessions.expire_from > now {
             return;
         }
         self.sessions.expire_from = now + EXPIRY_PAUSE;

@@ -152,7 +152,7 @@ impl Leader {
             let Some(zxid) = self.available_zxid(core) else { return };
             let version = if let Change::To(version, _) = change { Some(version) } else { None };
             let Ok(txn) = self.prepare_node(core, zxid, &name, version) else { break };
-            let (session, time) = (SessionId::NONE, core.now.wall);
+            let (session, time) = (SessionId::NONE, core.wall_time());
             self.propose_entry(
                 core,
                 zxid,
@@ -271,8 +271,14 @@ impl Leader {
         };
         let write = Write::Multi(vec![put(NODES, Acl::read_only()), put(&node, acl), last]);
         let conditions = Conditions::default().with(0, Condition::OrReplace).with(1, Condition::OrReplace);
-        let mut txn =
-            tree.prepare_if(&mut self.outstanding, &superuser(), zxid, core.now.wall, &write, &conditions)?;
+        let mut txn = tree.prepare_if(
+            &mut self.outstanding,
+            &superuser(),
+            zxid,
+            core.wall_time(),
+            &write,
+            &conditions,
+        )?;
         if let (Txn::Multi(txns), Some(version)) = (&mut txn, version)
             && let Some(Txn::SetData { version: of_node, .. }) = txns.last_mut()
         {

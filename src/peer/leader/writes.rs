@@ -77,7 +77,14 @@ impl Leader {
                 .and(cost.len)
                 .and_then(|_| check_protected(core, &caller, &write, conditions))
                 .and_then(|()| {
-                    tree.prepare_if(&mut self.outstanding, &caller, zxid, core.now.wall, &write, conditions)
+                    tree.prepare_if(
+                        &mut self.outstanding,
+                        &caller,
+                        zxid,
+                        core.wall_time(),
+                        &write,
+                        conditions,
+                    )
                 });
             let entry = match command {
                 Some((name, command)) => {
@@ -95,7 +102,7 @@ impl Leader {
             }
             entry
         };
-        let (time, origin) = (core.now.wall, Some(Origin { server: from, client, number }));
+        let (time, origin) = (core.wall_time(), Some(Origin { server: from, client, number }));
         self.propose_entry(core, zxid, kind, Transaction { session, time, origin, request, txn });
         Ok(())
     }

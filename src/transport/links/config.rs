@@ -101,7 +101,8 @@ pub struct TcpLimits {
     pub handshake: Duration,
     /// Interval at which pings are sent when there is nothing else to send.
     pub ping: Duration,
-    /// How long a connection may receive nothing before it counts as dead. Use several times `ping`.
+    /// How long a connection may receive nothing before it counts as dead. Use several times `ping`, and at least the
+    /// [sync timeout](crate::peer::Timing::sync_timeout). The builder raises it to that.
     pub idle_timeout: Duration,
     /// The initial backoff between attempts to connect. It applies from the second retry; the first retry is immediate.
     /// The backoff doubles with each further failure, up to `retry_max`.

@@ -10,7 +10,7 @@ use crate::types::{LogEntry, ServerId, Time, Zxid, pop_front_if};
 use super::super::core::{Core, STEP_GAP};
 use super::super::learner::MAX_WAITING_BYTES;
 use super::super::message::{Body, request_size};
-use super::super::output::{StepDownReason, ZabOutput};
+use super::super::output::ZabOutput;
 use super::learner_link::{LearnerLink, SyncPhase};
 use super::{Leader, LeaderStage};
 
@@ -36,9 +36,7 @@ impl Leader {
             return;
         }
         learner.record_acked(core.now, zxid);
-        if !self.is_established() {
-            self.progress = core.now;
-        }
+        self.record_bid_progress(core, from);
         self.recount = true;
     }
 
@@ -82,17 +80,18 @@ impl Leader {
 
     pub(super) fn handle_pong(&mut self, core: &mut Core, from: ServerId, round: u64, received: u64) {
         let Some(learner) = self.learners.get_mut(&from) else { return };
-        if learner.link.acknowledge(core.now, received) {
+        let has_advanced = learner.link.acknowledge(core.now, received);
+        if has_advanced {
             learner.progress = core.now;
-            if !matches!(self.stage, LeaderStage::Established { .. }) {
-                self.progress = core.now;
-            }
         }
         if round > self.round {
             self.expel(core, from, "it answers a heartbeat that was not sent".to_owned());
             return;
         }
         learner.round = learner.round.max(round);
+        if has_advanced {
+            self.record_bid_progress(core, from);
+        }
         self.settle_confirmations(core);
     }
 
@@ -226,55 +225,6 @@ impl Leader {
         }
     }
 
-    /// Steps down if there is no quorum, or if this server's disk hangs and nothing can be committed without it.
-    pub(super) fn check_quorum(&mut self, core: &Core) -> Result<(), StepDownReason> {
-        if !self.is_established() {
-            self.check_bid(core)?;
-            if !self.serves {
-                return Ok(());
-            }
-        }
-        if self.blocks_commits(core) {
-            return Err(StepDownReason::DiskHangs);
-        }
-        let own = core.config.server;
-        let heard = self.quorum.largest_reached(|server| {
-            if server == own { Some(core.now) } else { self.voters_heard.get(&server).copied() }
-        });
-        match heard {
-            Some(heard) if heard + core.config.sync_timeout > core.now => Ok(()),
-            _ => Err(StepDownReason::QuorumLost),
-        }
-    }
-
-    /// Returns whether this server's disk has been hung for the init timeout, while a follower has acknowledged entries
-    /// that are not durable here. Returns `false` if the other voters could never form a quorum without this server.
-    ///
-    /// If the leader and its followers form a quorum with no server to spare, nothing is committed without this disk. If
-    /// the leader steps down, the followers may form a quorum with voters that the leader cannot reach. But that is not
-    /// certain, so the leader waits for the init timeout instead of the shorter sync timeout.
-    fn blocks_commits(&self, core: &Core) -> bool {
-        let is_ahead = |learner: &LearnerLink| !learner.observer && learner.acked > core.history.durable();
-        core.is_disk_hung_for(core.timeouts().init)
-            && self.learners.values().any(is_ahead)
-            && self.quorum.is_reached(|server| server != core.config.server)
-    }
-
-    /// Gives up a leadership bid that makes no progress. Slow disks and links get more time, but only while a quorum is
-    /// connected.
-    fn check_bid(&mut self, core: &Core) -> Result<(), StepDownReason> {
-        let timeout =
-            |learner: &LearnerLink| core.timeouts().max(learner.timeouts).init + learner.link.transfer_time();
-        let longest = self.learners.values().map(timeout).fold(core.timeouts().init, Duration::max);
-        let has_joined = |server| self.satisfies(core, true, server, |learner| learner.counts_for_quorum);
-        let usual = core.config.init_timeout;
-        let lacks_quorum = longest > usual && !self.quorum.is_reached(has_joined);
-        self.lacks_quorum_since = lacks_quorum.then(|| self.lacks_quorum_since.unwrap_or(core.now));
-        let is_over = self.progress + longest <= core.now
-            || self.lacks_quorum_since.is_some_and(|since| since.max(self.progress) + usual <= core.now);
-        if is_over { Err(StepDownReason::NoQuorum) } else { Ok(()) }
-    }
-
     /// Sends a heartbeat to all learners.
     pub(super) fn send_heartbeats(&mut self, core: &mut Core) {
         self.round += 1;
@@ -323,6 +273,13 @@ impl Leader {
             };
             self.learners.get(&server).filter(here).map(|learner| learner.round)
         })
+    }
+
+    /// Returns whether this established leader and `learner` are a quorum by themselves, in every list of voters that counts.
+    pub(in crate::zab) fn is_quorum_with(&self, core: &Core, learner: ServerId) -> bool {
+        self.is_established()
+            && self.learners.get(&learner).is_some_and(LearnerLink::holds_epoch)
+            && self.quorum.is_reached(|server| server == core.config.server || server == learner)
     }
 
     fn settle_confirmations(&mut self, core: &mut Core) {

@@ -127,6 +127,7 @@ impl Leader {
     /// Announces the epoch to all learners that have joined. This server's own promise must already be durable.
     pub(super) fn announce_epoch(&mut self, core: &mut Core, epoch: Epoch) {
         self.stage = LeaderStage::Gathering { epoch };
+        self.progress = core.now;
         let servers: Vec<_> = self.learners.keys().copied().collect();
         for server in servers {
             self.send_leader_info(core, server, epoch);

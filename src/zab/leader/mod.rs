@@ -4,6 +4,7 @@ mod broadcast;
 mod conflict;
 mod discovery;
 mod learner_link;
+mod progress;
 mod restored_disks;
 mod synchronise;
 mod voters;
@@ -23,6 +24,7 @@ use super::output::{
 };
 
 use self::learner_link::{LearnerLink, SyncPhase};
+use self::progress::Attendance;
 
 /// A leader, or a server that bids for leadership.
 #[derive(Clone, Hash, Debug)]
@@ -42,8 +44,10 @@ pub(super) struct Leader {
     /// The leader then sends the final membership to the learners that still have an earlier one.
     completion: Option<Ticket>,
     learners: BTreeMap<ServerId, LearnerLink>,
-    /// When the last message of each synced voter arrived. An entry stays after the voter's link is dropped.
-    voters_heard: BTreeMap<ServerId, Time>,
+    /// An entry for each voter that has joined. It stays after the voter's link is dropped.
+    attendance: BTreeMap<ServerId, Attendance>,
+    /// Whether no quorum has made progress between the last two heartbeats.
+    misses_quorum: bool,
     /// When the bid last made progress: it entered a stage, or the synchronisation of a learner advanced.
     progress: Time,
     /// Since when too few learners have been connected for a quorum. A slow disk or link extends a bid's timeout, but
@@ -92,7 +96,7 @@ enum LeaderStage {
 
 impl Leader {
     pub(super) fn new(core: &mut Core) -> Self {
-        core.successor = None;
+        (core.successor, core.lost) = (None, None);
         Self {
             stage: LeaderStage::Discovering,
             serves: false,
@@ -102,7 +106,8 @@ impl Leader {
             change: None,
             completion: None,
             learners: BTreeMap::new(),
-            voters_heard: BTreeMap::new(),
+            attendance: BTreeMap::new(),
+            misses_quorum: false,
             progress: core.now,
             lacks_quorum_since: None,
             next_tick: core.now + core.config.heartbeat,
@@ -144,8 +149,8 @@ impl Leader {
             }
         }
         learner.heard = core.now;
-        if learner.follows() {
-            self.voters_heard.insert(from, core.now);
+        if learner.counts_for_quorum {
+            self.attendance.entry(from).or_default().record(core, learner);
         }
         match (body, sequence > 0) {
             (Body::AckEpoch(ack), true) => self.handle_ack_epoch(core, from, ack),
@@ -221,9 +226,10 @@ impl Leader {
         if core.now < self.next_tick {
             return Ok(());
         }
+        // This comes first, so that the learners hear that the leadership has ended, and not only their links.
+        self.check_quorum(core)?;
         (self.next_tick, self.is_steady) = (core.now + core.config.heartbeat, false);
         self.drop_laggards(core);
-        self.check_quorum(core)?;
         self.check_vote(core)?;
         self.send_heartbeats(core);
         self.send_sent_counts(core);
@@ -316,9 +322,13 @@ impl Leader {
         }
     }
 
-    /// Ends the leadership in favour of the most up-to-date voter, and notifies all learners. Returns the successor.
+    /// Ends the leadership in favour of the most up-to-date voter that still answers, and notifies all learners. Returns the successor.
     /// Returns `None`, and keeps leading, if no synced voter has been sent the whole history.
-    pub(super) fn hand_over(&mut self, core: &mut Core) -> Option<ServerId> {
+    pub(super) fn hand_over<R: Ord>(
+        &mut self,
+        core: &mut Core,
+        rank: impl Fn(ServerId) -> Option<R>,
+    ) -> Option<ServerId> {
         // Flush first, so that the latest proposals are sent.
         if !self.is_established() || self.flush(core).is_err() {
             return None;
@@ -326,13 +336,14 @@ impl Leader {
         let tip = core.history.tip();
         let can_lead = |(server, learner): &(&ServerId, &LearnerLink)| {
             let has_history = matches!(learner.phase, SyncPhase::Streaming(sent) if sent == tip);
-            has_history && learner.up_to_date && core.quorum.weight(**server) > 0
+            has_history && learner.up_to_date && core.quorum.weight(**server) > 0 && rank(**server).is_some()
         };
-        let (successor, _) = self
-            .learners
-            .iter()
-            .filter(can_lead)
-            .max_by_key(|(server, learner)| (learner.acked, **server))?;
+        let last_heard = self.learners.values().map(|learner| learner.heard).max()?;
+        let answers = |learner: &LearnerLink| last_heard.since(learner.heard) / 2 < core.config.heartbeat;
+        let (successor, _) =
+            self.learners.iter().filter(can_lead).max_by_key(|(server, learner)| {
+                (answers(learner), rank(**server), learner.acked, **server)
+            })?;
         let successor = *successor;
         core.successor = Some(successor);
         for (server, mut learner) in std::mem::take(&mut self.learners) {
@@ -458,7 +469,9 @@ impl Leader {
         change(&mut self.next_tick);
         self.lacks_quorum_since.iter_mut().for_each(&mut change);
         self.requests_processed_at.iter_mut().for_each(&mut change);
-        self.voters_heard.values_mut().for_each(&mut change);
+        for Attendance { heard, followed, .. } in self.attendance.values_mut() {
+            heard.iter_mut().chain(followed).for_each(&mut change);
+        }
         self.learners.values_mut().for_each(|learner| learner.each_time(&mut change));
     }
 }

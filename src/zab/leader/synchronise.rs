@@ -43,6 +43,9 @@ impl Leader {
                     learner.membership.clone_from(&core.membership);
                     learner.send(core, *server, Body::Membership(Box::new(core.membership.clone())));
                 }
+                self.attendance
+                    .entry(*server)
+                    .and_modify(|voter| voter.syncs = voter.syncs.saturating_add(1));
                 core.event(ZabEvent::LearnerSync { learner: *server, mode });
                 learner.send(core, *server, Body::Sync(mode));
                 learner.target = learner.limit(core);
@@ -112,11 +115,11 @@ impl Leader {
         {
             transfer.chunks.pop_front();
             learner.progress = core.now;
-            self.progress = core.now;
             if transfer.finished && transfer.chunks.is_empty() {
                 learner.phase = SyncPhase::Streaming(zxid);
                 learner.record_acked(core.now, zxid);
             }
+            self.record_bid_progress(core, from);
         } else {
             self.expel(core, from, "it acknowledges a snapshot chunk that was not sent".to_owned());
         }
@@ -138,7 +141,7 @@ impl Leader {
             (learner.counts_for_quorum, learner.may_have_lost_data) = (true, false);
         }
         if learner.follows() {
-            self.voters_heard.insert(from, core.now);
+            self.attendance.entry(from).or_default().record(core, learner);
         }
         self.progress = core.now;
         self.recount = true;
@@ -167,7 +170,7 @@ impl Leader {
                 (learner.counts_for_quorum, learner.may_have_lost_data) = (true, false);
             }
             if learner.follows() {
-                self.voters_heard.insert(*server, core.now);
+                self.attendance.entry(*server).or_default().record(core, learner);
             }
         }
         core.outputs.push_back(ZabOutput::Established { epoch });

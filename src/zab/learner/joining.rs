@@ -1,12 +1,17 @@
 //! How a learner joins its leader and promises to follow no leader of an older epoch (ZAB paper, phase 1).
 
+use std::time::Duration;
+
 use crate::types::{DiskId, Epoch, LeadershipId, Membership};
 
-use super::super::core::Core;
+use super::super::core::{Core, STEP_GAP};
 use super::super::link::LinkEnd;
 use super::super::message::{Body, Join, JoinRefusal, Promise};
 use super::super::output::StepDownReason;
 use super::{Learner, LearnerPhase};
+
+/// The first interval between two attempts to join, unless heartbeats are more frequent.
+const FIRST_RETRY: Duration = Duration::from_millis(50);
 
 impl Learner {
     /// Opens a new link.
@@ -32,12 +37,17 @@ impl Learner {
     /// Schedules the next attempt to join. Uses exponential backoff with jitter, so that learners do not all
     /// join at the same time.
     pub(super) fn schedule_retry(&mut self, core: &mut Core) {
-        let longest = core.config.sync_timeout / 2;
-        let doubled = core.config.heartbeat.checked_mul(1 << self.attempts.min(16)).unwrap_or(longest);
-        let wait = (doubled / 2).min(longest);
+        let first = FIRST_RETRY.min(core.config.heartbeat / 2);
+        if self.synced {
+            self.retry_at = (self.joining_since + first).max(core.now + STEP_GAP);
+            return;
+        }
+        let doubled = (first * (1 << self.attempts.min(16))).min(core.config.sync_timeout / 2);
+        // A new link makes the answer to the last one worthless.
+        let wait = doubled.max(core.patience.round_trip.min(core.config.sync_timeout) * 3 / 2);
         let jitter = core.rng.below(u64::try_from(wait.as_micros()).unwrap_or(u64::MAX) / 2 + 1);
         self.attempts = self.attempts.saturating_add(1);
-        self.retry_at = core.now + wait + std::time::Duration::from_micros(jitter.max(1));
+        self.retry_at = core.now + wait + Duration::from_micros(jitter.max(1));
     }
 
     pub(super) fn handle_leader_info(

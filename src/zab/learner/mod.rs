@@ -5,6 +5,7 @@ mod joining;
 mod snapshot;
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -13,7 +14,7 @@ use crate::types::{Epoch, ServerId, SnapshotChunk, Time, Zxid, pop_front_if};
 use super::config::is_long_lag;
 use super::core::Core;
 use super::leader::kind;
-use super::link::{Admission, LinkEnd};
+use super::link::{Admission, LinkEnd, MAX_BROKEN_SYNCS, Undelivered, transfer_time};
 use super::message::{
     AckEpoch, Body, JoinRefusal, Promise, REQUEST_WINDOW, Timeouts, ZabMessage, request_size,
 };
@@ -39,6 +40,10 @@ pub(super) struct Learner {
     /// When to open the next link, while the learner joins.
     retry_at: Time,
     attempts: u32,
+    /// How often a synchronisation was interrupted by a lost message since the learner was last synced.
+    broken_syncs: u32,
+    /// How long the leader may be silent before the synchronisation begins.
+    answer_time: Duration,
     /// Whether `leader` is the successor that the previous leader named, and has not announced its epoch yet. It may not
     /// know yet that it leads.
     awaits_successor: bool,
@@ -100,6 +105,8 @@ impl Learner {
             joining_since: core.now,
             retry_at: core.now,
             attempts: 0,
+            broken_syncs: 0,
+            answer_time: core.answer_time(),
             awaits_successor: core.successor.take() == Some(leader),
             needs_snapshot: false,
             common: None,
@@ -137,7 +144,7 @@ impl Learner {
                 Admission::Accept => {}
                 Admission::Duplicate => return Ok(()),
                 Admission::Gap => {
-                    self.reset(core, "a message of the leader is missing");
+                    self.handle_gap(core);
                     return Ok(());
                 }
             }
@@ -175,6 +182,7 @@ impl Learner {
                 Ok(())
             }
             (Body::Ping { round, received, processed, timeouts }, false) => {
+                core.lost.take_if(|lost| lost.len <= link.largest_up_to(received));
                 link.acknowledge(core.now, received);
                 self.processed_bytes = self.processed_bytes.max(processed.min(self.sent_bytes));
                 core.send(from, link.unnumbered(Body::Pong { round, received: link.received() }));
@@ -191,7 +199,7 @@ impl Learner {
             }
             (Body::SentCount { sent }, false) => {
                 if link.is_missing(sent) {
-                    self.reset(core, "a message of the leader is missing");
+                    self.handle_gap(core);
                 }
                 Ok(())
             }
@@ -221,6 +229,7 @@ impl Learner {
             }
             (Body::NotLeading, false) => {
                 self.link = None;
+                self.answer_time = self.answer_time.max(core.config.sync_timeout);
                 Ok(())
             }
             (Body::Refused(JoinRefusal::ConflictingHistory(epoch)), false) => {
@@ -316,7 +325,7 @@ impl Learner {
             self.up_to_date.take_if(|(_, committed)| *committed <= core.history.delivered())
         {
             self.synced = true;
-            self.attempts = 0;
+            (self.attempts, self.broken_syncs) = (0, 0);
             core.outputs.push_back(ZabOutput::Synced { epoch });
         }
         deliver_replies_before(&mut self.replies, core, Zxid::MAX);
@@ -407,8 +416,39 @@ impl Learner {
         (self.phase != LearnerPhase::Joining).then_some(self.epoch)
     }
 
-    /// Resets the link and joins again after a short delay.
+    /// Returns whether `server` is the leader, and has announced `epoch` or an earlier one.
+    pub(super) fn was_led_by(&self, server: ServerId, epoch: Epoch) -> bool {
+        server == self.leader && Epoch::ZERO < self.epoch && self.epoch <= epoch
+    }
+
+    pub(super) const fn fails_to_sync(&self) -> bool {
+        self.broken_syncs >= MAX_BROKEN_SYNCS
+    }
+
+    /// Returns the requests in flight, if a heartbeat should have reported their arrival.
+    pub(super) fn overdue(&self, core: &Core) -> Option<Undelivered> {
+        self.requests_in_flight().filter(|requests| requests.due + core.answer_time() < self.heard)
+    }
+
+    fn requests_in_flight(&self) -> Option<Undelivered> {
+        self.link.as_ref().filter(|_| self.sent_bytes > self.processed_bytes)?.undelivered()
+    }
+
+    fn handle_gap(&mut self, core: &mut Core) {
+        self.broken_syncs = self.broken_syncs.saturating_add(u32::from(!self.synced));
+        self.reset(core, "a message of the leader is missing");
+    }
+
+    /// Resets the link, and joins again: at once if the link has worked, otherwise after a short delay.
     pub(super) fn reset(&mut self, core: &mut Core, reason: &'static str) {
+        if let Some(Undelivered { len, due }) = self.requests_in_flight() {
+            // The clients send their requests again. After one loss, those get the time that a slow link needs.
+            let again = |lost: Undelivered| Undelivered { len: lost.len.max(len), due: core.now };
+            let first = Undelivered { len, due: due + transfer_time(len) };
+            core.lost = Some(core.lost.map_or(first, again));
+        }
+        self.schedule_retry(core);
+        self.answer_time = self.answer_time.max(self.timeouts(core).sync);
         if let Some(link) = self.link.take() {
             core.send(self.leader, link.unnumbered(Body::Reset));
         }
@@ -427,7 +467,6 @@ impl Learner {
         self.requests.clear();
         (self.requests_size, self.sent_bytes, self.processed_bytes) = (0, 0, 0);
         self.chunks.clear();
-        self.schedule_retry(core);
     }
 
     /// Returns how long this server waits for its leader.
@@ -445,10 +484,14 @@ impl Learner {
         // A slow disk makes `init` longer. But heartbeats do not wait for the disk, so the silence timeout is not
         // extended.
         let silence = || core.config.init_timeout.max(sync).min(init);
+        // A leader with longer timeouts also sends fewer heartbeats.
+        let is_slower = self.leader_timeouts.sync > core.config.sync_timeout;
+        let answer_time = if is_slower { silence() } else { silence().min(self.answer_time) };
         match self.phase {
             LearnerPhase::Joining => {
-                (self.joining_since + init).min(self.joining_since.max(self.heard) + silence())
+                (self.joining_since + init).min(self.joining_since.max(self.heard) + answer_time)
             }
+            LearnerPhase::Promising { .. } | LearnerPhase::Promised => self.heard + answer_time.max(sync),
             _ => self.heard + silence(),
         }
     }

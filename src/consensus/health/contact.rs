@@ -1,0 +1,121 @@
+use std::time::Duration;
+
+use crate::types::Time;
+use crate::zab::transfer_time;
+
+use super::message::Report;
+
+/// The longest time between two probes. On a stream, a probe that is lost holds up the lane until the connection is replaced.
+const MAX_PROBE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// How often reports are sent, and how long they hold.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Pace {
+    pub(super) interval: Duration,
+    pub(super) timeout: Duration,
+}
+
+/// What a server knows about another member, from that member's reports.
+#[derive(Debug)]
+pub(super) struct Contact {
+    pub(super) report: Report,
+    pub(super) arrived: Time,
+    /// The last round trip.
+    pub(super) round_trip: Duration,
+    /// The smoothed round trip. A lost report adds the wait for the next one, so a link that flaps counts as slow.
+    pub(super) delay: Duration,
+    /// The member's wall clock minus this server's monotonic clock, in milliseconds. It is too small by up to a round trip.
+    pub(super) clock: Option<i64>,
+    trial: Option<Trial>,
+}
+
+/// The test whether large frames reach a member.
+#[derive(Clone, Copy, Debug)]
+enum Trial {
+    Running { since: Time, next: Time, is_failing: bool },
+    Passed,
+}
+
+impl Pace {
+    pub(super) fn new(sync_timeout: Duration) -> Self {
+        let interval = (sync_timeout / 5 * 2).min(Duration::from_secs(1));
+        Self { interval, timeout: sync_timeout }
+    }
+}
+
+impl Contact {
+    /// Combines a report with what was known `before`.
+    pub(super) fn new(before: Option<Self>, now: Time, pace: Pace, report: Report) -> Self {
+        let mut contact = match before {
+            Some(before) => Self { report, ..before },
+            None => {
+                let (round_trip, delay) = (Duration::ZERO, Duration::ZERO);
+                Self { report, arrived: now, round_trip, delay, clock: None, trial: None }
+            }
+        };
+        let gap = now.since(std::mem::replace(&mut contact.arrived, now));
+        if let Some((sent, held)) = contact.report.echo {
+            contact.round_trip = now.since(sent + held);
+            let missed = gap.max(held).saturating_sub(pace.interval);
+            let sample = contact.round_trip.saturating_add(missed).min(pace.timeout);
+            contact.delay = contact.delay - contact.delay / 8 + sample / 8;
+            contact.clock =
+                Some(contact.report.wall.as_millis().saturating_sub(millis(now.since(Time::ZERO))));
+        }
+        contact
+    }
+
+    pub(super) fn is_heard(&self, now: Time, pace: Pace) -> bool {
+        now < self.arrived + pace.timeout
+    }
+
+    /// Returns whether small messages pass in both directions.
+    pub(super) fn answers(&self, now: Time, pace: Pace) -> bool {
+        self.is_heard(now, pace) && self.report.echo.is_some()
+    }
+
+    /// Returns whether the link works, as far as either end knows.
+    pub(super) fn is_reached(&self, now: Time, pace: Pace) -> bool {
+        self.answers(now, pace) && !self.report.loses_frames && !self.loses_probes()
+    }
+
+    pub(super) const fn loses_probes(&self) -> bool {
+        matches!(self.trial, Some(Trial::Running { is_failing: true, .. }))
+    }
+
+    /// Continues to try frames of `len` bytes, or ends the trial if there is no `len`. Returns whether to send a probe now.
+    pub(super) fn try_frames(&mut self, now: Time, pace: Pace, len: Option<usize>) -> bool {
+        let Some(len) = len.filter(|_| self.answers(now, pace)) else {
+            self.trial = None;
+            return false;
+        };
+        let first = Trial::Running { since: now, next: now, is_failing: false };
+        let Trial::Running { since, next, is_failing } = self.trial.get_or_insert(first) else {
+            return false;
+        };
+        // The frame itself has had the time of the slowest link.
+        let transfer = transfer_time(len) / 8;
+        *is_failing = *since + pace.timeout + transfer <= now;
+        let is_due = *next <= now;
+        if is_due {
+            *next = now + (now.since(*since) / 2 + transfer).min(MAX_PROBE_INTERVAL);
+        }
+        is_due
+    }
+
+    pub(super) const fn pass_trial(&mut self) {
+        self.trial = Some(Trial::Passed);
+    }
+
+    pub(super) const fn end_trial(&mut self) {
+        self.trial = None;
+    }
+
+    pub(super) const fn has_passed_trial(&self) -> bool {
+        matches!(self.trial, Some(Trial::Passed))
+    }
+}
+
+pub(super) fn millis(duration: Duration) -> i64 {
+    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
+}

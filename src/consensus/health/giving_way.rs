@@ -1,0 +1,163 @@
+//! A leader compares its links with those of its followers, and hands over to one that is clearly better.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::types::{ServerId, Time};
+use crate::zab::StepDownReason;
+
+use super::super::{EnsembleProblem, Protocol};
+use super::contact::Contact;
+use super::message::{Links, State};
+
+/// A follower is faster if the leader's round trip to a quorum takes this many times as long, and `MARGIN` longer still.
+const FACTOR: u32 = 4;
+const MARGIN: Duration = Duration::from_millis(50);
+
+/// For how many reports a follower must reach more members. When a member fails, its peers notice that up to two reports apart.
+const REPORTS_OF_REACH: u32 = 4;
+
+/// For how many reports a follower must be faster. The effect of one long delay has faded after ten.
+const REPORTS_OF_SPEED: u32 = 25;
+
+/// For how many reports a fault must last to be a problem.
+const REPORTS_OF_PROBLEM: u32 = 15;
+
+/// What a leader has found in the latest reports, and in how many in a row.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    better: BTreeMap<(Advantage, ServerId), u32>,
+    broken_link: Option<((ServerId, ServerId), u32)>,
+    /// The follower to hand over to. One attempt follows each comparison.
+    successor: Option<ServerId>,
+}
+
+/// How a follower that reaches all the leader's members is better.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Advantage {
+    Reach,
+    Speed,
+}
+
+impl Protocol {
+    /// Compares the latest reports, once in each interval.
+    pub(super) fn compare_links(&mut self, now: Time) {
+        let before = std::mem::take(&mut self.health.findings);
+        if self.state() != State::Leading {
+            return;
+        }
+        let mut own = self.links(now);
+        // A member of an earlier release sends no reports, so nobody else is known to reach it.
+        let learners = self.zab.learners().map(|learner| learner.server);
+        let unknown =
+            learners.filter(|server| self.is_member(*server) && !self.health.contacts.contains_key(server));
+        own.extend(unknown.map(|server| (server, Duration::ZERO)));
+
+        let (mut better, mut ripe) = (BTreeMap::new(), Vec::new());
+        for (voter, contact, links) in self.followers(now) {
+            for advantage in self.advantages(&own, links) {
+                let count = before.better.get(&(advantage, voter)).map_or(1, |count| count.saturating_add(1));
+                better.insert((advantage, voter), count);
+                let needed = if advantage == Advantage::Reach { REPORTS_OF_REACH } else { REPORTS_OF_SPEED };
+                if count >= needed
+                    && contact.report.may_lead
+                    && contact.report.state == State::Following
+                    && self.health.gives_way
+                {
+                    ripe.push((Reverse(links.len()), self.commit_delay(links), voter));
+                }
+            }
+        }
+        let broken_link = self.find_broken_link(now, &own).map(|link| {
+            let earlier = before.broken_link.filter(|(earlier, _)| *earlier == link);
+            (link, earlier.map_or(1, |(_, count)| count.saturating_add(1)))
+        });
+        let successor = ripe.into_iter().min().map(|(.., voter)| voter);
+        self.health.findings = Findings { better, broken_link, successor };
+    }
+
+    pub(in crate::consensus) const fn wants_to_give_way(&self) -> bool {
+        self.health.findings.successor.is_some()
+    }
+
+    /// Hands the leadership over if the last comparison has found a better voter. Returns that voter.
+    pub(in crate::consensus) fn give_way(&mut self, now: Time) -> Option<ServerId> {
+        let successor = self.health.findings.successor.take()?;
+        self.zab.hand_over_to(now, |follower| (follower == successor).then_some(()))?;
+        self.health.failures.cool_down(now);
+        Some(successor)
+    }
+
+    /// Hands the leadership over, if possible to a follower that reaches a quorum without this server, and has not just failed to lead.
+    pub(in crate::consensus) fn hand_over(&mut self, now: Time) -> Option<ServerId> {
+        let unfit = self
+            .followers(now)
+            .filter(|(_, contact, links)| !contact.report.may_lead || !self.could_replace(links));
+        let unfit: Vec<_> = unfit.map(|(voter, ..)| voter).collect();
+        self.zab.hand_over_to(now, |voter| Some(!unfit.contains(&voter)))
+    }
+
+    /// Steps down if the requests of too many followers do not reach this leader, while they do reach another voter.
+    pub(super) fn check_requests(&mut self, now: Time) {
+        let (quorum, own) = (self.zab.quorum(), self.links(now));
+        let is_unknown =
+            |voter| !self.health.contacts.contains_key(&voter) && self.zab.highest_level_of(voter).is_some();
+        let is_replaceable = self.followers(now).any(|(.., links)| self.could_replace(links));
+        let has_quorum = quorum.is_reached(|voter| own.contains_key(&voter) || is_unknown(voter));
+        if self.zab.is_established() && !has_quorum && is_replaceable {
+            self.zab.give_up(now, StepDownReason::NoProgress);
+        }
+    }
+
+    pub(super) fn link_problems(&self) -> impl Iterator<Item = EnsembleProblem> {
+        let Findings { better, broken_link, .. } = &self.health.findings;
+        let broken = broken_link.filter(|(_, count)| *count >= REPORTS_OF_PROBLEM);
+        let mut lasting =
+            better.iter().filter(|(_, count)| **count >= REPORTS_OF_PROBLEM).map(|(key, _)| *key);
+        let faster = lasting.find(|(advantage, _)| *advantage == Advantage::Speed);
+        let broken = broken.map(|((server, other), _)| EnsembleProblem::LinkBroken { server, other });
+        broken
+            .into_iter()
+            .chain(faster.map(|(_, faster)| EnsembleProblem::SlowLeader { leader: self.server, faster }))
+    }
+
+    /// Returns the voters that have recently sent their links to this leader.
+    fn followers(&self, now: Time) -> impl Iterator<Item = (ServerId, &Contact, &Links)> {
+        let heard =
+            self.health.contacts.iter().filter(move |(_, contact)| contact.answers(now, self.health.pace));
+        heard.filter_map(|(server, contact)| Some((*server, contact, contact.report.links.as_ref()?)))
+    }
+
+    /// Returns whether a voter with these links reaches a quorum without this server.
+    fn could_replace(&self, links: &Links) -> bool {
+        self.zab.quorum().is_reached(|voter| voter != self.server && links.contains_key(&voter))
+    }
+
+    fn advantages(&self, own: &Links, other: &Links) -> impl Iterator<Item = Advantage> {
+        let is_far_slower = |one, other| {
+            self.commit_delay(one) > self.commit_delay(other).saturating_mul(FACTOR).saturating_add(MARGIN)
+        };
+        let is_no_worse = own.keys().all(|member| other.contains_key(member)) && !is_far_slower(other, own);
+        // A leader's load would move to its successor.
+        let is_faster = is_far_slower(own, other) && !self.zab.is_busy();
+        let advantages = [(other.len() > own.len(), Advantage::Reach), (is_faster, Advantage::Speed)];
+        advantages.into_iter().filter_map(move |(has, advantage)| (has && is_no_worse).then_some(advantage))
+    }
+
+    /// Returns how long a leader with these links waits for a quorum.
+    fn commit_delay(&self, links: &Links) -> Duration {
+        let delay = self.zab.quorum().largest_reached(|voter| links.get(&voter).copied().map(Reverse));
+        delay.map_or(Duration::MAX, |delay| delay.0)
+    }
+
+    /// Returns a voter, and a member that it does not reach although another voter does.
+    fn find_broken_link(&self, now: Time, own: &Links) -> Option<(ServerId, ServerId)> {
+        let voters = || self.followers(now).map(|(voter, _, links)| (voter, links));
+        let reporting = own.keys().filter(|member| self.health.contacts.contains_key(member));
+        let alive: BTreeSet<_> = voters().flat_map(|(_, links)| links.keys()).chain(reporting).collect();
+        voters().chain([(self.server, own)]).find_map(|(voter, links)| {
+            Some((voter, **alive.iter().find(|member| !links.contains_key(member))?))
+        })
+    }
+}

@@ -1,0 +1,279 @@
+//! Keeps a server that half works from stopping a healthy majority. `docs/internals/health.md` has the rules.
+//!
+//! Each voter exchanges reports with each other member. They only decide who leads, who serves, and when. So a wrong or missing
+//! report can cost time, but never safety.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `message`, `contact` | the reports and probes; what they show about one member |
+//! | `failures` | whether this server sits out, or cools down |
+//! | `giving_way` | whether another voter should lead |
+//! | `clocks` | the time of transactions |
+
+mod clocks;
+mod contact;
+mod failures;
+mod giving_way;
+mod message;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::election::Pause;
+use crate::types::{Now, ServerId, Time};
+use crate::zab::{Patience, StepDownReason, ZabConfig, ZabMessage};
+
+use super::{EnsembleProblem, Notice, Protocol, Role};
+use clocks::ClockBounds;
+use contact::{Contact, Pace};
+use failures::Failures;
+use giving_way::Findings;
+use message::{HealthMessage, Links, Report, State};
+
+pub(crate) use message::is_about_health;
+
+#[derive(Debug)]
+pub(super) struct Health {
+    pace: Pace,
+    init_timeout: Duration,
+    /// How long the candidates of an election need to find each other, without the round trips.
+    election_time: Duration,
+    gives_way: bool,
+    /// When to send the next reports. `None` until the server has started, and after it has stopped.
+    pub(super) next_check: Option<Time>,
+    /// Whether the others should hear of this server's new state at once.
+    has_news: bool,
+    contacts: BTreeMap<ServerId, Contact>,
+    failures: Failures,
+    findings: Findings,
+    clock_bounds: ClockBounds,
+}
+
+impl Health {
+    pub(super) fn new(zab: &ZabConfig, election_time: Duration, gives_way: bool) -> Self {
+        Self {
+            pace: Pace::new(zab.sync_timeout),
+            init_timeout: zab.init_timeout,
+            election_time,
+            gives_way,
+            next_check: None,
+            has_news: true,
+            contacts: BTreeMap::new(),
+            failures: Failures::default(),
+            findings: Findings::default(),
+            clock_bounds: ClockBounds::default(),
+        }
+    }
+
+    pub(super) fn schedule(&mut self, now: Time) {
+        self.next_check = Some(now + self.pace.interval);
+    }
+}
+
+impl Protocol {
+    /// Handles a message that [is about health](is_about_health).
+    pub(crate) fn handle_health(&mut self, now: Now, from: ServerId, message: &ZabMessage) {
+        match HealthMessage::inside(message).filter(|_| self.is_member(from) && from != self.server) {
+            Some(HealthMessage::Report(report)) => self.handle_report(now, from, report),
+            Some(HealthMessage::Probe(bytes)) => {
+                self.send_health(from, &HealthMessage::ProbeArrived(bytes.len()))
+            }
+            Some(HealthMessage::ProbeArrived(len)) => {
+                let is_enough = self.zab.undelivered(now.time).is_some_and(|tried| tried <= len);
+                self.health
+                    .contacts
+                    .get_mut(&from)
+                    .filter(|_| is_enough)
+                    .into_iter()
+                    .for_each(Contact::pass_trial);
+            }
+            None => {}
+        }
+    }
+
+    /// Returns whether this server's writes do not reach its leader. It must not keep the sessions of its clients alive then.
+    pub(crate) fn loses_writes(&self) -> bool {
+        self.zab
+            .leader()
+            .and_then(|leader| self.health.contacts.get(&leader))
+            .is_some_and(Contact::loses_probes)
+    }
+
+    /// Returns the conditions that an operator has to end.
+    pub(crate) fn problems(&self, now: Time) -> Vec<EnsembleProblem> {
+        let server = self.server;
+        let lost_to = self.health.contacts.iter().find(|(_, contact)| contact.loses_probes());
+        let lost =
+            lost_to.map(|(to, _)| (server, *to)).or(self.zab.unfinished_sync().map(|from| (from, server)));
+        let leads = |contact: &Contact| {
+            contact.report.state == State::Leading && contact.is_heard(now, self.health.pace)
+        };
+        let cause = self
+            .health
+            .failures
+            .cause()
+            .filter(|_| self.is_serving || self.health.contacts.values().any(leads));
+        let problems = [
+            self.founding_problem(now),
+            lost.map(|(from, to)| EnsembleProblem::LargeFramesLost { from, to }),
+            cause.map(|cause| EnsembleProblem::CannotLead { server, cause }),
+        ];
+        problems.into_iter().flatten().chain(self.link_problems()).collect()
+    }
+
+    /// Does the work of an interval, if one has passed.
+    pub(super) fn check_health(&mut self, now: Time) {
+        if self.health.next_check.is_none_or(|due| now < due) {
+            return;
+        }
+        self.health.schedule(now);
+        self.health.has_news = true;
+        self.health.contacts.retain(|server, _| self.members.contains(server));
+        if self.is_serving {
+            self.health.failures.record_service(now, self.role == Role::Leading);
+        }
+        self.send_probes(now);
+        self.compare_links(now);
+        self.adapt(now);
+    }
+
+    /// Sends the reports if they are due. Returns whether they were.
+    pub(super) fn send_reports(&mut self, now: Now) -> bool {
+        if !std::mem::take(&mut self.health.has_news) {
+            return false;
+        }
+        let quorum = self.zab.quorum();
+        let matters =
+            |member: &ServerId| *member != self.server && (self.zab.is_voter() || quorum.is_voter(*member));
+        let members: Vec<_> = self.members.iter().copied().filter(matters).collect();
+        members.into_iter().for_each(|member| self.send_report(now, member));
+        true
+    }
+
+    pub(super) fn record_service(&mut self, now: Time) {
+        self.health.failures.record_service(now, self.role == Role::Leading);
+        self.health.has_news |= self.role == Role::Leading || self.health.contacts.is_empty();
+        self.adapt(now);
+    }
+
+    pub(super) fn record_end_of_role(&mut self, now: Time, reason: StepDownReason) {
+        let was_leader = self.role == Role::Leading;
+        self.health.failures.record_end(now, was_leader, reason);
+        self.health.findings = Findings::default();
+        self.health.has_news |= was_leader;
+        self.adapt(now);
+    }
+
+    /// Returns the terms on which this server sits out the election that begins now, if it does.
+    pub(super) fn take_pause(&mut self, now: Time) -> Option<Pause> {
+        let length = self.health.failures.take_pause(self.health.init_timeout)?;
+        let is_replaceable = self.zab.quorum().is_reached(|voter| voter != self.server);
+        let wait = self.health.election_time.saturating_add(self.longest_round_trip(now).saturating_mul(4));
+        is_replaceable.then(|| Pause { until: now + length, wait, committed: self.zab.committed() })
+    }
+
+    fn handle_report(&mut self, now: Now, from: ServerId, mut report: Report) {
+        if self.is_foreign(Some(report.ensemble)) {
+            return;
+        }
+        match report.state {
+            State::Leading if self.election.is_looking() => self.election.send_vote(from),
+            // Observers get no votes, so only this shows them that their leader has restarted.
+            State::Looking => self.zab.handle_candidate(now.time, from, report.epoch),
+            State::Following if report.epoch > self.zab.accepted_epoch() && self.zab.is_synced() => {
+                self.zab.handle_candidate(now.time, from, report.epoch);
+            }
+            State::Joining | State::Following | State::Leading => {}
+        }
+        report.links.iter_mut().for_each(|links| links.retain(|server, _| self.members.contains(server)));
+        let (pace, loses_frames) = (self.health.pace, report.loses_frames);
+        let before = self.health.contacts.remove(&from);
+        let is_new =
+            before.as_ref().is_none_or(|before| before.report.echo.is_some() != report.echo.is_some());
+        self.health.contacts.insert(from, Contact::new(before, now.time, pace, report));
+        if is_new {
+            self.send_report(now, from);
+        }
+        if self.role == Role::Leading && self.zab.quorum().is_voter(from) {
+            self.bound_clock();
+            if loses_frames {
+                self.check_requests(now.time);
+            }
+        }
+    }
+
+    fn send_report(&mut self, now: Now, to: ServerId) {
+        // An earlier release warns about any message of a server that is no member.
+        let is_member = !self.is_removed && self.health.next_check.is_some();
+        let Some(ensemble) = self.zab.ensemble().filter(|_| is_member) else { return };
+        let Health { pace, contacts, failures, .. } = &self.health;
+        let contact = contacts.get(&to).filter(|contact| contact.is_heard(now.time, *pace));
+        let report = Report {
+            ensemble,
+            state: self.state(),
+            epoch: self.zab.current_epoch(),
+            sent: now.time,
+            wall: now.wall,
+            echo: contact.map(|contact| (contact.report.sent, now.time.since(contact.arrived))),
+            loses_frames: contact.is_some_and(Contact::loses_probes),
+            may_lead: self.zab.quorum().weight(self.server) > 0 && !failures.is_cooling_down(now.time),
+            links: (self.role == Role::Following && self.zab.leader() == Some(to))
+                .then(|| self.links(now.time)),
+        };
+        self.send_health(to, &HealthMessage::Report(report));
+    }
+
+    /// While requests do not arrive, tries frames of their size with each voter. That shows which end of the link is at fault.
+    fn send_probes(&mut self, now: Time) {
+        let Health { pace, contacts, .. } = &mut self.health;
+        if self.zab.leader().and_then(|leader| contacts.get(&leader)).is_some_and(Contact::has_passed_trial) {
+            self.zab.forget_lost_requests();
+            contacts.values_mut().for_each(Contact::end_trial);
+        }
+        let len = self.zab.undelivered(now);
+        let mut due = Vec::new();
+        for (server, contact) in contacts {
+            if contact.try_frames(now, *pace, len.filter(|_| self.zab.quorum().is_voter(*server))) {
+                due.extend(len.map(|len| (*server, len)));
+            }
+        }
+        due.into_iter().for_each(|(voter, len)| self.send_health(voter, &HealthMessage::probe(len)));
+    }
+
+    fn send_health(&mut self, to: ServerId, message: &HealthMessage) {
+        self.notices.extend(message.wrap().map(|message| Notice::Health { to, message }));
+    }
+
+    /// Updates what depends on the reports and on the failures.
+    fn adapt(&mut self, now: Time) {
+        let failures = self.founding.has_served.then(|| self.health.failures.count());
+        self.zab.set_patience(Patience { round_trip: self.longest_round_trip(now), failures });
+        self.bound_clock();
+    }
+
+    fn longest_round_trip(&self, now: Time) -> Duration {
+        let Health { pace, contacts, .. } = &self.health;
+        let voters = self.zab.quorum().voters().filter_map(|voter| contacts.get(&voter));
+        let round_trips = voters.filter(|voter| voter.answers(now, *pace)).map(|voter| voter.round_trip);
+        round_trips.max().unwrap_or_default().min(pace.timeout)
+    }
+
+    /// Returns the members that this server reaches, including itself.
+    fn links(&self, now: Time) -> Links {
+        let reached =
+            self.health.contacts.iter().filter(|(_, contact)| contact.is_reached(now, self.health.pace));
+        reached
+            .map(|(server, contact)| (*server, contact.delay))
+            .chain([(self.server, Duration::ZERO)])
+            .collect()
+    }
+
+    fn state(&self) -> State {
+        match self.role {
+            Role::Looking => State::Looking,
+            _ if !self.is_serving => State::Joining,
+            Role::Leading => State::Leading,
+            Role::Following | Role::Observing => State::Following,
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! When a leader steps down. Heartbeats are small and have their own lane, so an answer to one shows little. A voter counts only
+//! while the leader's other messages reach it too.
+
+use std::time::Duration;
+
+use crate::types::{ServerId, Time};
+
+use super::super::core::Core;
+use super::super::link::MAX_BROKEN_SYNCS;
+use super::super::output::StepDownReason;
+use super::learner_link::LearnerLink;
+use super::{Leader, LeaderStage};
+
+/// What a leader knows about a server beyond its current link.
+#[derive(Clone, Copy, Hash, Debug, Default)]
+pub(super) struct Attendance {
+    /// When it last sent a message on any link.
+    pub(super) heard: Option<Time>,
+    /// When it last followed this leader, with no message to it overdue.
+    pub(super) followed: Option<Time>,
+    /// How often its synchronisation has begun since it was last synced.
+    pub(super) syncs: u32,
+}
+
+impl Attendance {
+    /// Records that a learner is alive.
+    pub(super) fn record(&mut self, core: &Core, learner: &LearnerLink) {
+        self.heard = Some(core.now);
+        if learner.follows() {
+            let late = learner.link.next_due().filter(|due| *due + core.config.heartbeat < core.now);
+            let followed = late.map_or(core.now, |due| core.now.min(due + core.answer_time()));
+            (self.followed, self.syncs) = (self.followed.max(Some(followed)), 0);
+        }
+    }
+
+    const fn fails_to_sync(&self) -> bool {
+        self.syncs > MAX_BROKEN_SYNCS
+    }
+}
+
+impl Leader {
+    /// Steps down unless a quorum makes progress.
+    pub(super) fn check_quorum(&mut self, core: &Core) -> Result<(), StepDownReason> {
+        if !self.is_established() {
+            self.check_bid(core)?;
+            if !self.serves {
+                return Ok(());
+            }
+        }
+        if self.blocks_commits(core) {
+            return Err(StepDownReason::DiskHangs);
+        }
+        let heard = self.last_quorum(core, |voter| voter.heard);
+        let followed = self.last_quorum(core, |voter| voter.followed).unwrap_or(Time::ZERO);
+        let heartbeat = core.config.heartbeat;
+        // A leader that is late itself has sent nothing to answer.
+        self.misses_quorum = followed + heartbeat.saturating_mul(3) / 2 < self.next_tick;
+        if followed + core.config.sync_timeout > core.now {
+            Ok(())
+        } else if heard > Some(followed + core.config.sync_timeout / 4) {
+            Err(StepDownReason::NoProgress)
+        } else {
+            Err(StepDownReason::QuorumLost)
+        }
+    }
+
+    pub(in crate::zab) const fn misses_quorum(&self) -> bool {
+        self.misses_quorum
+    }
+
+    /// Gives a bid more time because `learner` has advanced, unless that learner keeps starting over.
+    pub(super) fn record_bid_progress(&mut self, core: &Core, learner: ServerId) {
+        if !self.is_established() && !self.attendance.get(&learner).is_some_and(Attendance::fails_to_sync) {
+            self.progress = core.now;
+        }
+    }
+
+    /// Returns the latest `time` that a quorum has reached.
+    fn last_quorum(&self, core: &Core, time: impl Fn(&Attendance) -> Option<Time>) -> Option<Time> {
+        self.quorum.largest_reached(|server| {
+            if server == core.config.server { Some(core.now) } else { time(self.attendance.get(&server)?) }
+        })
+    }
+
+    /// Returns whether the other voters could form a quorum without this server.
+    fn is_replaceable(&self, core: &Core) -> bool {
+        self.quorum.is_reached(|server| server != core.config.server)
+    }
+
+    /// Returns whether this server's disk has been hung for the init timeout, while a follower has acknowledged entries
+    /// that are not durable here. Returns `false` if the other voters could never form a quorum without this server.
+    ///
+    /// If the leader and its followers form a quorum with no server to spare, nothing is committed without this disk. If
+    /// the leader steps down, the followers may form a quorum with voters that the leader cannot reach. But that is not
+    /// certain, so the leader waits for the init timeout instead of the shorter sync timeout.
+    fn blocks_commits(&self, core: &Core) -> bool {
+        let is_ahead = |learner: &LearnerLink| !learner.observer && learner.acked > core.history.durable();
+        core.is_disk_hung_for(core.timeouts().init)
+            && self.learners.values().any(is_ahead)
+            && self.is_replaceable(core)
+    }
+
+    /// Gives up a leadership bid that makes no progress. Slow disks and links get more time, but only while a quorum is
+    /// connected.
+    fn check_bid(&mut self, core: &Core) -> Result<(), StepDownReason> {
+        let timeout =
+            |learner: &LearnerLink| core.timeouts().max(learner.timeouts).init + learner.link.transfer_time();
+        let longest = self.learners.values().map(timeout).fold(core.timeouts().init, Duration::max);
+        let has_joined = |server| self.satisfies(core, true, server, |learner| learner.counts_for_quorum);
+        let usual = core.config.init_timeout;
+        let lacks_quorum = longest > usual && !self.quorum.is_reached(has_joined);
+        self.lacks_quorum_since = lacks_quorum.then(|| self.lacks_quorum_since.unwrap_or(core.now));
+        let is_over = self.progress + longest <= core.now
+            || self.lacks_quorum_since.is_some_and(|since| since.max(self.progress) + usual <= core.now);
+        if is_over && self.attendance.values().any(Attendance::fails_to_sync) {
+            return Err(StepDownReason::NoProgress);
+        }
+        if is_over || self.is_late(core) { Err(StepDownReason::NoQuorum) } else { Ok(()) }
+    }
+
+    /// Returns whether a new leader has failed to bring its epoch to a quorum in the time that a healthy one needs.
+    fn is_late(&self, core: &Core) -> bool {
+        let is_informed = |learner: &LearnerLink| learner.has_reported() || !learner.link.has_in_flight();
+        let has_answered = match self.stage {
+            LeaderStage::Discovering | LeaderStage::Promising { .. } => false,
+            LeaderStage::Gathering { .. } => {
+                self.quorum.is_reached(|server| self.satisfies(core, true, server, is_informed))
+            }
+            LeaderStage::Synchronising { .. } | LeaderStage::Established { .. } => true,
+        };
+        let time = core.answer_time();
+        let is_hurried = time < core.timeouts().init && !self.serves && self.is_replaceable(core);
+        !has_answered && is_hurried && self.progress + time <= core.now
+    }
+}
