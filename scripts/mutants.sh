@@ -131,7 +131,7 @@ header_of() {
 steer() {
     local began=$EPOCHREALTIME log=$work/directed.log
     tried=- found=
-    if ! (cd "$tree" && cargo test --quiet -p quorate-sim --lib "directed_tests::$1" >"$log" 2>&1); then
+    if ! (cd "$tree" && cargo test --quiet -p quorate-tests --test quorate_sim "directed_tests::$1" >"$log" 2>&1); then
         found=$(sed -n 's/^seed [0-9]* at [^ ]*: \(.*\); last events:$/\1/p' "$log" | head -n 1)
         [[ -n $found ]] || { cat "$log" >&2; exit 1; }
     fi
@@ -189,7 +189,7 @@ unbroken() {
     local flags
     build || { cat "$work/build.log" >&2; exit 1; }
     while read -r flags; do
-        # One seed in 42 draws a given kind of stress.
+        # One seed in 49 draws a given kind of stress.
         if [[ $flags == --stress* ]]; then hunt "$flags" "$((baseline * 10))" 10; else hunt "$flags" "$baseline" 10; fi
         if [[ -n $found ]]; then
             echo "the unchanged sources fail with $flags, seed $tried: $found" >&2

@@ -10,5 +10,6 @@
 mod file_storage;
 mod hosts;
 mod model;
+mod outages;
 mod recipes;
 mod swarm;

@@ -66,8 +66,8 @@ pub use faults::{CoreShape, Fault, FaultKind, FinalFaults, Outage, Plan, Recipe,
 #[cfg(feature = "tokio-no-provider")]
 pub use host::Host;
 pub use machine::{
-    Actor, Executor, ExecutorCounters, ExecutorLimits, FrameFault, JoinHandle, Killed, Latency, LinkFaults,
-    Network, NetworkCounters, Rate, SimClock, SimSleep, SimTransport, Step, StorageConfig, disk,
+    Actor, Executor, ExecutorCounters, ExecutorLimits, FrameFault, Impairment, JoinHandle, Killed, Latency,
+    LinkFaults, Network, NetworkCounters, Rate, SimClock, SimSleep, SimTransport, Step, StorageConfig, disk,
 };
 pub use releases::{Release, check_machine, check_releases};
 pub use report::{Case, Failure, KeptEvents, Mode, Page, ParseCaseError, Trace, TraceEvent};

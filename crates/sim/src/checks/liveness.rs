@@ -18,6 +18,12 @@ const QUIET_TIME: Duration = Duration::from_secs(10);
 /// The maximum number of periods of `QUIET_TIME` to wait for the last sessions to expire.
 const SETTLE_PERIODS: u32 = 6;
 
+/// How often an idle ensemble may change its leader for one with better links.
+const MAX_BETTER_LEADERS: u32 = 2;
+
+/// How long such a leader must stay. The former leader's cool-down ends meanwhile.
+const STAY_TIME: Duration = Duration::from_secs(60);
+
 /// The maximum number of messages per second that an idle ensemble sends for each ordered pair of servers. This allows for
 /// heartbeats, their answers, and the votes of servers that find no leader.
 const IDLE_MESSAGES_PER_SECOND: u64 = 60;
@@ -54,11 +60,9 @@ fn backlog_time(config: &WorldConfig) -> Duration {
 /// Liveness checks for an ensemble without new faults.
 impl World {
     /// Heals the servers of `core` and the links between them. Everything else stays as it is: stopped servers stay down, and links that are
-    /// cut or held stay so.
+    /// cut, held or [impaired](Fault::Impair) stay so.
     ///
-    /// However, random faults such as frame loss stop on all links. Otherwise the server with the newest history might keep
-    /// losing one frame in ten. That server could win every election without ever synchronising a learner. ZooKeeper's
-    /// election has the same weakness. Clients can reach all running servers again.
+    /// However, random faults such as frame loss stop on all links, and clients can reach all running servers again.
     pub fn heal(&self, core: &[ServerId]) {
         self.note(Actor::World, "heal", &[core.len() as u64], || format!("{core:?}"));
         self.network().set_all_faults(LinkFaults::default());
@@ -293,6 +297,8 @@ impl World {
 
     /// Checks that an idle ensemble keeps its leader and its epoch, and sends no more messages than necessary. (SCN-36, SCN-37.)
     ///
+    /// If some links are bad, a leader may still be about to give way to a better one.
+    ///
     /// A server whose disk fails permanently may keep requesting snapshots. The chunks of these snapshots are not
     /// counted.
     async fn demand_quiet(&self, core: &[ServerId]) -> Result<(), Failure> {
@@ -321,7 +327,9 @@ impl World {
                 break;
             }
         }
-        if before.leadership != after.leadership {
+        if before.leadership != after.leadership && self.has_bad_link() {
+            self.demand_last_leader().await?;
+        } else if before.leadership != after.leadership {
             let (before, after) = (before.leadership, after.leadership);
             let what =
                 format!("leader and newest epoch changed from {before:?} to {after:?} without a fault");
@@ -341,6 +349,27 @@ impl World {
             return Err(Failure::Violated { at: self.now(), invariant: "NoMessageStorm", what });
         }
         Ok(())
+    }
+
+    /// Checks that the leader stops changing, after it has changed once.
+    async fn demand_last_leader(&self) -> Result<(), Failure> {
+        for _ in 0..MAX_BETTER_LEADERS {
+            self.sleep(QUIET_TIME / 2).await;
+            let before = self.counters().epochs;
+            self.sleep(STAY_TIME).await;
+            if self.counters().epochs == before && self.current_leader().is_some() {
+                return Ok(());
+            }
+        }
+        let what = "the leader keeps changing, although the faults stay the same".to_owned();
+        Err(Failure::Violated { at: self.now(), invariant: "StableLeader", what })
+    }
+
+    fn has_bad_link(&self) -> bool {
+        let (network, servers) = (self.network(), self.servers());
+        let is_bad =
+            |from, to| !network.is_connected(from, to) || network.faults(from, to) != LinkFaults::default();
+        servers.iter().any(|from| servers.iter().any(|to| is_bad(from.id(), to.id())))
     }
 
     /// Returns how often the coverage point was reached.

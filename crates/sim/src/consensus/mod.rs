@@ -17,7 +17,7 @@ use self::host::{Process, Progress};
 use crate::checks::ServerEvent;
 use crate::machine::{Machine, SimStorage};
 use crate::search::draw_config;
-use crate::{Actor, Failure, LinkFaults, Rate, Swarm, SwarmReport, World, WorldConfig};
+use crate::{Actor, Failure, Impairment, LinkFaults, Rate, Swarm, SwarmReport, World, WorldConfig};
 
 /// How long the healed servers may take, in virtual time.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
@@ -134,6 +134,11 @@ impl Servers {
             9 if self.voters >= 3 && self.progress.lock().len() == self.machines.len() => {
                 self.wipe(ServerId::new(1));
                 Some("wipe_disk")
+            }
+            11 => {
+                let impairment = Impairment::draw(&mut self.rng);
+                self.machines.keys().for_each(|other| network.impair(server, *other, impairment));
+                Some("impair")
             }
             _ => {
                 self.machines.keys().for_each(|other| network.repair(server, *other));

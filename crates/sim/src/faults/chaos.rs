@@ -93,6 +93,7 @@ impl World {
             Fault::Repair(a, b) => network.repair(a, b),
             Fault::Reset(a, b) => network.reset(a, b),
             Fault::Link(from, to, faults) => network.set_faults(from, to, faults),
+            Fault::Impair(from, to, impairment) => network.impair(from, to, impairment),
             Fault::DropRate(rate) => self.change_links(|faults| faults.drop = rate),
             Fault::DuplicateRate(rate) => self.change_links(|faults| faults.duplicate = rate),
             Fault::Reorder(rate) => self.change_links(|faults| faults.reorder = rate),
@@ -105,6 +106,7 @@ impl World {
         | Fault::Release(a, b)
         | Fault::Repair(a, b)
         | Fault::Reset(a, b)
+        | Fault::Impair(a, b, _)
         | Fault::Link(a, b, _)) = fault
         else {
             return Some(true);

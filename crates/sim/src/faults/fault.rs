@@ -7,7 +7,7 @@ use strum::{IntoStaticStr, VariantArray};
 use quorate::types::ServerId;
 
 use crate::text::{duration, servers};
-use crate::{LinkFaults, Rate};
+use crate::{Impairment, LinkFaults, Rate};
 
 /// A fault, or the end of one, for [`World::apply`](crate::World::apply) and [`Plan`](crate::Plan). A fault that does
 /// not apply has no effect: for example, crashing a stopped server does nothing.
@@ -24,7 +24,7 @@ pub enum Fault {
     Hold(ServerId, ServerId),
     /// Delivers the held frames from the first server to the second, and stops holding.
     Release(ServerId, ServerId),
-    /// Ends a partition between two servers, and delivers held frames.
+    /// Ends a partition or an impairment between two servers, and delivers held frames.
     Repair(ServerId, ServerId),
     /// Loses all frames in flight between two servers.
     Reset(ServerId, ServerId),
@@ -127,6 +127,8 @@ pub enum Fault {
     Restore(ServerId, ServerId, u32),
     /// Stops the server, and recovers it as the survivor of a lost majority. The number is the minimum epoch, or 0.
     Recover(ServerId, u32),
+    /// Lets the direction from the first server to the second half work, until [`Repair`](Self::Repair).
+    Impair(ServerId, ServerId, Impairment),
 }
 
 /// What a client uses in [`Fault::Contend`].
@@ -159,6 +161,7 @@ impl Fault {
             | Self::Repair(a, b)
             | Self::Reset(a, b)
             | Self::Link(a, b, _)
+            | Self::Impair(a, b, _)
             | Self::Restore(a, b, _)
             | Self::SwapDisks(a, b) => (Some(a), Some(b)),
             Self::Crash(a)
@@ -233,6 +236,7 @@ impl Fault {
                 | Self::Repair(..)
                 | Self::Reset(..)
                 | Self::Link(..)
+                | Self::Impair(..)
                 | Self::Pause(_)
                 | Self::Resume(_)
                 | Self::ClockJump(..)

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use quorate::types::{SeededRng, ServerId};
 
 use crate::text::duration;
-use crate::{Fault, Latency, LinkFaults, Topology, World};
+use crate::{Fault, Impairment, Latency, LinkFaults, Topology, World};
 
 /// How the servers of the *core* are connected once the random faults have ended. The core is the set of servers that are
 /// healed and must then make progress.
@@ -51,9 +51,37 @@ pub enum Outage {
     Held,
     /// All links of the server have this latency.
     Slow(#[serde(with = "duration")] Duration),
+    /// All links from the server half work.
+    SendsBadly(Impairment),
+    /// All links to the server half work.
+    ReceivesBadly(Impairment),
+    /// All links of the server half work, in both directions.
+    Impaired(Impairment),
 }
 
 impl Outage {
+    /// Draws an outage in which the links half work.
+    pub(crate) fn draw_impaired(rng: &mut SeededRng) -> Self {
+        let impairment = Impairment::draw(rng);
+        match rng.below(3) {
+            0 => Self::SendsBadly(impairment),
+            1 => Self::ReceivesBadly(impairment),
+            _ => Self::Impaired(impairment),
+        }
+    }
+
+    /// Returns the faults by which this outage of `server` lets its link to `other` half work.
+    pub(crate) fn impairments(self, server: ServerId, other: ServerId) -> impl Iterator<Item = Fault> {
+        let (outward, inward) = match self {
+            Self::SendsBadly(impairment) => (Some(impairment), None),
+            Self::ReceivesBadly(impairment) => (None, Some(impairment)),
+            Self::Impaired(impairment) => (Some(impairment), Some(impairment)),
+            _ => (None, None),
+        };
+        let outward = outward.map(|impairment| Fault::Impair(server, other, impairment));
+        outward.into_iter().chain(inward.map(|impairment| Fault::Impair(other, server, impairment)))
+    }
+
     /// Returns the only peer that the affected server can still reach, if the outage names one.
     pub(crate) const fn server(self) -> Option<ServerId> {
         match self {
@@ -167,7 +195,7 @@ impl FinalFaults {
                     world.apply(Fault::Link(*other, server, slow));
                     world.apply(Fault::Link(server, *other, slow));
                 }
-                _ => {}
+                _ => outage.impairments(server, *other).for_each(|fault| world.apply(fault)),
             }
         }
         match outage {

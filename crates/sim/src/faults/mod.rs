@@ -1,5 +1,6 @@
 //! Faults, and when they happen.
 
+pub(crate) mod ailments;
 mod chaos;
 mod commands;
 pub(crate) mod contention;

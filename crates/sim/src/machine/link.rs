@@ -3,7 +3,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use strum::VariantArray;
 
-use quorate::types::SeededRng;
+use quorate::types::{Lane, SeededRng, Time};
 
 use crate::text::duration;
 
@@ -101,6 +101,44 @@ pub struct LinkFaults {
     pub stale: Rate,
     /// The bandwidth of each lane, in bytes per millisecond; 0 for no limit.
     pub bytes_per_milli: u64,
+}
+
+/// A way in which one direction of a link half works.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Impairment {
+    /// Frames of more than this many bytes are lost, as with a wrong MTU.
+    LosesAbove(u64),
+    /// The frames of the bulk lane are lost.
+    LosesBulk,
+    /// The frames of the urgent lane are lost.
+    LosesUrgent,
+    /// The link is down for this long, up for twice as long, and so on.
+    Flaps(#[serde(with = "duration")] Duration),
+}
+
+impl Impairment {
+    pub(crate) fn draw(rng: &mut SeededRng) -> Self {
+        match rng.below(6) {
+            0 => Self::LosesBulk,
+            1 => Self::LosesUrgent,
+            2 => Self::Flaps(Duration::from_millis(100 + rng.below(1_500))),
+            _ => Self::LosesAbove(350 << rng.below(3)),
+        }
+    }
+
+    /// Returns whether a frame of `len` bytes is lost if it is sent at `now`.
+    pub(crate) fn loses(self, now: Time, lane: Lane, len: usize) -> bool {
+        match self {
+            Self::LosesAbove(limit) => len as u64 > limit,
+            Self::LosesBulk => lane == Lane::Bulk,
+            Self::LosesUrgent => lane == Lane::Urgent,
+            Self::Flaps(down) => {
+                u128::from(now.as_micros()).checked_div(down.as_micros()).is_some_and(|phase| phase % 3 == 0)
+            }
+        }
+    }
 }
 
 /// A fault that is injected when a server sends one particular frame.

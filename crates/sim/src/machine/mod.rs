@@ -19,7 +19,7 @@ mod tokio_timers;
 pub(crate) use client_links::ClientLinks;
 pub use clock::SimClock;
 pub use executor::{Actor, Executor, ExecutorCounters, ExecutorLimits, JoinHandle, Killed, SimSleep, Step};
-pub use link::{FrameFault, Latency, LinkFaults, Rate};
+pub use link::{FrameFault, Impairment, Latency, LinkFaults, Rate};
 pub use machine::StorageConfig;
 pub(crate) use machine::{Listing, Machine};
 pub use network::{Network, NetworkCounters, SimTransport};

@@ -12,7 +12,7 @@ use twox_hash::XxHash3_64;
 use quorate::transport::Transport;
 use quorate::types::{Lane, SeededRng, ServerId, Time};
 
-use crate::{Actor, Executor, FrameFault, LinkFaults, Trace};
+use crate::{Actor, Executor, FrameFault, Impairment, LinkFaults, Trace};
 
 /// The maximum number of frames in a server's inbox. Further frames are dropped.
 const INBOX_FRAMES: usize = 100_000;
@@ -76,6 +76,11 @@ impl Network {
         link.generation += 1;
     }
 
+    /// Lets the direction from one server to another half work, until it is [repaired](Self::repair).
+    pub(crate) fn impair(&self, from: ServerId, to: ServerId, impairment: Impairment) {
+        self.state.lock().link(from, to).impairment = Some(impairment);
+    }
+
     /// Holds all frames that one server sends to another, until [`release`](Self::release).
     pub fn hold(&self, from: ServerId, to: ServerId) {
         self.state.lock().link(from, to).hold = true;
@@ -93,10 +98,11 @@ impl Network {
         }
     }
 
-    /// Ends a partition between two servers, and releases held frames in both directions.
+    /// Ends a partition or an impairment between two servers, and releases held frames in both directions.
     pub fn repair(&self, a: ServerId, b: ServerId) {
         for (from, to) in [(a, b), (b, a)] {
             self.state.lock().link(from, to).cut = false;
+            self.state.lock().link(from, to).impairment = None;
             self.release(from, to);
         }
     }
@@ -128,12 +134,12 @@ impl Network {
         }
     }
 
-    /// Returns whether a frame that is sent now could arrive: the direction is neither cut nor held.
+    /// Returns whether any frame that is sent now could arrive: the direction is not cut, held or impaired.
     #[must_use]
     pub fn is_connected(&self, from: ServerId, to: ServerId) -> bool {
         let mut state = self.state.lock();
         let link = state.link(from, to);
-        !link.cut && !link.hold
+        !link.cut && !link.hold && link.impairment.is_none()
     }
 
     /// Plans a fault for the frame with this number, counted from 1 since the network was created.
@@ -176,13 +182,15 @@ impl Network {
                 }
                 planned.fault
             });
-        let fate = if link.cut || matches!(fault, Some(FrameFault::Drop | FrameFault::CrashBefore)) {
-            Fate::Cut
-        } else if faults.drop.draw(&mut state.rng) {
-            Fate::Dropped
-        } else {
-            Fate::Travels
-        };
+        let is_impaired = link.impairment.is_some_and(|it| it.loses(self.executor.now(), lane, bytes.len()));
+        let fate =
+            if link.cut || is_impaired || matches!(fault, Some(FrameFault::Drop | FrameFault::CrashBefore)) {
+                Fate::Cut
+            } else if faults.drop.draw(&mut state.rng) {
+                Fate::Dropped
+            } else {
+                Fate::Travels
+            };
         let hash = XxHash3_64::oneshot(&bytes);
         let length = bytes.len();
         self.note(Actor::Server(from), "send", &[to.number(), hash, fate as u64], || {
@@ -369,6 +377,7 @@ struct Inbox {
 struct Link {
     faults: LinkFaults,
     cut: bool,
+    impairment: Option<Impairment>,
     hold: bool,
     held: Vec<Frame>,
     /// Incremented whenever all frames in flight are lost.
@@ -384,6 +393,7 @@ impl Link {
         Self {
             faults,
             cut: false,
+            impairment: None,
             hold: false,
             held: Vec::new(),
             generation: 0,

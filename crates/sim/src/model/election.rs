@@ -31,7 +31,7 @@ pub struct ElectionBounds {
     pub crashes: u32,
     /// How many crashed processes may restart.
     pub restarts: u32,
-    /// How often a leader or follower may lose its role for a reason outside the election.
+    /// How often a leader or follower may lose its role for a reason outside the election. A leader may then sit out.
     pub role_ends: u32,
     /// Whether to also check a property that is *not* guaranteed: at most one server decides to lead in one round.
     pub demand_one_leader_per_round: bool,
@@ -106,6 +106,7 @@ enum Event {
     Crash(usize),
     Boot(usize),
     EndRole(usize),
+    SitOut(usize),
 }
 
 /// History variables: facts that no server observes, used to check properties.
@@ -209,7 +210,7 @@ impl<'a> ElectionModel<'a> {
         let settled = |role_and_leader: Option<(ServerState, _)>| {
             role_and_leader.is_some_and(|(role, _)| role != ServerState::Looking)
         };
-        let ended = matches!(input, Input::Start | Input::Crash | Input::Boot(_));
+        let ended = matches!(input, Input::Start | Input::SitOut | Input::Crash | Input::Boot(_));
         if settled(self.voters.role_and_leader(before))
             && !settled(self.voters.role_and_leader(step.next))
             && !ended
@@ -365,6 +366,7 @@ impl Model for ElectionModel<'_> {
             }
             if self.has(state, ENDS) && role != ServerState::Looking {
                 into.push(Event::EndRole(server));
+                into.extend((role == ServerState::Leading).then_some(Event::SitOut(server)));
             }
         }
     }
@@ -416,6 +418,10 @@ impl Model for ElectionModel<'_> {
             Event::Boot(server) => {
                 self.spend(&mut next, RESTARTS);
                 self.step(&mut next, server, Input::Boot(server as u64 + 1))?;
+            }
+            Event::SitOut(server) => {
+                self.spend(&mut next, ENDS);
+                self.step(&mut next, server, Input::SitOut)?;
             }
             Event::EndRole(server) => {
                 self.spend(&mut next, ENDS);
@@ -484,6 +490,7 @@ impl Model for ElectionModel<'_> {
             Event::Deadline(server) => format!("S{}: a deadline passes", server + 1),
             Event::Crash(server) => format!("S{} crashes", server + 1),
             Event::Boot(server) => format!("S{} restarts", server + 1),
+            Event::SitOut(server) => format!("S{} steps down, and sits out", server + 1),
             Event::EndRole(server) => format!("S{}: its role ends", server + 1),
         }
     }

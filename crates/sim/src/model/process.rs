@@ -336,6 +336,8 @@ impl Processes {
                     return Ok(Some(Input::Persisted(id)));
                 }
             }
+            // Reports of health may be lost. The order of their arrival would multiply the states.
+            Output::Send { message, .. } if crate::report::wording::is_about_health(&message) => {}
             Output::Send { to, lane, message } => {
                 let number = self.intern(message);
                 step.sends.push((to.number(), lane, number));

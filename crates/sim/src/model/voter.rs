@@ -13,6 +13,9 @@ use super::search::Violation;
 /// The time at which every step begins. After each step, the server's clock is shifted back to this time.
 const NOW: Time = Time::from_millis(1_000);
 
+/// The longest time for which a server sits out.
+const PAUSE: Duration = Duration::from_micros(8);
+
 /// The epoch of an established leader. It is larger than the epoch of any server's initial history.
 const ESTABLISHED: Epoch = Epoch::new(1_000);
 
@@ -52,6 +55,8 @@ pub(super) enum Input {
     Crash,
     /// The role of the server has ended: it looks for a leader again.
     Start,
+    /// Like `Start`, but the server sits out first.
+    SitOut,
     /// The server's leader, which may be the server itself, becomes established.
     Settle,
     /// A notification arrives.
@@ -148,6 +153,9 @@ impl Voters {
                 voter = Some(Voter { server, machine });
             }
             (Input::Start, Some(voter)) => voter.machine.start(NOW, self.vote(voter.server)),
+            (Input::SitOut, Some(voter)) => {
+                hooks::sit_out(&mut voter.machine, NOW, self.vote(voter.server), NOW + PAUSE)
+            }
             (Input::Settle, Some(voter)) => {
                 if let Some(vote) = voter.machine.vote() {
                     voter.machine.update_vote(Vote { epoch: ESTABLISHED, ..vote });

@@ -13,11 +13,17 @@ const MAX_LENGTH: usize = 1_500;
 /// Separates the summary of a message from its full dump.
 pub(crate) const DETAILS_SEPARATOR: &str = " · ";
 
+/// Returns whether a message is a report of health, or a probe. These use the link with the number 0.
+pub(crate) fn is_about_health(message: &Message) -> bool {
+    matches!(message, Message::Zab(message) if message.link.number == 0)
+}
+
 /// Describes a message between servers.
 pub(crate) fn describe_message(message: &Message) -> String {
     let (kind, summary) = match message {
         Message::Election { notification, .. } => ("Vote", vote(notification)),
         Message::Members { members, .. } => ("Members", members.to_string().replace('\n', ", ")),
+        Message::Zab(_) if is_about_health(message) => ("Health", String::new()),
         Message::Zab(message) => body(&message.body),
     };
     let blank = if summary.is_empty() { "" } else { " " };

@@ -5,7 +5,7 @@ use quorate::peer::{Limits, Timing};
 use quorate::storage::RecoveryPolicy;
 use quorate::types::{SeededRng, ServerId, Time};
 
-use crate::faults::{contention, maintenance};
+use crate::faults::{ailments, contention, maintenance};
 use crate::machine::disk::DiskLoss;
 use crate::{
     Case, CoreShape, Failure, FaultKind, FinalFaults, JoinHandle, KeptEvents, Latency, Mode, Plan,
@@ -205,6 +205,7 @@ impl Swarm {
         if self.mode == Mode::Safety && (case.plan.has_mistakes() || rng.chance(1, 2)) {
             contention::draw(&mut rng, &topology, &mut case);
         }
+        ailments::draw(&mut rng, &topology, &self.kinds, &mut case);
         case
     }
 

@@ -8,6 +8,7 @@ mod administration;
 mod capacity;
 mod faults;
 mod greedy;
+mod health;
 mod load;
 mod long_texts;
 mod sessions;
@@ -132,6 +133,20 @@ pub enum Stress {
     /// The sessions and watches of a server are listed with `Detail::PublicLists`. The lists show no name that an ACL
     /// hides.
     PrivateNames,
+    /// The leader answers heartbeats, but its links lose large frames or a lane. Another server leads within seconds, and stays.
+    HalfWorkingLeader,
+    /// The leader's link to one learner breaks, or all its links are slow or flap. It hands over once, and no lock is lost.
+    BadlyConnectedLeader,
+    /// The leader stops while a follower is dead or has a hung disk. That costs about a tick, not the init timeout.
+    FailedSuccessor,
+    /// All links break for longer than the session timeout, before the leader steps down. No session expires.
+    Blackout,
+    /// A learner's large frames are lost. Its client's lock passes on, and it serves again once the link is repaired.
+    LearnerCannotWrite,
+    /// One wall clock is hours off, and the leader changes. TTL nodes expire on time, and the clock is reported.
+    WrongClock,
+    /// A leader and a minority miss that they were replaced. They answer no linearizable read.
+    ReplacedMinority,
 }
 
 /// How long a new ensemble may take to serve, even with slow disks.
@@ -173,7 +188,9 @@ impl Stress {
             Self::DamagedSnapshots => (limits.snapshot_every, limits.log_window) = (10 + rng.below(20), 4),
             Self::LongBacklog => *work_time = Duration::from_micros(10 + rng.below(4)),
             Self::ManySnapshots => (limits.snapshot_every, files.snapshots_kept) = (100 + rng.below(50), 20),
-            Self::CutOffLeader | Self::CutOffHolder => (timing.sync_limit, timing.init_limit) = (50, 100),
+            Self::CutOffLeader | Self::CutOffHolder | Self::Blackout => {
+                (timing.sync_limit, timing.init_limit) = (50, 100)
+            }
             Self::IdleSession => limits.snapshot_every = 100,
             Self::ChangedTick => timing.tick = Duration::from_millis(2_500 + rng.below(1_500)),
             Self::ExhaustedEpochs => limits.last_counter = 50 << rng.below(3),
@@ -193,7 +210,7 @@ impl Stress {
                 (limits.snapshot_every, limits.log_window) = (1 << rng.below(4), 4)
             }
             Self::UnacknowledgedAnswers => limits.answers_len = 4_096 << rng.below(4),
-            Self::InterruptedElection | Self::StoppedLeader => {
+            Self::InterruptedElection | Self::StoppedLeader | Self::FailedSuccessor => {
                 (timing.sync_limit, timing.init_limit) = (25, 50);
                 *disk_latency = Latency::fixed(Duration::from_millis(10));
             }
@@ -270,6 +287,13 @@ impl Stress {
             Self::EmptyDisks => trial.empty_disks().await,
             Self::UnacknowledgedAnswers => trial.unacknowledged_answers().await,
             Self::PrivateNames => trial.private_names().await,
+            Self::HalfWorkingLeader => trial.half_working_leader().await,
+            Self::BadlyConnectedLeader => trial.badly_connected_leader().await,
+            Self::FailedSuccessor => trial.failed_successor().await,
+            Self::Blackout => trial.blackout().await,
+            Self::LearnerCannotWrite => trial.learner_cannot_write().await,
+            Self::WrongClock => trial.wrong_clock().await,
+            Self::ReplacedMinority => trial.replaced_minority().await,
         }
     }
 }

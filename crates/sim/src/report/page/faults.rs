@@ -73,6 +73,7 @@ fn lasts(fault: &Fault) -> bool {
             | Fault::PartitionOneway(..)
             | Fault::Hold(..)
             | Fault::Link(..)
+            | Fault::Impair(..)
             | Fault::DropRate(..)
             | Fault::DuplicateRate(..)
             | Fault::Reorder(..)
@@ -111,9 +112,13 @@ fn only_ends_others(fault: &Fault) -> bool {
 fn ends(now: &Fault, then: &Fault) -> bool {
     let pair = |a: &ServerId, b: &ServerId, c: &ServerId, d: &ServerId| (a, b) == (c, d) || (a, b) == (d, c);
     match (now, then) {
-        (Fault::Repair(a, b), Fault::Partition(c, d) | Fault::PartitionOneway(c, d) | Fault::Hold(c, d)) => {
-            pair(a, b, c, d)
-        }
+        (
+            Fault::Repair(a, b),
+            Fault::Partition(c, d)
+            | Fault::PartitionOneway(c, d)
+            | Fault::Impair(c, d, _)
+            | Fault::Hold(c, d),
+        ) => pair(a, b, c, d),
         (Fault::Release(a, b), Fault::Hold(c, d)) | (Fault::Link(a, b, _), Fault::Link(c, d, _)) => {
             (a, b) == (c, d)
         }
@@ -151,7 +156,9 @@ fn describe(fault: &Fault) -> String {
         {
             format!("messages from S{a} to S{b} take {:?}", latency.min)
         }
-        Fault::Link(a, b, _) => format!("the link from S{a} to S{b} is faulty ({fault})"),
+        Fault::Link(a, b, _) | Fault::Impair(a, b, _) => {
+            format!("the link from S{a} to S{b} is faulty ({fault})")
+        }
         Fault::DropRate(rate) => format!("{} % of all messages are lost", percent(rate.count())),
         Fault::DuplicateRate(rate) => format!("{} % of all messages arrive twice", percent(rate.count())),
         Fault::Reorder(rate) => format!("{} % of all messages overtake others", percent(rate.count())),

@@ -32,6 +32,7 @@ const KINDS = {
   ForwardUrgent: ['forwards', 'A server reports which sessions are active. This does not wait behind requests.'],
   Answer: ['forwards', 'The leader answers forwarded requests.'],
   Ping: ['pings', 'A heartbeat of the leader. (PING)'],
+  Health: ['pings', 'A report of whom a server reaches and of its clock, or a probe for large frames.'],
   Pong: ['pings', 'The answer of a learner to a heartbeat.'],
   SentCount: ['pings', 'Sent after the last message, so that the receiver notices if that was lost.'],
   Acknowledged: ['pings', 'How far each voter has acknowledged. The next leader uses this to recognise a disk that was restored from an older image.'],

@@ -1,0 +1,236 @@
+//! How long healthy servers cannot write after a fault, in simulated time. With `--nocapture`, the tests print their figures.
+
+use std::time::Duration;
+
+use quorate::client::{Client, ClientOptions};
+use quorate::peer::{EnsembleProblem, Timing};
+use quorate_sim::{Fault, Impairment, Latency, LinkFaults, Rate, SimServer, World, WorldConfig};
+
+const SEEDS: std::ops::Range<u64> = 0..5;
+
+const fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+fn embedded(voters: u64) -> WorldConfig {
+    let (client_latency, disk_latency) = (Latency::fixed(ms(0)), Latency::fixed(Duration::from_micros(100)));
+    WorldConfig { voters, client_latency, disk_latency, time_limit: ms(4_000_000), ..WorldConfig::default() }
+}
+
+/// Returns the timing of a usual `zoo.cfg`.
+fn stock(voters: u64) -> WorldConfig {
+    WorldConfig { timing: Timing { tick: ms(2_000), ..Timing::default() }, ..embedded(voters) }
+}
+
+fn delayed(millis: u64) -> LinkFaults {
+    LinkFaults { latency: Latency::fixed(ms(millis)), ..LinkFaults::default() }
+}
+
+/// A running ensemble, and a client that knows only its first follower.
+struct Scene {
+    world: World,
+    leader: SimServer,
+    others: Vec<SimServer>,
+    client: Client,
+}
+
+impl Scene {
+    fn run<T>(seed: u64, config: &WorldConfig, test: impl AsyncFnOnce(&Self) -> T) -> T {
+        let world = World::with(seed, config.clone());
+        let result = world.run(async {
+            let (leader, mut others) = (world.leader().await, world.servers());
+            others.retain(|server| server.id() != leader.id());
+            let options = ClientOptions { session_timeout: ms(10_000), ..world.client_options() };
+            let client = world.process().client_of(&[others[0].id()], options);
+            client.connected().await.unwrap();
+            world.sleep(ms(3_000 + seed * 230)).await;
+            test(&Self { world: world.clone(), leader, others, client }).await
+        });
+        world.end();
+        result.unwrap()
+    }
+
+    /// Returns how long a write of 3 kB takes. It fails if the session has expired.
+    async fn write(&self) -> Duration {
+        let began = self.world.now();
+        let write = self.world.timeout(ms(60_000), self.client.set("/", [0; 3_000]).into_future());
+        write.await.expect("a write has no end").unwrap();
+        self.world.now().since(began)
+    }
+
+    fn on_links_of_leader(&self, fault: impl Fn(quorate::ServerId, quorate::ServerId) -> Fault) {
+        self.others.iter().for_each(|other| self.world.apply(fault(self.leader.id(), other.id())));
+    }
+
+    async fn problems(&self) -> Vec<EnsembleProblem> {
+        let mut problems = Vec::new();
+        for node in self.world.servers().iter().filter_map(SimServer::node) {
+            problems.extend(node.problems().await.unwrap());
+        }
+        problems
+    }
+}
+
+/// Checks the longest of the pauses that follow `fault`.
+fn assert_pause(name: &str, config: &WorldConfig, limit: Duration, fault: impl AsyncFn(&Scene)) {
+    let pause = async |scene: &Scene| {
+        let began = scene.world.now();
+        fault(scene).await;
+        scene.write().await;
+        scene.world.now().since(began)
+    };
+    let longest = SEEDS.map(|seed| Scene::run(seed, config, pause)).max().unwrap();
+    println!("{name}, with a tick of {:?}: {longest:.2?}", config.timing.tick);
+    assert!(longest <= limit, "{name}: {longest:?}");
+}
+
+#[test]
+fn leader_that_vanishes_or_cannot_receive_is_replaced_after_the_sync_timeout() {
+    for (config, limit) in [(embedded(3), ms(1_500)), (stock(3), ms(12_000))] {
+        assert_pause("the leader vanishes", &config, limit, async |scene| scene.leader.isolate());
+        assert_pause("it cannot receive", &config, limit, async |scene| {
+            scene.on_links_of_leader(|leader, other| Fault::PartitionOneway(other, leader));
+        });
+    }
+}
+
+#[test]
+fn leader_that_loses_large_frames_is_replaced() {
+    for (config, limit) in [(embedded(3), ms(3_000)), (stock(3), ms(15_000))] {
+        assert_pause("it loses large frames", &config, limit, async |scene| {
+            scene.on_links_of_leader(|leader, other| {
+                Fault::Impair(leader, other, Impairment::LosesAbove(1_400))
+            });
+        });
+    }
+}
+
+#[test]
+fn follower_without_a_link_to_the_leader_gets_another_leader() {
+    assert_pause("one link breaks", &embedded(3), ms(4_000), async |scene| {
+        scene.leader.partition(&scene.others[0])
+    });
+}
+
+#[test]
+fn slow_leader_is_reported_and_gives_way() {
+    assert_pause("its links take 300 ms", &embedded(3), ms(60_000), async |scene| {
+        scene.on_links_of_leader(|leader, other| Fault::Link(leader, other, delayed(300)));
+        scene.on_links_of_leader(|leader, other| Fault::Link(other, leader, delayed(300)));
+        let mut problems = Vec::new();
+        while scene.write().await > ms(50) {
+            problems.extend(scene.problems().await);
+        }
+        assert!(matches!(problems[..], [EnsembleProblem::SlowLeader { .. }, ..]), "{problems:?}");
+    });
+}
+
+#[test]
+fn dead_or_hung_successor_costs_about_a_tick() {
+    for (config, limit) in [(embedded(5), ms(500)), (stock(5), ms(3_000))] {
+        for (name, fail) in [("dead", SimServer::crash as fn(&SimServer)), ("hung", SimServer::hang_disk)] {
+            assert_pause(&format!("its successor is {name}"), &config, limit, async |scene| {
+                fail(&scene.others[3]);
+                scene.leader.node().unwrap().shutdown();
+                scene.world.sleep(ms(1)).await;
+            });
+        }
+    }
+}
+
+#[test]
+fn sessions_outlast_a_blackout() {
+    for config in [embedded(3), stock(3)] {
+        assert_pause("all links break for 15 s", &config, ms(19_000), async |scene| {
+            scene.world.servers().iter().for_each(SimServer::isolate);
+            scene.world.sleep(ms(15_000)).await;
+            scene.world.servers().iter().for_each(SimServer::rejoin);
+        });
+    }
+}
+
+#[test]
+fn lost_frame_costs_no_tick_if_another_frame_follows() {
+    Scene::run(1, &stock(3), async |scene| {
+        scene.world.apply(Fault::PartitionOneway(scene.others[0].id(), scene.leader.id()));
+        let _lost = scene.world.spawn(scene.client.set("/", "").into_future());
+        scene.world.sleep(ms(1)).await;
+        scene.leader.rejoin();
+        assert!(scene.write().await < ms(200));
+    });
+}
+
+#[test]
+fn observer_notices_at_once_that_its_leader_has_restarted() {
+    Scene::run(1, &WorldConfig { observers: 1, ..stock(3) }, async |scene| {
+        scene.leader.bounce();
+        scene.world.sleep(ms(500)).await;
+        let [observer, voter] = [2, 0].map(|index| scene.others[index].status().unwrap());
+        assert!(observer.serving && observer.epoch == voter.epoch && voter.epoch.number() > 1);
+    });
+}
+
+#[test]
+fn leader_that_sits_out_returns_if_the_others_are_no_quorum() {
+    assert_pause("it is needed", &embedded(3), ms(2_500), async |scene| {
+        scene.others[1].crash();
+        scene.on_links_of_leader(|leader, other| Fault::Impair(leader, other, Impairment::LosesAbove(1_400)));
+        let _lost = scene.world.spawn(scene.client.set("/", [0; 3_000]).into_future());
+        while scene.leader.status().unwrap().serving {
+            scene.world.sleep(ms(1)).await;
+        }
+        scene.leader.rejoin();
+    });
+}
+
+#[test]
+fn follower_that_receives_no_large_frames_reports_that() {
+    Scene::run(1, &embedded(3), async |scene| {
+        let ailing = scene.others[1].id();
+        scene.world.apply(Fault::Impair(scene.leader.id(), ailing, Impairment::LosesAbove(1_400)));
+        scene.write().await;
+        scene.world.sleep(ms(3_000)).await;
+        let problems = scene.problems().await;
+        assert!(
+            matches!(problems[..], [EnsembleProblem::LargeFramesLost { to, .. }] if to == ailing),
+            "{problems:?}"
+        );
+    });
+}
+
+#[test]
+fn jitter_and_distance_cause_no_election_and_no_problem() {
+    let jitter = Latency { min: ms(1), spread: ms(60), tail: Rate::NEVER };
+    let spikes = Latency { min: ms(1), spread: ms(1), tail: Rate::percent(2) };
+    for (latency, minutes) in [(jitter, 60), (spikes, 10), (Latency::fixed(ms(150)), 10)] {
+        let config = WorldConfig { links: LinkFaults { latency, ..LinkFaults::default() }, ..embedded(3) };
+        Scene::run(1, &config, async |scene| {
+            for _ in 0..minutes * 12 {
+                scene.write().await;
+                scene.world.sleep(ms(5_000)).await;
+                assert_eq!(scene.problems().await, [], "{latency:?}");
+            }
+            assert_eq!(scene.world.counters().epochs, 1, "{latency:?}");
+        });
+    }
+}
+
+#[test]
+fn distant_servers_replace_their_leader_at_the_first_attempt() {
+    Scene::run(1, &WorldConfig { links: delayed(150), ..embedded(3) }, async |scene| {
+        scene.leader.crash();
+        assert!(scene.write().await < ms(6_000));
+        assert_eq!(scene.others[0].status().unwrap().epoch.number(), 2);
+    });
+}
+
+#[test]
+fn linearizable_read_takes_one_round_trip_if_follower_and_leader_are_a_quorum() {
+    for (voters, round_trips) in [(3, 1), (5, 2)] {
+        Scene::run(1, &WorldConfig { links: delayed(10), ..embedded(voters) }, async |scene| {
+            let began = scene.world.now();
+            scene.client.get("/").linearizable().await.unwrap();
+            assert_eq!(scene.world.now().since(began).as_millis() / 20, round_trips, "{voters} voters");
+        });
+    }
+}
