@@ -8,7 +8,7 @@ use crate::types::{PathError, WriteResult, ZnodePath, Zxid};
 
 use super::guard::HasNode;
 use super::guard::{run_while_held, write_while_held};
-use super::place::{LOCK, if_exists, names, retry_if_overloaded, sorted};
+use super::place::{LOCK, if_exists, names, retry_until_capacity, sorted};
 use super::recheck::Recheck;
 use super::resumable::Resumable;
 use super::{Contender, Lock, RecipeError};
@@ -73,7 +73,7 @@ impl Leadership {
     ) -> Result<T, RecipeError> {
         let client = &self.lock.client;
         loop {
-            let guard = match retry_if_overloaded(client, || self.lock.acquire()).await {
+            let guard = match retry_until_capacity(client, || self.lock.acquire()).await {
                 // Another client has deleted the candidate's node.
                 Err(RecipeError::Removed(_)) => continue,
                 guard => guard?,

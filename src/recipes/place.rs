@@ -306,7 +306,7 @@ pub(super) async fn wait_until_deleted(client: &Client, path: &ZnodePath) -> Res
 }
 
 /// Runs `attempt` again, after a pause, for as long as the servers refuse it because of overload or full disks.
-pub(super) async fn retry_if_overloaded<T, F: Future<Output = Result<T, RecipeError>>>(
+pub(super) async fn retry_until_capacity<T, F: Future<Output = Result<T, RecipeError>>>(
     client: &Client,
     attempt: impl Fn() -> F,
 ) -> Result<T, RecipeError> {

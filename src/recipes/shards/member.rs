@@ -14,7 +14,7 @@ use futures::channel::{mpsc, oneshot};
 use futures::future::{Either, Shared, select};
 
 use super::super::RecipeError;
-use super::super::place::{MEMBER, Place, retry_if_overloaded, wait_until_deleted, within};
+use super::super::place::{MEMBER, Place, retry_until_capacity, wait_until_deleted, within};
 use super::super::recheck::changed;
 use super::Shards;
 use super::target::{Member, Target};
@@ -116,7 +116,7 @@ impl Shards {
             Ok(wait_until_deleted(&self.client, place.path()).await?)
         };
         loop {
-            retry_if_overloaded(&self.client, stay).await?;
+            retry_until_capacity(&self.client, stay).await?;
         }
     }
 }

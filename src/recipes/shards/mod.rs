@@ -32,7 +32,7 @@ use parking_lot::Mutex;
 use twox_hash::XxHash3_64;
 
 use super::RecipeError;
-use super::place::retry_if_overloaded;
+use super::place::retry_until_capacity;
 use super::sessions::{ENDING_PATIENCE, give_up};
 use crate::client::{Client, ShardEvent};
 use crate::types::{ErrorCode, PathError, SessionId, ZnodePath};
@@ -203,7 +203,7 @@ impl Shards {
         attempt: impl Fn() -> F,
     ) -> Result<T, RecipeError> {
         loop {
-            match retry_if_overloaded(&self.client, &attempt).await {
+            match retry_until_capacity(&self.client, &attempt).await {
                 Err(RecipeError::Client(error)) if error.is(ErrorCode::NoNode) => {
                     tracing::warn!(path = ?self.path.as_str(), "nodes of the shards were deleted; they are created again");
                     // A second deletion can come between its steps.
@@ -219,7 +219,7 @@ impl Shards {
         let count = self.node("count")?;
         self.create(&count, &self.count.to_string()).await?;
         let stored =
-            retry_if_overloaded(&self.client, || async { Ok(self.client.get(&count).await?) }).await?;
+            retry_until_capacity(&self.client, || async { Ok(self.client.get(&count).await?) }).await?;
         let stored = stored.text().ok().and_then(|text| text.trim().parse().ok());
         match stored.ok_or(RecipeError::ForeignData(count))? {
             stored if stored == self.count => {}
@@ -245,7 +245,7 @@ impl Shards {
             }
             Ok(())
         };
-        retry_if_overloaded(&self.client, create).await
+        retry_until_capacity(&self.client, create).await
     }
 
     fn node(&self, name: &str) -> Result<ZnodePath, PathError> {

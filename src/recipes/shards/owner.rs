@@ -12,7 +12,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 
 use super::super::guard::{HasNode, run_while_held, write_while_held};
-use super::super::place::{Place, retry_if_overloaded, wait_until_deleted, within};
+use super::super::place::{Place, retry_until_capacity, wait_until_deleted, within};
 use super::super::{Guard, RecipeError};
 use super::Shards;
 use super::member::{Notice, Signal};
@@ -165,7 +165,7 @@ impl Shards {
         work: &impl Fn(Shard) -> F,
     ) -> Result<(), RecipeError> {
         loop {
-            let claim = retry_if_overloaded(&self.client, || self.claim(number, address));
+            let claim = retry_until_capacity(&self.client, || self.claim(number, address));
             let guard = match select(moving.clone(), pin!(claim)).await {
                 Either::Left(_) => return Ok(()),
                 Either::Right((guard, _)) => guard?,
