@@ -108,10 +108,13 @@ pub(super) trait Instance: Any + Send + Sync {
 
 /// Runs the host's code, and returns the message if it panics.
 pub(super) fn guarded<T>(run: impl FnOnce() -> T) -> Result<T, Failure> {
-    catch_unwind(AssertUnwindSafe(run)).map_err(|panic| {
-        let message = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref().copied());
-        message.unwrap_or("no message").to_owned()
-    })
+    catch_unwind(AssertUnwindSafe(run)).map_err(|panic| panic_message(&*panic).to_owned())
+}
+
+/// Returns the message in the payload of a panic.
+pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> &str {
+    let message = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref().copied());
+    message.unwrap_or("no message")
 }
 
 pub(super) fn decode_state<M: Machine>(bytes: &[u8]) -> Result<Box<dyn Instance>, Failure> {

@@ -39,6 +39,8 @@ use serde::de::DeserializeOwned;
 use crate::types::{SessionId, WallTime, Zxid};
 
 pub(crate) use installed::{Installed, MachineDigest, QueryTime};
+#[cfg(feature = "tokio-no-provider")]
+pub(crate) use instance::panic_message;
 pub(crate) use instance::{Decoded, Rules};
 pub(crate) use program::{Offer, Program, Step};
 pub(crate) use second_copy::Copies;

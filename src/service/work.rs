@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::BoxError;
 use crate::client::{Client, ShardEvent};
+use crate::machine::panic_message;
 use crate::recipes::{BackOff, Leadership, Shard, Shards, Term};
 
 /// How long a set-up may take before its replica gets shards for a trial.
@@ -88,8 +89,6 @@ pub(super) async fn serve(
 /// Turns a panic of `work` into its error.
 pub(super) async fn catching<T>(work: impl Future<Output = Result<T, BoxError>>) -> Result<T, BoxError> {
     AssertUnwindSafe(work).catch_unwind().await.unwrap_or_else(|panic| {
-        let message =
-            panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
-        Err(format!("the service's code has panicked: {:?}", message.unwrap_or_default()).into())
+        Err(format!("the service's code has panicked: {:?}", panic_message(&*panic)).into())
     })
 }
