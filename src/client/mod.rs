@@ -17,6 +17,7 @@
 mod background;
 mod call;
 mod commands;
+mod containers;
 mod created;
 mod driver;
 mod entries;

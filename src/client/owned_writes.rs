@@ -15,12 +15,21 @@ impl Client {
         self.shared().unused_number()
     }
 
-    /// Creates a node that is deleted when the result is dropped. `mode` is one of the ephemeral modes.
-    pub(crate) fn create_owned(&self, path: RequestPath, data: &[u8], mode: CreateMode) -> Call<OwnedNode> {
-        self.own(create(self, path, data, mode), Conditions::default())
+    /// Creates `parents`, and a node that is deleted when the result is dropped. `mode` is one of the ephemeral modes.
+    pub(super) fn create_owned(
+        &self,
+        parents: Vec<Write>,
+        path: RequestPath,
+        data: &[u8],
+        mode: CreateMode,
+    ) -> Call<OwnedNode> {
+        let node = create(self, path, data, mode);
+        let write =
+            if parents.is_empty() { node } else { Write::Multi(parents.into_iter().chain([node]).collect()) };
+        self.own(write, Conditions::default())
     }
 
-    /// Executes `write`, which creates one node.
+    /// Executes `write`, and owns the last node that it creates.
     fn own(&self, write: Write, conditions: Conditions) -> Call<OwnedNode> {
         let operation = Operation::Own(Request::write_if(write, conditions, None));
         Call::new(self.clone(), operation, |outcome| match (outcome.result, outcome.owned) {

@@ -324,21 +324,16 @@ async fn create_with_parents(
         (Err(error), Some(Ok(parent))) if error.is(ErrorCode::NoNode) => parent,
         _ => return first,
     };
-    create_path(&client, parent, &acl, CreateMode::PERSISTENT).await?;
+    create_path(&client, parent, &acl).await?;
     Call::new(client, Operation::write(create), created).await
 }
 
 /// Creates the node at `path` and its ancestors, if they are missing. Ancestors that are deleted meanwhile are created
 /// again.
-async fn create_path(
-    client: &Client,
-    path: ZnodePath,
-    acl: &Acl,
-    mode: CreateMode,
-) -> Result<(), ClientError> {
+async fn create_path(client: &Client, path: ZnodePath, acl: &Acl) -> Result<(), ClientError> {
     let mut missing = vec![path];
     while let Some(path) = missing.last() {
-        match client.create(path, "").without_data().acl(acl.clone()).mode(mode).if_absent().await {
+        match client.create(path, "").without_data().acl(acl.clone()).if_absent().await {
             Err(error) if error.is(ErrorCode::NoNode) => missing.push(path.parent().ok_or(error)?),
             created => {
                 created?;
@@ -374,14 +369,6 @@ impl Client {
         write_if(self.clone(), set, conditions, |written| {
             matches!(written, WriteResult::DataSet(_)).then_some(())
         })
-    }
-
-    /// Creates the node at `path` and its ancestors as containers, if they are missing. The servers delete a container
-    /// after its last child was deleted. With [`with_persistent_parents`](Self::with_persistent_parents), they are persistent.
-    pub(crate) async fn create_containers(&self, path: &ZnodePath) -> Result<(), ClientError> {
-        let lifetime = if self.keeps_parents { Lifetime::Persistent } else { Lifetime::Container };
-        let mode = CreateMode { lifetime, sequential: false };
-        create_path(self, path.clone(), &self.default_acl(), mode).await
     }
 
     pub(super) fn default_acl(&self) -> Acl {

@@ -1,8 +1,8 @@
 use crate::client::Client;
-use crate::types::{PathError, ZnodePath};
+use crate::types::{CreateMode, ErrorCode, PathError, ZnodePath};
 
 use super::RecipeError;
-use super::place::{create_with_containers, if_exists, wait_until_deleted};
+use super::place::{if_exists, wait_until_deleted};
 
 /// A barrier that holds back all clients that wait at it, until a client removes it.
 ///
@@ -41,9 +41,10 @@ impl Barrier {
     ///
     /// Returns an error if the session ends, or if the servers refuse a request.
     pub async fn create(&self) -> Result<(), RecipeError> {
-        let create = || self.client.create(&self.path, "").if_absent();
-        create_with_containers(&self.client, &self.path, create).await?;
-        Ok(())
+        match self.client.create_with_containers(&self.path, &[], CreateMode::PERSISTENT).await {
+            Err(error) if error.is(ErrorCode::NodeExists) => Ok(()),
+            outcome => Ok(outcome?),
+        }
     }
 
     /// Removes the barrier if it exists. All clients that wait at it continue.

@@ -1,6 +1,6 @@
 //! A contender's place in line: an ephemeral child of the recipe's node.
 
-use std::future::{Future, IntoFuture};
+use std::future::Future;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -12,10 +12,6 @@ use crate::types::{CreateMode, ErrorCode, SessionId, WatchEventKind, ZnodePath, 
 
 use super::RecipeError;
 use super::recheck::changed;
-
-/// Limits the attempts to create a node. The first attempt creates missing parents. They are missing at a later attempt
-/// only if they were deleted again.
-const MAX_ATTEMPTS: usize = 10;
 
 /// The pause after the servers have refused a request because of overload.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -178,9 +174,8 @@ impl Place {
         mode: CreateMode,
     ) -> Result<Self, RecipeError> {
         let path = parent.join(node)?;
-        let create = || client.create_owned((&path).into(), data.as_bytes(), mode);
         loop {
-            match create_with_containers(client, &path, create).await {
+            match client.own_with_containers(&path, data.as_bytes(), mode).await {
                 // A contender waits for space as it waits for a quorum.
                 Err(error) if error.is(ErrorCode::DiskFull) && !client.has_timeout() => {}
                 node => return Ok(Self { client: client.clone(), parent: parent.clone(), node: node? }),
@@ -270,26 +265,6 @@ impl Place {
             outcome => Ok(outcome?),
         }
     }
-}
-
-/// Creates the node at `path` with `create`. Creates missing parents as containers. The servers may delete an empty
-/// container at any time, so every attempt may have to create the parents again.
-pub(super) async fn create_with_containers<T, F>(
-    client: &Client,
-    path: &ZnodePath,
-    create: impl Fn() -> F,
-) -> Result<T, ClientError>
-where
-    F: IntoFuture<Output = Result<T, ClientError>>,
-{
-    let parent = path.parent().unwrap_or_else(ZnodePath::root);
-    for _ in 1..MAX_ATTEMPTS {
-        match create().await {
-            Err(error) if error.is(ErrorCode::NoNode) => client.create_containers(&parent).await?,
-            created => return created,
-        }
-    }
-    Err(ErrorCode::NoNode.into())
 }
 
 /// Waits until the node does not exist. If the watch reports anything but a deletion, checks and watches the node again.

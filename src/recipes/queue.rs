@@ -103,27 +103,31 @@ impl Queue {
             delay => format!("{}-", self.now().saturating_add(delay)),
         };
         let path = self.entries.join(&format!("entry-{:03}-{due}", self.priority))?;
+        let Some(bound) = self.bound else {
+            return Ok(self
+                .client
+                .create_with_containers(&path, data.as_ref(), CreateMode::PERSISTENT_SEQUENTIAL)
+                .await?);
+        };
         loop {
-            let mut multi = self.client.multi();
-            if let Some(bound) = self.bound {
-                let stat = self.client.exists(&self.entries).await?;
-                if i64::from(stat.map_or(0, |stat| stat.num_children)) >= i64::from(bound) {
-                    return Err(RecipeError::Full(self.path.clone()));
-                }
-                let Some(stat) = stat else {
-                    self.client.create_containers(&self.entries).await?;
-                    continue;
-                };
-                // This fails if another client has added an item since the items were counted.
-                multi = multi
-                    .set(&self.entries, "", ExpectedVersion::Exactly(stat.version))
-                    .if_created_at(stat.czxid);
+            let stat = self.client.exists(&self.entries).await?;
+            if i64::from(stat.map_or(0, |stat| stat.num_children)) >= i64::from(bound) {
+                return Err(RecipeError::Full(self.path.clone()));
             }
+            // Either transaction fails if another client has added an item since the items were counted.
+            let multi = self.client.multi();
+            let multi = match stat {
+                Some(stat) => multi
+                    .set(&self.entries, "", ExpectedVersion::Exactly(stat.version))
+                    .if_created_at(stat.czxid),
+                None => match self.client.missing_parents(&path).await? {
+                    parents if parents.is_empty() => continue,
+                    parents => parents.into_iter().fold(multi, Multi::write),
+                },
+            };
             match multi.create(&path, &data, CreateMode::PERSISTENT_SEQUENTIAL).await {
-                Err(error) if error.is(ErrorCode::NoNode) => {
-                    self.client.create_containers(&self.entries).await?;
-                }
-                Err(error) if error.is(ErrorCode::BadVersion) => {}
+                Err(error) if error.is(ErrorCode::NoNode) || error.is(ErrorCode::BadVersion) => {}
+                Err(error) if error.is(ErrorCode::NodeExists) && stat.is_none() => {}
                 outcome => return Ok(outcome.map(drop)?),
             }
         }

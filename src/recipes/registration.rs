@@ -230,13 +230,18 @@ impl RegistrationState {
                 // update meant for the old node also fails at servers that check only versions.
                 multi = multi.set(&self.path, &self.data, ExpectedVersion::Any);
             }
-            match (multi.await, self.path.parent()) {
-                (Err(error), Some(parent)) if error.is(ErrorCode::NoNode) => {
-                    client.create_containers(&parent).await?;
-                }
+            let outcome = match old_version {
+                Some(_) => multi.await.map(drop),
+                None => client.create_with_containers(&self.path, &self.data, CreateMode::EPHEMERAL).await,
+            };
+            match outcome {
                 // The node has changed since it was read.
-                (Err(error), _) if error.is(ErrorCode::NodeExists) || error.is(ErrorCode::BadVersion) => {}
-                (outcome, _) => {
+                Err(error)
+                    if matches!(
+                        error.code(),
+                        Some(ErrorCode::NoNode | ErrorCode::NodeExists | ErrorCode::BadVersion)
+                    ) => {}
+                outcome => {
                     outcome?;
                     self.was_registered = true;
                     self.sessions = BTreeSet::from([session]);

@@ -1,10 +1,10 @@
 use bytes::Bytes;
 
 use crate::client::{Client, NodeData};
-use crate::types::{ErrorCode, PathError, ZnodePath};
+use crate::types::{CreateMode, ErrorCode, PathError, ZnodePath};
 
 use super::RecipeError;
-use super::place::{create_with_containers, if_exists};
+use super::place::if_exists;
 
 /// A value that several clients change without losing each other's updates.
 ///
@@ -64,8 +64,7 @@ impl SharedValue {
             let written = match old {
                 Some(old) => self.client.compare_and_set(&self.path, &old.stat, &new).await,
                 None => {
-                    let create = || self.client.create(&self.path, &new);
-                    create_with_containers(&self.client, &self.path, create).await.map(drop)
+                    self.client.create_with_containers(&self.path, new.as_ref(), CreateMode::PERSISTENT).await
                 }
             };
             match written.map_err(|error| (error.code(), error)) {

@@ -581,11 +581,11 @@ fn numbered(request: Request, number: Option<NumberedRequest>) -> Request {
     }
 }
 
-/// Returns the node that a write has created. For a multi, returns the first created node.
+/// Returns the node that a write has created. For a multi, returns the last created node.
 fn created_by(written: &WriteResult) -> Option<Created> {
     match written {
         WriteResult::Created { path, stat } => Some(Created { path: path.clone(), stat: *stat }),
-        WriteResult::Multi(results) => results.iter().find_map(created_by),
+        WriteResult::Multi(results) => results.iter().rev().find_map(created_by),
         _ => None,
     }
 }

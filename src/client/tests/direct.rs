@@ -144,7 +144,11 @@ fn thread_with_a_lower_priority_sends_its_read() {
 #[test]
 fn read_is_sent_while_a_dropped_node_is_deleted() {
     let mut reader = Reader::new(World::new(1));
-    drop(reader.finish(reader.client.create_owned("/b".into(), b"", CreateMode::EPHEMERAL)).unwrap());
+    drop(
+        reader
+            .finish(reader.client.create_owned(Vec::new(), "/b".into(), b"", CreateMode::EPHEMERAL))
+            .unwrap(),
+    );
     assert!(reader.text().is_none());
     reader.finish(reader.client.sync()).unwrap();
     reader.finish(reader.client.sync()).unwrap();

@@ -4,6 +4,7 @@
 mod acls;
 mod barriers;
 mod config;
+mod containers;
 mod groups;
 mod guards;
 mod keys;

@@ -12,7 +12,7 @@ use quorate::client::{Client, ClientError, ClientOptions};
 use quorate::peer::{Detail, Inspection, Timing};
 use quorate::recipes::{Loss, RecipeError};
 use quorate::{SeededRng, ZnodePath};
-use quorate_sim::{Process, World, WorldConfig};
+use quorate_sim::{Latency, LinkFaults, Process, SimServer, World, WorldConfig};
 
 /// The seeds of a test. Each seed gives other delays, and so another order of events.
 pub(crate) const SEEDS: Range<u64> = 0..4;
@@ -97,6 +97,27 @@ pub(crate) fn open(process: &Process) -> impl FnMut() -> Ready<Result<Client, Cl
 pub(crate) fn short_lived_containers() -> WorldConfig {
     let timing = Timing { container_grace: Duration::from_secs(1), ..Timing::default() };
     WorldConfig { timing, ..WorldConfig::default() }
+}
+
+/// A configuration in which a round trip between servers takes 20 ms, and all else is fast.
+pub(crate) fn distant() -> WorldConfig {
+    let links = LinkFaults { latency: Latency::fixed(Duration::from_millis(10)), ..LinkFaults::default() };
+    let fast = Latency::fixed(Duration::from_micros(100));
+    WorldConfig { links, client_latency: fast, disk_latency: fast, ..WorldConfig::default() }
+}
+
+/// Returns a connected client that knows only this server.
+pub(crate) async fn client_of(world: &World, server: &SimServer) -> Client {
+    let client = world.process().client_of(&[server.id()], ClientOptions::new([0; 32]));
+    client.sync().await.unwrap();
+    client
+}
+
+/// Returns how many writes the servers execute or refuse during `work`.
+pub(crate) async fn writes_of(world: &World, work: impl Future) -> u64 {
+    let before = world.counters().oracle.writes;
+    work.await;
+    world.counters().oracle.writes - before
 }
 
 /// Records which clients believe that they hold a lock or a permit, and checks that they are allowed to hold it at the same time.

@@ -1,0 +1,51 @@
+//! The missing parents of a recipe's node.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use futures::join;
+
+use quorate::recipes::{Lock, Semaphore};
+use quorate_sim::{World, WorldConfig};
+
+use super::support::{FEW_SEEDS, check, check_with, client_of, distant, short_lived_containers, writes_of};
+
+#[test]
+fn first_lock_takes_one_round_trip_and_later_ones_one_write() {
+    check_with(FEW_SEEDS, &distant(), async |world: World| {
+        let lock = Lock::new(&client_of(&world, &world.leader().await).await, "/a/b/c").unwrap();
+        let cycle = async || {
+            let guard = world.timeout(Duration::from_millis(30), lock.acquire()).await.unwrap();
+            guard.unwrap().release().await.unwrap();
+        };
+        cycle().await;
+        assert_eq!(writes_of(&world, cycle()).await, 2);
+    });
+}
+
+#[test]
+fn cancelled_attempts_leave_no_parents() {
+    let config = WorldConfig { timing: short_lived_containers().timing, ..distant() };
+    check_with(FEW_SEEDS, &config, async |world: World| {
+        let client = client_of(&world, &world.leader().await).await;
+        for millis in (0..120).step_by(7) {
+            let lock = Lock::new(&client, format!("/lock{millis}/a")).unwrap();
+            let semaphore = Semaphore::new(&client, format!("/permit{millis}"), 1).unwrap();
+            let both = async { join!(lock.acquire(), semaphore.acquire()) };
+            world.timeout(Duration::from_millis(millis), both).await;
+        }
+        world.sleep(Duration::from_secs(10)).await;
+        assert_eq!(client.children("/").await.unwrap().names, ["zookeeper".into()]);
+    });
+}
+
+#[test]
+fn contenders_that_race_to_create_the_same_parents_all_succeed() {
+    check(FEW_SEEDS, async |world: World| {
+        let cycle = async |key: u32| {
+            let lock = Lock::new(&world.client(), format!("/a/{}/{}", key % 2, key % 4)).unwrap();
+            lock.acquire().await.unwrap().release().await.unwrap();
+        };
+        join_all((0..12).map(cycle)).await;
+    });
+}
