@@ -38,6 +38,7 @@ mod state;
 mod subscription;
 mod subscriptions;
 mod subtree;
+mod turns;
 mod watch;
 mod window;
 mod writes;
@@ -71,6 +72,7 @@ pub use reads::{ChildList, ChildPages, NodeData, ReadCall, WatchableRead, Watche
 pub use state::{SessionState, SessionStates};
 pub use subscription::WatchItem;
 pub use subtree::{Subtree, SubtreeItem, Value};
+pub(crate) use turns::Turn;
 pub use watch::{OneShotWatch, WatchStream};
 pub use writes::{Create, CreateIfAbsent, Delete, DeleteTree, SetAcl, SetData};
 
@@ -79,6 +81,7 @@ use mailbox::Mailbox;
 use queued_call::{CallOutcome, Operation, WatchStart};
 use shared::Shared;
 use subscription::Subscription;
+use turns::Turns;
 use watch::Dropped;
 
 use crate::load::Load;
@@ -128,6 +131,7 @@ struct Handle {
     background: UnboundedSender<BoxFuture<'static, ()>>,
     /// That of the server that has started this client.
     host_state: OnceLock<Arc<HostState>>,
+    turns: Turns,
 }
 
 impl Drop for Handle {
@@ -174,8 +178,15 @@ impl Client {
             dropped_receiver,
             tasks,
         );
-        let handle =
-            Arc::new(Handle { shared, options, clock, dropped, background, host_state: OnceLock::new() });
+        let handle = Arc::new(Handle {
+            shared,
+            options,
+            clock,
+            dropped,
+            background,
+            host_state: OnceLock::new(),
+            turns: Turns::default(),
+        });
         Ok((Self { handle, timeout: None, default_acl: None, keeps_parents: false, _handler: None }, driver))
     }
 
@@ -283,6 +294,24 @@ impl Client {
 
     pub(crate) const fn has_timeout(&self) -> bool {
         self.timeout.is_some()
+    }
+
+    /// Returns the error once the servers miss the client's timeout. For a wait that sends no request of its own.
+    pub(crate) async fn timed_out(&self) -> ClientError {
+        let Some(timeout) = self.timeout else { return std::future::pending().await };
+        loop {
+            self.clock().sleep_until(self.clock().now().time + timeout / 2).await;
+            if let Err(error @ ClientError::TimedOut) = self.sync().await {
+                return error;
+            }
+        }
+    }
+
+    /// Returns a client for nodes that all users share: their ACL is open, and their parents are containers. Its calls
+    /// take at most `timeout`.
+    pub(crate) fn for_shared_nodes(&self, timeout: Duration) -> Self {
+        let timeout = Some(self.timeout.map_or(timeout, |own| own.min(timeout)));
+        Self { timeout, default_acl: None, keeps_parents: false, ..self.clone() }
     }
 
     /// Returns whether the session certainly lives.

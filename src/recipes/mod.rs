@@ -44,6 +44,7 @@ mod error;
 mod group;
 mod guard;
 mod leadership;
+mod line;
 mod lock;
 mod mirror;
 mod mirror_copy;

@@ -218,7 +218,11 @@ impl Place {
     }
 
     /// Selects the contenders of these kinds in front of this one, the nearest last.
-    fn in_front<'a>(&self, names: &'a [Box<str>], kinds: NameMarkers) -> Result<Vec<&'a str>, RecipeError> {
+    pub(super) fn in_front<'a>(
+        &self,
+        names: &'a [Box<str>],
+        kinds: NameMarkers,
+    ) -> Result<Vec<&'a str>, RecipeError> {
         let own = self.path().name();
         if !names.iter().any(|name| **name == *own) {
             return Err(self.removed());

@@ -9,6 +9,7 @@ use futures::future::{Either, select};
 use crate::client::{Client, ClientError, Multi, WatchItem, WatchStream};
 use crate::types::{CreateMode, ErrorCode, ExpectedVersion, PathError, WatchEventKind, ZnodePath, Zxid};
 
+use super::line::{Line, local_turn};
 use super::place::{Place, if_readable, names};
 use super::{Guard, RecipeError};
 
@@ -109,10 +110,17 @@ impl Queue {
                 .create_with_containers(&path, data.as_ref(), CreateMode::PERSISTENT_SEQUENTIAL)
                 .await?);
         };
+        let _turn = local_turn(&self.client, &self.entries).await?;
+        let mut line = Line::new(&self.client, &self.entries)?;
         loop {
-            let stat = self.client.exists(&self.entries).await?;
+            let (stat, is_contended) = line.look_during(self.client.exists(&self.entries)).await;
+            let stat = stat?;
             if i64::from(stat.map_or(0, |stat| stat.num_children)) >= i64::from(bound) {
                 return Err(RecipeError::Full(self.path.clone()));
+            }
+            if is_contended && !line.has_joined() {
+                line.join_and_wait().await;
+                continue;
             }
             // Either transaction fails if another client has added an item since the items were counted.
             let multi = self.client.multi();
@@ -128,8 +136,13 @@ impl Queue {
             match multi.create(&path, &data, CreateMode::PERSISTENT_SEQUENTIAL).await {
                 Err(error) if error.is(ErrorCode::NoNode) || error.is(ErrorCode::BadVersion) => {}
                 Err(error) if error.is(ErrorCode::NodeExists) && stat.is_none() => {}
-                outcome => return Ok(outcome.map(drop)?),
+                outcome => {
+                    outcome?;
+                    line.leave().await;
+                    return Ok(());
+                }
             }
+            line.join_and_wait().await;
         }
     }
 
@@ -140,6 +153,7 @@ impl Queue {
             queue: self.clone(),
             watch: None,
             must_list: true,
+            is_contended: false,
             entries: BTreeSet::new(),
             taken: BTreeSet::new(),
         }
@@ -153,7 +167,7 @@ impl Queue {
 
 /// A consumer that takes items from a [`Queue`]. One watch keeps its list of items up to date.
 ///
-/// All waiting consumers try to take a new item, and one of them gets it.
+/// Consumers that compete for items take turns.
 #[derive(Debug)]
 pub struct Consumer {
     queue: Queue,
@@ -161,6 +175,8 @@ pub struct Consumer {
     watch: Option<WatchStream>,
     /// Whether the items must be listed again, because the watch may have missed changes.
     must_list: bool,
+    /// Whether the consumer has met others, and must join their line before its next claim.
+    is_contended: bool,
     entries: BTreeSet<Entry>,
     /// The names of the items that consumers have claimed.
     taken: BTreeSet<Box<str>>,
@@ -198,23 +214,47 @@ impl Consumer {
     ///
     /// Returns an error if the session ends or the servers refuse a request.
     pub async fn take(&mut self) -> Result<Item, RecipeError> {
+        let mut line = Line::new(&self.queue.client, &self.queue.taken)?;
         loop {
             self.receive().await?;
             if self.must_list {
-                self.list().await?;
+                let (listed, is_contended) = line.look_during(self.list()).await;
+                listed?;
+                self.is_contended |= is_contended && !line.has_joined();
+            }
+            if std::mem::take(&mut self.is_contended) {
+                line.join().await;
+                continue;
             }
             let now = self.queue.now();
-            let free = self.entries.iter().filter(|entry| !self.taken.contains(&entry.name));
-            let next =
-                free.clone().find(|entry| entry.due <= now).or_else(|| free.min_by_key(|entry| entry.due));
-            match next.cloned() {
+            match self.next_free(now).cloned() {
+                // Without an item, the first in line is idle, not stalled. So all keep their places.
+                Some(entry) if entry.due <= now && line.must_wait() => {
+                    select(pin!(line.wait()), pin!(self.wait_until_none_is_due())).await;
+                }
                 Some(entry) if entry.due <= now => {
-                    if let Some(item) = self.claim(entry.name).await? {
+                    let (item, is_contended) = line.look_during(self.claim(entry.name)).await;
+                    self.is_contended = is_contended || matches!(item, Ok(None));
+                    if let Some(item) = item? {
                         return Ok(item);
                     }
                 }
                 next => self.wait(next.map(|entry| entry.due.abs_diff(now))).await,
             }
+        }
+    }
+
+    /// Returns the first unclaimed item that is due, or else the one that is due next.
+    fn next_free(&self, now: i64) -> Option<&Entry> {
+        let free = self.entries.iter().filter(|entry| !self.taken.contains(&entry.name));
+        free.clone().find(|entry| entry.due <= now).or_else(|| free.min_by_key(|entry| entry.due))
+    }
+
+    /// Handles changes until no unclaimed item is due, or the watch has ended.
+    async fn wait_until_none_is_due(&mut self) {
+        let is_due = |this: &Self, now| this.next_free(now).is_some_and(|entry| entry.due <= now);
+        while self.watch.is_some() && is_due(self, self.queue.now()) {
+            self.wait(None).await;
         }
     }
 

@@ -4,6 +4,7 @@ use crate::client::{Client, NodeData};
 use crate::types::{CreateMode, ErrorCode, PathError, ZnodePath};
 
 use super::RecipeError;
+use super::line::{Line, local_turn};
 use super::place::if_exists;
 
 /// A value that several clients change without losing each other's updates.
@@ -44,8 +45,8 @@ impl SharedValue {
         Ok(self.read().await?.map(|node| node.bytes()))
     }
 
-    /// Replaces the value with the result of `change`. If another client updates the value first, calls `change` again
-    /// with the newer value. Returns the value that was written.
+    /// Replaces the value with the result of `change`. Concurrent updates take turns: if another client is first, calls
+    /// `change` again with the newest value. Returns the value that was written.
     ///
     /// If `change` returns `None`, nothing is written, and this returns `None` too.
     ///
@@ -56,11 +57,18 @@ impl SharedValue {
         &self,
         mut change: impl FnMut(Option<&[u8]>) -> Option<D>,
     ) -> Result<Option<D>, RecipeError> {
+        let _turn = local_turn(&self.client, &self.path).await?;
+        let mut line = Line::new(&self.client, &self.path)?;
         loop {
-            let old = self.read().await?;
+            let (old, is_contended) = line.look_during(self.read()).await;
+            let old = old?;
             let Some(new) = change(old.as_ref().map(|old| old.data.as_deref().unwrap_or_default())) else {
                 return Ok(None);
             };
+            if is_contended && !line.has_joined() {
+                line.join_and_wait().await;
+                continue;
+            }
             let written = match old {
                 Some(old) => self.client.compare_and_set(&self.path, &old.stat, &new).await,
                 None => {
@@ -68,9 +76,14 @@ impl SharedValue {
                 }
             };
             match written.map_err(|error| (error.code(), error)) {
-                Ok(()) => return Ok(Some(new)),
+                Ok(()) => {
+                    line.leave().await;
+                    return Ok(Some(new));
+                }
                 // Another client has changed the node since it was read. Try again.
-                Err((Some(ErrorCode::BadVersion | ErrorCode::NodeExists | ErrorCode::NoNode), _)) => {}
+                Err((Some(ErrorCode::BadVersion | ErrorCode::NodeExists | ErrorCode::NoNode), _)) => {
+                    line.join_and_wait().await
+                }
                 Err((_, error)) => return Err(error.into()),
             }
         }

@@ -5,6 +5,7 @@ mod acls;
 mod barriers;
 mod config;
 mod containers;
+mod contention;
 mod groups;
 mod guards;
 mod keys;

@@ -1,0 +1,155 @@
+//! A line for the contenders of a conditional write.
+//!
+//! If all losers tried again at once, n contenders would need n² writes, and the one nearest to the leader would always win. So
+//! a loser joins a line, and so does each contender that finds others waiting there.
+//!
+//! The line is only advice; the write's own condition keeps the data correct. So clients that know no line can share the
+//! data, a line that stalls is deleted, and a contender that cannot use the line continues without it.
+
+use std::future::IntoFuture;
+use std::pin::pin;
+use std::time::Duration;
+
+use futures::future::{Either, join, select};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::client::{Client, ClientError, OneShotWatch, Turn};
+use crate::types::{ErrorCode, ExpectedVersion, PathError, Write, ZnodePath};
+
+use super::RecipeError;
+use super::place::{NameMarkers, Place, if_exists, names, within};
+
+/// The parent of all lines. Below or beside the contended node, a line would need further permissions, make deletes fail, and
+/// appear in the user's listings and watches.
+const LINES: &str = "/zookeeper/turns";
+
+const TURN: NameMarkers = &["-turn-"];
+
+/// The limits for how long a turn may take.
+const MIN_PATIENCE: Duration = Duration::from_millis(500);
+const MAX_PATIENCE: Duration = Duration::from_secs(4);
+
+/// Within these limits, a turn may take as long as this many writes.
+const WRITES_PER_TURN: u32 = 5;
+
+/// Waits for the other tasks of this client that write `path`. That costs no write, and a client needs only one place in line.
+pub(super) async fn local_turn<'a>(client: &'a Client, path: &'a ZnodePath) -> Result<Turn<'a>, ClientError> {
+    match select(pin!(client.turn(path, MIN_PATIENCE)), pin!(client.timed_out())).await {
+        Either::Left((turn, _)) => Ok(turn),
+        Either::Right((error, _)) => Err(error),
+    }
+}
+
+/// One call's view of a line. Dropping it leaves the line.
+pub(super) struct Line {
+    client: Client,
+    path: ZnodePath,
+    place: Option<Place>,
+    state: State,
+    patience: Duration,
+}
+
+enum State {
+    /// The contender has never joined.
+    New,
+    /// The contender must find out who is in front.
+    Joined,
+    /// The contender watches the one before it. `first` had the turn when the watch was set.
+    Behind { first: ZnodePath, previous: OneShotWatch },
+    /// The contender may write.
+    Due,
+    /// The servers have refused a place.
+    Refused,
+}
+
+impl Line {
+    /// Returns the line of the node at `contended`. Its name is a hash, because everyone may read it.
+    pub(super) fn new(client: &Client, contended: &ZnodePath) -> Result<Self, PathError> {
+        let path = ZnodePath::parse(format!("{LINES}/{:016x}", xxh3_64(contended.as_str().as_bytes())))?;
+        let client = client.for_shared_nodes(MAX_PATIENCE);
+        Ok(Self { client, path, place: None, state: State::New, patience: MIN_PATIENCE })
+    }
+
+    /// Returns the output of `call`, and whether others are in line. Both requests travel together.
+    pub(super) async fn look_during<F: IntoFuture>(&self, call: F) -> (F::Output, bool) {
+        let (output, line) = join(call.into_future(), self.client.exists(&self.path).into_future()).await;
+        (output, matches!(line, Ok(Some(line)) if line.num_children > self.place.is_some().into()))
+    }
+
+    pub(super) const fn has_joined(&self) -> bool {
+        !matches!(self.state, State::New)
+    }
+
+    pub(super) const fn must_wait(&self) -> bool {
+        matches!(self.state, State::Joined | State::Behind { .. })
+    }
+
+    pub(super) async fn join_and_wait(&mut self) {
+        self.join().await;
+        self.wait().await;
+    }
+
+    /// Takes a place, or keeps the one that the contender has.
+    pub(super) async fn join(&mut self) {
+        if matches!(self.state, State::Refused) {
+            return;
+        }
+        self.state = State::Joined;
+        if self.place.is_none() {
+            // The data asks for time, in milliseconds. So a distant client that was too slow for its turn gets a longer one.
+            let (began, asked) = (self.client.clock().now().time, self.patience.as_millis().to_string());
+            match Box::pin(Place::join(&self.client, &self.path, TURN, &asked)).await {
+                Err(RecipeError::Client(error)) if error.is(ErrorCode::NoAuth) => self.state = State::Refused,
+                place => self.place = place.ok(),
+            }
+            let took = self.client.clock().now().time.since(began);
+            self.patience = (took * WRITES_PER_TURN).clamp(MIN_PATIENCE, MAX_PATIENCE);
+        }
+    }
+
+    /// Waits until the contender is the first, or has lost its place. Cancel-safe.
+    pub(super) async fn wait(&mut self) {
+        while self.must_wait() {
+            self.state = self.advance().await.unwrap_or_else(|_| {
+                self.place = None;
+                State::Due
+            });
+        }
+    }
+
+    /// Returns the next state. Fails if the place has become useless.
+    async fn advance(&mut self) -> Result<State, RecipeError> {
+        let Self { client, path, place: Some(place), state, patience } = self else { return Ok(State::Due) };
+        if let State::Behind { first, previous } = state {
+            let mut waited = Duration::ZERO;
+            let mut allowed = *patience;
+            while within(client, allowed.saturating_sub(waited), &mut *previous).await?.is_none() {
+                let Some(node) = if_exists(client.get(&*first).await)? else { break };
+                let asked = node.text().ok().and_then(|text| text.parse().ok()).unwrap_or(0);
+                (waited, allowed) = (allowed, Duration::from_millis(asked).min(MAX_PATIENCE));
+                if allowed <= waited {
+                    // Delete the whole line, so that many dead contenders cost no more time than one.
+                    let delete = Write::DeleteTree { path: (&*path).into(), limit: u32::MAX };
+                    client.multi().check(&*first, ExpectedVersion::Any).write(delete).await?;
+                    break;
+                }
+            }
+            return Ok(State::Joined);
+        }
+        let names = names(client, path).await?;
+        let in_front = place.in_front(&names, TURN)?;
+        let Some((first, previous)) = in_front.first().zip(in_front.last()) else { return Ok(State::Due) };
+        let previous = client.exists(&path.join(previous)?).watch().await?;
+        Ok(match previous.value {
+            Some(_) => State::Behind { first: path.join(first)?, previous: previous.watch },
+            None => State::Joined,
+        })
+    }
+
+    /// Leaves the line, and waits for that. Otherwise the client's next call would find this place, and join the line behind it.
+    pub(super) async fn leave(self) {
+        if let Some(place) = self.place {
+            drop(within(&self.client, self.patience, place.leave()).await);
+        }
+    }
+}
