@@ -89,6 +89,11 @@ impl Operator<'_> {
                 while self.is_refused("/cursor").await {
                     service.world.sleep(seconds(1)).await;
                 }
+                // A disk that stalls saves no snapshot. The others would write all that it has room for within two seconds.
+                let clients: Vec<_> =
+                    service.lock().replicas.iter().filter_map(|it| it.process.handle.client().ok()).collect();
+                let synced = join_all(clients.iter().map(|client| client.sync().into_future()));
+                service.world.timeout(seconds(2), synced).await;
                 service.world.sleep(millis(20)).await;
             }
         };
