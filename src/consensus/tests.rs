@@ -338,3 +338,25 @@ fn invalid_configuration_is_refused() {
     let error = Consensus::new(ConsensusConfig::new(sid(4), [sid(1)], [0; 32]), recovered, now).unwrap_err();
     assert!(error.to_string().contains("neither a voter nor an observer"), "{error}");
 }
+
+#[test]
+fn wrong_reports_of_health_cost_only_time() {
+    for seed in 0..5 {
+        let mut net = Net::new(seed, 3, 3);
+        for _ in 0..200 {
+            let [from, to] = [(); 2].map(|()| sid(1 + net.rng.below(3)));
+            if let Some(ensemble) = net.get(to).zab().unwrap().ensemble() {
+                let report = health::tests::wrong_report(&mut net.rng, ensemble);
+                net.input(
+                    to,
+                    ConsensusInput::Message { from, message: ConsensusMessage(Content::Zab(report)) },
+                );
+            }
+            net.propose(from);
+            let later = net.now + Duration::from_millis(20);
+            net.run_until("time to pass", |net| net.now >= later);
+        }
+        net.run_until("one history", |net| net.hosts.values().all(|host| host.state == net.history));
+        assert!(net.history.len() > 20, "seed {seed}");
+    }
+}

@@ -16,7 +16,8 @@ const BUSY_LEN: usize = 512 << 10;
 pub(crate) struct Patience {
     /// The longest round trip to a voter.
     pub(crate) round_trip: Duration,
-    /// How many attempts to lead or to follow have failed recently. `None` until the server has had a leader.
+    /// How many attempts to lead or to follow have failed recently. `None` until the server has had a leader, and knows the round
+    /// trips to a quorum.
     pub(crate) failures: Option<u32>,
 }
 

@@ -40,7 +40,7 @@ impl Scene {
         let result = world.run(async {
             let (leader, mut others) = (world.leader().await, world.servers());
             others.retain(|server| server.id() != leader.id());
-            let options = ClientOptions { session_timeout: ms(10_000), ..world.client_options() };
+            let options = ClientOptions { session_timeout: ms(10_000), ..ClientOptions::new([1; 32]) };
             let client = world.process().client_of(&[others[0].id()], options);
             client.connected().await.unwrap();
             world.sleep(ms(3_000 + seed * 230)).await;

@@ -8,9 +8,13 @@ use super::message::Report;
 /// The longest time between two probes. On a stream, a probe that is lost holds up the lane until the connection is replaced.
 const MAX_PROBE_INTERVAL: Duration = Duration::from_secs(30);
 
+/// The longest timeout that is accepted from another server.
+const MAX_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// How often reports are sent, and how long they hold.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
+    /// The longest time between two reports.
     pub(super) interval: Duration,
     pub(super) timeout: Duration,
 }
@@ -20,6 +24,8 @@ pub(super) struct Pace {
 pub(super) struct Contact {
     pub(super) report: Report,
     pub(super) arrived: Time,
+    /// The slower of the two servers' paces.
+    pace: Pace,
     /// The last round trip.
     pub(super) round_trip: Duration,
     /// The smoothed round trip. A lost report adds the wait for the next one, so a link that flaps counts as slow.
@@ -38,7 +44,7 @@ enum Trial {
 
 impl Pace {
     pub(super) fn new(sync_timeout: Duration) -> Self {
-        let interval = (sync_timeout / 5 * 2).min(Duration::from_secs(1));
+        let interval = (sync_timeout / 20 * 9).min(Duration::from_secs(1));
         Self { interval, timeout: sync_timeout }
     }
 }
@@ -46,11 +52,12 @@ impl Pace {
 impl Contact {
     /// Combines a report with what was known `before`.
     pub(super) fn new(before: Option<Self>, now: Time, pace: Pace, report: Report) -> Self {
+        let pace = Pace::new(pace.timeout.max(report.timeout.min(MAX_TIMEOUT)));
         let mut contact = match before {
-            Some(before) => Self { report, ..before },
+            Some(before) => Self { report, pace, ..before },
             None => {
                 let (round_trip, delay) = (Duration::ZERO, Duration::ZERO);
-                Self { report, arrived: now, round_trip, delay, clock: None, trial: None }
+                Self { report, arrived: now, pace, round_trip, delay, clock: None, trial: None }
             }
         };
         let gap = now.since(std::mem::replace(&mut contact.arrived, now));
@@ -65,18 +72,23 @@ impl Contact {
         contact
     }
 
-    pub(super) fn is_heard(&self, now: Time, pace: Pace) -> bool {
-        now < self.arrived + pace.timeout
+    pub(super) fn is_heard(&self, now: Time) -> bool {
+        now < self.arrived + self.pace.timeout
+    }
+
+    /// Returns whether the member has stopped reporting, given when its last other message arrived. It then runs an earlier release.
+    pub(super) fn has_fallen_mute(&self, last_heard: Time) -> bool {
+        last_heard.since(self.arrived) / 3 > self.pace.timeout
     }
 
     /// Returns whether small messages pass in both directions.
-    pub(super) fn answers(&self, now: Time, pace: Pace) -> bool {
-        self.is_heard(now, pace) && self.report.echo.is_some()
+    pub(super) fn answers(&self, now: Time) -> bool {
+        self.is_heard(now) && self.report.echo.is_some()
     }
 
     /// Returns whether the link works, as far as either end knows.
-    pub(super) fn is_reached(&self, now: Time, pace: Pace) -> bool {
-        self.answers(now, pace) && !self.report.loses_frames && !self.loses_probes()
+    pub(super) fn is_reached(&self, now: Time) -> bool {
+        self.answers(now) && !self.report.loses_frames && !self.loses_probes()
     }
 
     pub(super) const fn loses_probes(&self) -> bool {
@@ -84,8 +96,8 @@ impl Contact {
     }
 
     /// Continues to try frames of `len` bytes, or ends the trial if there is no `len`. Returns whether to send a probe now.
-    pub(super) fn try_frames(&mut self, now: Time, pace: Pace, len: Option<usize>) -> bool {
-        let Some(len) = len.filter(|_| self.answers(now, pace)) else {
+    pub(super) fn try_frames(&mut self, now: Time, len: Option<usize>) -> bool {
+        let Some(len) = len.filter(|_| self.answers(now)) else {
             self.trial = None;
             return false;
         };
@@ -95,7 +107,7 @@ impl Contact {
         };
         // The frame itself has had the time of the slowest link.
         let transfer = transfer_time(len) / 8;
-        *is_failing = *since + pace.timeout + transfer <= now;
+        *is_failing = *since + self.pace.timeout + transfer <= now;
         let is_due = *next <= now;
         if is_due {
             *next = now + (now.since(*since) / 2 + transfer).min(MAX_PROBE_INTERVAL);

@@ -21,6 +21,9 @@ const REPORTS_OF_REACH: u32 = 4;
 /// For how many reports a follower must be faster. The effect of one long delay has faded after ten.
 const REPORTS_OF_SPEED: u32 = 25;
 
+/// How many of those reports one without that advantage cancels.
+const FADING: u32 = 2;
+
 /// For how many reports a fault must last to be a problem.
 const REPORTS_OF_PROBLEM: u32 = 15;
 
@@ -48,16 +51,20 @@ impl Protocol {
             return;
         }
         let mut own = self.links(now);
-        // A member of an earlier release sends no reports, so nobody else is known to reach it.
-        let learners = self.zab.learners().map(|learner| learner.server);
-        let unknown =
-            learners.filter(|server| self.is_member(*server) && !self.health.contacts.contains_key(server));
-        own.extend(unknown.map(|server| (server, Duration::ZERO)));
+        let unknown = self.members.iter().filter(|member| self.is_unknown(**member));
+        own.extend(unknown.map(|member| (*member, Duration::ZERO)));
 
-        let (mut better, mut ripe) = (BTreeMap::new(), Vec::new());
+        // An advantage in speed only fades, because links that flap also lose reports.
+        let fading = before
+            .better
+            .iter()
+            .filter(|((advantage, _), count)| *advantage == Advantage::Speed && **count > FADING);
+        let mut better: BTreeMap<_, _> = fading.map(|(key, count)| (*key, count - FADING)).collect();
+        let mut ripe = Vec::new();
         for (voter, contact, links) in self.followers(now) {
             for advantage in self.advantages(&own, links) {
-                let count = before.better.get(&(advantage, voter)).map_or(1, |count| count.saturating_add(1));
+                let count =
+                    before.better.get(&(advantage, voter)).map_or(1, |count| REPORTS_OF_SPEED.min(count + 1));
                 better.insert((advantage, voter), count);
                 let needed = if advantage == Advantage::Reach { REPORTS_OF_REACH } else { REPORTS_OF_SPEED };
                 if count >= needed
@@ -101,10 +108,8 @@ impl Protocol {
     /// Steps down if the requests of too many followers do not reach this leader, while they do reach another voter.
     pub(super) fn check_requests(&mut self, now: Time) {
         let (quorum, own) = (self.zab.quorum(), self.links(now));
-        let is_unknown =
-            |voter| !self.health.contacts.contains_key(&voter) && self.zab.highest_level_of(voter).is_some();
         let is_replaceable = self.followers(now).any(|(.., links)| self.could_replace(links));
-        let has_quorum = quorum.is_reached(|voter| own.contains_key(&voter) || is_unknown(voter));
+        let has_quorum = quorum.is_reached(|voter| own.contains_key(&voter) || self.is_unknown(voter));
         if self.zab.is_established() && !has_quorum && is_replaceable {
             self.zab.give_up(now, StepDownReason::NoProgress);
         }
@@ -124,14 +129,20 @@ impl Protocol {
 
     /// Returns the voters that have recently sent their links to this leader.
     fn followers(&self, now: Time) -> impl Iterator<Item = (ServerId, &Contact, &Links)> {
-        let heard =
-            self.health.contacts.iter().filter(move |(_, contact)| contact.answers(now, self.health.pace));
+        let heard = self.health.contacts.iter().filter(move |(_, contact)| contact.answers(now));
         heard.filter_map(|(server, contact)| Some((*server, contact, contact.report.links.as_ref()?)))
+    }
+
+    /// Returns whether a learner sends no reports, because it runs an earlier release.
+    fn is_unknown(&self, learner: ServerId) -> bool {
+        !self.health.contacts.contains_key(&learner) && self.zab.highest_level_of(learner).is_some()
     }
 
     /// Returns whether a voter with these links reaches a quorum without this server.
     fn could_replace(&self, links: &Links) -> bool {
-        self.zab.quorum().is_reached(|voter| voter != self.server && links.contains_key(&voter))
+        self.zab.quorum().is_reached(|voter| {
+            voter != self.server && (links.contains_key(&voter) || self.is_unknown(voter))
+        })
     }
 
     fn advantages(&self, own: &Links, other: &Links) -> impl Iterator<Item = Advantage> {

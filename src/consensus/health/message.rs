@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec;
 use crate::types::{EnsembleId, Epoch, ServerId, Time, WallTime};
-use crate::zab::{Body, LinkId, MAX_PAYLOAD_LEN, ZabMessage};
+use crate::zab::{Body, LinkId, ZabMessage};
 
 const LINK: LinkId = LinkId { incarnation: 0, number: 0 };
 
@@ -34,6 +34,8 @@ pub(super) struct Report {
     pub(super) state: State,
     /// The epoch of the sender's history.
     pub(super) epoch: Epoch,
+    /// The sender's sync timeout, which sets the pace of its reports.
+    pub(super) timeout: Duration,
     /// The sender's two clocks.
     pub(super) sent: Time,
     pub(super) wall: WallTime,
@@ -57,9 +59,9 @@ pub(super) enum State {
 }
 
 impl HealthMessage {
-    /// Creates a probe whose frame is no smaller than that of a message with the estimated size `len`.
+    /// Creates a probe for a message with the estimated size `len`.
     pub(super) fn probe(len: usize) -> Self {
-        Self::Probe(vec![0; (len + len / 16).min(MAX_PAYLOAD_LEN)].into())
+        Self::Probe(vec![0; len].into())
     }
 
     pub(super) fn wrap(&self) -> Option<ZabMessage> {

@@ -15,12 +15,14 @@ mod contact;
 mod failures;
 mod giving_way;
 mod message;
+#[cfg(test)]
+pub(super) mod tests;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::election::Pause;
-use crate::types::{Now, ServerId, Time};
+use crate::types::{Now, SeededRng, ServerId, Time};
 use crate::zab::{Patience, StepDownReason, ZabConfig, ZabMessage};
 
 use super::{EnsembleProblem, Notice, Protocol, Role};
@@ -35,6 +37,7 @@ pub(crate) use message::is_about_health;
 #[derive(Debug)]
 pub(super) struct Health {
     pace: Pace,
+    rng: SeededRng,
     init_timeout: Duration,
     /// How long the candidates of an election need to find each other, without the round trips.
     election_time: Duration,
@@ -53,6 +56,7 @@ impl Health {
     pub(super) fn new(zab: &ZabConfig, election_time: Duration, gives_way: bool) -> Self {
         Self {
             pace: Pace::new(zab.sync_timeout),
+            rng: SeededRng::seed_from_u64(zab.server.number()),
             init_timeout: zab.init_timeout,
             election_time,
             gives_way,
@@ -65,8 +69,10 @@ impl Health {
         }
     }
 
+    /// Schedules the next check. At a fixed interval, all reports could miss the outages of a link that flaps.
     pub(super) fn schedule(&mut self, now: Time) {
-        self.next_check = Some(now + self.pace.interval);
+        let percent = 67 + u32::try_from(self.rng.below(34)).unwrap_or(0);
+        self.next_check = Some(now + self.pace.interval * percent / 100);
     }
 }
 
@@ -105,9 +111,7 @@ impl Protocol {
         let lost_to = self.health.contacts.iter().find(|(_, contact)| contact.loses_probes());
         let lost =
             lost_to.map(|(to, _)| (server, *to)).or(self.zab.unfinished_sync().map(|from| (from, server)));
-        let leads = |contact: &Contact| {
-            contact.report.state == State::Leading && contact.is_heard(now, self.health.pace)
-        };
+        let leads = |contact: &Contact| contact.report.state == State::Leading && contact.is_heard(now);
         let cause = self
             .health
             .failures
@@ -128,7 +132,16 @@ impl Protocol {
         }
         self.health.schedule(now);
         self.health.has_news = true;
-        self.health.contacts.retain(|server, _| self.members.contains(server));
+        let contacts = &mut self.health.contacts;
+        contacts.retain(|server, _| self.members.contains(server));
+        for learner in self.zab.learners() {
+            if contacts
+                .get(&learner.server)
+                .is_some_and(|contact| contact.has_fallen_mute(learner.last_heard))
+            {
+                contacts.remove(&learner.server);
+            }
+        }
         if self.is_serving {
             self.health.failures.record_service(now, self.role == Role::Leading);
         }
@@ -207,11 +220,12 @@ impl Protocol {
         let is_member = !self.is_removed && self.health.next_check.is_some();
         let Some(ensemble) = self.zab.ensemble().filter(|_| is_member) else { return };
         let Health { pace, contacts, failures, .. } = &self.health;
-        let contact = contacts.get(&to).filter(|contact| contact.is_heard(now.time, *pace));
+        let contact = contacts.get(&to).filter(|contact| contact.is_heard(now.time));
         let report = Report {
             ensemble,
             state: self.state(),
             epoch: self.zab.current_epoch(),
+            timeout: pace.timeout,
             sent: now.time,
             wall: now.wall,
             echo: contact.map(|contact| (contact.report.sent, now.time.since(contact.arrived))),
@@ -225,7 +239,7 @@ impl Protocol {
 
     /// While requests do not arrive, tries frames of their size with each voter. That shows which end of the link is at fault.
     fn send_probes(&mut self, now: Time) {
-        let Health { pace, contacts, .. } = &mut self.health;
+        let contacts = &mut self.health.contacts;
         if self.zab.leader().and_then(|leader| contacts.get(&leader)).is_some_and(Contact::has_passed_trial) {
             self.zab.forget_lost_requests();
             contacts.values_mut().for_each(Contact::end_trial);
@@ -233,7 +247,7 @@ impl Protocol {
         let len = self.zab.undelivered(now);
         let mut due = Vec::new();
         for (server, contact) in contacts {
-            if contact.try_frames(now, *pace, len.filter(|_| self.zab.quorum().is_voter(*server))) {
+            if contact.try_frames(now, len.filter(|_| self.zab.quorum().is_voter(*server))) {
                 due.extend(len.map(|len| (*server, len)));
             }
         }
@@ -246,22 +260,24 @@ impl Protocol {
 
     /// Updates what depends on the reports and on the failures.
     fn adapt(&mut self, now: Time) {
-        let failures = self.founding.has_served.then(|| self.health.failures.count());
+        let is_measured = |voter| voter == self.server || self.health.contacts.contains_key(&voter);
+        let failures = (self.founding.has_served && self.zab.quorum().is_reached(is_measured))
+            .then(|| self.health.failures.count());
         self.zab.set_patience(Patience { round_trip: self.longest_round_trip(now), failures });
         self.bound_clock();
     }
 
+    /// Returns the longest round trip to the voters that answer, or the longest last one if none does.
     fn longest_round_trip(&self, now: Time) -> Duration {
-        let Health { pace, contacts, .. } = &self.health;
-        let voters = self.zab.quorum().voters().filter_map(|voter| contacts.get(&voter));
-        let round_trips = voters.filter(|voter| voter.answers(now, *pace)).map(|voter| voter.round_trip);
-        round_trips.max().unwrap_or_default().min(pace.timeout)
+        let voters = self.zab.quorum().voters().filter_map(|voter| self.health.contacts.get(&voter));
+        let (_, longest) =
+            voters.map(|voter| (voter.answers(now), voter.round_trip)).max().unwrap_or_default();
+        longest.min(self.health.pace.timeout)
     }
 
     /// Returns the members that this server reaches, including itself.
     fn links(&self, now: Time) -> Links {
-        let reached =
-            self.health.contacts.iter().filter(|(_, contact)| contact.is_reached(now, self.health.pace));
+        let reached = self.health.contacts.iter().filter(|(_, contact)| contact.is_reached(now));
         reached
             .map(|(server, contact)| (*server, contact.delay))
             .chain([(self.server, Duration::ZERO)])

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::network::{FINALIZE, GIVE_UP, MAX, MIN, Network, config, sid, vote};
 use crate::election::ServerState::{Following, Leading, Looking, Observing};
-use crate::election::{Election, ElectionOutput, Notification, Vote};
+use crate::election::{Election, ElectionOutput, Notification, Pause, Vote};
 use crate::quorum::Quorum;
 use crate::types::{SeededRng, ServerId, Time};
 
@@ -560,4 +560,41 @@ fn vote_moves_on_when_a_candidate_has_gone() {
     assert_eq!(election.vote(), Some(vote(1, 6, 5)));
     election.handle_peer_gone(NOW, sid(5));
     assert_eq!(election.vote(), Some(vote(1, 6, 4)));
+}
+
+/// Returns server 3 of three, which has committed 1.5 and logged 1.6, and sits out.
+fn sitting_out() -> Election {
+    let mut election = Election::new(config(3, &majority(3), &[]), SeededRng::seed_from_u64(3));
+    let pause = Pause { until: NOW + 3 * MIN, wait: MIN, committed: vote(1, 5, 3).zxid };
+    election.start_after(NOW, Some(vote(1, 6, 3)), Some(pause));
+    election
+}
+
+#[test]
+fn server_sits_out_only_while_the_others_are_a_quorum_with_all_committed_entries() {
+    for (counter, reaches_quorum, intervals) in [(5, true, 3), (5, false, 1), (4, true, 0)] {
+        let mut election = sitting_out();
+        election.handle_notification(
+            NOW,
+            sid(2),
+            Notification { reaches_quorum, ..candidate(vote(1, counter, 2)) },
+        );
+        let returns = (0..5).find(|passed| {
+            election.handle_timeout(NOW + MIN * *passed);
+            sent_to(&drain(&mut election), 2)
+                .iter()
+                .any(|sent| sent.candidate.is_some() || sent.vote.is_some())
+        });
+        assert_eq!(returns, Some(intervals), "{counter}, {reaches_quorum}");
+    }
+}
+
+#[test]
+fn server_that_sits_out_joins_no_bid_that_its_history_would_end() {
+    for (leader, joins) in [(vote(1, 5, 2), false), (vote(1, 6, 2), true), (vote(2, 0, 2), true)] {
+        let mut election = sitting_out();
+        election.handle_notification(NOW, sid(1), settled(Following, 1, leader));
+        election.handle_notification(NOW, sid(2), settled(Leading, 1, leader));
+        assert_eq!(election.leader().is_some(), joins, "{leader}");
+    }
 }

@@ -36,7 +36,9 @@ impl Leader {
             return;
         }
         learner.record_acked(core.now, zxid);
-        self.record_bid_progress(core, from);
+        if !self.is_established() {
+            self.progress = core.now;
+        }
         self.recount = true;
     }
 

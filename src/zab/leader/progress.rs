@@ -14,7 +14,7 @@ use super::{Leader, LeaderStage};
 /// What a leader knows about a server beyond its current link.
 #[derive(Clone, Copy, Hash, Debug, Default)]
 pub(super) struct Attendance {
-    /// When it last sent a message on any link.
+    /// When it last sent a message, except during an ordinary synchronisation.
     pub(super) heard: Option<Time>,
     /// When it last followed this leader, with no message to it overdue.
     pub(super) followed: Option<Time>,
@@ -25,7 +25,9 @@ pub(super) struct Attendance {
 impl Attendance {
     /// Records that a learner is alive.
     pub(super) fn record(&mut self, core: &Core, learner: &LearnerLink) {
-        self.heard = Some(core.now);
+        if learner.follows() || self.syncs > 1 {
+            self.heard = Some(core.now);
+        }
         if learner.follows() {
             let late = learner.link.next_due().filter(|due| *due + core.config.heartbeat < core.now);
             let followed = late.map_or(core.now, |due| core.now.min(due + core.answer_time()));
@@ -68,7 +70,7 @@ impl Leader {
         self.misses_quorum
     }
 
-    /// Gives a bid more time because `learner` has advanced, unless that learner keeps starting over.
+    /// Gives a bid more time because messages have reached `learner`, unless that learner keeps starting over.
     pub(super) fn record_bid_progress(&mut self, core: &Core, learner: ServerId) {
         if !self.is_established() && !self.attendance.get(&learner).is_some_and(Attendance::fails_to_sync) {
             self.progress = core.now;

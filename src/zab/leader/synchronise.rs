@@ -115,11 +115,11 @@ impl Leader {
         {
             transfer.chunks.pop_front();
             learner.progress = core.now;
+            self.progress = core.now;
             if transfer.finished && transfer.chunks.is_empty() {
                 learner.phase = SyncPhase::Streaming(zxid);
                 learner.record_acked(core.now, zxid);
             }
-            self.record_bid_progress(core, from);
         } else {
             self.expel(core, from, "it acknowledges a snapshot chunk that was not sent".to_owned());
         }

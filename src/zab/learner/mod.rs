@@ -40,11 +40,11 @@ pub(super) struct Learner {
     /// When to open the next link, while the learner joins.
     retry_at: Time,
     attempts: u32,
-    /// How often a synchronisation was interrupted by a lost message since the learner was last synced.
+    /// How often a synchronisation was interrupted by a lost message since data last arrived.
     broken_syncs: u32,
     /// How long the leader may be silent before the synchronisation begins.
     answer_time: Duration,
-    /// Whether `leader` is the successor that the previous leader named, and has not announced its epoch yet. It may not
+    /// Whether `leader` is the successor that the previous leader named, and has not answered as a leader yet. It may not
     /// know yet that it leads.
     awaits_successor: bool,
     pub(super) needs_snapshot: bool,
@@ -156,6 +156,9 @@ impl Learner {
             // The leader sent this message before it knew of the conflict.
             return Ok(());
         }
+        if matches!(body, Body::Chunk(_) | Body::Propose { .. } | Body::Inform { .. }) {
+            self.broken_syncs = 0;
+        }
         let result = match (body, sequence > 0) {
             (Body::LeaderInfo { epoch, leadership, disk, history_epoch }, true) => {
                 return self.handle_leader_info(core, epoch, leadership, disk, history_epoch);
@@ -189,7 +192,7 @@ impl Learner {
                 if let Some(message) = link.sent_count_message() {
                     core.send(from, message);
                 }
-                self.leader_timeouts = timeouts;
+                (self.leader_timeouts, self.awaits_successor) = (timeouts, false);
                 if self.phase == LearnerPhase::Joining {
                     // The heartbeat shows that the leader has received the Join. The leader continues once it has a
                     // quorum, so postpone the retry.

@@ -41,6 +41,11 @@ fn election_of_three_is_correct_with_a_crash_at_any_time() {
 }
 
 #[test]
+fn election_of_three_ends_if_a_leader_sits_out_and_another_server_crashes() {
+    assert_holds(&ElectionBounds { role_ends: 1, crashes: 1, delays: Some(1), ..three() }.check(), 1_000);
+}
+
+#[test]
 fn election_of_five_is_correct_whichever_message_is_delayed() {
     let bounds = ElectionBounds { in_flight: 4, delays: Some(1), ..ElectionBounds::new(vec![(1, 1); 5]) };
     assert_holds(&bounds.check(), 2_000);
