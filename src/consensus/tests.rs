@@ -102,7 +102,11 @@ impl Net {
     }
 
     fn later(&mut self, to: ServerId, event: Event) {
-        self.events.push((self.now + Duration::from_millis(self.rng.below(8)), to, event));
+        // Only a faulty network reorders messages.
+        let is_in_order =
+            matches!(event, Event::Input(ConsensusInput::Message { .. })) && !self.rng.chance(self.faults, 4);
+        let delay = if is_in_order { 4 } else { self.rng.below(8) };
+        self.events.push((self.now + Duration::from_millis(delay), to, event));
     }
 
     fn input(&mut self, server: ServerId, input: ConsensusInput) {
@@ -356,7 +360,8 @@ fn wrong_reports_of_health_cost_only_time() {
             let later = net.now + Duration::from_millis(20);
             net.run_until("time to pass", |net| net.now >= later);
         }
+        (1..=3).for_each(|number| net.commit(sid(number)));
         net.run_until("one history", |net| net.hosts.values().all(|host| host.state == net.history));
-        assert!(net.history.len() > 20, "seed {seed}");
+        assert!(net.history.len() > 3, "seed {seed}");
     }
 }

@@ -39,7 +39,7 @@ use serde::de::DeserializeOwned;
 use crate::types::{SessionId, WallTime, Zxid};
 
 pub(crate) use installed::{Installed, MachineDigest, QueryTime};
-#[cfg(feature = "tokio-no-provider")]
+#[allow(unused_imports, reason = "services are an optional feature")]
 pub(crate) use instance::panic_message;
 pub(crate) use instance::{Decoded, Rules};
 pub(crate) use program::{Offer, Program, Step};

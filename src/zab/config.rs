@@ -39,6 +39,16 @@ pub struct ZabConfig {
     pub levels: VersionRange,
 }
 
+/// What the host has learned about the other servers. By default it knows nothing, and each wait lasts the init timeout.
+#[derive(Clone, Copy, Hash, Debug, Default)]
+pub(crate) struct Patience {
+    /// The longest round trip to a voter.
+    pub(crate) round_trip: Duration,
+    /// How many attempts to lead or to follow have failed recently. `None` until the server has had a leader, and knows the round
+    /// trips to a quorum.
+    pub(crate) failures: Option<u32>,
+}
+
 impl ZabConfig {
     /// Returns a configuration in which a majority of `voters` decides, with timeouts for servers on one network.
     #[must_use]

@@ -9,14 +9,13 @@ use crate::types::{
     ServerId, SnapshotChunk, Time, Zxid, pop_front_if,
 };
 
-use super::config::ZabConfig;
+use super::config::{Patience, ZabConfig};
 use super::conflict::{CONFLICT_HELP, Conflict};
 use super::disk_watch::DiskWatch;
 use super::history::{History, entry_size};
 use super::link::Undelivered;
 use super::message::{LinkId, Timeouts, ZabMessage};
 use super::output::{Confirmation, StepDownReason, Ticket, ZabEvent, ZabOutput};
-use super::patience::Patience;
 
 /// The state of a server that does not depend on its role.
 #[derive(Clone, Hash, Debug)]

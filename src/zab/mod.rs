@@ -37,8 +37,8 @@ use self::core::Core;
 use self::leader::Leader;
 use self::learner::{Learner, answer_unknown_link};
 
+pub(crate) use config::Patience;
 pub(crate) use link::transfer_time;
-pub(crate) use patience::Patience;
 
 pub use config::{MAX_PAYLOAD_LEN, ZabConfig};
 pub use conflict::{CONFLICT_HELP, Conflict};

@@ -4,22 +4,13 @@ use std::time::Duration;
 
 use crate::types::{ServerId, Time};
 
+use super::config::Patience;
 use super::core::Core;
 use super::link::Undelivered;
 use super::{RoleState, Zab};
 
 /// A leader with this many bytes of proposals in progress is busy.
 const BUSY_LEN: usize = 512 << 10;
-
-/// What the host has learned about the other servers. By default it knows nothing, and each wait lasts the init timeout.
-#[derive(Clone, Copy, Hash, Debug, Default)]
-pub(crate) struct Patience {
-    /// The longest round trip to a voter.
-    pub(crate) round_trip: Duration,
-    /// How many attempts to lead or to follow have failed recently. `None` until the server has had a leader, and knows the round
-    /// trips to a quorum.
-    pub(crate) failures: Option<u32>,
-}
 
 impl Core {
     /// Returns one tick, or four round trips and two writes if that is longer. Each failure doubles it, up to the init timeout.
@@ -59,6 +50,13 @@ impl Zab {
     /// Records that a frame of the [undelivered](Self::undelivered) size has reached the leader.
     pub(crate) fn forget_lost_requests(&mut self) {
         self.core.lost = None;
+    }
+
+    /// Lets a learner that is not synced ask its silent leader whether their link still exists. Call this from time to time.
+    pub(crate) fn check_link(&mut self) {
+        if let RoleState::Learner(learner) = &self.role {
+            learner.check_link(&mut self.core);
+        }
     }
 
     /// Returns the leader, if this server keeps losing the link on which it is being synchronised.

@@ -6,6 +6,7 @@ use crate::types::{Now, ServerId, Time, WallTime};
 
 use super::super::{EnsembleProblem, Protocol};
 use super::contact::millis;
+use super::state::ClockBounds;
 
 /// How far the leader's time may be from that of the others.
 const TOLERANCE: i64 = 1_000;
@@ -15,13 +16,6 @@ const REPORTED_DIFFERENCE: i64 = 10_000;
 
 /// The lowest feature level whose servers send reports.
 const REPORTS_LEVEL: u16 = 6;
-
-/// The bounds that the other voters set for this server's clock. Each exists only if they are a quorum without this server.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct ClockBounds {
-    earliest: Option<i64>,
-    latest: Option<i64>,
-}
 
 impl Protocol {
     /// Returns the time for a transaction: that of this server's wall clock, unless a quorum's clocks contradict it.

@@ -10,6 +10,7 @@ use crate::zab::StepDownReason;
 use super::super::{EnsembleProblem, Protocol};
 use super::contact::Contact;
 use super::message::{Links, State};
+use super::state::{Advantage, Findings};
 
 /// A follower is faster if the leader's round trip to a quorum takes this many times as long, and `MARGIN` longer still.
 const FACTOR: u32 = 4;
@@ -26,22 +27,6 @@ const FADING: u32 = 2;
 
 /// For how many reports a fault must last to be a problem.
 const REPORTS_OF_PROBLEM: u32 = 15;
-
-/// What a leader has found in the latest reports, and in how many in a row.
-#[derive(Debug, Default)]
-pub(super) struct Findings {
-    better: BTreeMap<(Advantage, ServerId), u32>,
-    broken_link: Option<((ServerId, ServerId), u32)>,
-    /// The follower to hand over to. One attempt follows each comparison.
-    successor: Option<ServerId>,
-}
-
-/// How a follower that reaches all the leader's members is better.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Advantage {
-    Reach,
-    Speed,
-}
 
 impl Protocol {
     /// Compares the latest reports, once in each interval.

@@ -6,6 +6,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `message`, `contact` | the reports and probes; what they show about one member |
+//! | `state` | what a server keeps |
 //! | `failures` | whether this server sits out, or cools down |
 //! | `giving_way` | whether another voter should lead |
 //! | `clocks` | the time of transactions |
@@ -15,66 +16,23 @@ mod contact;
 mod failures;
 mod giving_way;
 mod message;
+mod state;
 #[cfg(test)]
 pub(super) mod tests;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::election::Pause;
-use crate::types::{Now, SeededRng, ServerId, Time};
-use crate::zab::{Patience, StepDownReason, ZabConfig, ZabMessage};
+use crate::types::{Now, ServerId, Time};
+use crate::zab::{Patience, StepDownReason, ZabMessage};
 
 use super::{EnsembleProblem, Notice, Protocol, Role};
-use clocks::ClockBounds;
-use contact::{Contact, Pace};
-use failures::Failures;
-use giving_way::Findings;
+use contact::Contact;
 use message::{HealthMessage, Links, Report, State};
+use state::Findings;
 
 pub(crate) use message::is_about_health;
-
-#[derive(Debug)]
-pub(super) struct Health {
-    pace: Pace,
-    rng: SeededRng,
-    init_timeout: Duration,
-    /// How long the candidates of an election need to find each other, without the round trips.
-    election_time: Duration,
-    gives_way: bool,
-    /// When to send the next reports. `None` until the server has started, and after it has stopped.
-    pub(super) next_check: Option<Time>,
-    /// Whether the others should hear of this server's new state at once.
-    has_news: bool,
-    contacts: BTreeMap<ServerId, Contact>,
-    failures: Failures,
-    findings: Findings,
-    clock_bounds: ClockBounds,
-}
-
-impl Health {
-    pub(super) fn new(zab: &ZabConfig, election_time: Duration, gives_way: bool) -> Self {
-        Self {
-            pace: Pace::new(zab.sync_timeout),
-            rng: SeededRng::seed_from_u64(zab.server.number()),
-            init_timeout: zab.init_timeout,
-            election_time,
-            gives_way,
-            next_check: None,
-            has_news: true,
-            contacts: BTreeMap::new(),
-            failures: Failures::default(),
-            findings: Findings::default(),
-            clock_bounds: ClockBounds::default(),
-        }
-    }
-
-    /// Schedules the next check. At a fixed interval, all reports could miss the outages of a link that flaps.
-    pub(super) fn schedule(&mut self, now: Time) {
-        let percent = 67 + u32::try_from(self.rng.below(34)).unwrap_or(0);
-        self.next_check = Some(now + self.pace.interval * percent / 100);
-    }
-}
+pub(super) use state::Health;
 
 impl Protocol {
     /// Handles a message that [is about health](is_about_health).
@@ -145,6 +103,7 @@ impl Protocol {
         if self.is_serving {
             self.health.failures.record_service(now, self.role == Role::Leading);
         }
+        self.zab.check_link();
         self.send_probes(now);
         self.compare_links(now);
         self.adapt(now);

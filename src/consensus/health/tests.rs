@@ -1,6 +1,7 @@
+use super::failures::Failures;
 use super::*;
 use crate::codec::format_list::FormatList;
-use crate::types::{EnsembleId, Epoch, WallTime};
+use crate::types::{EnsembleId, Epoch, SeededRng, WallTime};
 
 /// Returns a report whose fields are random, and often extreme.
 pub(in crate::consensus) fn wrong_report(rng: &mut SeededRng, ensemble: EnsembleId) -> ZabMessage {

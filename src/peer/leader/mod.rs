@@ -25,8 +25,8 @@ use crate::load::limits::SHARE;
 use crate::machine::Program;
 use crate::tree::OutstandingChanges;
 use crate::types::{
-    Conditions, EntryKind, ErrorCode, NumberedRequest, Origin, ServerId, SessionId, Time, Transaction, Txn,
-    Write, Zxid, pop_front_if,
+    Conditions, EntryKind, ErrorCode, Now, NumberedRequest, Origin, ServerId, SessionId, Time, Transaction,
+    Txn, Write, Zxid, pop_front_if,
 };
 use crate::zab::Confirmation;
 
@@ -62,8 +62,7 @@ pub(super) struct Leader {
     versions: Versions,
     /// The servers whose disks are full.
     full_disks: BTreeSet<ServerId>,
-    /// `None` until a quorum has reported its clocks.
-    clock: Option<TrustedClock>,
+    clock: TrustedClock,
     /// Requests that arrived while the next epoch was starting, and their senders. They wait until that epoch is
     /// established.
     awaiting_epoch: Vec<(ServerId, LeaderRequest)>,
@@ -96,7 +95,7 @@ impl Leader {
             programs: Programs::new(core),
             versions: Versions::new(core),
             full_disks: BTreeSet::new(),
-            clock: TrustedClock::new(core),
+            clock: TrustedClock::new(Now { wall: core.wall_time(), ..core.now }),
             awaiting_epoch: Vec::new(),
             expensive: ExpensiveQueue::default(),
             proposed_level: 0,

@@ -19,8 +19,8 @@ pub(super) struct TrustedClock {
 }
 
 impl TrustedClock {
-    pub(super) fn new(core: &Core) -> Option<Self> {
-        agreed_now(core).map(|now| Self { wall: now.wall, clocks: now, jumped_at: now.time })
+    pub(super) fn new(now: Now) -> Self {
+        Self { wall: now.wall, clocks: now, jumped_at: now.time }
     }
 
     /// Returns the trusted time of the wall clock, and how long ago the clock last jumped forward. The trusted time
@@ -43,17 +43,12 @@ impl TrustedClock {
     }
 }
 
-/// Returns the clocks, with the wall time that a quorum has reached.
-fn agreed_now(core: &Core) -> Option<Now> {
-    Some(Now { wall: core.protocol.agreed_wall_time(core.now)?, ..core.now })
-}
-
 impl Leader {
-    /// Deletes containers and TTL nodes that are due.
+    /// Deletes containers and TTL nodes that are due by the clocks of a quorum.
     pub(in crate::peer) fn reap(&mut self, core: &mut Core) {
-        self.clock = self.clock.take().or_else(|| TrustedClock::new(core));
-        let (Some(clock), Some(now)) = (&mut self.clock, agreed_now(core)) else { return };
-        let (trusted, stable_for) = clock.advance(now);
+        let Some(wall) = core.protocol.agreed_wall_time(core.now) else { return };
+        let now = Now { wall, ..core.now };
+        let (trusted, stable_for) = self.clock.advance(now);
         let limit = core.config.limits.deletions_per_step;
         let mut due = core.state.tree.nodes_to_reap(trusted, limit);
         let rest = limit.saturating_sub(due.len());

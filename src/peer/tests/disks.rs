@@ -75,7 +75,7 @@ fn leader_with_a_hung_disk_does_not_wait_for_its_next_heartbeat() {
 
 #[test]
 fn leader_with_a_hung_disk_releases_its_only_follower() {
-    let mut cluster = Cluster::running(3);
+    let mut cluster = Cluster::new(3).tuned(|config| config.set_gives_way(false)).run();
     let old = cluster.leader().unwrap();
     let [follower, unreachable] = others(old);
     cluster.cut(old, unreachable);

@@ -32,6 +32,17 @@ impl Learner {
         core.send(self.leader, message);
         self.link = Some(link);
         self.schedule_retry(core);
+        self.attempts = self.attempts.saturating_add(1);
+    }
+
+    /// Repeats an answer if a heartbeat is missing. The leader may have ended the link with a `Reset` that was lost, and a learner
+    /// that waits to be synchronised sends nothing else that would show it.
+    pub(in crate::zab) fn check_link(&self, core: &mut Core) {
+        let is_silent = !self.synced && core.now.since(self.heard) > core.config.heartbeat;
+        let was_answered = |link: &&LinkEnd| link.received() > 0 || !link.has_in_flight();
+        if let Some(link) = self.link.as_ref().filter(was_answered).filter(|_| is_silent) {
+            core.send(self.leader, link.unnumbered(Body::Pong { round: 0, received: link.received() }));
+        }
     }
 
     /// Schedules the next attempt to join. Uses exponential backoff with jitter, so that learners do not all
@@ -46,7 +57,6 @@ impl Learner {
         // A new link makes the answer to the last one worthless.
         let wait = doubled.max(core.patience.round_trip.min(core.config.sync_timeout) * 3 / 2);
         let jitter = core.rng.below(u64::try_from(wait.as_micros()).unwrap_or(u64::MAX) / 2 + 1);
-        self.attempts = self.attempts.saturating_add(1);
         self.retry_at = core.now + wait + Duration::from_micros(jitter.max(1));
     }
 

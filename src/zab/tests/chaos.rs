@@ -134,7 +134,7 @@ fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
         for ended in &server.ended {
             seen.insert(match ended {
                 StepDownReason::NoQuorum => "no quorum",
-                StepDownReason::QuorumLost => "quorum lost",
+                StepDownReason::QuorumLost | StepDownReason::NoProgress => "quorum lost",
                 StepDownReason::LessRecent(_) => "less recent",
                 StepDownReason::LeaderSilent => "leader silent",
                 StepDownReason::LeaderNotLeading => "leader not leading",
