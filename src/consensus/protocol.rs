@@ -31,7 +31,7 @@ pub(crate) struct Protocol {
     pub(super) health: Health,
     pub(super) role: Role,
     pub(super) is_serving: bool,
-    /// When this server last lost its leader, or started.
+    /// When this server last lost or found its leader, or started.
     pub(super) looking_since: Time,
     /// Whether to start an election as soon as no write or read of the log is in progress.
     pub(super) wants_election: bool,
@@ -258,7 +258,7 @@ impl Protocol {
 
     /// Handles `ZabOutput::Established` and `ZabOutput::Synced`.
     pub(crate) fn begin_serving(&mut self, now: Time, epoch: Epoch) {
-        (self.is_serving, self.founding.has_served) = (true, true);
+        (self.is_serving, self.founding.has_served, self.looking_since) = (true, true, now);
         if let Some(leader) = self.zab.leader() {
             // All servers that follow this leader send the same vote, so that a server that joins later finds a quorum.
             self.election.set_quorum(self.zab.quorum().clone());

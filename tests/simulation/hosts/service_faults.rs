@@ -219,6 +219,8 @@ fn log_that_fills_the_disks_is_purged_although_it_is_one_segment() {
                 assert!(world.now() < quorate::Time::ZERO + seconds(60), "the disks stay full");
                 world.sleep(MOMENT).await;
             }
+            // A snapshot waits for the next comparison of the states. These tiny disks must last that long.
+            world.sleep(std::time::Duration::from_millis(50)).await;
         }
     });
 }
