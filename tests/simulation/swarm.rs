@@ -193,7 +193,7 @@ fn healthy_ensemble_absorbs_every_kind_of_stress() {
             assert_eq!(swarm.run(case.seed).failure, None, "seed {}", case.seed);
         }
     }
-    assert_eq!(kinds.len(), 42);
+    assert_eq!(kinds.len(), 49);
 }
 
 #[test]
