@@ -169,8 +169,19 @@ impl<'a> Disks<'a> {
             Data::Empty => !view.is_suspect,
             // The operator has given up whatever the servers had before.
             Data::Copy(_) => true,
-            Data::Ensemble(id) => !view.is_suspect && !view.has_lost_data_of(id),
+            Data::Ensemble(id) => {
+                !view.is_suspect && !view.has_lost_data_of(id) && !self.has_lost_promise(server, data)
+            }
         })
+    }
+
+    /// Returns whether a server was emptied after the ensemble had counted its promise. Its own disk may not have named the
+    /// ensemble yet, but the others cannot know that it has acknowledged nothing.
+    fn has_lost_promise(&self, server: ServerId, data: Data) -> bool {
+        let Some((Data::Empty, emptied)) = self.0.get(&server) else { return false };
+        let holders = self.0.values().filter(|(own, _)| *own == data);
+        let mut records = holders.filter_map(|(_, view)| view.durable.membership.disks.get(&server));
+        emptied.damaged && records.any(|record| Some(record.disk) != emptied.durable.membership.own_disk)
     }
 }
 
