@@ -159,7 +159,11 @@ impl Ending {
     /// Returns whether an observer was heard lately that would get this replica's vote. It may be too busy to answer now.
     fn has_taker(&self, core: &Core, own: &Membership, view: &View) -> bool {
         let mut takers = self.takers.clone();
-        for (_, member) in core.members(own.cluster) {
+        // One that has left may have announced that only to an earlier leader.
+        let may_exist = |(contact, member): &(&Contact, &Membership)| {
+            view.members.contains_key(&member.server) || contact.heard_at >= self.began || !member.stays()
+        };
+        for (_, member) in core.members(own.cluster).filter(may_exist) {
             if member.stays() || member.lasts() && !own.has_failed {
                 takers.insert(member.server);
             } else {
