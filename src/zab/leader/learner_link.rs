@@ -80,6 +80,8 @@ pub(super) struct LearnerLink {
     pub(super) sent_commit: Zxid,
     /// The last heartbeat round that the learner answered.
     pub(super) round: u64,
+    /// Whether the learner gets only one batch until it acknowledges one, because its last synchronisations have failed.
+    pub(super) starts_slowly: bool,
     /// Batches in flight: the last entry and the size in bytes.
     in_flight: VecDeque<(Zxid, usize)>,
     in_flight_bytes: usize,
@@ -175,6 +177,7 @@ impl LearnerLink {
             knows_acknowledged: false,
             sent_commit: Zxid::ZERO,
             round: 0,
+            starts_slowly: false,
             in_flight: VecDeque::new(),
             in_flight_bytes: 0,
             requests: VecDeque::new(),
@@ -301,6 +304,7 @@ impl LearnerLink {
     pub(super) fn record_acked(&mut self, now: Time, zxid: Zxid) {
         if zxid > self.acked {
             self.acked = zxid;
+            self.starts_slowly = false;
             self.progress = now;
         }
         while let Some((_, bytes)) = pop_front_if(&mut self.in_flight, |(last, _)| *last <= zxid) {
@@ -310,7 +314,7 @@ impl LearnerLink {
 
     /// Returns whether more may be sent before an acknowledgement arrives.
     pub(super) const fn can_send(&self, limit: usize) -> bool {
-        self.in_flight_bytes < limit
+        self.in_flight_bytes < if self.starts_slowly { 1 } else { limit }
     }
 
     /// Returns whether the learner is synced, but its acknowledgements are far behind the commit point. Returns `false`

@@ -44,7 +44,7 @@ pub(super) struct Leader {
     /// The leader then sends the final membership to the learners that still have an earlier one.
     completion: Option<Ticket>,
     learners: BTreeMap<ServerId, LearnerLink>,
-    /// An entry for each voter that has joined. It stays after the voter's link is dropped.
+    /// An entry for each member that has joined. It stays after the member's link is dropped.
     attendance: BTreeMap<ServerId, Attendance>,
     /// Whether no quorum has made progress between the last two heartbeats.
     misses_quorum: bool,
@@ -313,6 +313,8 @@ impl Leader {
 
     /// Refuses the learners that are no longer members.
     pub(super) fn refuse_removed(&mut self, core: &mut Core) {
+        self.attendance
+            .retain(|server, _| core.config.members.contains(server) || self.quorum.is_voter(*server));
         let servers = self.learners.keys().copied();
         let removed: Vec<_> = servers.filter(|server| !core.config.members.contains(server)).collect();
         for server in removed {

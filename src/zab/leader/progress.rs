@@ -31,11 +31,11 @@ impl Attendance {
         if learner.follows() {
             let late = learner.link.next_due().filter(|due| *due + core.config.heartbeat < core.now);
             let followed = late.map_or(core.now, |due| core.now.min(due + core.answer_time()));
-            (self.followed, self.syncs) = (self.followed.max(Some(followed)), 0);
+            self.followed = self.followed.max(Some(followed));
         }
     }
 
-    const fn fails_to_sync(&self) -> bool {
+    pub(super) const fn fails_to_sync(&self) -> bool {
         self.syncs > MAX_BROKEN_SYNCS
     }
 }

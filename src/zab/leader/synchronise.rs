@@ -43,9 +43,9 @@ impl Leader {
                     learner.membership.clone_from(&core.membership);
                     learner.send(core, *server, Body::Membership(Box::new(core.membership.clone())));
                 }
-                self.attendance
-                    .entry(*server)
-                    .and_modify(|voter| voter.syncs = voter.syncs.saturating_add(1));
+                let attendance = self.attendance.entry(*server).or_default();
+                attendance.syncs = attendance.syncs.saturating_add(1);
+                learner.starts_slowly = attendance.fails_to_sync();
                 core.event(ZabEvent::LearnerSync { learner: *server, mode });
                 learner.send(core, *server, Body::Sync(mode));
                 learner.target = learner.limit(core);
@@ -134,6 +134,7 @@ impl Leader {
             return;
         };
         learner.acked_new_leader = true;
+        self.attendance.entry(from).or_default().syncs = 0;
         learner.record_acked(core.now, tip);
         // A learner that had lost data has now recovered all of it. But such a learner must not help to establish the
         // leader, so it counts towards a quorum only if the leader is already established.
