@@ -165,6 +165,12 @@ impl Protocol {
         if let Some(candidate) = notification.candidate {
             self.zab.handle_candidate(now, from, candidate.epoch);
         }
+        // A bidder cannot report its end to a learner whose request to join has not arrived.
+        let has_moved_on =
+            notification.state == ServerState::Looking && notification.round > self.election.round();
+        if has_moved_on && self.zab.leader() == Some(from) && !self.zab.is_synced() {
+            self.zab.give_up(now, StepDownReason::LeaderNotLeading);
+        }
         self.election.handle_notification(now, from, notification);
     }
 
