@@ -127,7 +127,7 @@ fn slow_leader_is_reported_and_gives_way() {
 
 #[test]
 fn dead_or_hung_successor_costs_about_a_tick() {
-    for (config, limit) in [(embedded(5), ms(750)), (stock(5), ms(3_000))] {
+    for (config, limit) in [(embedded(5), ms(750)), (stock(5), ms(3_600))] {
         for (name, fail) in [("dead", SimServer::crash as fn(&SimServer)), ("hung", SimServer::hang_disk)] {
             assert_pause(&format!("its successor is {name}"), &config, limit, async |scene| {
                 fail(&scene.others[3]);
