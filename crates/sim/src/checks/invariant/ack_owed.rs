@@ -74,6 +74,10 @@ impl Invariant for AckOwed {
                     return Err(format!("has {owed} on disk, but has acknowledged only up to {acked}"));
                 }
             }
+            // A learner may be asked for a promise just before it begins to serve.
+            ServerEvent::Status(status) if matches!(status.role, Role::Following | Role::Observing) => {
+                self.owed.remove(&server);
+            }
             ServerEvent::Status(_) | ServerEvent::Down => {
                 self.promising.remove(&server);
                 self.owed.remove(&server);
