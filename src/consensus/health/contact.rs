@@ -65,7 +65,7 @@ impl Contact {
             contact.round_trip = now.since(sent + held);
             let missed = gap.max(held).saturating_sub(pace.interval);
             let sample = contact.round_trip.saturating_add(missed).min(pace.timeout);
-            contact.delay = contact.delay - contact.delay / 8 + sample / 8;
+            contact.delay = smooth(contact.delay, sample);
             contact.clock =
                 Some(contact.report.wall.as_millis().saturating_sub(millis(now.since(Time::ZERO))));
         }
@@ -126,6 +126,11 @@ impl Contact {
     pub(super) const fn has_passed_trial(&self) -> bool {
         matches!(self.trial, Some(Trial::Passed))
     }
+}
+
+/// Adds a sample to a moving average.
+pub(super) fn smooth(average: Duration, sample: Duration) -> Duration {
+    average - average / 8 + sample / 8
 }
 
 pub(super) fn millis(duration: Duration) -> i64 {

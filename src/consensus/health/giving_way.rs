@@ -16,6 +16,10 @@ use super::state::{Advantage, Findings};
 const FACTOR: u32 = 4;
 const MARGIN: Duration = Duration::from_millis(50);
 
+/// A round trip waits for a busy server's steps several times, at both ends. So up to this many times the lateness of the leader's
+/// timers is its own doing.
+const WAITS: u32 = 8;
+
 /// For how many reports a follower must reach more members. When a member fails, its peers notice that up to two reports apart.
 const REPORTS_OF_REACH: u32 = 4;
 
@@ -136,7 +140,9 @@ impl Protocol {
         };
         let is_no_worse = own.keys().all(|member| other.contains_key(member)) && !is_far_slower(other, own);
         // A leader's load would move to its successor.
-        let is_faster = is_far_slower(own, other) && !self.zab.is_busy();
+        let is_busy =
+            self.zab.is_busy() || self.health.lateness.saturating_mul(WAITS) > self.commit_delay(own);
+        let is_faster = is_far_slower(own, other) && !is_busy;
         let advantages = [(other.len() > own.len(), Advantage::Reach), (is_faster, Advantage::Speed)];
         advantages.into_iter().filter_map(move |(has, advantage)| (has && is_no_worse).then_some(advantage))
     }

@@ -27,7 +27,7 @@ use crate::types::{Now, ServerId, Time};
 use crate::zab::{Patience, StepDownReason, ZabMessage};
 
 use super::{EnsembleProblem, Notice, Protocol, Role};
-use contact::Contact;
+use contact::{Contact, smooth};
 use message::{HealthMessage, Links, Report, State};
 use state::Findings;
 
@@ -85,9 +85,8 @@ impl Protocol {
 
     /// Does the work of an interval, if one has passed.
     pub(super) fn check_health(&mut self, now: Time) {
-        if self.health.next_check.is_none_or(|due| now < due) {
-            return;
-        }
+        let Some(due) = self.health.next_check.filter(|due| *due <= now) else { return };
+        self.health.lateness = smooth(self.health.lateness, now.since(due).min(self.health.pace.timeout));
         self.health.schedule(now);
         self.health.has_news = true;
         let contacts = &mut self.health.contacts;

@@ -18,6 +18,8 @@ pub(in crate::consensus) struct Health {
     pub(super) gives_way: bool,
     /// When to send the next reports. `None` until the server has started, and after it has stopped.
     pub(in crate::consensus) next_check: Option<Time>,
+    /// How late the checks have run, smoothed. That shows how long this server's own steps take.
+    pub(super) lateness: Duration,
     /// Whether the others should hear of this server's new state at once.
     pub(super) has_news: bool,
     pub(super) contacts: BTreeMap<ServerId, Contact>,
@@ -58,6 +60,7 @@ impl Health {
             election_time,
             gives_way,
             next_check: None,
+            lateness: Duration::ZERO,
             has_news: true,
             contacts: BTreeMap::new(),
             failures: Failures::default(),
