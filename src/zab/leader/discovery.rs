@@ -2,7 +2,7 @@
 //! promised, and a quorum promises to follow no leader of an older epoch.
 
 use crate::quorum::Quorum;
-use crate::types::{EnsembleId, Epoch, LogOp, ServerId};
+use crate::types::{EnsembleId, Epoch, LogOp, ServerId, Zxid};
 
 use super::super::core::Core;
 use super::super::link::{Admission, LinkEnd};
@@ -58,7 +58,8 @@ impl Leader {
             // Another disk id is recorded. An earlier leader may have synchronised the new data, and then lost its
             // leadership before it could record the new id. Accept the new id in that case.
             Some(known) => {
-                !join.may_have_lost_data && !self.is_established() && known.since <= join.history_epoch
+                let is_harmless = known.since <= join.history_epoch || self.is_nothing_committed(core);
+                !join.may_have_lost_data && !self.is_established() && is_harmless
             }
             None => !join.may_have_lost_data || !self.quorum.is_voter(from),
         };
@@ -80,6 +81,11 @@ impl Leader {
     /// ensemble, so it cannot have lost anything that the new one has committed.
     fn is_cofounder(&self, join: &Join) -> bool {
         self.from_copy.is_some() && !self.serves && join.membership.ensemble.is_none_or(EnsembleId::is_copy)
+    }
+
+    /// Returns whether every quorum includes this server, and its history is empty. Then no voter has had anything to lose.
+    fn is_nothing_committed(&self, core: &Core) -> bool {
+        core.history.tip() == Zxid::ZERO && !self.is_replaceable(core)
     }
 
     fn refuse(&self, core: &Core, from: ServerId, join: &Join) -> Option<JoinRefusal> {

@@ -85,7 +85,7 @@ impl Leader {
     }
 
     /// Returns whether the other voters could form a quorum without this server.
-    fn is_replaceable(&self, core: &Core) -> bool {
+    pub(super) fn is_replaceable(&self, core: &Core) -> bool {
         self.quorum.is_reached(|server| server != core.config.server)
     }
 
