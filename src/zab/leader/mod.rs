@@ -223,6 +223,9 @@ impl Leader {
         if self.disk_deadline(core).is_some_and(|deadline| deadline <= core.now) {
             return Err(StepDownReason::DiskHangs);
         }
+        if self.answer_deadline(core).is_some_and(|deadline| deadline <= core.now) {
+            return Err(StepDownReason::NoQuorum);
+        }
         if core.now < self.next_tick {
             return Ok(());
         }
@@ -239,7 +242,7 @@ impl Leader {
     }
 
     pub(super) fn poll_timeout(&self, core: &Core) -> Time {
-        [self.requests_due(core), self.disk_deadline(core)]
+        [self.requests_due(core), self.disk_deadline(core), self.answer_deadline(core)]
             .into_iter()
             .flatten()
             .fold(self.next_tick, Time::min)

@@ -117,11 +117,14 @@ impl Leader {
         if is_over && self.attendance.values().any(Attendance::fails_to_sync) {
             return Err(StepDownReason::NoProgress);
         }
-        if is_over || self.is_late(core) { Err(StepDownReason::NoQuorum) } else { Ok(()) }
+        if is_over { Err(StepDownReason::NoQuorum) } else { Ok(()) }
     }
 
-    /// Returns whether a new leader has failed to bring its epoch to a quorum in the time that a healthy one needs.
-    fn is_late(&self, core: &Core) -> bool {
+    /// Returns when a healthy new leader would have brought its epoch to a quorum, unless this one has done so.
+    pub(super) fn answer_deadline(&self, core: &Core) -> Option<Time> {
+        if self.serves {
+            return None;
+        }
         let is_informed = |learner: &LearnerLink| learner.has_reported() || !learner.link.has_in_flight();
         let has_answered = match self.stage {
             LeaderStage::Discovering | LeaderStage::Promising { .. } => false,
@@ -131,7 +134,7 @@ impl Leader {
             LeaderStage::Synchronising { .. } | LeaderStage::Established { .. } => true,
         };
         let time = core.answer_time();
-        let is_hurried = time < core.timeouts().init && !self.serves && self.is_replaceable(core);
-        !has_answered && is_hurried && self.progress + time <= core.now
+        let is_hurried = time < core.timeouts().init && self.is_replaceable(core);
+        (!has_answered && is_hurried).then(|| self.progress + time)
     }
 }
