@@ -193,7 +193,7 @@ impl Leader {
             let longest = init.saturating_mul(STALLED_TIMEOUTS) + learner.link.transfer_time();
             if learner.heard + own.sync <= now {
                 Some("the learner is silent")
-            } else if learner.link.deadline(own.sync + own.init).is_some_and(|deadline| deadline <= now) {
+            } else if learner.arrival_deadline(own.sync + own.init).is_some_and(|deadline| deadline <= now) {
                 Some("messages to the learner do not arrive")
             } else {
                 let stuck = learner.owes_answer() && learner.progress + longest <= now;

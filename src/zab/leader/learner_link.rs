@@ -210,6 +210,12 @@ impl LearnerLink {
         self.counts_for_quorum && (self.acked_new_leader || self.serves)
     }
 
+    /// Returns when to give up the link if nothing arrives. For a learner that serves, only the next message gets the time of a slow
+    /// link. Otherwise steady writes would put the deadline off, while its clients wait.
+    pub(super) fn arrival_deadline(&self, timeout: Duration) -> Option<Time> {
+        if self.serves { self.link.next_due().map(|due| due + timeout) } else { self.link.deadline(timeout) }
+    }
+
     /// Starts the next epoch on the same link.
     pub(super) fn start_next_epoch(&mut self) {
         self.phase = SyncPhase::Joined;
