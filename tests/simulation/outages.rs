@@ -106,6 +106,18 @@ fn leader_that_loses_large_frames_is_replaced() {
 }
 
 #[test]
+fn candidate_whose_bulk_frames_are_lost_makes_one_bid() {
+    // Without measured round trips, a bid lasts for the whole init timeout of 2 s.
+    assert_pause("all restart, and the favourite loses frames", &embedded(3), ms(4_000), async |scene| {
+        let servers = scene.world.servers();
+        for other in &servers[..2] {
+            scene.world.apply(Fault::Impair(servers[2].id(), other.id(), Impairment::LosesBulk));
+        }
+        servers.iter().for_each(SimServer::bounce);
+    });
+}
+
+#[test]
 fn follower_without_a_link_to_the_leader_gets_another_leader() {
     assert_pause("one link breaks", &embedded(3), ms(4_000), async |scene| {
         scene.leader.partition(&scene.others[0])
@@ -127,7 +139,7 @@ fn slow_leader_is_reported_and_gives_way() {
 
 #[test]
 fn dead_or_hung_successor_costs_about_a_tick() {
-    for (config, limit) in [(embedded(5), ms(750)), (stock(5), ms(3_600))] {
+    for (config, limit) in [(embedded(5), ms(600)), (stock(5), ms(3_000))] {
         for (name, fail) in [("dead", SimServer::crash as fn(&SimServer)), ("hung", SimServer::hang_disk)] {
             assert_pause(&format!("its successor is {name}"), &config, limit, async |scene| {
                 fail(&scene.others[3]);

@@ -114,10 +114,21 @@ impl Leader {
         self.lacks_quorum_since = lacks_quorum.then(|| self.lacks_quorum_since.unwrap_or(core.now));
         let is_over = self.progress + longest <= core.now
             || self.lacks_quorum_since.is_some_and(|since| since.max(self.progress) + usual <= core.now);
-        if is_over && self.attendance.values().any(Attendance::fails_to_sync) {
-            return Err(StepDownReason::NoProgress);
+        if !is_over {
+            Ok(())
+        } else if self.attendance.values().any(Attendance::fails_to_sync) || self.keeps_quorum_waiting(core) {
+            Err(StepDownReason::NoProgress)
+        } else {
+            Err(StepDownReason::NoQuorum)
         }
-        if is_over { Err(StepDownReason::NoQuorum) } else { Ok(()) }
+    }
+
+    /// Returns whether other voters that form a quorum are alive, and wait for a message that this server has sent.
+    fn keeps_quorum_waiting(&self, core: &Core) -> bool {
+        let waits = |learner: &LearnerLink| {
+            learner.heard + core.config.sync_timeout > core.now && learner.link.next_due().is_some()
+        };
+        self.quorum.is_reached(|server| self.satisfies(core, false, server, waits))
     }
 
     /// Returns when a healthy new leader would have brought its epoch to a quorum, unless this one has done so.
