@@ -7,7 +7,15 @@ use std::io;
 ///
 /// Returns an error if the operating system cannot provide random bytes.
 pub fn entropy() -> io::Result<[u8; 32]> {
-    let mut seed = [0; 32];
-    getrandom::fill(&mut seed).map_err(io::Error::other)?;
-    Ok(seed)
+    #[cfg(target_os = "unknown")]
+    return Err(io::Error::new(
+        io::ErrorKind::Unsupported,
+        "this target has no entropy; take the seed from its host",
+    ));
+    #[cfg(not(target_os = "unknown"))]
+    {
+        let mut seed = [0; 32];
+        getrandom::fill(&mut seed).map_err(io::Error::other)?;
+        Ok(seed)
+    }
 }

@@ -297,6 +297,16 @@ fn write_some(file: &fs::File, offset: u64, bytes: &[u8]) -> io::Result<usize> {
     std::os::windows::fs::FileExt::seek_write(file, bytes, offset)
 }
 
+#[cfg(not(any(unix, windows)))]
+fn read_some(_file: &fs::File, _offset: u64, _buffer: &mut [u8]) -> io::Result<usize> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+#[cfg(not(any(unix, windows)))]
+fn write_some(_file: &fs::File, _offset: u64, _bytes: &[u8]) -> io::Result<usize> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 /// Creates a directory and its missing parents, and makes their names durable with `sync`.
 fn create_directory(dir: &Path, sync: &mut impl FnMut(&Path) -> io::Result<()>) -> io::Result<()> {
     if dir.is_dir() {

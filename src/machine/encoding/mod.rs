@@ -13,6 +13,7 @@ mod extend;
 mod fields;
 mod numbers;
 mod read;
+mod stack;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -24,6 +25,7 @@ use serde::de::DeserializeOwned;
 
 use survey::{Survey, Unsurveyed};
 
+pub(super) use stack::on_large_stack;
 pub(super) use whole::decode_whole;
 
 pub(crate) use fields::FieldHashes;
@@ -39,9 +41,6 @@ const MAX_DEPTH: usize = 10_000;
 
 /// How deeply a value may be nested for serde's recursion to fit on any thread's stack.
 const SHALLOW: usize = 64;
-
-/// The stack for a deeper value, in bytes. Only the part that is used takes memory.
-const LARGE_STACK: usize = 256 << 20;
 
 /// From this length in bytes, a large stack is cheaper than finding out whether a value needs it.
 const LONG: usize = 1 << 16;
@@ -144,11 +143,6 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
 /// Returns whether a value needs [`on_large_stack`].
 pub(super) fn is_deep(value: &impl Serialize) -> bool {
     matches!(Survey::of(value, SHALLOW), Err(Unsurveyed::TooDeep))
-}
-
-/// Runs recursive code on a stack that is large enough for a value of [`MAX_DEPTH`].
-pub(super) fn on_large_stack<R>(run: impl FnOnce() -> R) -> R {
-    stacker::maybe_grow(LARGE_STACK / 2, LARGE_STACK, run)
 }
 
 /// Returns the start of a value as JSON, for a message.

@@ -110,7 +110,7 @@ fn value_that_serde_cannot_read_is_refused_with_its_field() {
             "another value, in the field \"item\"",
         ),
         (
-            encode_request(&Order { item: std::time::UNIX_EPOCH - std::time::Duration::MAX / 4 }),
+            encode_request(&Order { item: std::time::UNIX_EPOCH - std::time::Duration::from_secs(1) }),
             "in the field \"item\"",
         ),
     ] {

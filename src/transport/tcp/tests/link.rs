@@ -2,7 +2,7 @@
 
 use futures::FutureExt as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::TcpStream;
 
 use super::*;
 use crate::transport::links::greeting::GREETING_LEN;
@@ -201,7 +201,7 @@ async fn bulk_frames_for_an_unreachable_peer_are_dropped() {
 async fn unreachable_peer_does_not_delay_others() {
     let ports = Ports::of([ONE, TWO]);
     // A listener with a full backlog does not answer new connections.
-    let hole = TcpSocket::new_v4().unwrap();
+    let hole = tokio::net::TcpSocket::new_v4().unwrap();
     hole.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
     let hole = hole.listen(1).unwrap();
     let address = hole.local_addr().unwrap();

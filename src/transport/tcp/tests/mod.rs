@@ -4,7 +4,6 @@ mod peers;
 mod tls;
 
 use std::net::Ipv4Addr;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -73,7 +72,7 @@ impl Ports {
 pub(crate) fn own_host() -> Ipv4Addr {
     static NEXT: std::sync::atomic::AtomicU8 = std::sync::atomic::AtomicU8::new(1);
     let [.., high, low] = std::process::id().to_be_bytes();
-    Ipv4Addr::new(127, high | 0x80, low, NEXT.fetch_add(1, Ordering::Relaxed))
+    Ipv4Addr::new(127, high | 0x80, low, NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed))
 }
 
 /// Returns 127.0.0.1, the only loopback address on systems other than Linux.
