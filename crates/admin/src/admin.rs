@@ -1,12 +1,13 @@
 use std::fmt;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::{Either, select};
 use parking_lot::Mutex;
 use quorate::node::{Monitor, Node, NodeConnector, NodeStopped};
 use quorate::peer::{Detail, EnsembleProblem, Input, Output, Status};
 use quorate::{Now, Time, Zxid};
-use tokio::time::timeout;
 
 use crate::browser::{BrowseError, Browser};
 use crate::facts::Facts;
@@ -137,8 +138,9 @@ impl AdminService {
         if self.is_starting() {
             return Health::Starting;
         }
+        let Ok((node, _)) = self.server() else { return Health::Silent };
+        let late = node.clock().sleep_until(node.clock().now().time + STATUS_TIMEOUT);
         let ask = async {
-            let (node, _) = self.server()?;
             Ok::<_, NodeStopped>(if node.is_ready().await? {
                 Health::Ready
             } else {
@@ -147,7 +149,10 @@ impl AdminService {
                 Health::NotReady(of_service.map_or_else(|| reason(&status, &problems), str::to_owned))
             })
         };
-        timeout(STATUS_TIMEOUT, ask).await.ok().and_then(Result::ok).unwrap_or(Health::Silent)
+        match select(pin!(ask), late).await {
+            Either::Left((Ok(health), _)) => health,
+            _ => Health::Silent,
+        }
     }
 
     /// Returns whether no server has been started yet.
