@@ -15,6 +15,7 @@ use crate::storage::{self, FileStorageOptions};
 use crate::types::{SessionId, Time, VersionRange, WallTime, Zxid};
 use crate::zab::Zab;
 
+pub use crate::client::observer::{ClientEvent, ClientObserver, Observers, observe_clients};
 pub use crate::load::Pacer;
 pub use crate::load::limits::ZOOKEEPER_DECODING;
 pub use crate::node::frames::{FrameEncoder, decode_message};

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 
+use super::observer::{ClientEvent, Observer};
 use super::queued_call::{CallOutcome, Operation, OutcomeReceiver, QueuedCall};
 use super::shared::{DirectRead, Shared};
 use super::{Client, ClientError};
 
 use crate::node::{Clock, Sleep};
-use crate::peer::Request;
+use crate::peer::{Request, WatchRequest};
 
 /// A call to the quorum, as a future. It is issued when it is polled for the first time, and resolves with the
 /// quorum's answer. For a write, an answer means that the write was executed and is durable on a quorum.
@@ -31,6 +32,9 @@ pub struct Call<T> {
     /// The future of a call that consists of several requests. Such a call does not use `state` and `finish`.
     composed: Option<Composed<T>>,
     deadline: Deadline,
+    observer: Observer,
+    /// The observer's number for this call, while that has no result.
+    observed: Option<u64>,
 }
 
 type Composed<T> = Pin<Box<dyn Future<Output = Result<T, ClientError>> + Send>>;
@@ -57,7 +61,7 @@ enum CallState {
         number: u64,
         answer: OutcomeReceiver,
     },
-    /// Answered by a direct read, after which the task has yielded.
+    /// Answered, but the task has yielded.
     Answered(CallOutcome),
     Failed(ClientError),
     Done,
@@ -72,6 +76,8 @@ impl<T> Call<T> {
         let (call, answer) = QueuedCall::new(operation);
         Self {
             deadline: client.deadline(),
+            observer: client.handle.observer.clone(),
+            observed: None,
             state: CallState::New { client, call, answer },
             finish: Some(Box::new(finish)),
             composed: None,
@@ -86,11 +92,15 @@ impl<T> Call<T> {
     {
         // The timeout applies to the whole call, not to each request.
         let composed = Some(Box::pin(make(client.without_timeout())) as Composed<T>);
-        Self { state: CallState::Done, finish: None, composed, deadline: client.deadline() }
+        Self::without_request(CallState::Done, composed, client.deadline())
     }
 
     pub(super) fn failed(error: ClientError) -> Self {
-        Self { state: CallState::Failed(error), finish: None, composed: None, deadline: Deadline::None }
+        Self::without_request(CallState::Failed(error), None, Deadline::None)
+    }
+
+    fn without_request(state: CallState, composed: Option<Composed<T>>, deadline: Deadline) -> Self {
+        Self { state, finish: None, composed, deadline, observer: Observer::default(), observed: None }
     }
 
     fn poll_answer(&mut self, context: &mut Context<'_>) -> Poll<Result<T, ClientError>> {
@@ -102,10 +112,13 @@ impl<T> Call<T> {
         loop {
             match std::mem::replace(&mut self.state, CallState::Done) {
                 CallState::New { client, call, answer } => {
-                    if let Some(DirectRead { outcome, should_yield }) = client.read_directly(&call.operation)
+                    self.report_begin(&call.operation);
+                    if self.observer.poll_running(context).is_ready()
+                        && let Some(DirectRead { outcome, should_yield }) =
+                            client.read_directly(&call.operation)
                     {
                         if !should_yield {
-                            return Poll::Ready(self.finish(outcome));
+                            return self.finish(context, outcome);
                         }
                         self.state = CallState::Answered(outcome);
                         context.waker().wake_by_ref();
@@ -122,22 +135,47 @@ impl<T> Call<T> {
                         self.state = CallState::Issued { shared, number, answer };
                         return Poll::Pending;
                     };
-                    let outcome = outcome.unwrap_or(Err(ClientError::Stopped));
-                    return Poll::Ready(outcome.and_then(|outcome| self.finish(outcome)));
+                    match outcome.unwrap_or(Err(ClientError::Stopped)) {
+                        Ok(outcome) => return self.finish(context, outcome),
+                        Err(error) => self.state = CallState::Failed(error),
+                    }
                 }
-                CallState::Answered(outcome) => return Poll::Ready(self.finish(outcome)),
-                CallState::Failed(error) => return Poll::Ready(Err(error)),
+                CallState::Answered(outcome) => return self.finish(context, outcome),
+                CallState::Failed(error) => return self.fail(error),
                 CallState::Done => return Poll::Pending,
             }
         }
     }
 
-    fn finish(&mut self, outcome: CallOutcome) -> Result<T, ClientError> {
-        self.finish.take().ok_or(ClientError::Stopped)?(outcome)
+    fn report_begin(&mut self, operation: &Operation) {
+        self.observed = self.observer.get().map(|observer| match operation {
+            Operation::Request(request) | Operation::Own(request) => observer.begin(request),
+            Operation::Subscribe(watch, ..) => observer
+                .begin(&Request::Watch(WatchRequest::Add { path: watch.path.clone(), mode: watch.mode })),
+        });
+    }
+
+    fn finish(&mut self, context: &mut Context<'_>, outcome: CallOutcome) -> Poll<Result<T, ClientError>> {
+        if let Some(call) = self.observed.take() {
+            let result = outcome.result.as_ref().map_err(|refusal| ClientError::Refused(*refusal));
+            self.observer.record(ClientEvent::Answered(call, result.as_ref().copied()));
+        }
+        if self.observer.poll_running(context).is_pending() {
+            self.state = CallState::Answered(outcome);
+            return Poll::Pending;
+        }
+        Poll::Ready(self.finish.take().ok_or(ClientError::Stopped).and_then(|finish| finish(outcome)))
+    }
+
+    fn fail(&mut self, error: ClientError) -> Poll<Result<T, ClientError>> {
+        self.observed.take().inspect(|call| self.observer.record(ClientEvent::Answered(*call, Err(&error))));
+        self.give_up();
+        Poll::Ready(Err(error))
     }
 
     /// Stops waiting for the answer. If the call is still waiting for space in the client's window, it is never sent.
     fn give_up(&mut self) {
+        self.observed.take().inspect(|call| self.observer.record(ClientEvent::Abandoned(*call)));
         if let CallState::Issued { shared, number, .. } = std::mem::replace(&mut self.state, CallState::Done)
         {
             shared.withdraw(number);
@@ -160,8 +198,7 @@ impl<T> Future for Call<T> {
             Deadline::At(sleep) => {
                 ready!(sleep.poll_unpin(context));
                 self.deadline = Deadline::None;
-                self.give_up();
-                Poll::Ready(Err(ClientError::TimedOut))
+                self.fail(ClientError::TimedOut)
             }
             Deadline::None | Deadline::In(..) => Poll::Pending,
         }

@@ -1,7 +1,7 @@
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -10,6 +10,7 @@ use futures::channel::mpsc::UnboundedReceiver;
 use super::background::Tasks;
 use super::machine::{DriverAction, SessionMachine, error_of};
 use super::members::SentChanges;
+use super::observer::{ClientEvent, Observer};
 use super::shared::{DirectAccess, Shared};
 use super::watch::Dropped;
 use super::{ClientError, ClientOptions, SessionState};
@@ -62,6 +63,7 @@ pub struct ClientDriver {
     access: Option<DirectAccess>,
     alarm: Alarm,
     sent_changes: SentChanges,
+    pub(super) observer: Observer,
 }
 
 /// The final state of a session, and the error with which its calls fail.
@@ -114,6 +116,7 @@ impl ClientDriver {
             access: None,
             alarm: Alarm::default(),
             sent_changes: SentChanges::default(),
+            observer: Observer::of_new_client(),
         }
     }
 
@@ -128,7 +131,6 @@ impl ClientDriver {
     }
 
     /// Makes a new client continue an existing session. It must not write, because it lacks the numbers of the earlier writes.
-    #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn resume(mut self, session: (crate::types::SessionId, crate::types::Password)) -> Self {
         self.session.identity = Some(session);
         self
@@ -159,6 +161,9 @@ impl ClientDriver {
         let mut any = !work.entered.is_empty();
         work.entered.into_iter().for_each(|call| self.session.accept(call));
         while let Poll::Ready(Some(dropped)) = self.dropped.poll_next_unpin(context) {
+            if let Dropped::Node { delete, .. } = &dropped {
+                self.observer.record(ClientEvent::Released(delete));
+            }
             self.session.handle_dropped(dropped);
             any = true;
         }
@@ -182,6 +187,8 @@ impl ClientDriver {
             let Poll::Ready(delivery) = deliveries.poll_next_unpin(context) else {
                 return Ok(taken > 0);
             };
+            let delivery =
+                delivery.filter(|it| self.observer.get().is_none_or(|observer| observer.admits(it)));
             // A refusal does not show that the session is alive. A server without a quorum refuses clients too, and
             // cannot keep their sessions alive.
             if !matches!(delivery, Some(Delivery::Closed(_)) | None) {
@@ -400,6 +407,7 @@ impl ClientDriver {
         self.report_access();
         if self.session.id().is_some() {
             if was_connected {
+                self.observer.record(ClientEvent::Disconnected);
                 tracing::info!(session = ?self.session.id(), "the client is disconnected");
             } else {
                 tracing::debug!(session = ?self.session.id(), retry_in = ?delay, "the client is still disconnected");
@@ -435,6 +443,7 @@ impl ClientDriver {
             }
             let Some((tag, mut request)) = self.session.next_request() else { break };
             self.sent_changes.prevent_second_run(tag, &mut request);
+            self.observer.record(ClientEvent::Sent(&request));
             any = true;
             if requests.start_send(tag, request).is_err() {
                 break;
@@ -450,6 +459,7 @@ impl ClientDriver {
 
     fn end(&mut self, SessionEnd { state, error }: SessionEnd) {
         tracing::info!(session = ?self.session.id(), ?state, "the session has ended");
+        self.observer.record(ClientEvent::Ended(Some(state)));
         let late = self.shared.end(state, error.clone());
         self.session.end(&error);
         // Also fail the calls that were issued but have not reached the state machine yet.
@@ -465,6 +475,7 @@ impl Future for ClientDriver {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         self.tasks.poll(context);
         for _ in 0..TURNS_PER_POLL {
+            ready!(self.observer.poll_running(context));
             let now = self.clock.now().time;
             match self.turn(context, now) {
                 Err(end) => {
@@ -491,6 +502,7 @@ impl Drop for ClientDriver {
     /// Makes all calls fail if the driver is dropped before the session has ended.
     fn drop(&mut self) {
         if !self.shared.state().is_final() {
+            self.observer.record(ClientEvent::Ended(None));
             drop(self.shared.end(SessionState::Closed, ClientError::Stopped));
             self.session.fail(&ClientError::Stopped);
         }

@@ -27,6 +27,7 @@ mod machine;
 mod mailbox;
 mod members;
 mod multi;
+pub(crate) mod observer;
 mod options;
 mod owned_node;
 mod owned_writes;
@@ -78,6 +79,7 @@ pub use writes::{Create, CreateIfAbsent, Delete, DeleteTree, SetAcl, SetData};
 
 use machine::SessionMachine;
 use mailbox::Mailbox;
+use observer::Observer;
 use queued_call::{CallOutcome, Operation, WatchStart};
 use shared::Shared;
 use subscription::Subscription;
@@ -132,6 +134,7 @@ struct Handle {
     /// That of the server that has started this client.
     host_state: OnceLock<Arc<HostState>>,
     turns: Turns,
+    observer: Observer,
 }
 
 impl Drop for Handle {
@@ -186,6 +189,7 @@ impl Client {
             background,
             host_state: OnceLock::new(),
             turns: Turns::default(),
+            observer: driver.observer.clone(),
         });
         Ok((Self { handle, timeout: None, default_acl: None, keeps_parents: false, _handler: None }, driver))
     }

@@ -452,8 +452,7 @@ impl SessionMachine {
     /// Returns what to do after the server has closed the connection.
     pub(super) fn closed(&self, reason: CloseReason) -> DriverAction {
         match reason {
-            CloseReason::Expired => DriverAction::End(self.ended()),
-            CloseReason::ClosedByClient => DriverAction::End(SessionState::Closed),
+            CloseReason::Expired | CloseReason::ClosedByClient => DriverAction::End(self.ended()),
             _ => DriverAction::Reconnect,
         }
     }
