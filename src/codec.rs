@@ -14,6 +14,7 @@
 
 mod entry;
 mod parts;
+mod saved;
 
 use bincode::enc::write::{SizeWriter, Writer};
 use bytes::{BufMut as _, Bytes, BytesMut};
@@ -24,6 +25,7 @@ use crate::types::shared;
 
 pub(crate) use entry::decode_entry;
 pub(crate) use parts::{encode_frame_parts, frame_of_parts};
+pub(crate) use saved::{restore_records, save_records};
 
 /// The first four bytes of every frame: `QRT` and the version of the format.
 pub const MAGIC: [u8; 4] = *b"QRT\x01";

@@ -151,8 +151,17 @@ impl SessionDeadlines {
 
     /// Returns when to call [`poll_expired`](Self::poll_expired) next. This is never later than the first deadline, and
     /// is after `now` once `poll_expired(now)` has returned `None`. Any call that modifies the table may change the result.
+    ///
+    /// It is also within the stall guard, so a host that sleeps until then has not stalled.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Time> {
+        let (first, latest) = (self.first_deadline()?, self.latest?);
+        let halfway = latest + self.stall_guard / 2;
+        Some(if first.since(latest) > self.stall_guard && halfway > latest { halfway } else { first })
+    }
+
+    /// Like `next_deadline`, for a host that advances the clock often anyway.
+    pub(crate) fn first_deadline(&self) -> Option<Time> {
         self.queue.first().map(|(queued, _)| *queued + self.stalled)
     }
 

@@ -37,7 +37,7 @@ fn a_timeout_is_negotiated_within_the_bounds() {
 fn a_session_expires_at_its_deadline_and_not_before() {
     let mut deadlines = SessionDeadlines::new(GUARD, MAX_EXCUSED);
     deadlines.insert(at(100), id(1), millis(500));
-    assert_eq!(deadlines.next_deadline(), Some(at(600)));
+    assert_eq!(deadlines.first_deadline(), Some(at(600)));
     assert_eq!(deadlines.poll_expired(Time::from_micros(599_999)), None);
     assert_eq!(deadlines.poll_expired(at(600)), Some(id(1)));
     assert_eq!(deadlines.poll_expired(at(600)), None);
@@ -60,7 +60,7 @@ fn touch_restarts_the_full_timeout() {
     deadlines.insert(at(0), id(1), millis(500));
     assert!(deadlines.touch(at(499), id(1)));
     assert_eq!(expired(&mut deadlines, at(998)), NOBODY);
-    assert_eq!(deadlines.next_deadline(), Some(at(999)));
+    assert_eq!(deadlines.first_deadline(), Some(at(999)));
     assert_eq!(expired(&mut deadlines, at(999)), [1]);
 }
 
@@ -111,7 +111,7 @@ fn stall_of_the_leader_does_not_expire_sessions() {
     deadlines.advance_clock(at(1_000));
     // The leader was suspended for five seconds, and its timer fires first when it resumes.
     assert_eq!(expired(&mut deadlines, at(6_000)), NOBODY);
-    assert_eq!(deadlines.next_deadline(), Some(at(7_000)));
+    assert_eq!(deadlines.first_deadline(), Some(at(7_000)));
     assert_eq!(expired(&mut deadlines, at(6_999)), NOBODY);
     assert_eq!(expired(&mut deadlines, at(7_000)), [1]);
 }
@@ -129,7 +129,7 @@ fn first_call_after_a_stall_detects_it() {
         deadlines.insert(at(0), id(1), millis(2_000));
         wake(&mut deadlines, at(5_000));
         assert_eq!(expired(&mut deadlines, at(5_000)), NOBODY);
-        assert_eq!(deadlines.next_deadline(), Some(at(7_000)));
+        assert_eq!(deadlines.first_deadline(), Some(at(7_000)));
     }
 }
 
@@ -178,7 +178,7 @@ fn largest_timeout_does_not_overflow_the_deadline() {
     let mut deadlines = SessionDeadlines::new(GUARD, MAX_EXCUSED);
     deadlines.insert(at(5), id(1), Duration::MAX);
     assert_eq!(expired(&mut deadlines, at(10)), NOBODY);
-    assert_eq!(deadlines.next_deadline(), Some(Time::from_micros(u64::MAX)));
+    assert_eq!(deadlines.first_deadline(), Some(Time::from_micros(u64::MAX)));
 }
 
 #[derive(Clone, Debug)]
@@ -262,4 +262,15 @@ proptest! {
             prop_assert!(deadlines.next_deadline() <= first);
         }
     }
+}
+
+#[test]
+fn host_that_sleeps_until_the_next_deadline_has_not_stalled() {
+    let mut deadlines = SessionDeadlines::new(Duration::from_secs(5), Duration::from_secs(10));
+    let mut now = Time::ZERO;
+    deadlines.insert(now, SessionId::from_u64(1), Duration::from_secs(10));
+    while deadlines.poll_expired(now).is_none() {
+        now = deadlines.next_deadline().unwrap();
+    }
+    assert_eq!(now, Time::from_millis(10_000));
 }

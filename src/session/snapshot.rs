@@ -1,14 +1,17 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use crate::codec;
+use crate::codec::{self, CodecError};
 use crate::types::{NumberedRequest, Password, SessionId};
 
 use super::answers::RecordedAnswer;
 use super::table::{Session, Sessions};
+
+/// The start of a saved table. The last byte is the version of the format.
+const MAGIC: [u8; 4] = *b"QSE\x01";
 
 /// A record of a snapshot. Applying all records in order to an empty table restores the table.
 #[derive(PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -20,8 +23,28 @@ pub(crate) enum SessionRecord {
 }
 
 impl Sessions {
+    /// Returns the table as bytes with a checksum, for a snapshot. They contain the passwords. The sessions stay as they are.
+    #[must_use]
+    pub fn save(&mut self) -> Bytes {
+        self.begin_snapshot();
+        codec::save_records(MAGIC, |out| self.write_snapshot(out, usize::MAX))
+    }
+
+    /// Returns the table that was [saved](Self::save), by this release or an earlier one.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the bytes are damaged, incomplete, or not those of a table of sessions.
+    pub fn restore(saved: &[u8]) -> Result<Self, CodecError> {
+        let mut sessions = Self::new();
+        codec::restore_records(MAGIC, saved, |record| {
+            codec::decode(record).map(|it| sessions.add_record(it))
+        })?;
+        Ok(sessions)
+    }
+
     /// Applies the next record of a snapshot.
-    pub(crate) fn restore(&mut self, record: SessionRecord) {
+    pub(crate) fn add_record(&mut self, record: SessionRecord) {
         match record {
             SessionRecord::Session { id, timeout_millis, password } => {
                 self.create(id, timeout_millis, password);

@@ -40,7 +40,7 @@ fn save(sessions: &mut Sessions, step: usize) -> BytesMut {
 fn load(mut saved: &[u8]) -> Sessions {
     let mut sessions = Sessions::new();
     while let Some(record) = codec::next_record(&mut saved).unwrap() {
-        sessions.restore(codec::decode(record).unwrap());
+        sessions.add_record(codec::decode(record).unwrap());
     }
     assert!(saved.is_empty());
     sessions
@@ -184,7 +184,7 @@ proptest! {
         let mut sessions = sample();
         for record in records {
             if let Ok(record) = codec::decode(&record) {
-                sessions.restore(record);
+                sessions.add_record(record);
             }
         }
     }

@@ -17,7 +17,7 @@
 //! | `edit`, `touched` | the basic steps of every change, which update the digest and all indexes; a shorter way for the node of a machine |
 //! | `prepare`, `outstanding`, `acl_rules`, `quota` | the leader's checks of a write |
 //! | `apply`, `dry_run`, `read`, `entries`, `reap` | transactions; the dry run of a multi; reads; pages of children with data; removal of containers and TTL nodes |
-//! | `snapshot`, `record`, `restore` | writing a snapshot; its records; reading it |
+//! | `snapshot`, `record`, `restore`, `saved` | writing a snapshot; its records; reading it; both in one call |
 
 mod acl_rules;
 mod acls;
@@ -42,6 +42,7 @@ mod read;
 mod reap;
 mod record;
 mod restore;
+mod saved;
 mod slab;
 mod snapshot;
 mod touched;

@@ -74,7 +74,7 @@ impl SessionTracker {
     /// continue. The result is never before `expire_from`.
     pub(super) fn next_expiry(&self) -> Option<Time> {
         let rest = (!self.half_closed.is_empty() && !self.has_part_in_flight()).then_some(self.expire_from);
-        let due = self.deadlines.next_deadline().map(|due| due.max(self.expire_from));
+        let due = self.deadlines.first_deadline().map(|due| due.max(self.expire_from));
         [rest, due].into_iter().flatten().min()
     }
 

@@ -128,7 +128,7 @@ impl Leader {
             return;
         }
         self.sessions.expire_from = now + EXPIRY_PAUSE;
-        if self.sessions.deadlines.next_deadline().is_some_and(|due| due <= now) {
+        if self.sessions.deadlines.first_deadline().is_some_and(|due| due <= now) {
             self.touch_sessions(now, &take_active());
         }
         // Half of the work is for newly expired sessions, and half for those that are already closing. So neither group

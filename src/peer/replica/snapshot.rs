@@ -324,7 +324,7 @@ impl StateRestore {
                 self.machines = (level >= MACHINES_LEVEL).then(Restoring::default);
             }
             Some(_) if record.is_empty() => {}
-            Some(_) => self.sessions.restore(codec::decode(record)?),
+            Some(_) => self.sessions.add_record(codec::decode(record)?),
         }
         Ok(())
     }
