@@ -8,11 +8,8 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::Transport;
-use super::inbox::{Inbox, QueueLimit};
+use super::queue::FrameQueue;
 use crate::types::{ClusterId, Lane, ServerId};
-
-const URGENT: QueueLimit = QueueLimit { frames: 1024, bytes: 4 << 20 };
-const BULK: QueueLimit = QueueLimit { frames: 65_536, bytes: 64 << 20 };
 
 /// An in-memory network for servers in one process: for tests, examples, and services that run a single-server ensemble.
 ///
@@ -31,7 +28,7 @@ struct HubShared {
 
 #[derive(Default)]
 struct Network {
-    servers: BTreeMap<ServerId, Arc<Inbox>>,
+    servers: BTreeMap<ServerId, Arc<FrameQueue>>,
     /// Pairs of servers whose link is cut, the smaller id first.
     cut: BTreeSet<(ServerId, ServerId)>,
 }
@@ -54,7 +51,7 @@ impl Hub {
     /// and the frames queued in it are lost.
     #[must_use]
     pub fn join(&self, server: ServerId) -> HubTransport {
-        let inbox = Arc::new(Inbox::new(URGENT, BULK));
+        let inbox = Arc::new(FrameQueue::default());
         let older = self.lock().servers.insert(server, Arc::clone(&inbox));
         if let Some(older) = older {
             older.close();
@@ -93,7 +90,7 @@ impl Hub {
         receiver.is_some_and(|inbox| inbox.offer(sender.server, lane, frame))
     }
 
-    fn leave(&self, server: ServerId, inbox: &Arc<Inbox>) {
+    fn leave(&self, server: ServerId, inbox: &Arc<FrameQueue>) {
         inbox.close();
         let mut network = self.lock();
         // After a restart the server id belongs to the newer transport.
@@ -124,7 +121,7 @@ impl fmt::Debug for Hub {
 pub struct HubTransport {
     hub: Hub,
     server: ServerId,
-    inbox: Arc<Inbox>,
+    inbox: Arc<FrameQueue>,
 }
 
 impl HubTransport {
@@ -146,6 +143,10 @@ impl Transport for HubTransport {
     async fn recv(&self) -> Option<(ServerId, Bytes)> {
         self.inbox.recv().await
     }
+
+    fn has_one_cluster(&self) -> bool {
+        true
+    }
 }
 
 impl Drop for HubTransport {
@@ -164,6 +165,7 @@ mod tests {
     use futures::executor::block_on;
 
     use super::*;
+    use crate::transport::queue::{BULK, URGENT};
 
     const ONE: ServerId = ServerId::new(1);
     const TWO: ServerId = ServerId::new(2);

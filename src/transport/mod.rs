@@ -10,63 +10,34 @@
 //! over queues in memory:
 //!
 //! ```
-//! use std::collections::{BTreeMap, VecDeque};
-//! use std::future::poll_fn;
+//! use std::collections::BTreeMap;
 //! use std::sync::{Arc, Mutex};
-//! use std::task::Poll;
 //!
 //! use async_trait::async_trait;
 //! use bytes::Bytes;
-//! use futures::task::AtomicWaker;
-//! use quorate::transport::{Transport, conformance};
+//! use quorate::transport::{FrameQueue, Transport, conformance};
 //! use quorate::{Lane, ServerId};
 //!
-//! type Queue = Mutex<VecDeque<(ServerId, Bytes)>>;
-//!
-//! #[derive(Default)]
-//! struct Mailbox {
-//!     urgent: Queue,
-//!     bulk: Queue,
-//!     arrived: AtomicWaker,
-//! }
-//!
 //! #[derive(Clone, Default)]
-//! struct Bus(Arc<Mutex<BTreeMap<ServerId, Arc<Mailbox>>>>);
+//! struct Bus(Arc<Mutex<BTreeMap<ServerId, Arc<FrameQueue>>>>);
 //!
 //! struct BusTransport {
 //!     bus: Bus,
 //!     server: ServerId,
-//!     mailbox: Arc<Mailbox>,
+//!     inbox: Arc<FrameQueue>,
 //! }
 //!
 //! #[async_trait]
 //! impl Transport for BusTransport {
 //!     fn send(&self, to: ServerId, lane: Lane, frame: Bytes) {
-//!         // No such server: the frame is dropped.
-//!         let Some(mailbox) = self.bus.0.lock().unwrap().get(&to).cloned() else { return };
-//!         // One queue per lane: urgent frames never wait for bulk frames.
-//!         let mut queue = match lane {
-//!             Lane::Urgent => mailbox.urgent.lock().unwrap(),
-//!             Lane::Bulk => mailbox.bulk.lock().unwrap(),
-//!         };
-//!         // Bounded: a slow receiver loses frames, and the sender never waits.
-//!         if queue.len() < 10_000 {
-//!             queue.push_back((self.server, frame));
+//!         // An absent or slow receiver loses the frame, so the sender never waits.
+//!         if let Some(inbox) = self.bus.0.lock().unwrap().get(&to) {
+//!             inbox.offer(self.server, lane, frame);
 //!         }
-//!         mailbox.arrived.wake();
 //!     }
 //!
 //!     async fn recv(&self) -> Option<(ServerId, Bytes)> {
-//!         // The poll that removes a frame also returns it, so dropping the future loses none.
-//!         poll_fn(|context| {
-//!             self.mailbox.arrived.register(context.waker());
-//!             let next = self.mailbox.urgent.lock().unwrap().pop_front();
-//!             match next.or_else(|| self.mailbox.bulk.lock().unwrap().pop_front()) {
-//!                 Some(next) => Poll::Ready(Some(next)),
-//!                 None => Poll::Pending,
-//!             }
-//!         })
-//!         .await
+//!         self.inbox.recv().await
 //!     }
 //! }
 //!
@@ -74,9 +45,9 @@
 //! #[async_trait]
 //! impl conformance::TestNetwork for Bus {
 //!     async fn start(&self, server: ServerId) -> Box<dyn Transport> {
-//!         let mailbox = Arc::new(Mailbox::default());
-//!         self.0.lock().unwrap().insert(server, mailbox.clone());
-//!         Box::new(BusTransport { bus: self.clone(), server, mailbox })
+//!         let inbox = Arc::new(FrameQueue::default());
+//!         self.0.lock().unwrap().insert(server, inbox.clone());
+//!         Box::new(BusTransport { bus: self.clone(), server, inbox })
 //!     }
 //!
 //!     async fn pause(&self) {
@@ -94,10 +65,11 @@
 #[cfg(test)]
 pub(crate) mod captured_log;
 pub mod conformance;
+mod fragments;
 mod hub;
-mod inbox;
 #[cfg(feature = "tokio-no-provider")]
 pub(crate) mod links;
+mod queue;
 #[cfg(feature = "tokio-no-provider")]
 pub mod streams;
 #[cfg(feature = "tokio-no-provider")]
@@ -112,8 +84,9 @@ use bytes::Bytes;
 
 use crate::types::{Lane, ServerId};
 
+pub use self::fragments::Fragmenting;
 pub use self::hub::{Hub, HubTransport};
-pub use self::inbox::QueueLimit;
+pub use self::queue::{FrameQueue, QueueLimit};
 
 /// The network connection between one server and the rest of its ensemble.
 ///
@@ -122,8 +95,10 @@ pub use self::inbox::QueueLimit;
 /// 1. `send` neither blocks nor waits. A frame that cannot be queued is dropped.
 /// 2. A frame arrives complete or not at all, and `recv` returns its true sender.
 /// 3. The [`Urgent`](Lane::Urgent) lane never waits for the [`Bulk`](Lane::Bulk) lane.
-/// 4. Dropping the future of `recv` loses no frame.
+/// 4. The future of `recv` wakes its task when a frame arrives. Dropping the future loses no frame.
 /// 5. Queues are bounded. A server that is slow, unreachable or flooding does not delay the frames of the others.
+/// 6. Frames of every length are carried, up to 16 MiB and a header. For a network with small messages, use [`Fragmenting`].
+/// 7. A server is reached again after it has restarted, and after [`set_peers`](Self::set_peers) has added it.
 ///
 /// Frames may be lost, duplicated, delayed and reordered without harm to safety, but each such fault costs speed: the two
 /// servers reset their link whenever a frame is missing or arrives out of order within its lane. In one measurement, the
@@ -178,6 +153,12 @@ pub trait Transport: Send + Sync {
     async fn next_gone(&self) -> ServerId {
         #[expect(deprecated, reason = "a transport that was written for 0.1.0 implements this one")]
         self.gone().await
+    }
+
+    /// Returns whether all its servers have the same cluster id. Otherwise a server puts that id into each frame.
+    #[doc(hidden)]
+    fn has_one_cluster(&self) -> bool {
+        false
     }
 
     #[doc(hidden)]

@@ -227,4 +227,8 @@ impl Transport for StreamTransport {
     async fn next_gone(&self) -> ServerId {
         self.0.next_gone().await
     }
+
+    fn has_one_cluster(&self) -> bool {
+        true
+    }
 }

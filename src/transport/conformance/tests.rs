@@ -1,12 +1,17 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::future::{pending, poll_fn};
 use std::sync::Arc;
+use std::task::Poll;
 
+use bytes::Bytes;
+use futures::FutureExt as _;
 use futures::executor::block_on;
 use parking_lot::Mutex;
 
+use super::cases::{BURST, BURST_LEN, FOUR, ONE, THREE, TWO};
 use super::*;
-use crate::transport::{Hub, HubTransport};
-use crate::types::ClusterId;
+use crate::transport::{Fragmenting, Hub, HubTransport};
+use crate::types::{ClusterId, Lane};
 
 /// A hub whose transports are wrapped by a function.
 struct WrappedHub<F>(Hub, F);
@@ -18,10 +23,18 @@ impl<F: Fn(HubTransport) -> Box<dyn Transport> + Send + Sync> TestNetwork for Wr
     }
 
     async fn pause(&self) {}
+
+    fn address(&self, server: ServerId) -> String {
+        server.to_string()
+    }
 }
 
-fn check_wrapped(wrap: impl Fn(HubTransport) -> Box<dyn Transport> + Send + Sync) -> Result<(), Violation> {
-    block_on(check(&WrappedHub(Hub::new(ClusterId::new(1)), wrap)))
+/// Returns how many cases were skipped.
+fn check_wrapped(
+    wrap: impl Fn(HubTransport) -> Box<dyn Transport> + Send + Sync,
+) -> Result<usize, Violation> {
+    block_on(cases::run(&WrappedHub(Hub::new(ClusterId::new(1)), wrap), Duration::ZERO))
+        .map(|skipped| skipped.len())
 }
 
 /// A transport that passes each received frame through a function.
@@ -55,7 +68,7 @@ impl<F: Fn(&HubTransport, ServerId, Lane, Bytes) + Send + Sync> Transport for Ch
 
 #[test]
 fn the_hub_conforms() {
-    assert_eq!(check_wrapped(|end| Box::new(end)), Ok(()));
+    assert_eq!(check_wrapped(|end| Box::new(end)), Ok(0));
 }
 
 #[test]
@@ -81,7 +94,7 @@ fn lost_duplicated_and_delayed_frames_are_allowed() {
             }
         }))
     };
-    assert_eq!(check_wrapped(wrap), Ok(()));
+    assert_eq!(check_wrapped(wrap), Ok(1));
 }
 
 #[test]
@@ -129,7 +142,7 @@ fn unbounded_queue_is_a_violation() {
 
         async fn recv(&self) -> Option<(ServerId, Bytes)> {
             let hoarded = self.1.lock().pop_front();
-            if let Some(frame) = hoarded { Some((ONE, frame)) } else { self.0.recv().await }
+            if let Some(frame) = hoarded { Some((TWO, frame)) } else { self.0.recv().await }
         }
     }
 
@@ -140,8 +153,8 @@ fn unbounded_queue_is_a_violation() {
 
 #[test]
 fn wrong_senders_are_a_violation() {
-    let wrap = |end| -> Box<dyn Transport> { Box::new(ChangedRecv(end, |_, frame| Some((ABSENT, frame)))) };
-    assert_eq!(check_wrapped(wrap), Err(Violation::WrongSender { from: ONE, claimed: ABSENT }));
+    let wrap = |end| -> Box<dyn Transport> { Box::new(ChangedRecv(end, |_, frame| Some((THREE, frame)))) };
+    assert_eq!(check_wrapped(wrap), Err(Violation::WrongSender { from: ONE, claimed: THREE }));
 }
 
 #[test]
@@ -197,7 +210,8 @@ fn losing_an_added_server_is_a_violation() {
     }
 
     let wrap = |end| -> Box<dyn Transport> { Box::new(Forgetful(end, Mutex::default())) };
-    let never = Violation::NeverArrived { from: ONE, to: TWO, when: "after server 2 was removed and added" };
+    let never =
+        Violation::NeverArrived { from: ONE, to: TWO, when: "after server 2 was removed, added and moved" };
     assert_eq!(check_wrapped(wrap), Err(never));
 }
 
@@ -212,4 +226,106 @@ fn losing_a_restarted_server_is_a_violation() {
     };
     let never = Violation::NeverArrived { from: TWO, to: ONE, when: "after server 2 restarted" };
     assert_eq!(check_wrapped(wrap), Err(never));
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Quirk {
+    YieldsFirst,
+    NeverWakes,
+    SometimesYieldsLast,
+    SendsOnlyTheFirstPart,
+    IgnoresNewPeers,
+    ReportsTheLiving,
+    OneInboxForBothLanes,
+    OneLimitForAllSenders,
+}
+
+struct Quirky {
+    quirk: Quirk,
+    end: HubTransport,
+    /// The frames that were taken from the hub, and the number of those that were returned.
+    inbox: Mutex<(VecDeque<(ServerId, Bytes)>, u64)>,
+}
+
+async fn yield_once() {
+    let mut has_yielded = false;
+    poll_fn(|context| {
+        context.waker().wake_by_ref();
+        if std::mem::replace(&mut has_yielded, true) { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
+}
+
+#[async_trait]
+impl Transport for Quirky {
+    fn send(&self, to: ServerId, lane: Lane, frame: Bytes) {
+        match self.quirk {
+            Quirk::IgnoresNewPeers if to == FOUR => {}
+            Quirk::OneInboxForBothLanes => self.end.send(to, Lane::Bulk, frame),
+            _ => self.end.send(to, lane, frame),
+        }
+    }
+
+    fn send_parts(&self, to: ServerId, lane: Lane, mut parts: Vec<Bytes>) {
+        parts.truncate(if self.quirk == Quirk::SendsOnlyTheFirstPart { 1 } else { usize::MAX });
+        self.send(to, lane, parts.concat().into());
+    }
+
+    async fn recv(&self) -> Option<(ServerId, Bytes)> {
+        match self.quirk {
+            Quirk::YieldsFirst => yield_once().await,
+            Quirk::NeverWakes => {
+                return poll_fn(|_| self.end.recv().now_or_never().map_or(Poll::Pending, Poll::Ready)).await;
+            }
+            Quirk::OneInboxForBothLanes | Quirk::OneLimitForAllSenders => {
+                let inbox = &mut self.inbox.lock().0;
+                inbox.extend(std::iter::from_fn(|| self.end.recv().now_or_never()?));
+                inbox.truncate(1_000);
+                if let Some(next) = inbox.pop_front() {
+                    return Some(next);
+                }
+            }
+            _ => {}
+        }
+        let next = self.end.recv().await;
+        self.inbox.lock().1 += 1;
+        if self.quirk == Quirk::SometimesYieldsLast && self.inbox.lock().1.is_multiple_of(10) {
+            yield_once().await;
+        }
+        next
+    }
+
+    async fn next_gone(&self) -> ServerId {
+        if self.quirk == Quirk::ReportsTheLiving { ONE } else { pending().await }
+    }
+}
+
+fn quirky(quirk: Quirk, end: HubTransport) -> Quirky {
+    Quirky { quirk, end, inbox: Mutex::default() }
+}
+
+#[test]
+fn fragments_over_a_recv_that_yields_first_conform() {
+    assert_eq!(
+        check_wrapped(|end| Box::new(Fragmenting::new(quirky(Quirk::YieldsFirst, end), 64_000).unwrap())),
+        Ok(0)
+    );
+}
+
+#[test]
+fn each_planted_bug_is_named() {
+    for (quirk, violation) in [
+        (Quirk::NeverWakes, Violation::NeverWakes),
+        (Quirk::SometimesYieldsLast, Violation::LostWhenCancelled),
+        (Quirk::SendsOnlyTheFirstPart, Violation::Damaged { at: TWO, len: codec::HEADER_LEN }),
+        (
+            Quirk::IgnoresNewPeers,
+            Violation::NeverArrived { from: ONE, to: FOUR, when: "after `set_peers` has added server 4" },
+        ),
+        (Quirk::ReportsTheLiving, Violation::FalselyGone(ONE)),
+        (Quirk::OneInboxForBothLanes, Violation::UrgentWaits),
+        (Quirk::OneLimitForAllSenders, Violation::Displaced),
+    ] {
+        assert_eq!(check_wrapped(|end| Box::new(quirky(quirk, end))), Err(violation), "{quirk:?}");
+    }
 }

@@ -44,7 +44,7 @@ use tokio::task::JoinHandle;
 use self::gone_peers::GonePeers;
 use self::peers::Peers;
 use super::Transport;
-use super::inbox::Inbox;
+use super::queue::FrameQueue;
 use crate::codec;
 use crate::types::{ClusterId, Lane, ServerId};
 
@@ -99,7 +99,7 @@ pub(super) struct Shared {
     endpoint: Arc<Endpoint>,
     limits: TcpLimits,
     pub(super) peers: Peers,
-    inbox: Inbox,
+    inbox: FrameQueue,
     gone_peers: Arc<GonePeers>,
     /// Whether this is a replica with seeds, which corrects the addresses of its peers by itself.
     is_replica: bool,
@@ -125,7 +125,7 @@ impl Links {
     ) -> Self {
         let endpoint = Arc::clone(&port.endpoint);
         let limits = endpoint.limits.clone();
-        let inbox = Inbox::new(limits.urgent, limits.bulk);
+        let inbox = FrameQueue::new(limits.urgent, limits.bulk);
         let (peers_state, gone_peers) = (Peers::default(), Arc::default());
         let is_replica = port.listener.answerer.get().is_some();
         let shared = Arc::new(Shared {
@@ -203,6 +203,10 @@ impl Transport for Links {
 
     async fn next_gone(&self) -> ServerId {
         self.shared.gone_peers.next().await
+    }
+
+    fn has_one_cluster(&self) -> bool {
+        true
     }
 }
 

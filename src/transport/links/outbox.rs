@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 
 use super::{LinkError, LinkStatus};
 use crate::transport::QueueLimit;
-use crate::transport::inbox::QueueSize;
+use crate::transport::queue::QueueSize;
 use crate::types::{Lane, ServerId};
 
 /// How much is written to a connection at once.

@@ -166,6 +166,10 @@ impl Transport for TcpTransport {
     async fn gone(&self) -> ServerId {
         self.next_gone().await
     }
+
+    fn has_one_cluster(&self) -> bool {
+        true
+    }
 }
 
 /// Checks everything that can be checked before a port is bound, and prepares TLS.

@@ -7,6 +7,10 @@ use parking_lot::Mutex;
 
 use crate::types::{Lane, ServerId};
 
+/// The default limits.
+pub(super) const URGENT: QueueLimit = QueueLimit { frames: 1024, bytes: 4 << 20 };
+pub(super) const BULK: QueueLimit = QueueLimit { frames: 65_536, bytes: 64 << 20 };
+
 /// The capacity of a queue for one peer and one lane. An empty queue accepts a frame of any length.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct QueueLimit {
@@ -43,24 +47,33 @@ impl QueueSize {
     }
 }
 
-/// The frames that arrived at a server and wait for `recv`, which returns urgent frames first.
+/// A bounded queue of frames that follows the rules of a [`Transport`](super::Transport), on any executor.
 ///
-/// Each sender has its own share of each lane, so a sender that floods the inbox cannot displace the frames of others.
-/// Works under any executor.
+/// Urgent frames leave it first. Each server has its own share of each lane, so one that floods the queue cannot displace the
+/// frames of others. By default, a share has 1,024 urgent frames of together 4 MiB, and 65,536 bulk frames of together 64 MiB.
+/// An empty share accepts a frame of any length.
+///
+/// Use one queue for all frames that arrive, and one for each connection on which you send.
 #[derive(Debug)]
-pub(super) struct Inbox {
+pub struct FrameQueue {
     urgent: QueueLimit,
     bulk: QueueLimit,
-    state: Mutex<InboxState>,
+    state: Mutex<QueueState>,
 }
 
-impl Inbox {
+impl Default for FrameQueue {
+    fn default() -> Self {
+        Self::new(URGENT, BULK)
+    }
+}
+
+impl FrameQueue {
     pub(super) fn new(urgent: QueueLimit, bulk: QueueLimit) -> Self {
         Self { urgent, bulk, state: Mutex::default() }
     }
 
-    /// Adds a frame. Returns false if it was dropped, because the sender's share is full or the inbox is closed.
-    pub(super) fn offer(&self, from: ServerId, lane: Lane, frame: Bytes) -> bool {
+    /// Adds a frame. Returns false if it was dropped, because the share of that server is full.
+    pub fn offer(&self, from: ServerId, lane: Lane, frame: Bytes) -> bool {
         let mut state = self.state.lock();
         if state.closed || !state.admits(self.limit(lane), from, lane, frame.len()) {
             return false;
@@ -71,9 +84,9 @@ impl Inbox {
         true
     }
 
-    /// Adds a frame as soon as the sender's share has space. Returns false if the inbox is closed.
-    #[cfg(feature = "tokio-no-provider")]
-    pub(super) async fn put(&self, from: ServerId, lane: Lane, frame: Bytes) -> bool {
+    /// Adds a frame as soon as the sender's share has space. Returns false if the queue is closed, which only quorate's own
+    /// transports do.
+    pub async fn put(&self, from: ServerId, lane: Lane, frame: Bytes) -> bool {
         let mut frame = Some(frame);
         poll_fn(|context| {
             let mut state = self.state.lock();
@@ -93,8 +106,8 @@ impl Inbox {
         .await
     }
 
-    /// Returns the next frame, or `None` once the inbox is closed. Dropping the future loses nothing.
-    pub(super) async fn recv(&self) -> Option<(ServerId, Bytes)> {
+    /// Returns the next frame, or `None` once the queue is closed. Dropping the future loses nothing.
+    pub async fn recv(&self) -> Option<(ServerId, Bytes)> {
         poll_fn(|context| {
             let mut state = self.state.lock();
             if state.closed {
@@ -112,12 +125,12 @@ impl Inbox {
         .await
     }
 
-    /// Drops the waiting frames and makes all pending and future calls of [`Inbox::recv`] return `None`.
+    /// Drops the waiting frames and makes all pending and future calls of [`FrameQueue::recv`] return `None`.
     pub(super) fn close(&self) {
         let mut state = self.state.lock();
         let mut wakers = std::mem::take(&mut state.receivers);
         wakers.append(&mut state.senders);
-        *state = InboxState { closed: true, ..InboxState::default() };
+        *state = QueueState { closed: true, ..QueueState::default() };
         drop(state);
         wake(wakers);
     }
@@ -135,7 +148,7 @@ impl Inbox {
 }
 
 #[derive(Default, Debug)]
-struct InboxState {
+struct QueueState {
     urgent: VecDeque<(ServerId, Bytes)>,
     bulk: VecDeque<(ServerId, Bytes)>,
     waiting: BTreeMap<(ServerId, Lane), QueueSize>,
@@ -144,7 +157,7 @@ struct InboxState {
     closed: bool,
 }
 
-impl InboxState {
+impl QueueState {
     fn admits(&self, limit: QueueLimit, from: ServerId, lane: Lane, len: usize) -> bool {
         limit.admits(self.waiting.get(&(from, lane)).copied().unwrap_or_default(), len)
     }
@@ -188,7 +201,7 @@ fn wake(wakers: Vec<Waker>) {
     }
 }
 
-#[cfg(all(test, feature = "tokio-no-provider"))]
+#[cfg(test)]
 mod tests {
     use futures::FutureExt as _;
     use futures::task::noop_waker_ref;
@@ -205,38 +218,38 @@ mod tests {
 
     #[test]
     fn full_queue_delays_only_its_own_sender_and_lane() {
-        let inbox = Inbox::new(SMALL, SMALL);
-        assert_eq!(inbox.put(ONE, Lane::Bulk, frame(1)).now_or_never(), Some(true));
-        assert_eq!(inbox.put(ONE, Lane::Bulk, frame(2)).now_or_never(), Some(true));
+        let queue = FrameQueue::new(SMALL, SMALL);
+        assert_eq!(queue.put(ONE, Lane::Bulk, frame(1)).now_or_never(), Some(true));
+        assert_eq!(queue.put(ONE, Lane::Bulk, frame(2)).now_or_never(), Some(true));
         let mut context = Context::from_waker(noop_waker_ref());
-        let mut third = Box::pin(inbox.put(ONE, Lane::Bulk, frame(3)));
+        let mut third = Box::pin(queue.put(ONE, Lane::Bulk, frame(3)));
         assert!(third.poll_unpin(&mut context).is_pending());
-        assert_eq!(inbox.put(TWO, Lane::Bulk, frame(4)).now_or_never(), Some(true));
-        assert_eq!(inbox.put(ONE, Lane::Urgent, frame(5)).now_or_never(), Some(true));
-        assert_eq!(inbox.recv().now_or_never(), Some(Some((ONE, frame(5)))));
+        assert_eq!(queue.put(TWO, Lane::Bulk, frame(4)).now_or_never(), Some(true));
+        assert_eq!(queue.put(ONE, Lane::Urgent, frame(5)).now_or_never(), Some(true));
+        assert_eq!(queue.recv().now_or_never(), Some(Some((ONE, frame(5)))));
         assert!(third.poll_unpin(&mut context).is_pending());
-        assert_eq!(inbox.recv().now_or_never(), Some(Some((ONE, frame(1)))));
+        assert_eq!(queue.recv().now_or_never(), Some(Some((ONE, frame(1)))));
         assert_eq!(third.poll_unpin(&mut context), Poll::Ready(true));
     }
 
     #[test]
     fn put_waits_when_the_byte_limit_is_reached() {
-        let inbox = Inbox::new(SMALL, SMALL);
-        assert_eq!(inbox.put(ONE, Lane::Bulk, frame(8)).now_or_never(), Some(true));
-        assert_eq!(inbox.put(ONE, Lane::Bulk, frame(3)).now_or_never(), None);
-        assert_eq!(inbox.put(ONE, Lane::Bulk, frame(2)).now_or_never(), Some(true));
+        let queue = FrameQueue::new(SMALL, SMALL);
+        assert_eq!(queue.put(ONE, Lane::Bulk, frame(8)).now_or_never(), Some(true));
+        assert_eq!(queue.put(ONE, Lane::Bulk, frame(3)).now_or_never(), None);
+        assert_eq!(queue.put(ONE, Lane::Bulk, frame(2)).now_or_never(), Some(true));
     }
 
     #[test]
-    fn closing_the_inbox_ends_a_waiting_put() {
-        let inbox = Inbox::new(SMALL, SMALL);
-        assert!(inbox.offer(ONE, Lane::Bulk, frame(10)));
-        let mut waiting = Box::pin(inbox.put(ONE, Lane::Bulk, frame(1)));
+    fn closing_the_queue_ends_a_waiting_put() {
+        let queue = FrameQueue::new(SMALL, SMALL);
+        assert!(queue.offer(ONE, Lane::Bulk, frame(10)));
+        let mut waiting = Box::pin(queue.put(ONE, Lane::Bulk, frame(1)));
         let mut context = Context::from_waker(noop_waker_ref());
         assert!(waiting.poll_unpin(&mut context).is_pending());
-        inbox.close();
+        queue.close();
         assert_eq!(waiting.poll_unpin(&mut context), Poll::Ready(false));
-        assert!(!inbox.offer(ONE, Lane::Bulk, frame(1)));
-        assert_eq!(inbox.recv().now_or_never(), Some(None));
+        assert!(!queue.offer(ONE, Lane::Bulk, frame(1)));
+        assert_eq!(queue.recv().now_or_never(), Some(None));
     }
 }

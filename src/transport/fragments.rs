@@ -1,0 +1,225 @@
+//! Splits long frames for a network with small messages, and joins them again.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use twox_hash::XxHash3_64;
+
+use super::Transport;
+use crate::codec::{self, HEADER_LEN, MAX_BODY_LEN};
+use crate::types::{Lane, ServerId};
+
+/// The first byte in the body of a fragment. No encoded message begins with it.
+const MARK: u8 = 0xff;
+
+/// More than a fragment needs beside its bytes, in a message and in memory.
+const OVERHEAD: usize = 64;
+
+/// The smallest limit for the length of a message.
+const MIN_LEN: usize = 4 * OVERHEAD;
+
+const MAX_URGENT_LEN: usize = 128 << 10;
+
+/// How many incomplete frames are kept for one sender and lane, and for all together.
+const PER_LANE: usize = 2;
+const IN_ALL: usize = 256;
+
+/// How many bytes of incomplete frames are kept.
+const MAX_KEPT_LEN: usize = 128 << 20;
+
+/// A transport that splits long frames, for a network whose messages have a maximum length.
+///
+/// Each fragment is itself a frame. Fragments may be lost, repeated, reordered or damaged. That can lose their frame, but never
+/// gives a wrong one, and the incomplete frames take at most 128 MiB. Nothing is sent again, so the inner transport should queue
+/// all fragments of a frame of 16 MiB, and seldom lose one.
+///
+/// Short frames pass unchanged. So you can add this to a running ensemble, one server after the other.
+#[derive(Debug)]
+pub struct Fragmenting<T> {
+    inner: T,
+    max_len: usize,
+    incomplete: Mutex<Incomplete>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Fragment {
+    mark: u8,
+    frame: FrameId,
+    offset: usize,
+    bytes: Bytes,
+}
+
+/// Names a frame by its content. So a sender needs no counter, which a restart would repeat.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+struct FrameId {
+    lane: Lane,
+    len: usize,
+    hash: u64,
+}
+
+/// The frames that lack fragments. The one that has waited longest for its next fragment comes first.
+#[derive(Debug, Default)]
+struct Incomplete(VecDeque<Partial>);
+
+#[derive(Debug)]
+struct Partial {
+    from: ServerId,
+    frame: FrameId,
+    pieces: BTreeMap<usize, Bytes>,
+    len: usize,
+}
+
+impl<T: Transport> Fragmenting<T> {
+    /// Wraps `inner`, which then gets no frame of more than `max_len` bytes.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if `max_len` is less than 256.
+    pub fn new(inner: T, max_len: usize) -> io::Result<Self> {
+        if max_len < MIN_LEN {
+            let problem =
+                format!("messages of {max_len} bytes are too short for fragments; allow at least {MIN_LEN}");
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, problem));
+        }
+        Ok(Self { inner, max_len, incomplete: Mutex::default() })
+    }
+}
+
+#[async_trait]
+impl<T: Transport> Transport for Fragmenting<T> {
+    fn send(&self, to: ServerId, lane: Lane, frame: Bytes) {
+        if frame.len() <= self.max_len && !is_fragment(&frame) {
+            return self.inner.send(to, lane, frame);
+        }
+        // The fragments of a long frame would overflow a queue for urgent frames, and hold up the heartbeats.
+        let lane = if frame.len() > MAX_URGENT_LEN { Lane::Bulk } else { lane };
+        split(&frame, lane, self.max_len.min(MAX_BODY_LEN))
+            .for_each(|fragment| self.inner.send(to, lane, fragment));
+    }
+
+    async fn recv(&self) -> Option<(ServerId, Bytes)> {
+        loop {
+            let (from, message) = self.inner.recv().await?;
+            let frame = if is_fragment(&message) {
+                self.incomplete.lock().add(from, &message)
+            } else {
+                Some(message)
+            };
+            if let Some(frame) = frame {
+                return Some((from, frame));
+            }
+        }
+    }
+
+    fn set_peers(&self, peers: &BTreeMap<ServerId, String>) {
+        self.inner.set_peers(peers);
+    }
+
+    fn peers(&self) -> BTreeMap<ServerId, String> {
+        self.inner.peers()
+    }
+
+    async fn next_gone(&self) -> ServerId {
+        self.inner.next_gone().await
+    }
+}
+
+impl Incomplete {
+    /// Returns the frame that this fragment completes.
+    fn add(&mut self, from: ServerId, fragment: &[u8]) -> Option<Bytes> {
+        let Fragment { frame, offset, bytes, .. } = codec::decode_frame(fragment).ok()?;
+        let known = self.0.iter().rposition(|partial| (partial.from, partial.frame) == (from, frame));
+        let new = Partial { from, frame, pieces: BTreeMap::new(), len: 0 };
+        let mut partial = known.and_then(|at| self.0.remove(at)).unwrap_or(new);
+        partial.len += bytes.len();
+        partial.len -= partial.pieces.insert(offset, bytes).map_or(0, |repeated| repeated.len());
+        if partial.len >= frame.len.min(HEADER_LEN + MAX_BODY_LEN) {
+            let whole = Vec::from_iter(partial.pieces.into_values()).concat();
+            return (XxHash3_64::oneshot(&whole) == frame.hash).then(|| whole.into());
+        }
+        self.0.push_back(partial);
+        let is_rival = |other: &Partial| (other.from, other.frame.lane) == (from, frame.lane);
+        if self.0.iter().filter(|other| is_rival(other)).count() > PER_LANE {
+            self.0.remove(self.0.iter().position(is_rival)?);
+        }
+        while self.0.len() > IN_ALL || self.kept_len() > MAX_KEPT_LEN {
+            self.0.pop_front();
+        }
+        None
+    }
+
+    fn kept_len(&self) -> usize {
+        self.0.iter().map(|partial| partial.len + partial.pieces.len() * OVERHEAD).sum()
+    }
+}
+
+fn is_fragment(message: &[u8]) -> bool {
+    message.get(HEADER_LEN) == Some(&MARK)
+}
+
+fn split(whole: &Bytes, lane: Lane, max_len: usize) -> impl Iterator<Item = Bytes> {
+    let (frame, step) =
+        (FrameId { lane, len: whole.len(), hash: XxHash3_64::oneshot(whole) }, max_len - OVERHEAD);
+    whole.chunks(step).enumerate().filter_map(move |(index, piece)| {
+        codec::encode_frame(&Fragment {
+            mark: MARK,
+            frame,
+            offset: index * step,
+            bytes: whole.slice_ref(piece),
+        })
+        .ok()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::SeededRng;
+
+    fn random_frame(rng: &mut SeededRng) -> Bytes {
+        let mut frame = vec![0; 400 + rng.below(2_000) as usize];
+        rng.fill(&mut frame);
+        frame.into()
+    }
+
+    #[test]
+    fn frame_arrives_exactly_if_each_fragment_arrives_intact_in_any_order() {
+        let (rng, mut incomplete) = (&mut SeededRng::seed_from_u64(1), Incomplete::default());
+        for _ in 0..500 {
+            let (frame, mut messages, mut is_complete) = (random_frame(rng), Vec::new(), true);
+            for mut fragment in split(&frame, Lane::Bulk, MIN_LEN).map(Vec::from) {
+                assert!(fragment.len() <= MIN_LEN);
+                let (fate, at) = (rng.below(20), rng.below(fragment.len() as u64) as usize);
+                is_complete &= fate > 1;
+                match fate {
+                    0 => continue,
+                    1 => fragment[at] ^= 1,
+                    2..8 => messages.push(fragment.clone()),
+                    _ => {}
+                }
+                messages.push(fragment);
+            }
+            messages.sort_by_cached_key(|_| rng.next_u64());
+            let mut arrived: Vec<_> =
+                messages.iter().filter_map(|it| incomplete.add(ServerId::new(1), it)).collect();
+            arrived.dedup();
+            assert_eq!(arrived, Vec::from_iter(is_complete.then_some(frame)));
+            assert!(incomplete.0.len() <= PER_LANE);
+        }
+    }
+
+    #[test]
+    fn incomplete_frames_of_many_senders_take_bounded_memory() {
+        let mut incomplete = Incomplete::default();
+        for (senders, len) in [(2 * IN_ALL, MIN_LEN), (20, 8 << 20)] {
+            let first = split(&vec![0; len].into(), Lane::Bulk, len).next().unwrap();
+            (0..senders as u64)
+                .for_each(|from| assert_eq!(incomplete.add(ServerId::new(from), &first), None));
+            assert!(incomplete.0.len() <= IN_ALL && incomplete.kept_len() <= MAX_KEPT_LEN);
+        }
+    }
+}
