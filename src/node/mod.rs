@@ -7,6 +7,7 @@
 mod alarm;
 mod channel;
 mod clock;
+mod cluster_guard;
 mod config;
 mod connection;
 mod delivery;
@@ -63,6 +64,7 @@ pub(crate) use host_state::{HostState, ShardEvent};
 pub use monitor::Monitor;
 pub(crate) use stored_state::{StatePart, StateReader, StoredState};
 
+use cluster_guard::ClusterGuard;
 use driver::{Command, Driver, StateRead, StatusWaiter};
 use idle::IdleDriver;
 use unsent::Budget;
@@ -168,6 +170,7 @@ impl Node {
     ) -> Result<(Self, NodeDriver), ConfigError> {
         config.validate()?;
         config.peer.add_addresses_of_transport(transport.peers());
+        let transport = ClusterGuard::around(transport, config.peer.cluster);
         // Transactions from before a restart may still be in transit, and contain client ids of the previous run.
         // Derive the first id from the seed and the wall clock, so that the new ids do not collide with the old ones.
         let first_client =
