@@ -83,6 +83,7 @@ impl Storage for Journal {
         }
         file.set_len(at as u64).map_err(io)?;
         // A new file survives a power failure only if its directory was synced too.
+        #[cfg(unix)]
         self.path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all()).map_err(io)?;
         let mut open = self.file.lock().await;
         *open = Some(file);

@@ -2,12 +2,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::outline::Outline;
-use super::{Storage, StorageError};
-use crate::types::{DiskState, LogEntry, LogOp, Membership, Recovered, SnapshotChunk, WriteBatch, Zxid};
+use super::{Catalog, Edits, Storage, StorageError};
+use crate::types::{LogEntry, Recovered, SnapshotChunk, WriteBatch, Zxid};
 
 /// A [`Storage`] in memory, for tests and for ensembles that may lose their state.
 ///
@@ -19,15 +18,11 @@ pub struct MemoryStorage {
     store: Arc<Mutex<Store>>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Store {
-    outline: Outline,
-    membership: Membership,
-    disk_state: DiskState,
+    catalog: Catalog,
     log: VecDeque<LogEntry>,
-    snapshots: BTreeMap<Zxid, Bytes>,
-    unfinished: Option<(Zxid, BytesMut)>,
-    conflict: Option<String>,
+    snapshots: BTreeMap<u64, Vec<u8>>,
     acknowledged: Option<Bytes>,
 }
 
@@ -35,31 +30,14 @@ impl MemoryStorage {
     /// Creates the empty storage of a new server.
     #[must_use]
     pub fn new() -> Self {
-        Self::with_disk_state(DiskState::Intact)
+        Self { store: Arc::new(Mutex::new(Store { catalog: Catalog::of_new_server(), ..Store::default() })) }
     }
 
     /// Creates the empty storage of a server that lost its data. The server does not vote until a leader has
     /// synchronised it.
     #[must_use]
     pub fn with_lost_data() -> Self {
-        Self::with_disk_state(DiskState::MaybeLost(
-            "the storage is empty, and its data may have been lost".to_owned(),
-        ))
-    }
-
-    fn with_disk_state(disk_state: DiskState) -> Self {
-        Self {
-            store: Arc::new(Mutex::new(Store {
-                outline: Outline::default(),
-                membership: Membership::default(),
-                disk_state,
-                log: VecDeque::new(),
-                snapshots: BTreeMap::new(),
-                unfinished: None,
-                conflict: None,
-                acknowledged: None,
-            })),
-        }
+        Self { store: Arc::default() }
     }
 }
 
@@ -73,22 +51,24 @@ impl Default for MemoryStorage {
 impl Storage for MemoryStorage {
     async fn recover(&self) -> Result<Recovered, StorageError> {
         let mut store = self.store.lock();
-        if let Some(what) = &store.conflict {
-            return Err(StorageError::Conflict(what.clone()));
-        }
-        Ok(store.recover())
+        let (recovered, edits) = store.catalog.recover()?;
+        store.apply(edits);
+        Ok(Recovered { log: store.entries_after(recovered.prev_log_zxid()).collect(), ..recovered })
     }
 
     async fn write(&self, batch: WriteBatch) -> Result<(), StorageError> {
-        self.store.lock().write(batch)
+        let mut store = self.store.lock();
+        store.catalog.write(batch).map(|edits| store.apply(edits))
     }
 
     async fn read_log(&self, after: Zxid, limit: usize) -> Result<Vec<LogEntry>, StorageError> {
-        self.store.lock().read_log(after, limit)
+        let store = self.store.lock();
+        store.catalog.read_log(after, limit, store.entries_after(after).map(Ok))
     }
 
     async fn save_snapshot(&self, chunk: SnapshotChunk) -> Result<(), StorageError> {
-        self.store.lock().save_snapshot(&chunk)
+        let mut store = self.store.lock();
+        store.catalog.save_snapshot(chunk).map(|edits| store.apply(edits))
     }
 
     async fn read_snapshot(
@@ -97,7 +77,11 @@ impl Storage for MemoryStorage {
         offset: u64,
         limit: usize,
     ) -> Result<SnapshotChunk, StorageError> {
-        self.store.lock().read_snapshot(at, offset, limit)
+        let store = self.store.lock();
+        let whole = store.snapshots.get(&store.catalog.read_snapshot(at, offset)?.key);
+        let rest = whole.and_then(|whole| whole.get(offset as usize..)).unwrap_or_default();
+        let bytes = Bytes::copy_from_slice(rest.get(..limit).unwrap_or(rest));
+        Ok(SnapshotChunk { zxid: at, offset, bytes, last: rest.len() <= limit })
     }
 
     async fn save_acknowledged(&self, record: Bytes) -> Result<(), StorageError> {
@@ -111,119 +95,20 @@ impl Storage for MemoryStorage {
 }
 
 impl Store {
-    fn recover(&mut self) -> Recovered {
-        self.unfinished = None;
-        let strays: Vec<Zxid> = self.outline.snapshots().filter(|at| !self.outline.contains(*at)).collect();
-        for stray in strays {
-            self.outline.drop_snapshot(stray);
-        }
-        self.drop_obsolete();
-        let snapshot = self.outline.newest_snapshot();
-        let after = snapshot.unwrap_or(Zxid::ZERO);
-        Recovered {
-            accepted_epoch: self.outline.accepted,
-            current_epoch: self.outline.current,
-            membership: self.membership.clone(),
-            committed: self.outline.committed(),
-            epoch_ends: Vec::new(),
-            snapshot,
-            log_start: self.outline.start(),
-            log: self.log.iter().filter(|entry| entry.zxid > after).cloned().collect(),
-            disk_state: self.disk_state.clone(),
+    fn apply(&mut self, edits: Edits) {
+        let (first, last) = edits.kept_entries.into_inner();
+        self.log.truncate(self.log.partition_point(|entry| entry.zxid <= last));
+        self.log.drain(..self.log.partition_point(|entry| entry.zxid < first));
+        self.log.extend(edits.new_entries);
+        self.snapshots.retain(|key, _| !edits.removed_snapshots.contains(key));
+        if let Some((key, chunk)) = edits.new_chunk {
+            self.snapshots.entry(key).or_default().extend_from_slice(&chunk.bytes);
         }
     }
 
-    fn write(&mut self, batch: WriteBatch) -> Result<(), StorageError> {
-        let mut checked = self.outline.clone();
-        for op in &batch.ops {
-            checked.apply(op).map_err(StorageError::Refused)?;
-        }
-        for op in batch.ops {
-            self.outline.apply(&op).map_err(StorageError::Refused)?;
-            match op {
-                LogOp::Append(entries) => self.log.extend(entries),
-                LogOp::CurrentEpoch(_) => self.disk_state = DiskState::Intact,
-                LogOp::Membership(membership) => self.membership = membership,
-                LogOp::AcceptedEpoch(_) | LogOp::Committed(_) | LogOp::BackUpAfter(_) => {}
-                LogOp::Conflict(what) => self.conflict = Some(what),
-                LogOp::TruncateAfter(at) => {
-                    self.unfinished.take_if(|(zxid, _)| *zxid > at);
-                    self.drop_obsolete();
-                }
-                LogOp::ResetTo(_) => {
-                    self.unfinished = None;
-                    self.drop_obsolete();
-                }
-                LogOp::PurgeUpTo(_) => self.drop_obsolete(),
-            }
-        }
-        Ok(())
+    fn entries_after(&self, after: Zxid) -> impl Iterator<Item = LogEntry> {
+        self.log.range(self.log.partition_point(|entry| entry.zxid <= after)..).cloned()
     }
-
-    fn drop_obsolete(&mut self) {
-        let (start, tip) = (self.outline.start(), self.outline.tip());
-        while self.log.back().is_some_and(|entry| entry.zxid > tip) {
-            self.log.pop_back();
-        }
-        while self.log.front().is_some_and(|entry| entry.zxid <= start) {
-            self.log.pop_front();
-        }
-        self.snapshots.retain(|at, _| self.outline.has_snapshot(*at));
-    }
-
-    fn read_log(&self, after: Zxid, limit: usize) -> Result<Vec<LogEntry>, StorageError> {
-        if !self.outline.contains(after) {
-            return Err(StorageError::NotFound(format!("the log after {after}")));
-        }
-        let first = self.log.partition_point(|entry| entry.zxid <= after);
-        let mut remaining = limit;
-        let mut entries = Vec::new();
-        for entry in self.log.range(first..) {
-            if !entries.is_empty() && entry.payload.len() > remaining {
-                break;
-            }
-            remaining = remaining.saturating_sub(entry.payload.len());
-            entries.push(entry.clone());
-        }
-        Ok(entries)
-    }
-
-    fn save_snapshot(&mut self, chunk: &SnapshotChunk) -> Result<(), StorageError> {
-        if chunk.offset == 0 {
-            self.unfinished = Some((chunk.zxid, BytesMut::new()));
-        }
-        let bytes = match &mut self.unfinished {
-            Some((zxid, bytes)) if *zxid == chunk.zxid && bytes.len() as u64 == chunk.offset => bytes,
-            _ => return Err(chunk_refused(chunk)),
-        };
-        bytes.extend_from_slice(&chunk.bytes);
-        if chunk.last {
-            let bytes = std::mem::take(bytes).freeze();
-            self.unfinished = None;
-            self.snapshots.insert(chunk.zxid, bytes);
-            self.outline.add_snapshot(chunk.zxid);
-        }
-        Ok(())
-    }
-
-    fn read_snapshot(&self, at: Zxid, offset: u64, limit: usize) -> Result<SnapshotChunk, StorageError> {
-        let not_found = || StorageError::NotFound(format!("byte {offset} of the snapshot of {at}"));
-        let bytes = self.snapshots.get(&at).ok_or_else(not_found)?;
-        let begin = usize::try_from(offset).map_err(|_| not_found())?;
-        if begin > bytes.len() {
-            return Err(not_found());
-        }
-        let end = bytes.len().min(begin.saturating_add(limit));
-        Ok(SnapshotChunk { zxid: at, offset, bytes: bytes.slice(begin..end), last: end == bytes.len() })
-    }
-}
-
-/// Returns the error for a chunk that does not continue the unfinished snapshot.
-pub(super) fn chunk_refused(chunk: &SnapshotChunk) -> StorageError {
-    StorageError::Refused(format!(
-        "the chunk at byte {} does not continue the snapshot of {}; start again at byte 0",
-        chunk.offset, chunk.zxid
-    ))
 }
 
 #[cfg(test)]

@@ -1,9 +1,10 @@
 //! Where a server keeps its log and its snapshots: in files, in memory, or in a [`Storage`] of your own.
 //!
 //! [`FileStorage`] keeps the state in files, [`MemoryStorage`] only in memory. To write your own storage, implement
-//! [`Storage`] and run [`conformance::check`] on it. To replace only the disk under a [`FileStorage`], implement
+//! [`Storage`] and run [`conformance::check`] on it. A [`Catalog`] has the rules ready. To replace only the disk under a [`FileStorage`], implement
 //! [`fs::FileSystem`].
 
+mod catalog;
 pub mod conformance;
 #[cfg(test)]
 pub(crate) mod faulty;
@@ -20,6 +21,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use thiserror::Error;
 
+pub use catalog::{Catalog, Edits, StoredSnapshot};
 pub use file::{
     FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy, removed_entries_file_name, skip_transaction,
 };
@@ -34,8 +36,7 @@ use crate::types::{LogEntry, Recovered, SnapshotChunk, VersionRange, WriteBatch,
 
 /// The durable state of one [node](crate::node): log, epochs, membership and snapshots.
 ///
-/// Every implementation MUST follow these rules. The conformance suite checks most of them. It does not check
-/// I/O errors, calls that run at the same time, or what a storage reports after it has lost data.
+/// Every implementation MUST follow these rules. The [conformance suite](conformance) checks them.
 ///
 /// 1. `recover` is called once, before anything else. It validates the data and reports exactly the durable state.
 /// 2. `write` applies the steps (`LogOp`s) of a batch in order. `Ok` means that all steps are durable: they survive a power cut.
@@ -47,7 +48,7 @@ use crate::types::{LogEntry, Recovered, SnapshotChunk, VersionRange, WriteBatch,
 ///    or after that `write`.
 /// 4. `save_snapshot` receives the chunks of one snapshot in order, starting at offset 0. `Ok` for the last chunk
 ///    means that the snapshot is durable. Until then, `recover` does not report it. A chunk at offset 0 discards an
-///    unfinished snapshot.
+///    unfinished snapshot, but a complete one of the same zxid stays until the last chunk. Any other chunk out of order is refused.
 /// 5. `recover` reports a snapshot only if it is complete and belongs to the history: its zxid is that of a log
 ///    entry, or the start of the log. Any other snapshot comes from another history, or is ahead of the log. Such a snapshot can
 ///    be read, and [`LogOp::ResetTo`](crate::types::LogOp::ResetTo) can make it the start of the history, but a
@@ -61,11 +62,13 @@ use crate::types::{LogEntry, Recovered, SnapshotChunk, VersionRange, WriteBatch,
 ///    [`StorageError::Conflict`], until a person has chosen between the histories.
 /// 7. A storage that [may have lost data](crate::types::DiskState::MaybeLost) reports the possible loss after every
 ///    restart, until a [`LogOp::CurrentEpoch`](crate::types::LogOp::CurrentEpoch) is durable. That step means that a leader
-///    has synchronised the server. An empty storage may have lost data too, unless it was prepared for a new ensemble.
+///    has synchronised the server or, with the epoch 0, that it bootstraps an ensemble. An empty storage may have lost data too,
+///    unless it was prepared for a new ensemble.
 ///
 /// ZAB defines which steps are valid: each entry follows its predecessor, epochs never decrease, the current epoch is
-/// at most the accepted one, a truncation names a zxid in the log and leaves enough data to rebuild the state, and a reset
-/// names a saved snapshot. A purge does nothing if there is no snapshot at or before its zxid.
+/// at most the accepted one, a truncation names a zxid in the log and leaves enough data to rebuild the state, a reset
+/// names a saved snapshot, and no list has more than [`MAX_LEN`](crate::types::VoterList::MAX_LEN) voters. An entry has up to
+/// [10 MiB](crate::zab::MAX_PAYLOAD_LEN). A purge does nothing if there is no snapshot at or before its zxid.
 #[async_trait]
 pub trait Storage: Send + Sync {
     /// Reads and validates the stored state. Called once, before any other method.
@@ -82,8 +85,8 @@ pub trait Storage: Send + Sync {
     /// Saves the next chunk of a snapshot.
     async fn save_snapshot(&self, chunk: SnapshotChunk) -> Result<(), StorageError>;
 
-    /// Returns at most `limit` bytes of a saved snapshot, starting at `offset`. Fails with
-    /// [`NotFound`](StorageError::NotFound) if there is no such snapshot, or if it has become unreadable; the server
+    /// Returns `limit` bytes of a saved snapshot, starting at `offset`, or the rest if that is less. The rest may be empty. Fails with
+    /// [`NotFound`](StorageError::NotFound) if there is no such snapshot, if it ends before `offset`, or if it has become unreadable; the server
     /// then saves a new one.
     async fn read_snapshot(&self, at: Zxid, offset: u64, limit: usize)
     -> Result<SnapshotChunk, StorageError>;

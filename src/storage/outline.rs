@@ -1,5 +1,7 @@
 use std::collections::BTreeSet;
 
+use serde::{Deserialize, Serialize};
+
 use crate::types::{EntryId, Epoch, LeadershipId, LogOp, Membership, VoterList, Zxid};
 
 /// The zxids that a storage contains, without the data. This is enough to validate a step (a `LogOp`) before anything
@@ -7,7 +9,9 @@ use crate::types::{EntryId, Epoch, LeadershipId, LogOp, Membership, VoterList, Z
 ///
 /// A history has no gaps, so the entries of one epoch have consecutive counters and are stored as one range. The size of an
 /// outline depends on the number of epochs, not on the number of entries.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+///
+/// Hosts store it inside a [`Catalog`](super::Catalog), so its fields are a format.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Outline {
     pub(crate) accepted: Epoch,
     pub(crate) current: Epoch,
@@ -19,7 +23,7 @@ pub(crate) struct Outline {
 }
 
 /// Consecutive entries of one epoch.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Run {
     first: Zxid,
     last: Zxid,

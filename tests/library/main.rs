@@ -10,4 +10,5 @@
 mod ensemble;
 mod kill_nine;
 mod machines;
+mod saved_parts;
 mod steps;

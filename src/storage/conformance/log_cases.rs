@@ -4,29 +4,31 @@ use super::steps::*;
 use super::{Case, Harness, Storage};
 use crate::storage::StorageError;
 use crate::types::{
-    DiskState, EnsembleId, Epoch, LogEntry, LogOp, Membership, ServerId, Voter, VoterList, Zxid,
+    DiskId, DiskRecord, DiskState, EnsembleId, Epoch, LogEntry, LogOp, Membership, ServerId, Voter,
+    VoterList, Zxid,
 };
+use crate::zab::MAX_PAYLOAD_LEN;
 
 cases![
-    an_empty_store_recovers_empty,
-    written_data_survives_a_restart,
-    the_steps_of_one_batch_take_effect_in_order,
-    an_append_that_leaves_a_gap_is_refused,
-    a_refused_batch_changes_nothing,
-    epochs_never_go_back,
-    the_current_epoch_is_at_most_the_accepted_one,
-    the_membership_survives_a_restart,
-    a_voter_list_that_is_too_long_is_refused,
-    truncation_works_at_every_boundary,
-    truncation_to_a_position_outside_the_log_is_refused,
-    committed_entries_are_known_after_a_restart_and_cannot_be_removed,
-    a_storage_with_a_conflict_cannot_be_recovered,
-    entries_appended_after_a_truncation_survive_a_restart,
-    a_new_epoch_after_a_truncation_survives_a_restart,
-    the_whole_log_can_be_truncated,
-    the_log_can_be_read_from_any_position_within_the_limit,
-    missing_data_is_reported_as_not_found,
-    large_and_empty_payloads_are_read_back_unchanged,
+    an_empty_store_recovers_empty: "rule 1",
+    written_data_survives_a_restart: "rule 2",
+    the_steps_of_one_batch_take_effect_in_order: "rule 2",
+    an_append_that_leaves_a_gap_is_refused: "the valid steps",
+    a_refused_batch_changes_nothing: "rule 2",
+    epochs_never_go_back: "the valid steps",
+    the_current_epoch_is_at_most_the_accepted_one: "the valid steps",
+    the_membership_survives_a_restart: "rule 2",
+    a_voter_list_that_is_too_long_is_refused: "the valid steps",
+    truncation_works_at_every_boundary: "rule 2",
+    truncation_to_a_position_outside_the_log_is_refused: "the valid steps",
+    committed_entries_are_known_after_a_restart_and_cannot_be_removed: "rule 6",
+    a_storage_with_a_conflict_cannot_be_recovered: "rule 6",
+    entries_appended_after_a_truncation_survive_a_restart: "rule 2",
+    a_new_epoch_after_a_truncation_survives_a_restart: "rule 2",
+    the_whole_log_can_be_truncated: "rule 2",
+    the_log_can_be_read_from_any_position_within_the_limit: "`read_log`",
+    missing_data_is_reported_as_not_found: "`read_log`",
+    large_and_empty_payloads_are_read_back_unchanged: "the valid steps",
 ];
 
 async fn an_empty_store_recovers_empty(harness: &dyn Harness) -> CaseResult {
@@ -151,7 +153,9 @@ async fn the_membership_survives_a_restart(harness: &dyn Harness) -> CaseResult 
             ensemble: Some(EnsembleId::new(7)),
             voters: voters(VoterList::MAX_LEN),
             previous,
-            ..Membership::default()
+            disks: [(ServerId::new(1), DiskRecord { disk: DiskId::new(u64::MAX), since: Epoch::new(1) })]
+                .into(),
+            own_disk: Some(DiskId::new(u64::MAX)),
         };
         let storage = open_and_recover(harness).await?;
         write(&*storage, vec![LogOp::AcceptedEpoch(Epoch::new(1)), LogOp::Membership(membership.clone())])
@@ -251,7 +255,7 @@ async fn the_log_can_be_read_from_any_position_within_the_limit(harness: &dyn Ha
     write(&*storage, vec![LogOp::Append(log.clone())]).await?;
     for skip in 0..=20usize {
         for limit in [0, 1, 9, 10, 11, 19, 20, 25, 100, usize::MAX] {
-            let found = storage.read_log(zxid_or_zero(1, skip as u32), limit).await.map_err(error_text)?;
+            let found = storage.read_log(zxid_or_zero(1, skip as u32), limit).await?;
             let count = (20 - skip).min((limit / 10).max(1));
             let expected: Vec<LogEntry> = log.iter().skip(skip).take(count).cloned().collect();
             expect_eq("the entries", &found, &expected)?;
@@ -272,7 +276,7 @@ async fn missing_data_is_reported_as_not_found(harness: &dyn Harness) -> CaseRes
 
 async fn large_and_empty_payloads_are_read_back_unchanged(harness: &dyn Harness) -> CaseResult {
     let storage = open_and_recover(harness).await?;
-    let log: Vec<LogEntry> = [0, 1, 511, 512, 513, 4096, 100_000, 1 << 20, 0]
+    let log: Vec<LogEntry> = [0, 1, 511, 512, 513, 4096, 100_000, 1 << 20, MAX_PAYLOAD_LEN, 0]
         .into_iter()
         .zip(1..)
         .map(|(len, counter)| filled_entry(1, counter, len, counter as u8))
@@ -295,7 +299,7 @@ fn voters(count: usize) -> VoterList {
 async fn recovered_membership(
     harness: &dyn Harness,
     storage: Box<dyn Storage>,
-) -> Result<Membership, String> {
+) -> Result<Membership, Finding> {
     Ok(recover(&*restart(harness, storage).await).await?.membership)
 }
 
@@ -322,6 +326,6 @@ async fn a_storage_with_a_conflict_cannot_be_recovered(harness: &dyn Harness) ->
     let storage = restart(harness, storage).await;
     match storage.recover().await {
         Err(StorageError::Conflict(what)) if what.contains("there are two histories") => Ok(()),
-        found => Err(format!("expected the conflict, but the result was {found:?}")),
+        found => Err(Finding::Wrong(format!("expected the conflict, but the result was {found:?}"))),
     }
 }

@@ -10,32 +10,52 @@
 //! });
 //! ```
 //!
-//! To test power cuts as well, implement [`Harness`] yourself: [`power_cut`](Harness::power_cut) discards everything
-//! that is not durable.
+//! That tests only restarts, so **a storage that never syncs passes.** To test power cuts and I/O errors too, implement [`Harness`].
+//! The suite prints the cases that it had to skip to standard error.
 
+/// Lists cases, each with the rule of `Storage` that it checks.
 macro_rules! cases {
-    ($($name:ident),+ $(,)?) => {
-        pub(super) const CASES: &[(&str, Case)] = &[$((stringify!($name), |harness| $name(harness).boxed())),+];
+    ($($name:ident: $rule:literal),+ $(,)?) => {
+        pub(super) const CASES: &[Case] =
+            &[$(Case { name: stringify!($name), rule: $rule, run: |harness| $name(harness).boxed() }),+];
     };
 }
 
+mod fault_cases;
 mod log_cases;
+mod optional_cases;
 mod snapshot_cases;
 mod steps;
+#[cfg(test)]
+mod tests;
+
+use std::io::{self, Write as _};
 
 use futures::executor::block_on;
 use futures::future::BoxFuture;
 
 use super::Storage;
+use steps::{CaseResult, Finding};
 
 /// One store under test. It is empty at first.
 pub trait Harness: Send + Sync {
     /// Opens the store, like a server that starts. The storage that was opened before has been dropped.
     fn open(&self) -> Box<dyn Storage>;
 
-    /// Simulates a power cut: data that is not durable may be lost. Called after the storage is dropped and before the
-    /// next `open`. The default implementation does nothing, so only restarts are tested.
+    /// Discards the data that is not durable, after the storage was closed and dropped. Many engines sync at that moment, which hides
+    /// a missing sync. So prefer [`cut_power_while_open`](Self::cut_power_while_open). The default implementation does nothing.
     fn power_cut(&self) {}
+
+    /// Discards the data that is not durable, while the storage is still open. Nothing that it writes from now on may reach the next
+    /// `open`. Returns `true`; the default implementation does nothing, and returns `false`.
+    fn cut_power_while_open(&self) -> bool {
+        false
+    }
+
+    /// Makes all writes to the disk fail, or work again. Returns `true`; the default implementation does nothing, and returns `false`.
+    fn set_failing(&self, _is_failing: bool) -> bool {
+        false
+    }
 }
 
 impl<F: Fn() -> Box<dyn Storage> + Send + Sync> Harness for F {
@@ -49,16 +69,26 @@ impl<F: Fn() -> Box<dyn Storage> + Send + Sync> Harness for F {
 pub struct Outcome {
     /// The name of the case. It reads as a sentence.
     pub case: &'static str,
-    /// `Ok`, or a description of what the storage did wrong.
+    /// `Ok`, or a description of what the storage did wrong, with the rule.
     pub result: Result<(), String>,
 }
 
-/// Runs every case, each on a new store.
+/// Runs every case, each on a new store. A case that it must skip has no outcome, and is printed to standard error.
 pub async fn run(fresh: &(dyn Fn() -> Box<dyn Harness> + Sync)) -> Vec<Outcome> {
     let mut outcomes = Vec::new();
-    for (case, body) in log_cases::CASES.iter().chain(snapshot_cases::CASES) {
+    let all = [log_cases::CASES, snapshot_cases::CASES, fault_cases::CASES, optional_cases::CASES];
+    for &Case { name, rule, run } in &all.concat() {
         let harness = fresh();
-        outcomes.push(Outcome { case, result: body(&*harness).await });
+        let result = match run(&*harness).await {
+            Ok(()) => Ok(()),
+            Err(Finding::Wrong(what)) => Err(format!("{what} (see {rule} of `Storage`)")),
+            Err(Finding::Skipped(why)) => {
+                // A test that passes would hide the output of `eprintln!`.
+                drop(writeln!(io::stderr(), "the storage suite skips \"{}\": {why}", name.replace('_', " ")));
+                continue;
+            }
+        };
+        outcomes.push(Outcome { case: name, result });
     }
     outcomes
 }
@@ -78,4 +108,9 @@ pub fn check(fresh: &(dyn Fn() -> Box<dyn Harness> + Sync)) {
     assert!(failures.is_empty(), "the storage fails these cases:\n{}", failures.join("\n"));
 }
 
-type Case = for<'a> fn(&'a dyn Harness) -> BoxFuture<'a, Result<(), String>>;
+#[derive(Clone, Copy)]
+struct Case {
+    name: &'static str,
+    rule: &'static str,
+    run: for<'a> fn(&'a dyn Harness) -> BoxFuture<'a, CaseResult>,
+}

@@ -6,24 +6,26 @@ use super::{Case, Harness};
 use crate::types::{Epoch, LogOp, SnapshotChunk, Zxid};
 
 cases![
-    a_saved_snapshot_is_recovered_with_the_entries_after_it,
-    an_unfinished_snapshot_is_not_recovered,
-    a_chunk_that_does_not_continue_the_snapshot_is_refused,
-    a_new_snapshot_replaces_the_unfinished_one,
-    a_snapshot_can_be_read_from_any_offset,
-    a_snapshot_of_another_history_is_dropped_at_a_restart,
-    a_truncation_removes_later_snapshots,
-    a_truncation_drops_a_later_unfinished_snapshot,
-    a_reset_makes_the_snapshot_the_start_of_the_history,
-    a_reset_without_a_saved_snapshot_is_refused,
-    a_purge_keeps_what_recovery_needs,
-    a_purge_without_a_snapshot_does_nothing,
-    a_truncation_before_the_oldest_snapshot_is_refused,
+    a_saved_snapshot_is_recovered_with_the_entries_after_it: "rule 4",
+    an_unfinished_snapshot_is_not_recovered: "rule 4",
+    a_chunk_that_does_not_continue_the_snapshot_is_refused: "rule 4",
+    a_new_snapshot_replaces_the_unfinished_one: "rule 4",
+    a_snapshot_can_be_read_from_any_offset: "`read_snapshot`",
+    a_snapshot_of_another_history_is_dropped_at_a_restart: "rule 5",
+    a_truncation_removes_later_snapshots: "rule 5",
+    a_truncation_drops_a_later_unfinished_snapshot: "rule 5",
+    a_reset_makes_the_snapshot_the_start_of_the_history: "rule 5",
+    a_reset_removes_later_entries_and_the_unfinished_snapshot: "rule 5",
+    a_snapshot_stays_while_it_is_saved_again: "rule 4",
+    a_reset_without_a_saved_snapshot_is_refused: "the valid steps",
+    a_purge_keeps_what_recovery_needs: "the valid steps",
+    a_purge_without_a_snapshot_does_nothing: "the valid steps",
+    a_truncation_before_the_oldest_snapshot_is_refused: "the valid steps",
 ];
 
 async fn a_saved_snapshot_is_recovered_with_the_entries_after_it(harness: &dyn Harness) -> CaseResult {
     let storage = open_and_recover(harness).await?;
-    write(&*storage, vec![LogOp::Append(entries(1, 1..=6))]).await?;
+    write(&*storage, vec![LogOp::AcceptedEpoch(Epoch::new(1)), LogOp::Append(entries(1, 1..=6))]).await?;
     save(&*storage, zxid(1, 4), &snapshot_bytes(1000), 300).await?;
     write(&*storage, vec![LogOp::Append(entries(1, 7..=7))]).await?;
     let storage = restart(harness, storage).await;
@@ -31,10 +33,10 @@ async fn a_saved_snapshot_is_recovered_with_the_entries_after_it(harness: &dyn H
     expect_eq(
         "recovered state",
         &stored_state(&found),
-        &StoredState { accepted: 0, current: 0, snapshot: Some(zxid(1, 4)), log: entries(1, 5..=7) },
+        &StoredState { accepted: 1, current: 0, snapshot: Some(zxid(1, 4)), log: entries(1, 5..=7) },
     )?;
     if found.log_start > zxid(1, 4) {
-        return Err(format!("the log starts at {}, after the snapshot", found.log_start));
+        return Err(Finding::Wrong(format!("the log starts at {}, after the snapshot", found.log_start)));
     }
     expect_eq("the snapshot", &read_snapshot(&*storage, zxid(1, 4), 128).await?, &snapshot_bytes(1000))?;
     save(&*storage, zxid(1, 7), &snapshot_bytes(0), 300).await?;
@@ -47,14 +49,8 @@ async fn a_saved_snapshot_is_recovered_with_the_entries_after_it(harness: &dyn H
 async fn an_unfinished_snapshot_is_not_recovered(harness: &dyn Harness) -> CaseResult {
     let storage = open_and_recover(harness).await?;
     write(&*storage, vec![LogOp::Append(entries(1, 1..=6))]).await?;
-    storage
-        .save_snapshot(snapshot_chunk(zxid(1, 5), 0, &snapshot_bytes(100), false))
-        .await
-        .map_err(error_text)?;
-    storage
-        .save_snapshot(snapshot_chunk(zxid(1, 5), 100, &snapshot_bytes(100), false))
-        .await
-        .map_err(error_text)?;
+    storage.save_snapshot(snapshot_chunk(zxid(1, 5), 0, &snapshot_bytes(100), false)).await?;
+    storage.save_snapshot(snapshot_chunk(zxid(1, 5), 100, &snapshot_bytes(100), false)).await?;
     expect_not_found(storage.read_snapshot(zxid(1, 5), 0, 10).await)?;
     expect_refused(&*storage, vec![LogOp::ResetTo(zxid(1, 5))]).await?;
     let storage = restart(harness, storage).await;
@@ -68,10 +64,7 @@ async fn an_unfinished_snapshot_is_not_recovered(harness: &dyn Harness) -> CaseR
 async fn a_chunk_that_does_not_continue_the_snapshot_is_refused(harness: &dyn Harness) -> CaseResult {
     let storage = open_and_recover(harness).await?;
     write(&*storage, vec![LogOp::Append(entries(1, 1..=6))]).await?;
-    storage
-        .save_snapshot(snapshot_chunk(zxid(1, 5), 0, &snapshot_bytes(100), false))
-        .await
-        .map_err(error_text)?;
+    storage.save_snapshot(snapshot_chunk(zxid(1, 5), 0, &snapshot_bytes(100), false)).await?;
     for wrong in [
         snapshot_chunk(zxid(1, 5), 99, &snapshot_bytes(10), true),
         snapshot_chunk(zxid(1, 5), 101, &snapshot_bytes(10), true),
@@ -79,10 +72,7 @@ async fn a_chunk_that_does_not_continue_the_snapshot_is_refused(harness: &dyn Ha
     ] {
         expect_chunk_refused(storage.save_snapshot(wrong).await)?;
     }
-    storage
-        .save_snapshot(snapshot_chunk(zxid(1, 5), 100, &snapshot_bytes(10), true))
-        .await
-        .map_err(error_text)?;
+    storage.save_snapshot(snapshot_chunk(zxid(1, 5), 100, &snapshot_bytes(10), true)).await?;
     let whole = [snapshot_bytes(100), snapshot_bytes(10)].concat();
     expect_eq("the snapshot", &read_snapshot(&*storage, zxid(1, 5), 64).await?, &whole)
 }
@@ -90,10 +80,7 @@ async fn a_chunk_that_does_not_continue_the_snapshot_is_refused(harness: &dyn Ha
 async fn a_new_snapshot_replaces_the_unfinished_one(harness: &dyn Harness) -> CaseResult {
     let storage = open_and_recover(harness).await?;
     write(&*storage, vec![LogOp::Append(entries(1, 1..=6))]).await?;
-    storage
-        .save_snapshot(snapshot_chunk(zxid(1, 5), 0, &snapshot_bytes(100), false))
-        .await
-        .map_err(error_text)?;
+    storage.save_snapshot(snapshot_chunk(zxid(1, 5), 0, &snapshot_bytes(100), false)).await?;
     save(&*storage, zxid(1, 6), &snapshot_bytes(500), 200).await?;
     expect_chunk_refused(
         storage.save_snapshot(snapshot_chunk(zxid(1, 5), 100, &snapshot_bytes(10), true)).await,
@@ -121,7 +108,7 @@ async fn a_snapshot_can_be_read_from_any_offset(harness: &dyn Harness) -> CaseRe
     for (offset, limit) in
         [(0usize, 1usize), (0, 200_000), (0, usize::MAX), (65_535, 3), (199_999, 5), (131_072, 65_536)]
     {
-        let chunk = storage.read_snapshot(zxid(1, 2), offset as u64, limit).await.map_err(error_text)?;
+        let chunk = storage.read_snapshot(zxid(1, 2), offset as u64, limit).await?;
         let end = whole.len().min(offset.saturating_add(limit));
         let expected = SnapshotChunk {
             zxid: zxid(1, 2),
@@ -135,7 +122,7 @@ async fn a_snapshot_can_be_read_from_any_offset(harness: &dyn Harness) -> CaseRe
             &(true, end - offset, expected.last),
         )?;
     }
-    let end = storage.read_snapshot(zxid(1, 2), 200_000, 9).await.map_err(error_text)?;
+    let end = storage.read_snapshot(zxid(1, 2), 200_000, 9).await?;
     expect_eq("the chunk at the end", &(end.bytes.len(), end.last), &(0, true))?;
     expect_not_found(storage.read_snapshot(zxid(1, 2), 200_001, 9).await)
 }
@@ -173,23 +160,14 @@ async fn a_truncation_removes_later_snapshots(harness: &dyn Harness) -> CaseResu
 async fn a_truncation_drops_a_later_unfinished_snapshot(harness: &dyn Harness) -> CaseResult {
     let storage = open_and_recover(harness).await?;
     write(&*storage, vec![LogOp::Append(entries(7, 1..=4))]).await?;
-    storage
-        .save_snapshot(snapshot_chunk(zxid(7, 4), 0, &snapshot_bytes(100), false))
-        .await
-        .map_err(error_text)?;
+    storage.save_snapshot(snapshot_chunk(zxid(7, 4), 0, &snapshot_bytes(100), false)).await?;
     write(&*storage, vec![LogOp::TruncateAfter(zxid(7, 3))]).await?;
     expect_chunk_refused(
         storage.save_snapshot(snapshot_chunk(zxid(7, 4), 100, &snapshot_bytes(10), true)).await,
     )?;
-    storage
-        .save_snapshot(snapshot_chunk(zxid(7, 2), 0, &snapshot_bytes(100), false))
-        .await
-        .map_err(error_text)?;
+    storage.save_snapshot(snapshot_chunk(zxid(7, 2), 0, &snapshot_bytes(100), false)).await?;
     write(&*storage, vec![LogOp::TruncateAfter(zxid(7, 2))]).await?;
-    storage
-        .save_snapshot(snapshot_chunk(zxid(7, 2), 100, &snapshot_bytes(10), true))
-        .await
-        .map_err(error_text)?;
+    storage.save_snapshot(snapshot_chunk(zxid(7, 2), 100, &snapshot_bytes(10), true)).await?;
     let storage = restart(harness, storage).await;
     expect_eq("the snapshot", &recover(&*storage).await?.snapshot, &Some(zxid(7, 2)))
 }
@@ -226,6 +204,27 @@ async fn a_reset_makes_the_snapshot_the_start_of_the_history(harness: &dyn Harne
     expect_eq("the log after the reset", &recover(&*storage).await?.log, &entries(6, 1..=1))
 }
 
+async fn a_reset_removes_later_entries_and_the_unfinished_snapshot(harness: &dyn Harness) -> CaseResult {
+    let storage = open_and_recover(harness).await?;
+    write(&*storage, vec![LogOp::Append(entries(3, 1..=7))]).await?;
+    save(&*storage, zxid(2, 9), &snapshot_bytes(40), 64).await?;
+    storage.save_snapshot(snapshot_chunk(zxid(3, 5), 0, &snapshot_bytes(10), false)).await?;
+    write(&*storage, vec![LogOp::BackUpAfter(Zxid::ZERO), LogOp::ResetTo(zxid(2, 9))]).await?;
+    expect_chunk_refused(storage.save_snapshot(snapshot_chunk(zxid(3, 5), 10, &[], true)).await)?;
+    expect_eq("the log", &read_all(&*storage, zxid(2, 9)).await?, &vec![])?;
+    expect_eq("the end of the log", &recover(&*restart(harness, storage).await).await?.tip(), &zxid(2, 9))
+}
+
+async fn a_snapshot_stays_while_it_is_saved_again(harness: &dyn Harness) -> CaseResult {
+    let storage = open_and_recover(harness).await?;
+    save(&*storage, zxid(2, 9), &snapshot_bytes(90), 64).await?;
+    write(&*storage, vec![LogOp::ResetTo(zxid(2, 9))]).await?;
+    storage.save_snapshot(snapshot_chunk(zxid(2, 9), 0, &[7; 10], false)).await?;
+    let storage = restart(harness, storage).await;
+    recover(&*storage).await?;
+    expect_eq("the snapshot", &read_snapshot(&*storage, zxid(2, 9), 64).await?, &snapshot_bytes(90))
+}
+
 async fn a_reset_without_a_saved_snapshot_is_refused(harness: &dyn Harness) -> CaseResult {
     let storage = open_and_recover(harness).await?;
     write(&*storage, vec![LogOp::Append(entries(1, 1..=3))]).await?;
@@ -258,7 +257,10 @@ async fn a_purge_keeps_what_recovery_needs(harness: &dyn Harness) -> CaseResult 
     let found = recover(&*storage).await?;
     expect_eq("the newest snapshot", &found.snapshot, &Some(zxid(1, 9)))?;
     if found.log_start > zxid(1, 6) {
-        return Err(format!("the log starts at {}, after the snapshot of 1.6", found.log_start));
+        return Err(Finding::Wrong(format!(
+            "the log starts at {}, after the snapshot of 1.6",
+            found.log_start
+        )));
     }
     write(&*storage, vec![LogOp::TruncateAfter(zxid(1, 7)), LogOp::Append(entries(2, 1..=1))]).await?;
     let storage = restart(harness, storage).await;

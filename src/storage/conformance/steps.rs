@@ -4,7 +4,19 @@ use super::Harness;
 use crate::storage::{Storage, StorageError};
 use crate::types::{Epoch, LeadershipId, LogEntry, LogOp, Recovered, SnapshotChunk, WriteBatch, Zxid};
 
-pub(super) type CaseResult = Result<(), String>;
+pub(super) type CaseResult = Result<(), Finding>;
+
+/// Why a case has not passed.
+pub(super) enum Finding {
+    Wrong(String),
+    Skipped(&'static str),
+}
+
+impl From<StorageError> for Finding {
+    fn from(error: StorageError) -> Self {
+        Self::Wrong(error.to_string())
+    }
+}
 
 /// The contents of a store, for a comparison after a restart.
 #[derive(PartialEq, Debug)]
@@ -15,7 +27,7 @@ pub(super) struct StoredState {
     pub(super) log: Vec<LogEntry>,
 }
 
-pub(super) async fn open_and_recover(harness: &dyn Harness) -> Result<Box<dyn Storage>, String> {
+pub(super) async fn open_and_recover(harness: &dyn Harness) -> Result<Box<dyn Storage>, Finding> {
     let storage = harness.open();
     recover(&*storage).await?;
     Ok(storage)
@@ -29,40 +41,40 @@ pub(super) async fn restart(harness: &dyn Harness, storage: Box<dyn Storage>) ->
     harness.open()
 }
 
-pub(super) async fn recover(storage: &dyn Storage) -> Result<Recovered, String> {
-    storage.recover().await.map_err(error_text)
+pub(super) async fn recover(storage: &dyn Storage) -> Result<Recovered, Finding> {
+    storage.recover().await.map_err(Finding::from)
 }
 
-pub(super) async fn read_tip(storage: &dyn Storage) -> Result<Zxid, String> {
+pub(super) async fn read_tip(storage: &dyn Storage) -> Result<Zxid, Finding> {
     let log = read_all(storage, Zxid::ZERO).await?;
     Ok(log.last().map_or(Zxid::ZERO, |entry| entry.zxid))
 }
 
 pub(super) async fn write(storage: &dyn Storage, ops: Vec<LogOp>) -> CaseResult {
-    storage.write(WriteBatch { ops }).await.map_err(error_text)
+    storage.write(WriteBatch { ops }).await.map_err(Finding::from)
 }
 
 pub(super) async fn expect_refused(storage: &dyn Storage, ops: Vec<LogOp>) -> CaseResult {
     let shown = format!("{ops:?}");
     match storage.write(WriteBatch { ops }).await {
         Err(StorageError::Refused(_)) => Ok(()),
-        other => Err(format!("{shown} must be refused, but the result was {other:?}")),
+        other => Err(Finding::Wrong(format!("{shown} must be refused, but the result was {other:?}"))),
     }
 }
 
 pub(super) fn expect_not_found<T: std::fmt::Debug>(answer: Result<T, StorageError>) -> CaseResult {
     match answer {
         Err(StorageError::NotFound(_)) => Ok(()),
-        other => Err(format!("expected `NotFound`, but the result was {other:?}")),
+        other => Err(Finding::Wrong(format!("expected `NotFound`, but the result was {other:?}"))),
     }
 }
 
 pub(super) fn expect_chunk_refused(answer: Result<(), StorageError>) -> CaseResult {
     match answer {
         Err(StorageError::Refused(_)) => Ok(()),
-        other => Err(format!(
+        other => Err(Finding::Wrong(format!(
             "a chunk that does not continue the snapshot must be refused, but the result was {other:?}"
-        )),
+        ))),
     }
 }
 
@@ -72,7 +84,7 @@ pub(super) async fn save(storage: &dyn Storage, at: Zxid, bytes: &[u8], chunk_le
         let end = bytes.len().min(offset + chunk_len);
         let part = bytes.get(offset..end).unwrap_or_default();
         let last = end == bytes.len();
-        storage.save_snapshot(snapshot_chunk(at, offset as u64, part, last)).await.map_err(error_text)?;
+        storage.save_snapshot(snapshot_chunk(at, offset as u64, part, last)).await?;
         if last {
             return Ok(());
         }
@@ -80,15 +92,15 @@ pub(super) async fn save(storage: &dyn Storage, at: Zxid, bytes: &[u8], chunk_le
     }
 }
 
-pub(super) async fn read_snapshot(storage: &dyn Storage, at: Zxid, limit: usize) -> Result<Vec<u8>, String> {
+pub(super) async fn read_snapshot(storage: &dyn Storage, at: Zxid, limit: usize) -> Result<Vec<u8>, Finding> {
     let mut bytes = Vec::new();
     loop {
-        let chunk = storage.read_snapshot(at, bytes.len() as u64, limit).await.map_err(error_text)?;
+        let chunk = storage.read_snapshot(at, bytes.len() as u64, limit).await?;
         if chunk.zxid != at || chunk.offset != bytes.len() as u64 || chunk.bytes.len() > limit {
-            return Err(format!("asked for {at} at byte {}, got {chunk:?}", bytes.len()));
+            return Err(Finding::Wrong(format!("asked for {at} at byte {}, got {chunk:?}", bytes.len())));
         }
         if chunk.bytes.is_empty() && !chunk.last {
-            return Err("an empty chunk that is not the last one".to_owned());
+            return Err(Finding::Wrong("an empty chunk that is not the last one".to_owned()));
         }
         bytes.extend_from_slice(&chunk.bytes);
         if chunk.last {
@@ -98,13 +110,16 @@ pub(super) async fn read_snapshot(storage: &dyn Storage, at: Zxid, limit: usize)
 }
 
 /// Reads with a small limit, to test the boundaries between reads too.
-pub(super) async fn read_all(storage: &dyn Storage, after: Zxid) -> Result<Vec<LogEntry>, String> {
+pub(super) async fn read_all(storage: &dyn Storage, after: Zxid) -> Result<Vec<LogEntry>, Finding> {
     let mut log: Vec<LogEntry> = Vec::new();
     loop {
         let from = log.last().map_or(after, |entry| entry.zxid);
-        let more = storage.read_log(from, 40).await.map_err(error_text)?;
+        let more = storage.read_log(from, 40).await?;
         if more.is_empty() {
             return Ok(log);
+        }
+        if more.iter().any(|entry| entry.zxid <= from) {
+            return Err(Finding::Wrong(format!("the entries after {from} include it, or an earlier one")));
         }
         log.extend(more);
     }
@@ -114,7 +129,7 @@ pub(super) fn expect_eq<T: PartialEq + std::fmt::Debug>(what: &str, found: &T, e
     if found == expected {
         return Ok(());
     }
-    Err(format!("{what}: found {found:?}, expected {expected:?}"))
+    Err(Finding::Wrong(format!("{what}: found {found:?}, expected {expected:?}")))
 }
 
 pub(super) fn stored_state(found: &Recovered) -> StoredState {
@@ -124,10 +139,6 @@ pub(super) fn stored_state(found: &Recovered) -> StoredState {
         snapshot: found.snapshot,
         log: found.log.clone(),
     }
-}
-
-pub(super) fn error_text(error: StorageError) -> String {
-    error.to_string()
 }
 
 pub(super) fn zxid(epoch: u32, counter: u32) -> Zxid {
@@ -149,7 +160,7 @@ pub(super) fn entries(epoch: u32, counters: std::ops::RangeInclusive<u32>) -> Ve
 pub(super) fn filled_entry(epoch: u32, counter: u32, len: usize, fill: u8) -> LogEntry {
     LogEntry {
         zxid: zxid(epoch, counter),
-        leadership: LeadershipId::new(1),
+        leadership: LeadershipId::new(u64::MAX - u64::from(epoch)),
         payload: Bytes::from(vec![fill; len]),
     }
 }

@@ -16,8 +16,8 @@ use super::snapshot::{
 };
 use super::unchecked::SegmentCheck;
 use super::{FileStorageOptions, format_1, io_error, recovery};
+use crate::storage::catalog::chunk_refused;
 use crate::storage::fs::{DirLock, File, FileSystem};
-use crate::storage::memory::chunk_refused;
 use crate::storage::{StorageError, outline::Outline};
 use crate::types::{LogEntry, LogOp, Recovered, SnapshotChunk, WriteBatch, Zxid};
 

@@ -5,9 +5,9 @@ use parking_lot::Mutex;
 use super::support::{TempDir, format_if_empty, options};
 use quorate::storage::conformance::{self, Harness};
 use quorate::storage::fs::OsFileSystem;
-use quorate::storage::{FileStorage, FileStorageOptions, Storage};
+use quorate::storage::{FileStorage, FileStorageOptions, IfEmpty, Storage};
 use quorate::types::SeededRng;
-use quorate_sim::disk::{DiskLoss, SimDisk};
+use quorate_sim::disk::{DiskFault, DiskLoss, OperationKind, SimDisk};
 
 /// A simulated disk whose power is cut at every restart.
 struct OnSimDisk {
@@ -19,12 +19,24 @@ struct OnSimDisk {
 
 impl Harness for OnSimDisk {
     fn open(&self) -> Box<dyn Storage> {
-        format_if_empty(Arc::new(self.disk.clone()), &self.options).unwrap();
         Box::new(FileStorage::open_inline(Arc::new(self.disk.clone()), self.options.clone()).unwrap())
     }
 
     fn power_cut(&self) {
         self.disk.power_loss(&mut self.rng.lock(), self.loss);
+    }
+
+    fn cut_power_while_open(&self) -> bool {
+        self.power_cut();
+        true
+    }
+
+    fn set_failing(&self, is_failing: bool) -> bool {
+        self.disk.clear_faults();
+        if is_failing {
+            self.disk.fail_next(&[OperationKind::Write], DiskFault::Error);
+        }
+        true
     }
 }
 
@@ -37,7 +49,11 @@ fn file_storage_passes_the_conformance_suite_with_power_cuts() {
                     disk: SimDisk::new(),
                     rng: Mutex::new(SeededRng::seed_from_u64(seed)),
                     loss,
-                    options: FileStorageOptions { segment_len, ..options() },
+                    options: FileStorageOptions {
+                        segment_len,
+                        if_empty: IfEmpty::SyncBeforeVoting,
+                        ..options()
+                    },
                 })
             });
         }
