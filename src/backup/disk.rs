@@ -40,7 +40,7 @@ pub(super) fn is_same(one: &Path, other: &Path) -> bool {
 }
 
 /// Opens a file only for reading.
-pub(super) fn read(file: &Path) -> io::Result<Box<dyn Read>> {
+pub(super) fn read(file: &Path) -> io::Result<Box<dyn Read + Send>> {
     if is_simulated() {
         let (dir, name) = split(file)?;
         return Ok(Box::new(FileReader { file: directory(dir)?.open(name)?, at: 0 }));

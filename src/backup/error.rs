@@ -80,6 +80,12 @@ pub enum BackupError {
         /// The error message of the operating system.
         cause: String,
     },
+    /// An empty storage of the host reports that it is intact.
+    #[error(
+        "{0} is empty but reports `Intact`, so its server could vote after an interrupted restore; let it report `MaybeLost`. \
+         Nothing was changed"
+    )]
+    Formatted(String),
 }
 
 impl BackupError {

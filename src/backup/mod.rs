@@ -6,7 +6,8 @@
 //! has lost its majority. The other servers restore the same backup, or start without data. The new ensemble is founded
 //! when a majority of its voters first meets.
 //!
-//! If no quorum is left to make a backup, [`rescue`] makes one from the directory of any replica.
+//! If no quorum is left to make a backup, [`rescue`] makes one from the directory of any replica. For a storage of your own,
+//! there are [`restore_into`] and [`rescue_from`].
 //!
 //! A backup contains everything: all nodes with their ACLs, and the sessions with their passwords. The file is readable
 //! only by its owner. On a host of the simulator, every path leads to the simulated disk of that host.
@@ -41,6 +42,7 @@
 //! New zxids are larger than any zxid of the old ensemble, so fencing tokens keep growing. After repeated restores, that
 //! relies on the clocks. With a wrong clock, or after a [`Survivor`] was recovered, use [`FoundingOptions::min_epoch`].
 
+mod copy;
 mod disk;
 mod error;
 mod file;
@@ -54,12 +56,14 @@ mod survivor;
 #[cfg(test)]
 mod tests;
 
+#[cfg(feature = "tokio-no-provider")]
+pub(crate) use self::{copy::is_unused, new_ensemble::restore_recovered};
 pub use error::BackupError;
 pub use file::{BackupFile, check, check_stream};
 pub(crate) use new_ensemble::restore_from_bytes;
-pub use new_ensemble::{NewEnsemble, restore, restore_with};
+pub use new_ensemble::{NewEnsemble, restore, restore_into, restore_with};
 pub use options::FoundingOptions;
 pub use record::BackupFacts;
-pub use rescue::{Rescued, rescue};
+pub use rescue::{Rescued, rescue, rescue_from};
 pub use stream::Backup;
 pub use survivor::Survivor;

@@ -1,25 +1,18 @@
 use std::io::Read;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures::FutureExt as _;
-use twox_hash::XxHash3_64;
 
+use super::copy::{CopyWriter, check_min_epoch, is_unused};
+use super::disk::off_the_executor;
 use super::record::RecordReader;
 use super::{BackupError, BackupFacts, FoundingOptions, check, file};
 
-use crate::consensus::epoch_by_clock;
 use crate::node::StatePart;
 use crate::storage::fs::FileSystem;
 use crate::storage::{FileStorage, FileStorageOptions, IfEmpty, Storage, StorageError, has_format_1};
-use crate::types::{
-    DiskState, EnsembleId, Epoch, LogEntry, LogOp, Membership, SnapshotChunk, VoterList, WallTime,
-    WriteBatch, Zxid,
-};
-
-/// How many seconds an epoch may be ahead of the clock, and still count as following it. Clocks differ, and elections can come
-/// in bursts.
-const CLOCK_TOLERANCE: u32 = 60;
+use crate::types::{Epoch, LogEntry, Recovered, SnapshotChunk};
 
 /// Restores a backup into an empty directory, for a server of a new ensemble.
 ///
@@ -61,6 +54,46 @@ pub fn restore_with(
     Ok(facts)
 }
 
+/// Like [`restore_with`], into a storage of your own. It does not block the executor.
+///
+/// The storage must be newly opened and empty, and must report [`MaybeLost`](crate::types::DiskState::MaybeLost). This function
+/// closes it, so open it again for the server.
+///
+/// # Errors
+///
+/// Returns the errors of [`restore_with`].
+pub async fn restore_into(
+    backup: impl Into<PathBuf>,
+    storage: &dyn Storage,
+    founding: &FoundingOptions,
+) -> Result<BackupFacts, BackupError> {
+    let backup = backup.into();
+    let restored =
+        async { restore_recovered(backup, storage, &storage.recover().await?, founding).await }.await;
+    storage.close().await;
+    restored
+}
+
+/// Restores a backup into a storage that has reported `found`.
+pub(crate) async fn restore_recovered(
+    backup: PathBuf,
+    storage: &dyn Storage,
+    found: &Recovered,
+    founding: &FoundingOptions,
+) -> Result<BackupFacts, BackupError> {
+    check_min_epoch(founding)?;
+    let refusal = if is_unused(found) { BackupError::Formatted } else { BackupError::NotEmpty };
+    let mut copy = CopyWriter::begin(found).ok_or_else(|| refusal(storage.location()))?;
+    let (facts, mut records) =
+        off_the_executor(async move { Ok((check(&backup)?, file::open(&backup)?)) }).await?;
+    while let (Some(part), rest) = off_the_executor(async move { Ok((records.next()?, records)) }).await? {
+        records = rest;
+        copy.add(storage, part).await?;
+    }
+    storage.write(copy.finish(facts.epoch, &founding.clone().epoch_seen_at(facts.started))?).await?;
+    Ok(facts)
+}
+
 /// Restores a backup while it is read.
 fn restore_records(
     mut records: RecordReader<impl Read>,
@@ -97,9 +130,7 @@ pub(crate) fn restore_from_bytes(
 #[derive(Debug)]
 pub struct NewEnsemble {
     storage: FileStorage,
-    tip: Zxid,
-    /// Identifies the history up to `tip`. It is the leadership of the last entry, or else a hash of the snapshot.
-    history: u64,
+    copy: CopyWriter,
 }
 
 impl NewEnsemble {
@@ -117,15 +148,8 @@ impl NewEnsemble {
         let options =
             FileStorageOptions { if_empty: IfEmpty::SyncBeforeVoting, reserve: 0, ..options.clone() };
         let storage = FileStorage::open_inline(into, options)?;
-        let found = complete(storage.recover())?;
-        // Refuse a formatted directory too, even if it has no data. A server with a formatted directory is allowed to vote.
-        // If the restore were interrupted, that server could start a new, empty ensemble.
-        let is_new = found.disk_state != DiskState::Intact
-            && (found.tip(), found.accepted_epoch) == (Zxid::ZERO, Epoch::ZERO);
-        if !is_new {
-            return Err(BackupError::NotEmpty(location));
-        }
-        Ok(Self { storage, tip: Zxid::ZERO, history: 0 })
+        let copy = CopyWriter::begin(&complete(storage.recover())?).ok_or(BackupError::NotEmpty(location))?;
+        Ok(Self { storage, copy })
     }
 
     /// Adds the next chunk of the snapshot with which the history begins.
@@ -134,14 +158,7 @@ impl NewEnsemble {
     ///
     /// Returns an error if the chunk is not the next one, or cannot be written.
     pub fn add_snapshot(&mut self, chunk: SnapshotChunk) -> Result<(), BackupError> {
-        let (zxid, is_last) = (chunk.zxid, chunk.last);
-        self.history = XxHash3_64::oneshot_with_seed(self.history, &chunk.bytes);
-        complete(self.storage.save_snapshot(chunk))?;
-        if is_last {
-            self.tip = zxid;
-            self.write(vec![LogOp::ResetTo(zxid)])?;
-        }
-        Ok(())
+        self.add(StatePart::Snapshot(chunk))
     }
 
     /// Adds the next entries of the log.
@@ -150,10 +167,7 @@ impl NewEnsemble {
     ///
     /// Returns an error if the entries do not continue the history that was added so far, or cannot be written.
     pub fn add_entries(&mut self, entries: Vec<LogEntry>) -> Result<(), BackupError> {
-        if let Some(last) = entries.last() {
-            (self.tip, self.history) = (last.zxid, last.leadership.number());
-        }
-        self.write(vec![LogOp::Append(entries)])
+        self.add(StatePart::Entries(entries))
     }
 
     /// Completes the copy. `epoch` is the last known epoch of the old ensemble. The new ensemble starts at a much later
@@ -172,53 +186,12 @@ impl NewEnsemble {
     ///
     /// Returns an error if the data cannot be written, or [`MinEpoch`](BackupError::MinEpoch).
     pub fn finish_with(self, epoch: Epoch, founding: &FoundingOptions) -> Result<(), BackupError> {
-        check_min_epoch(founding)?;
-        let hash = XxHash3_64::oneshot_with_seed(self.history, &self.tip.as_u64().to_be_bytes());
-        let follows_clock =
-            founding.epoch_seen_at.is_some_and(|time| follows_clock(epoch.max(self.tip.epoch()), time));
-        let skip =
-            |epoch: Epoch| if follows_clock { epoch.next().unwrap_or(epoch) } else { epoch.after_restore() };
-        let current = skip(self.tip.epoch());
-        // The founder starts the epoch after the accepted one, or a later one.
-        let before_min = Epoch::new(founding.min_epoch.number().saturating_sub(1));
-        let membership = Membership {
-            ensemble: Some(EnsembleId::of_copy(hash)),
-            voters: founding.voters.clone(),
-            previous: Some(VoterList::default()),
-            ..Membership::default()
-        };
-        self.write(vec![
-            LogOp::Committed(self.tip),
-            LogOp::AcceptedEpoch(current.max(skip(epoch)).max(before_min)),
-            LogOp::Membership(membership),
-            // This last step lets the server vote.
-            LogOp::CurrentEpoch(current),
-        ])
+        Ok(complete(self.storage.write(self.copy.finish(epoch, founding)?))?)
     }
 
     pub(super) fn add(&mut self, part: StatePart) -> Result<(), BackupError> {
-        match part {
-            StatePart::Snapshot(chunk) => self.add_snapshot(chunk),
-            StatePart::Entries(entries) => self.add_entries(entries),
-        }
+        Ok(complete(self.copy.add(&self.storage, part))?)
     }
-
-    fn write(&self, ops: Vec<LogOp>) -> Result<(), BackupError> {
-        Ok(complete(self.storage.write(WriteBatch { ops }))?)
-    }
-}
-
-/// Returns whether an ensemble that had this epoch at that time was itself founded from a copy, in the epoch of the clock.
-///
-/// Its later epochs then stay behind the clock too, so the clock of the next founder is above them all, and nothing has to be
-/// skipped. A skip would put the new ensemble ahead of the clock, and a further restore of the same data would repeat its epoch.
-fn follows_clock(epoch: Epoch, time: WallTime) -> bool {
-    epoch.is_after_restore() && epoch.number() <= epoch_by_clock(time).number() + CLOCK_TOLERANCE
-}
-
-pub(super) fn check_min_epoch(founding: &FoundingOptions) -> Result<(), BackupError> {
-    let epoch = founding.min_epoch;
-    if epoch > FoundingOptions::MAX_MIN_EPOCH { Err(BackupError::MinEpoch(epoch)) } else { Ok(()) }
 }
 
 /// Returns the result of a storage call. The storage must have been opened with `open_inline`, so that the future is

@@ -2,16 +2,16 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::new_ensemble::complete;
 use super::record::{Record, encode, magic};
 use super::scratch::ScratchFileSystem;
+use super::survivor::{damage_of, reader_of};
 use super::{BackupError, BackupFacts, BackupFile, Survivor, disk};
 
 use crate::node::StatePart;
 use crate::peer::{level_of_entry, level_of_snapshot};
 use crate::storage::fs::FileSystem;
-use crate::storage::{FileStorageOptions, IfEmpty, owner};
-use crate::types::{ClusterId, EnsembleId, ServerId};
+use crate::storage::{FileStorageOptions, IfEmpty, Storage, owner};
+use crate::types::{ClusterId, EnsembleId, Recovered, ServerId, Zxid};
 
 /// How often a directory is read while a running server adds or removes files.
 const ATTEMPTS: usize = 5;
@@ -51,25 +51,61 @@ pub struct Rescued {
 /// [`Removed`](BackupError::Removed) if a running replica replaces its files meanwhile; then call this again.
 pub async fn rescue(dir: impl Into<PathBuf>, file: impl Into<PathBuf>) -> Result<Rescued, BackupError> {
     let (dir, file) = (dir.into(), file.into());
-    disk::off_the_executor(async move { save(&dir, &file) }).await
+    disk::off_the_executor(async move {
+        let Survivor { storage, options, found } = open(&dir, &file)?;
+        save(&storage, &found, options.cluster, file).await
+    })
+    .await
 }
 
-fn save(dir: &Path, file: &Path) -> Result<Rescued, BackupError> {
+/// Like [`rescue`], from a storage of your own whose server has stopped. The storage must be newly opened, and this function closes it.
+/// A storage does not know its cluster id, so the backup has the id 0. A restore does not need it.
+///
+/// # Errors
+///
+/// Returns an error if the storage has no data or cannot be read, or if the file cannot be written.
+pub async fn rescue_from(storage: &dyn Storage, file: impl Into<PathBuf>) -> Result<Rescued, BackupError> {
+    let file = file.into();
+    let rescued = match storage.recover().await {
+        Ok(found) if found.tip() > Zxid::ZERO => save(storage, &found, ClusterId::new(0), file).await,
+        Ok(_) => Err(BackupError::NoData(storage.location())),
+        Err(error) => Err(error.into()),
+    };
+    storage.close().await;
+    rescued
+}
+
+fn open(dir: &Path, file: &Path) -> Result<Survivor, BackupError> {
     if disk::split(file).is_ok_and(|(parent, _)| disk::is_same(parent, dir)) {
         let cause = io::Error::other("it is in the directory of the replica; choose another directory");
         return Err(BackupError::io(|| format!("creating {}", file.display()))(cause));
     }
     let files = disk::directory(dir).map_err(BackupError::io(|| format!("opening {}", dir.display())))?;
-    let survivor = read(&files)?;
-    let mut backup = BackupFile::create(file)?;
-    backup.write(&magic())?;
-    backup.write(&encode(&Record::Facts(facts(&survivor)?))?)?;
-    let mut reader = survivor.reader();
-    while let Some(part) = complete(reader.next(&survivor.storage)).map_err(BackupError::of_reading)? {
-        backup.write(&encode(&Record::Part(part))?)?;
+    read(&files)
+}
+
+async fn save(
+    storage: &dyn Storage,
+    found: &Recovered,
+    cluster: ClusterId,
+    file: PathBuf,
+) -> Result<Rescued, BackupError> {
+    let add = |mut backup: BackupFile, record: Record| {
+        disk::off_the_executor(async move { backup.write(&encode(&record)?).map(|()| backup) })
+    };
+    let begin = async move {
+        let mut backup = BackupFile::create(file)?;
+        backup.write(&magic()).map(|()| backup)
+    };
+    let facts = Record::Facts(facts(storage, found, cluster).await?);
+    let (mut backup, mut reader) =
+        (add(disk::off_the_executor(begin).await?, facts).await?, reader_of(found));
+    while let Some(part) = reader.next(storage).await.map_err(BackupError::of_reading)? {
+        backup = add(backup, Record::Part(part)).await?;
     }
-    backup.write(&encode(&Record::End)?)?;
-    Ok(Rescued { facts: backup.finish()?, damage: survivor.damage().map(str::to_owned) })
+    let backup = add(backup, Record::End).await?;
+    let facts = disk::off_the_executor(async move { backup.finish() }).await?;
+    Ok(Rescued { facts, damage: damage_of(found).map(str::to_owned) })
 }
 
 /// Reads a directory without its lock.
@@ -92,9 +128,13 @@ pub(super) fn read(files: &Arc<dyn FileSystem>) -> Result<Survivor, BackupError>
     Err(BackupError::Removed)
 }
 
-fn facts(survivor: &Survivor) -> Result<BackupFacts, BackupError> {
-    let (mut reader, mut feature_level) = (survivor.reader(), 1);
-    while let Some(part) = complete(reader.next(&survivor.storage)).map_err(BackupError::of_reading)? {
+async fn facts(
+    storage: &dyn Storage,
+    found: &Recovered,
+    cluster: ClusterId,
+) -> Result<BackupFacts, BackupError> {
+    let (mut reader, mut feature_level) = (reader_of(found), 1);
+    while let Some(part) = reader.next(storage).await.map_err(BackupError::of_reading)? {
         let level = match part {
             StatePart::Snapshot(chunk) => level_of_snapshot(&chunk),
             StatePart::Entries(entries) => entries.into_iter().filter_map(level_of_entry).max(),
@@ -102,11 +142,11 @@ fn facts(survivor: &Survivor) -> Result<BackupFacts, BackupError> {
         feature_level = feature_level.max(level.unwrap_or_default());
     }
     Ok(BackupFacts {
-        cluster: survivor.options.cluster,
+        cluster,
         // Damage can lose the id and the current epoch. A restore needs neither.
-        ensemble: survivor.found.membership.ensemble.unwrap_or(EnsembleId::of_copy(0)),
-        epoch: survivor.epoch().max(survivor.last().epoch()),
-        zxid: survivor.last(),
+        ensemble: found.membership.ensemble.unwrap_or(EnsembleId::of_copy(0)),
+        epoch: found.current_epoch.max(found.tip().epoch()),
+        zxid: found.tip(),
         started: disk::now().map_err(BackupError::io(|| "reading the clock".to_owned()))?,
         znodes: 0,
         sessions: 0,

@@ -1,7 +1,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::new_ensemble::{check_min_epoch, complete};
+use super::copy::check_min_epoch;
+use super::new_ensemble::complete;
 use super::scratch::ScratchFileSystem;
 use super::{BackupError, FoundingOptions, NewEnsemble};
 
@@ -68,10 +69,7 @@ impl Survivor {
     /// Returns the damage that was found, if there is any. Transactions after the damage may have been lost.
     #[must_use]
     pub fn damage(&self) -> Option<&str> {
-        match &self.found.disk_state {
-            DiskState::Intact => None,
-            DiskState::MaybeLost(damage) => Some(damage),
-        }
+        damage_of(&self.found)
     }
 
     /// Creates a server of a new ensemble, with the same ids and all of this server's data. A transaction is lost
@@ -103,16 +101,11 @@ impl Survivor {
             return Err(BackupError::OmittedVoters(omitted));
         }
         let mut ensemble = NewEnsemble::begin(into, &self.options)?;
-        let mut reader = self.reader();
+        let mut reader = reader_of(&self.found);
         while let Some(part) = complete(reader.next(&self.storage))? {
             ensemble.add(part)?;
         }
         ensemble.finish_with(self.found.accepted_epoch, founding)
-    }
-
-    /// Returns a reader for all the data.
-    pub(super) fn reader(&self) -> StateReader {
-        StateReader::new(self.found.snapshot, self.last(), None)
     }
 }
 
@@ -124,5 +117,17 @@ impl fmt::Debug for Survivor {
             .field("last", &last)
             .field("damage", &damage)
             .finish_non_exhaustive()
+    }
+}
+
+/// Returns a reader for all data of the storage that has reported `found`.
+pub(super) fn reader_of(found: &Recovered) -> StateReader {
+    StateReader::new(found.snapshot, found.tip(), None)
+}
+
+pub(super) fn damage_of(found: &Recovered) -> Option<&str> {
+    match &found.disk_state {
+        DiskState::Intact => None,
+        DiskState::MaybeLost(damage) => Some(damage),
     }
 }
