@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
 use super::local_options;
 use crate::client::ClientOptions;
 use crate::consensus::Founders;
@@ -13,7 +15,7 @@ use crate::machine::{Machine, Machines};
 use crate::node::{Monitor, NodeConfig, Readiness};
 use crate::peer::{Limits, Timing};
 use crate::remote::{CONNECTIONS, ClientTlsConfig};
-use crate::storage::Storage;
+use crate::storage::{Storage, StorageError};
 use crate::transport::Transport;
 use crate::transport::links::{Security, TcpLimits};
 use crate::transport::streams::Streams;
@@ -22,6 +24,9 @@ use crate::types::{ClusterId, Epoch, ServerId};
 
 /// The default of `stop_timeout`. Kubernetes waits for 30 seconds.
 const STOP_TIMEOUT: Duration = Duration::from_secs(25);
+
+pub(super) type OpenStorage =
+    dyn Fn(ClusterId, ServerId) -> BoxFuture<'static, Result<Arc<dyn Storage>, StorageError>> + Send + Sync;
 
 /// The settings of a [`Server`](super::Server). [`start`](Self::start) checks them.
 ///
@@ -55,6 +60,7 @@ pub struct ServerBuilder {
     pub(super) link_limits: TcpLimits,
     pub(super) transport: Option<Arc<dyn Transport>>,
     pub(super) storage: Option<Arc<dyn Storage>>,
+    pub(super) open_storage: Option<Box<OpenStorage>>,
     pub(super) timing: Option<Timing>,
     pub(super) limits: Option<Limits>,
     pub(super) machines: Machines,
@@ -100,6 +106,7 @@ impl ServerBuilder {
             link_limits: TcpLimits::default(),
             transport: None,
             storage: None,
+            open_storage: None,
             timing: None,
             limits: None,
             machines: Machines::new(),
@@ -210,13 +217,33 @@ impl ServerBuilder {
 
     /// Carries the frames between the servers over the host's own transport. Needs a fixed list; with seeds, use
     /// [`streams`](Self::streams).
+    ///
+    /// With a [`secret`](Self::secret) and [`listen`](Self::listen), the server also has a port for workers and tools. The secret
+    /// does not protect the transport.
     pub fn transport(self, transport: Arc<dyn Transport>) -> Self {
         Self { transport: Some(transport), ..self }
     }
 
-    /// Keeps the data in the host's own storage, and not in the directory. Needs a fixed list.
+    /// Keeps the data in the host's own storage, and not in the directory. Needs a fixed list; with seeds, use
+    /// [`open_storage`](Self::open_storage).
     pub fn storage(self, storage: Arc<dyn Storage>) -> Self {
         Self { storage: Some(storage), ..self }
+    }
+
+    /// Keeps the data in the storage that `open` returns, once the ids of the ensemble and of this server are known. Each pair of ids
+    /// needs data of its own. `open` may be called twice; the first storage is closed and dropped before the second call.
+    ///
+    /// A replica with seeds still keeps its ids in the directory. So keep or delete the directory and the storage together.
+    pub fn open_storage<S, F>(self, open: impl Fn(ClusterId, ServerId) -> F + Send + Sync + 'static) -> Self
+    where
+        S: Storage + 'static,
+        F: Future<Output = Result<S, StorageError>> + Send + 'static,
+    {
+        let open: Box<OpenStorage> = Box::new(move |cluster, server| {
+            let opening = open(cluster, server);
+            Box::pin(async move { Ok(Arc::new(opening.await?) as _) })
+        });
+        Self { open_storage: Some(open), ..self }
     }
 }
 

@@ -21,8 +21,8 @@ use crate::node::{EmbedError, Node, NodeConfig, NodeConnector, NodeError};
 use crate::peer::{Ensemble, PeerConfig};
 use crate::platform::{self, Platform, QuorumThread, StartingServer, in_context, run_on};
 use crate::remote::{ClientTls, RemoteClients};
-use crate::storage::fs::FileSystem;
-use crate::storage::{FileStorage, FileStorageOptions, Storage, io_error};
+use crate::storage::fs::{DirLock, FileSystem};
+use crate::storage::{FileStorage, FileStorageOptions, Storage, has_data, io_error, lock_directory};
 use crate::transport::Transport;
 use crate::transport::links::{
     Endpoint, Incoming, Links, Names, Port, Security, StreamNetwork, Task, TcpLimits, Tls, TransportError,
@@ -40,9 +40,13 @@ struct Parts {
     config: NodeConfig,
     transport: Arc<dyn Transport>,
     links: Weak<Links>,
+    /// Beside a transport of the host: the port for workers and tools.
+    port: Option<Arc<Port>>,
     storage: Arc<dyn Storage>,
     /// `None` if the host has its own storage.
     files: Option<Arc<dyn FileSystem>>,
+    /// Beside a storage of the host: keeps a second process from using the ids in the directory.
+    lock: Option<Box<dyn DirLock>>,
     replica: Option<(Replica, Companion)>,
 }
 
@@ -92,8 +96,12 @@ impl ServerBuilder {
     /// Returns whether the server uses code of the host that may need the host's runtime.
     fn has_parts_of_host(&self) -> bool {
         self.transport.is_some()
-            || self.storage.is_some()
+            || self.has_own_storage()
             || self.streams.as_ref().is_some_and(|it| !it.is_http)
+    }
+
+    const fn has_own_storage(&self) -> bool {
+        self.storage.is_some() || self.open_storage.is_some()
     }
 
     /// Returns the settings that have no effect, each with the reason. Earlier releases accepted them, so they are not refused.
@@ -103,7 +111,11 @@ impl ServerBuilder {
         let all = [
             ("replace_after", "with a fixed list", self.replace_after.is_some() && has_list),
             ("zone", "with an empty name", self.zone.as_ref().is_some_and(|zone| zone.trim().is_empty())),
-            ("link_limits", "with a `transport`", has_own_limits && self.transport.is_some()),
+            (
+                "link_limits",
+                "with a `transport`",
+                has_own_limits && self.transport.is_some() && self.secret.is_none(),
+            ),
             ("client_tls", "without `clients`", self.client_tls.is_some() && self.clients.is_none()),
         ];
         all.into_iter().filter_map(|(setting, why, applies)| applies.then_some((setting, why)))
@@ -129,11 +141,14 @@ impl ServerBuilder {
         let (listen, streams) = (("listen", self.listen.is_some()), ("streams", self.streams.is_some()));
         let (config, transport) =
             (("config", self.config.is_some()), ("transport", self.transport.is_some()));
-        let exclusive: [(&[_], &[_]); 6] = [
+        let storage = ("storage", self.storage.is_some());
+        let has_port_for_visitors = secret.1 && (listen.1 || streams.1);
+        let exclusive: [(&[_], &[_]); 7] = [
             (&seeds, &list),
-            (&seeds, &[config, transport, ("storage", self.storage.is_some())]),
+            (&seeds, &[config, transport, storage]),
+            (&[storage], &[("open_storage", self.open_storage.is_some())]),
             (&list, &[config]),
-            (&[transport], &[secret, security, listen, streams]),
+            (&[("transport", transport.1 && !has_port_for_visitors)], &[secret, security, listen, streams]),
             (&[secret], &[security]),
             (&[listen], &[streams]),
         ];
@@ -167,12 +182,12 @@ impl Start {
             None => None,
         };
         let (config, list) = self.fixed_config()?.unzip();
-        let Parts { config, transport, links, mut storage, files, replica } = match config.zip(list.as_ref())
-        {
-            Some((config, peers)) => self.with_list(config, peers)?,
-            None => self.with_seeds().await?,
-        };
-        let (list, dir) = (list.as_ref(), settings.storage.is_none().then_some(&*settings.dir));
+        let Parts { config, transport, links, port, mut storage, files, lock, replica } =
+            match config.zip(list.as_ref()) {
+                Some((config, peers)) => self.with_list(config, peers).await?,
+                None => self.with_seeds().await?,
+            };
+        let (list, dir) = (list.as_ref(), (!settings.has_own_storage()).then_some(&*settings.dir));
         let observer =
             self.platform.observe(StartingServer { config: &config.peer, list, dir, storage: &mut storage });
         let monitor = monitors::combine(settings.monitors.iter().cloned().chain(observer).collect());
@@ -185,11 +200,14 @@ impl Start {
             .for_each(|readiness| node.host_state().set_readiness(Arc::clone(readiness)));
         let (replica, companion) = replica.unzip();
         let (end, ended) = watch::channel(None);
+        let own_port = port.clone();
         let (connector, server, thread) = (node.connector(), node.server(), self.thread.clone());
         tokio::spawn(async move {
             // A clone of the node may keep the server running after `Server` was dropped.
             let _thread = thread;
             let reason = supervise(in_context(host, driver), connector, companion).await;
+            own_port.inspect(|port| port.close());
+            drop(lock);
             if reason != StopReason::Requested {
                 tracing::error!(%server, error = %reason, "the server has stopped");
             }
@@ -232,9 +250,9 @@ impl Start {
                 if let Some(tls) = server.client_tls.clone() { clients.with_tls(tls) } else { clients };
             clients.accept_from(listener)
         });
-        let visitors = server.links.upgrade().filter(|_| secret.is_some()).map(|links| {
-            Visitors { node: server.node.clone(), zone, list: list.cloned(), connections }
-                .receive(links.port())
+        let links = server.links.upgrade().filter(|_| secret.is_some());
+        let visitors = links.as_deref().map(Links::port).or(port.as_deref()).map(|port| {
+            Visitors { node: server.node.clone(), zone, list: list.cloned(), connections }.receive(port)
         });
         if clients.is_some() || visitors.is_some() {
             let accepting = join(OptionFuture::from(clients), OptionFuture::from(visitors));
@@ -315,29 +333,34 @@ impl Start {
         Ok(config)
     }
 
-    fn with_list(&self, config: NodeConfig, peers: &Addresses) -> Result<Parts, StartError> {
+    async fn with_list(&self, config: NodeConfig, peers: &Addresses) -> Result<Parts, StartError> {
         let (cluster, server) = (config.peer.cluster, config.peer.server);
-        let (transport, links) = match &self.settings.transport {
-            Some(transport) => (Arc::clone(transport), Weak::new()),
+        let open_port = || {
+            let address = peers.get(&server).cloned().unwrap_or_default();
+            let malformed = TransportError::PeerAddress { peer: server, address: address.clone() };
+            self.open_port(&address, Names::PerServer(cluster, server), malformed.into())
+        };
+        let ((transport, links), port) = match &self.settings.transport {
+            Some(own) => {
+                ((Arc::clone(own), Weak::new()), self.settings.secret.is_some().then(open_port).transpose()?)
+            }
             None => {
-                let address = peers.get(&server).cloned().unwrap_or_default();
-                let malformed = TransportError::PeerAddress { peer: server, address: address.clone() };
                 self.security().check_peers(peers)?;
-                let port = self.open_port(&address, Names::PerServer(cluster, server), malformed.into())?;
-                start_links(port, &config.peer)
+                (start_links(open_port()?, &config.peer), None)
             }
         };
-        let (storage, files) = match &self.settings.storage {
-            Some(storage) => (Arc::clone(storage), None),
-            None => {
+        let (storage, files) = match (&self.settings.storage, &self.settings.open_storage) {
+            (Some(storage), _) => (Arc::clone(storage), None),
+            (_, Some(open)) => (open(cluster, server).await?, None),
+            (None, None) => {
                 let (files, options) = (self.directory()?, self.platform.file_options(cluster, server));
                 if self.settings.founders == Some(Founders::Majority) {
                     FileStorage::format_on(Arc::clone(&files), &options)?;
                 }
-                (self.open_storage(Arc::clone(&files), options)?, Some(files))
+                (self.open_files(Arc::clone(&files), options)?, Some(files))
             }
         };
-        Ok(Parts { config, transport, links, storage, files, replica: None })
+        Ok(Parts { config, transport, links, port, storage, files, lock: None, replica: None })
     }
 
     async fn with_seeds(&self) -> Result<Parts, StartError> {
@@ -353,9 +376,17 @@ impl Start {
         let malformed = replicas::malformed("address", &settings.address);
         let port = self.open_port(&settings.address, Names::Replicas, malformed)?;
         let files = self.directory()?;
+        if self.settings.has_own_storage() && has_data(&files.list().unwrap_or_default()) {
+            let problem = "the directory has the files of a server, which `open_storage` would ignore; use an empty directory";
+            return Err(StartError::Settings(problem.to_owned()));
+        }
         let Joined { cluster, server, initial, replica, running } =
             replicas::join(&self.settings, settings, &port, Arc::clone(&files), &*self.platform).await?;
-        let storage = self.open_storage(Arc::clone(&files), self.platform.file_options(cluster, server))?;
+        let lock = self.settings.has_own_storage().then(|| lock_directory(&*files)).transpose()?;
+        let storage = match &self.settings.open_storage {
+            Some(open) => open(cluster, server).await?,
+            None => self.open_files(Arc::clone(&files), self.platform.file_options(cluster, server))?,
+        };
         let companion: Companion = Box::new(move |node| running.run(node).boxed());
         let config = config(cluster, server, initial)?;
         let (transport, links) = start_links(port, &config.peer);
@@ -363,8 +394,10 @@ impl Start {
             config,
             transport,
             links,
+            port: None,
             storage,
             files: Some(files),
+            lock,
             replica: Some((replica, companion)),
         })
     }
@@ -415,7 +448,7 @@ impl Start {
         Ok(self.platform.directory(dir).map_err(io_error(|| format!("opening {}", dir.display())))?)
     }
 
-    fn open_storage(
+    fn open_files(
         &self,
         files: Arc<dyn FileSystem>,
         options: FileStorageOptions,

@@ -7,15 +7,15 @@ use tokio::sync::watch;
 use super::Replica;
 use super::autopilot::{Autopilot, Identity, Input, Output, Record, Settings, to_ensemble};
 use super::driver::Driver;
+use super::first_data;
 use super::record_file::RecordFile;
 use super::running::Running;
-use crate::backup::{self, BackupError, FoundingOptions};
+use crate::backup;
 use crate::node::EmbedError;
 use crate::peer::Ensemble;
 use crate::platform::{Platform, off_the_runtime};
 use crate::server::{ServerBuilder, StartError};
 use crate::storage::fs::FileSystem;
-use crate::storage::{FileStorage, StorageError};
 use crate::transport::links::Port;
 use crate::types::{ClusterId, SeededRng, ServerId, Time};
 
@@ -40,7 +40,8 @@ pub(in crate::server) async fn join(
     let (file, stored) = RecordFile::open(Arc::clone(&files))?;
     let first = Record::new(rng.next_u64(), settings.address.clone());
     let mut record = stored.unwrap_or_else(|| first.clone());
-    if record == first {
+    let is_new = record == first;
+    if is_new {
         // Others may count on this directory as soon as they have its report.
         file.write(&record)?;
     }
@@ -51,8 +52,14 @@ pub(in crate::server) async fn join(
     };
     drop(file);
     if identity.needs_format {
-        prepare_founder(&identity, Arc::clone(&files), builder, platform).await?;
+        first_data::prepare(&identity, Arc::clone(&files), builder, platform).await?;
         RecordFile::open(files)?.0.write(&record.formatted())?;
+    } else if is_new
+        && let Err(error) = first_data::prepare(&identity, Arc::clone(&files), builder, platform).await
+    {
+        // With the record, the next start would take the storage for its own.
+        RecordFile::open(files)?.0.remove()?;
+        return Err(error);
     }
 
     let Identity { cluster, server, initial, .. } = identity;
@@ -90,28 +97,5 @@ async fn until_start(
             // The driver does the calls, and the other outputs follow the start.
             _ => {}
         }
-    }
-}
-
-/// Gives a founder its first data: none, or that of a backup.
-async fn prepare_founder(
-    identity: &Identity,
-    files: Arc<dyn FileSystem>,
-    builder: &ServerBuilder,
-    platform: &dyn Platform,
-) -> Result<(), StartError> {
-    let (options, backup) =
-        (platform.file_options(identity.cluster, identity.server), builder.backup.clone());
-    let founding = FoundingOptions::default().voters(to_ensemble(&identity.initial).voters());
-    let founding = founding.min_epoch(builder.min_epoch.unwrap_or_default());
-    let prepare = move || match backup {
-        Some(backup) => backup::restore_with(backup, files, &options, &founding).map(drop),
-        None => Ok(FileStorage::format_on(files, &options)?),
-    };
-    match off_the_runtime(platform, prepare).await.map_err(EmbedError::System)? {
-        // An earlier start got this far. If its restore is incomplete, the server does not vote until it has the data.
-        Ok(()) | Err(BackupError::Storage(StorageError::NotEmpty(_))) => Ok(()),
-        Err(BackupError::Storage(error)) => Err(error.into()),
-        Err(error) => Err(error.into()),
     }
 }

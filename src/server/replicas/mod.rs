@@ -12,6 +12,7 @@
 
 mod autopilot;
 mod driver;
+mod first_data;
 mod join;
 mod record_file;
 mod requests;

@@ -1,0 +1,77 @@
+//! Prepares the storage of a replica that has just got its id. A founder's first data is none, or that of a backup.
+
+use std::sync::Arc;
+
+use super::autopilot::{Identity, to_ensemble};
+use crate::backup::{self, BackupError, FoundingOptions};
+use crate::node::EmbedError;
+use crate::platform::{Platform, off_the_runtime};
+use crate::server::{ServerBuilder, StartError};
+use crate::storage::fs::FileSystem;
+use crate::storage::{FileStorage, Storage, StorageError};
+use crate::types::{DiskId, DiskState, Epoch, LogOp, Membership, SeededRng, WriteBatch};
+
+pub(super) async fn prepare(
+    identity: &Identity,
+    files: Arc<dyn FileSystem>,
+    builder: &ServerBuilder,
+    platform: &dyn Platform,
+) -> Result<(), StartError> {
+    let founding = FoundingOptions::default().voters(to_ensemble(&identity.initial).voters());
+    let founding = identity.needs_format.then(|| founding.min_epoch(builder.min_epoch.unwrap_or_default()));
+    if let Some(open) = &builder.open_storage {
+        let storage = open(identity.cluster, identity.server).await?;
+        let prepared = prepare_own(&*storage, founding, builder, platform).await;
+        storage.close().await;
+        return prepared;
+    }
+    let Some(founding) = founding else { return Ok(()) };
+    let (options, backup) =
+        (platform.file_options(identity.cluster, identity.server), builder.backup.clone());
+    let prepare = move || match backup {
+        Some(backup) => backup::restore_with(backup, files, &options, &founding).map(drop),
+        None => Ok(FileStorage::format_on(files, &options)?),
+    };
+    match off_the_runtime(platform, prepare).await.map_err(EmbedError::System)? {
+        // An earlier start got this far. If its restore is incomplete, the server does not vote until it has the data.
+        Ok(()) | Err(BackupError::NotEmpty(_) | BackupError::Storage(StorageError::NotEmpty(_))) => Ok(()),
+        Err(BackupError::Storage(error)) => Err(error.into()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn prepare_own(
+    storage: &dyn Storage,
+    founding: Option<FoundingOptions>,
+    builder: &ServerBuilder,
+    platform: &dyn Platform,
+) -> Result<(), StartError> {
+    let found = storage.recover().await?;
+    // No server has run with this id yet. So the data is that of an earlier one, whose directory is gone.
+    if found.membership.ensemble.is_some_and(|ensemble| !ensemble.is_copy()) {
+        return Err(StorageError::NotEmpty(storage.location()).into());
+    }
+    if !backup::is_unused(&found) {
+        return Ok(());
+    }
+    if found.disk_state == DiskState::Intact && found.membership.own_disk.is_none() {
+        let problem = "the empty storage reports `Intact`, so a replica would vote after losing it; let it report `MaybeLost`";
+        return Err(StartError::Settings(problem.to_owned()));
+    }
+    match (founding, builder.backup.clone()) {
+        (None, _) => Ok(()),
+        (Some(founding), Some(backup)) => {
+            Ok(backup::restore_recovered(backup, storage, &found, &founding).await.map(drop)?)
+        }
+        (Some(_), None) => {
+            let disk =
+                DiskId::new(SeededRng::new(platform.entropy().map_err(EmbedError::System)?).next_u64());
+            let membership = Membership { own_disk: Some(disk), ..Membership::default() };
+            Ok(storage
+                .write(WriteBatch {
+                    ops: vec![LogOp::Membership(membership), LogOp::CurrentEpoch(Epoch::ZERO)],
+                })
+                .await?)
+        }
+    }
+}
