@@ -1,6 +1,7 @@
 //! A deterministic simulator: runs servers, observers and clients in one thread, on virtual time, from one seed.
 //!
-//! Use [`check`] to test a service that uses a quorum: it runs an ordinary async test in one simulated [`World`] per seed. The guide is
+//! Use [`check`] to test a service that uses a quorum: it runs an ordinary async test in one simulated [`World`] per seed, and
+//! [`World::chaos`] injects faults there. The guide is
 //! `docs/guide/testing-your-service.md`.
 //!
 //! A world runs the production [`Node`](quorate::node::Node), codec, file storage and [`Client`](quorate::client::Client). Only their environment is
@@ -28,16 +29,18 @@
 //! | `releases` | random worlds with a machine, in which an operator rolls out releases of its program |
 //! | `consensus` | random worlds of servers that run a bare `Consensus` |
 //! | `faults` | single faults, plans of random ones, permanent ones, and the mistakes of operators |
+//! | `chaos` | faults that are aimed at a user's processes and calls, and their shrinking |
 //! | `stress` | heavy load or one fault in a healthy ensemble, and the limits on how much other clients may be affected |
 //! | `checks` | the invariants, the expected replies and watch events, and the progress that a quorum must make |
 //! | `search` | random worlds, sweeps that inject a fault at each point of one run, and shrinking of failing cases |
-//! | `report` | the trace and its hash, failures, cases as text, and the page |
+//! | `report` | the trace and its hash, failures, the calls of the processes, cases as text, and the page |
 //! | `model` | not a simulation: a model checker for the election, ZAB and whole peers, which explores every behaviour within small bounds |
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 #![warn(unreachable_pub)]
 
+mod chaos;
 mod checks;
 mod consensus;
 #[cfg(feature = "tokio-no-provider")]

@@ -46,7 +46,7 @@ pub(crate) use leases::Leases;
 pub(crate) use ledger::Ledger;
 pub(crate) use oracle::Oracle;
 pub use oracle::OracleCounters;
-pub(crate) use probe::Probe;
+pub(crate) use probe::{Probe, closed_by};
 pub(crate) use queue_items::QueueItems;
 pub(crate) use reach::Reach;
 pub use registers::RegisterCounters;

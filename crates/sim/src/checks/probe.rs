@@ -2,12 +2,15 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use quorate::codec;
 use quorate::node::Monitor;
 use quorate::peer::{
     Answer, CloseReason, Input, Message, Output, PeerEvent, ReadLevel, Request, Role, Status, WatchRequest,
 };
 use quorate::storage::removed_entries_file_name;
-use quorate::types::{ErrorCode, Now, Refusal, ServerId, WatchEvent, WatchEventKind, Zxid};
+use quorate::types::{
+    ErrorCode, LoggedTransaction, Now, Refusal, ServerId, SessionId, Txn, WatchEvent, WatchEventKind, Zxid,
+};
 use quorate::zab::{Body, Promise, SyncMode};
 
 use crate::checks::coverage::{Coverage, CoveragePoint};
@@ -15,6 +18,7 @@ use crate::checks::leases::Leases;
 use crate::checks::ledger::Ledger;
 use crate::checks::oracle::Oracle;
 use crate::checks::{Checker, Ensembles, ServerEvent};
+use crate::report::timeline::Timeline;
 use crate::report::wording::{describe_event, describe_message};
 use crate::{Actor, Executor, Trace};
 
@@ -23,6 +27,7 @@ pub(crate) struct Probe {
     pub(crate) server: ServerId,
     pub(crate) executor: Executor,
     pub(crate) trace: Trace,
+    pub(crate) timeline: Timeline,
     pub(crate) checker: Checker,
     pub(crate) oracle: Oracle,
     pub(crate) coverage: Coverage,
@@ -36,6 +41,21 @@ pub(crate) struct Probe {
 }
 
 impl Probe {
+    fn find_committed_expiries(&self) {
+        let expiring = self.timeline.lock().expiring.clone();
+        for (session, known) in expiring {
+            let (is_closed, commits) = self.checker.with_cluster(|cluster| {
+                let news = cluster.ghost.after_first(known);
+                (news.iter().any(|(_, payload)| closed_by(payload) == Some(session)), known + news.len())
+            });
+            self.timeline.lock().expiring.insert(session, commits);
+            // After a restore, the commits are not followed.
+            if is_closed || !self.checker.has_one_history() {
+                self.timeline.expire(session);
+            }
+        }
+    }
+
     fn note(&self, kind: &'static str, numbers: &[u64], detail: impl FnOnce() -> String) {
         self.trace.note(self.executor.now(), Actor::Server(self.server), kind, numbers, detail);
     }
@@ -87,6 +107,13 @@ impl Monitor for Probe {
         if let Output::Event(PeerEvent::RolledBack { to, from }) = output {
             self.ledger.record_reported(removed_entries_file_name(*to, *from));
         }
+        if let Output::Event(PeerEvent::SessionExpired { session }) = output {
+            let commits = self.checker.with_cluster(|cluster| cluster.ghost.len());
+            let mut timeline = self.timeline.lock();
+            if timeline.sessions.contains_key(session) {
+                timeline.expiring.insert(*session, commits);
+            }
+        }
         if let Some(point) = point_of_output(output) {
             self.coverage.sometimes(point);
         }
@@ -112,12 +139,19 @@ impl Monitor for Probe {
             self.coverage.sometimes(CoveragePoint::ObserverServes);
         }
         self.checker.handle_event(self.executor.now(), self.server, &ServerEvent::Status(status));
+        self.find_committed_expiries();
         // After the status: a single voter leads in its first turn, before it is known to run.
         if status.role == Role::Leading {
             self.ensembles.leads(self.server);
         }
         self.oracle.applied(self.executor.now(), status, &self.checker);
     }
+}
+
+/// Returns the session that a transaction closes, if it closes one.
+pub(crate) fn closed_by(payload: &[u8]) -> Option<SessionId> {
+    let LoggedTransaction::V1(transaction) = codec::decode::<LoggedTransaction>(payload).ok()?;
+    matches!(transaction.txn, Txn::CloseSession { .. }).then_some(transaction.session)
 }
 
 fn point_of_input(input: &Input) -> Option<CoveragePoint> {

@@ -176,6 +176,7 @@ impl Servers {
         config.snapshot_every = inner.config.limits.snapshot_every;
         machine.incarnation += 1;
         let storage = SimStorage {
+            is_of_host: false,
             server,
             inner: storage,
             disk: machine.disk.clone(),

@@ -1,7 +1,7 @@
 //! Faults, and when they happen.
 
 pub(crate) mod ailments;
-mod chaos;
+mod apply;
 mod commands;
 pub(crate) mod contention;
 mod fault;

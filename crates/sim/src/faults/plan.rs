@@ -70,7 +70,8 @@ pub enum FaultKind {
     SwapDisks,
     /// The connections of a client break.
     Disconnect,
-    /// A client is cut off from all servers for a while. Its session may expire.
+    /// A client is cut off from all servers for a while. In a plan of more than 12 s, the first cut lasts that long, so
+    /// that a session with the default timeout expires.
     ExpireSession,
 }
 
@@ -155,6 +156,7 @@ impl Plan {
             }
         }
         let Drawing { victims, mut faults, .. } = drawing;
+        lengthen_first_cut(&mut faults, end);
         faults.sort_by_key(|(at, _)| *at);
         Self { kinds, links, faults, victims }
     }
@@ -394,6 +396,17 @@ impl Drawing<'_> {
     fn duration(&mut self) -> Duration {
         let millis = 1 << self.rng.below(12);
         Duration::from_micros(millis * 1_000 + self.rng.below(millis * 1_000))
+    }
+}
+
+/// Lets the first cut of a client outlast the default session timeout, if the plan has the time.
+fn lengthen_first_cut(faults: &mut Vec<(Time, Fault)>, end: Time) {
+    let first = faults.iter().find(|(_, fault)| matches!(fault, Fault::ExpireSession(_)));
+    let Some(&(at, Fault::ExpireSession(client))) = first else { return };
+    let healed = at + Duration::from_secs(12);
+    if healed <= end {
+        faults.retain(|(at, fault)| *at > healed || *fault != Fault::Reconnect(client));
+        faults.push((healed, Fault::Reconnect(client)));
     }
 }
 

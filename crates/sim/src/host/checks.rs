@@ -10,7 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use quorate::hooks::AddressParts;
-use quorate::peer::PeerConfig;
+use quorate::peer::{PeerConfig, Status};
 use quorate::storage::Storage;
 use quorate::types::{ClusterId, ServerId, Time, Zxid};
 
@@ -18,7 +18,7 @@ use super::network::domain;
 use crate::checks::{Checker, Ensembles, Holders, Leases, Ledger, Oracle, Probe, Reach, ServerEvent};
 use crate::disk::SimDisk;
 use crate::machine::SimStorage;
-use crate::{Actor, CoveragePoint, World, WorldCounters};
+use crate::{Actor, CoveragePoint, Trace, World, WorldCounters};
 
 /// The checks of all ensembles on the hosts of a world.
 #[derive(Default)]
@@ -32,6 +32,7 @@ pub(crate) struct EnsembleChecks {
     pub(crate) oracle: Oracle,
     leases: Leases,
     ensembles: Ensembles,
+    trace: Trace,
     state: Arc<Mutex<State>>,
 }
 
@@ -60,6 +61,7 @@ pub(super) struct Run {
     /// The directory and the number of its edits at the start, or `None` with a storage of the host.
     dir: Option<(PathBuf, u64)>,
     has_ended: AtomicBool,
+    is_wiped: AtomicBool,
 }
 
 impl AllChecks {
@@ -102,8 +104,16 @@ impl AllChecks {
     }
 
     /// Forgets a host that has lost its disk. Once all hosts of an ensemble have, its id is free.
-    pub(super) fn forget(&self, host: &str) {
-        self.0.lock().iter().for_each(|checks| drop(checks.state.lock().hosts.take(host)));
+    pub(super) fn forget(&self, name: &str, host: Actor) {
+        for checks in self.all() {
+            let mut state = checks.state.lock();
+            state.hosts.remove(name);
+            state
+                .last_runs
+                .values()
+                .filter(|run| run.host == host)
+                .for_each(|run| run.is_wiped.store(true, Ordering::Relaxed));
+        }
     }
 }
 
@@ -120,6 +130,7 @@ impl EnsembleChecks {
             leases: Leases::new(timing.tick, timing.sync_timeout() / 2),
             ensembles: Ensembles::new(checker.clone(), reach, holders, inner.coverage.clone()),
             checker,
+            trace: inner.trace.clone(),
             state: Arc::default(),
         }
     }
@@ -127,6 +138,14 @@ impl EnsembleChecks {
     /// Returns whether all its servers have run on hosts of this domain.
     pub(crate) fn is_only_in(&self, domain: &str) -> bool {
         self.state.lock().domains.iter().all(|own| own == domain)
+    }
+
+    /// Returns the status of each running server, with its host.
+    pub(super) fn servers(&self) -> Vec<(Actor, Status)> {
+        let status =
+            |server| self.checker.with_cluster(|cluster| cluster.servers.get(server)?.status.clone());
+        let runs = self.state.lock().last_runs.clone();
+        runs.iter().filter_map(|(server, run)| Some((run.host, status(server)?))).collect()
     }
 
     /// Handles the start of a server. `disk` has its directory.
@@ -138,8 +157,10 @@ impl EnsembleChecks {
         disk: Option<&SimDisk>,
     ) -> Arc<Run> {
         let dir = start.dir.zip(disk).map(|(dir, disk)| (dir.to_owned(), disk.edits()));
-        let (server, run) =
-            (start.config.server, Arc::new(Run { host, dir, has_ended: AtomicBool::new(false) }));
+        let (server, run) = (
+            start.config.server,
+            Arc::new(Run { host, dir, has_ended: false.into(), is_wiped: false.into() }),
+        );
         let last = self.state.lock().last_runs.insert(server, Arc::clone(&run));
         if let Some(last) = &last {
             if last.host != host && !last.has_ended() {
@@ -149,7 +170,9 @@ impl EnsembleChecks {
             }
             self.end(server, last, world.now());
         }
-        if !last.as_ref().is_some_and(|last| last.host == host && last.dir == run.dir && run.dir.is_some()) {
+        if !last.as_ref().is_some_and(|last| {
+            last.host == host && last.dir == run.dir && !last.is_wiped.load(Ordering::Relaxed)
+        }) {
             self.checker.change_view(server, |view| {
                 (view.is_unknown, view.pending) = (true, None);
                 view.damaged |= last.is_some();
@@ -175,6 +198,7 @@ impl EnsembleChecks {
     /// Handles the end of a server, unless that was handled before.
     pub(super) fn end(&self, server: ServerId, run: &Run, at: Time) {
         if !run.has_ended.swap(true, Ordering::Relaxed) {
+            self.trace.note(at, Actor::Server(server), "down", &[], String::new);
             self.oracle.down(server);
             self.leases.down(server);
             self.checker.handle_event(at, server, &ServerEvent::Down);
@@ -189,6 +213,7 @@ impl EnsembleChecks {
             executor: inner.executor().clone(),
             trace: inner.trace.clone(),
             checker: self.checker.clone(),
+            timeline: inner.timeline.clone(),
             oracle: self.oracle.clone(),
             coverage: inner.coverage.clone(),
             leases: self.leases.clone(),
@@ -205,13 +230,14 @@ impl EnsembleChecks {
         world: &World,
         server: ServerId,
         storage: Arc<dyn Storage>,
-        disk: SimDisk,
+        disk: Option<SimDisk>,
     ) -> SimStorage {
         let inner = world.inner();
         SimStorage {
             server,
             inner: storage,
-            disk,
+            is_of_host: disk.is_none(),
+            disk: disk.unwrap_or_default(),
             opened_before: Arc::default(),
             executor: inner.executor().clone(),
             trace: inner.trace.clone(),

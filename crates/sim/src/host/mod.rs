@@ -5,9 +5,11 @@ mod conditions;
 mod machine;
 mod network;
 mod pipe;
+mod quorum;
 mod runtime;
 mod watcher;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
 use std::net::IpAddr;
@@ -17,6 +19,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
+use quorate::peer::{Role, Status};
 use quorate::types::ClusterId;
 
 use self::checks::AllChecks;
@@ -25,12 +28,15 @@ use self::network::HostNetwork;
 use self::runtime::HostRuntime;
 use self::watcher::{HostWatcher, Watcher};
 use crate::disk::SimDisk;
+use crate::report::timeline::EntryKind;
 use crate::{Actor, Failure, SimClock, World, WorldCounters};
 
 pub(crate) use self::checks::EnsembleChecks;
 #[cfg(feature = "axum-no-provider")]
 pub(crate) use self::checks::Starting;
 pub(crate) use self::conditions::{Addresses, Conditions};
+pub(crate) use self::quorum::connection_string;
+pub(crate) use self::runtime::beside_runtime;
 
 /// What the hosts of a world share.
 #[derive(Default)]
@@ -38,11 +44,27 @@ pub(crate) struct Hosts {
     network: HostNetwork,
     watcher: Watcher,
     checks: AllChecks,
+    all: Mutex<BTreeMap<Actor, Host>>,
 }
 
 impl Hosts {
     pub(crate) fn is_empty(&self) -> bool {
         !self.network.has_hosts()
+    }
+
+    pub(crate) fn find(&self, actor: Actor) -> Option<Host> {
+        self.all.lock().get(&actor).cloned()
+    }
+
+    /// Returns the status of each running server, with its host.
+    pub(crate) fn servers(&self) -> Vec<(Actor, Status)> {
+        self.checks.all().iter().flat_map(EnsembleChecks::servers).collect()
+    }
+
+    /// Drops the hosts, which would keep their world in memory.
+    pub(crate) fn end(&self) {
+        let all = std::mem::take(&mut *self.all.lock());
+        drop(all);
     }
 
     /// Sets the conditions. Call it before the first host starts.
@@ -101,6 +123,7 @@ impl World {
     ///
     /// `main` is called at each start, with the IP address of that start. While the process runs, `name` resolves to this
     /// address. The part of a name after its first dot resolves to all hosts that share it, and those must form one ensemble.
+    /// The world's own servers accept clients at `quorum:2181`, and each by itself at `s1.quorum:2181` and so on.
     ///
     /// If `main` returns `Ok`, the process exits. An error, or a panic in any task, fails the world. The servers
     /// of each ensemble are checked like the world's own.
@@ -128,7 +151,33 @@ impl World {
         let (world, number, clock) = (self.clone(), self.process().number(), self.clock());
         let host =
             Host { world, name: name.into(), number, main, clock, disks: Arc::default(), ip: Arc::default() };
-        host.restart();
+        self.add_host(host)
+    }
+
+    /// Waits until a server on a host is an established leader, and returns that host. Of several, it returns the one with the newest
+    /// epoch. Requires the feature `tokio`.
+    pub async fn leading_host(&self) -> Host {
+        let hosts = &self.inner().hosts;
+        loop {
+            let leaders = hosts
+                .servers()
+                .into_iter()
+                .filter(|(_, status)| status.role == Role::Leading && status.serving);
+            if let Some(host) =
+                leaders.max_by_key(|(_, status)| status.epoch).and_then(|(host, _)| hosts.find(host))
+            {
+                return host;
+            }
+            self.sleep(hosts.network.conditions().tick).await;
+        }
+    }
+
+    fn add_host(&self, host: Host) -> Host {
+        let inner = self.inner();
+        inner.hosts.all.lock().insert(host.actor(), host.clone());
+        inner.chaos.lock().at_work.insert(host.actor());
+        inner.timeline.lock().names.insert(host.actor(), Arc::clone(&host.name));
+        inner.timeline.without_entries(|| host.restart());
         host
     }
 }
@@ -171,7 +220,7 @@ impl Host {
             watcher: HostWatcher::new(world, self.actor(), &self.name),
         };
         let (host, main, tick) = (self.clone(), Arc::clone(&self.main), hosts.network.conditions().tick);
-        let runtime = HostRuntime::new(world, Arc::new(machine), pump);
+        let runtime = HostRuntime::new(world, self.actor(), Arc::new(machine), pump);
         world.inner().executor().spawn(self.actor(), "host", async move {
             let ended = match runtime {
                 Ok(runtime) => runtime.run(async move { main(ip).await }, tick).await,
@@ -209,7 +258,7 @@ impl Host {
         self.crash();
         self.disks.each(SimDisk::wipe);
         self.world.inner().hosts.watcher.forget(&self.name);
-        self.world.inner().hosts.checks.forget(&self.name);
+        self.world.inner().hosts.checks.forget(&self.name, self.actor());
         self.note("wipe");
     }
 
@@ -278,6 +327,8 @@ impl Host {
 
     fn note(&self, kind: &'static str) {
         self.world.note(self.actor(), kind, &[], || self.name.to_string());
+        let entry = if matches!(kind, "start" | "exit") { EntryKind::Notice } else { EntryKind::Fault };
+        self.world.inner().timeline.add(self.actor(), entry, || kind.to_owned());
     }
 
     const fn actor(&self) -> Actor {

@@ -16,8 +16,9 @@ use quorate::hooks::{AddressParts, Incoming, Stream, StreamNetwork};
 use quorate::types::{SeededRng, Time};
 
 use super::conditions::{Addresses, Conditions};
-use super::pipe;
 use super::runtime::Signal;
+use super::{pipe, quorum};
+use crate::world::WeakWorld;
 use crate::{Executor, Latency, World};
 
 /// The address of the first process, in the range that is reserved for tests.
@@ -59,6 +60,7 @@ struct Attached {
 /// The access of one process to the network.
 pub(super) struct Interface {
     network: HostNetwork,
+    world: WeakWorld,
     process: usize,
     ip: IpAddr,
     pump: Arc<Signal>,
@@ -70,7 +72,8 @@ pub(super) struct Interface {
 /// The way from one process to another.
 pub(super) struct Route {
     network: HostNetwork,
-    ends: [usize; 2],
+    /// `None` stands for one of the world's own servers.
+    ends: [Option<usize>; 2],
     pub(super) executor: Executor,
     pub(super) latency: Latency,
 }
@@ -105,7 +108,16 @@ impl HostNetwork {
             pump: Arc::clone(&pump),
         });
         let (executor, latency) = (world.inner().executor().clone(), world.inner().config.links.latency);
-        Interface { network: self.clone(), process, ip, pump, executor, latency, rng: Mutex::new(rng) }
+        Interface {
+            network: self.clone(),
+            world: world.weak(),
+            process,
+            ip,
+            pump,
+            executor,
+            latency,
+            rng: Mutex::new(rng),
+        }
     }
 
     pub(super) fn detach(&self, ip: IpAddr, now: Time) {
@@ -160,6 +172,11 @@ impl State {
         used.map_or(new.into(), |process| process.ip)
     }
 
+    /// Returns whether `name` has ever led to a host.
+    fn has_name(&self, name: &str) -> bool {
+        self.processes.iter().any(|process| process.name == name || domain(&process.name) == name)
+    }
+
     /// Returns the addresses that the name service has for `name`.
     fn addresses_of(&self, name: &str, now: Time) -> BTreeSet<IpAddr> {
         let lag = self.conditions.name_lag;
@@ -183,7 +200,8 @@ impl Route {
     /// Returns whether data gets through. If not, wakes `waker` when that may have changed.
     pub(super) fn is_open(&self, waker: &Waker) -> bool {
         let mut state = self.network.0.lock();
-        let host = |end: usize| {
+        let host = |end: Option<usize>| {
+            let Some(end) = end else { return Some(u64::MAX) };
             state.processes.get(end).filter(|process| !process.is_silent).map(|process| process.host)
         };
         let [Some(one), Some(other)] = self.ends.map(host) else { return false };
@@ -233,7 +251,10 @@ impl StreamNetwork for Interface {
             return Ok(vec![format!("127.0.0.1:{port}")]);
         }
         self.executor.sleep(self.network.conditions().name_latency).await;
-        let found = self.network.0.lock().addresses_of(host, self.executor.now());
+        let mut found = self.network.0.lock().addresses_of(host, self.executor.now());
+        if let Some(world) = self.world.upgrade().filter(|_| !self.network.0.lock().has_name(host)) {
+            found.extend(quorum::addresses_of(&world, host));
+        }
         let found: Vec<_> = found.iter().map(|ip| format!("{ip}:{port}")).collect();
         if found.is_empty() {
             Err(io::Error::other(format!("no running host has the name {host}")))
@@ -246,13 +267,22 @@ impl StreamNetwork for Interface {
         let address: SocketAddr = resolved.parse().map_err(|_| io::ErrorKind::InvalidInput)?;
         let ip = if address.ip().is_loopback() { self.ip } else { address.ip() };
         self.executor.sleep(self.round_trip()).await;
-        let Some(other) = self.network.0.lock().answering_at(ip) else { return std::future::pending().await };
+        let other = self.network.0.lock().answering_at(ip);
+        if other.is_none() && self.world.upgrade().is_none_or(|world| quorum::server_at(&world, ip).is_none())
+        {
+            return std::future::pending().await;
+        }
         let (network, executor) = (self.network.clone(), self.executor.clone());
-        let route = Route { network, ends: [self.process, other], executor, latency: self.latency };
+        let route = Route { network, ends: [Some(self.process), other], executor, latency: self.latency };
         std::future::poll_fn(|context| {
             if route.is_open(context.waker()) { ().into() } else { std::task::Poll::Pending }
         })
         .await;
+        let Some(other) = other else {
+            let (near, far) = pipe::pair(route, [self.pump(), Arc::default()], &mut self.rng.lock());
+            quorum::serve(&self.world.upgrade().ok_or(io::ErrorKind::ConnectionRefused)?, address, far)?;
+            return Ok(Box::new(near));
+        };
         let listener = self.network.0.lock().processes.get(other).and_then(|process| {
             Some((process.ports.get(&address.port())?.clone(), Arc::clone(&process.pump)))
         });

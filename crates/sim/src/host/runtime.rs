@@ -3,24 +3,26 @@
 //! Its clock is paused. Whenever the task is polled, it moves that clock to the virtual time, and runs the runtime until none of
 //! its tasks is ready.
 
-use std::cell::RefCell;
 use std::future::{Future, poll_fn};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Once};
 use std::task::{Poll, Wake};
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::select;
 use futures::task::AtomicWaker;
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::time::Instant;
 
-use quorate::hooks::{Platform, substitute_platform};
+use quorate::hooks::{Observers, Platform, observe_clients, substitute_platform};
 use quorate::types::Time;
 
-use crate::{Executor, Failure, World};
+use crate::report::timeline::{EntryKind, Timeline};
+use crate::report::{IN_RUNTIME_ADVICE, panics};
+use crate::{Actor, Executor, Failure, World, WorldConfig};
 
 /// A flag whose setting wakes a task.
 #[derive(Default)]
@@ -54,6 +56,9 @@ impl Wake for Signal {
 pub(super) struct HostRuntime {
     runtime: Runtime,
     executor: Executor,
+    actor: Actor,
+    timeline: Timeline,
+    observers: Observers,
     platform: Arc<dyn Platform>,
     /// Set from outside when a task of the runtime has been woken.
     pump: Arc<Signal>,
@@ -67,9 +72,15 @@ pub(super) struct HostRuntime {
 impl HostRuntime {
     pub(super) fn new(
         world: &World,
+        actor: Actor,
         platform: Arc<dyn Platform>,
         pump: Arc<Signal>,
     ) -> Result<Self, Failure> {
+        if is_inside_runtime() {
+            return Err(Failure::Misused(format!(
+                "a host cannot start inside a tokio runtime. {IN_RUNTIME_ADVICE}"
+            )));
+        }
         let (idle, has_started_thread) = (Arc::<Signal>::default(), Arc::<AtomicBool>::default());
         let (parks, starts) = (Arc::clone(&idle), Arc::clone(&has_started_thread));
         let mut builder = Builder::new_current_thread();
@@ -85,7 +96,19 @@ impl HostRuntime {
             builder.build().map_err(|error| Failure::Misused(format!("tokio does not start: {error}")))?;
         let origin = (world.now(), runtime.block_on(async { Instant::now() }));
         let executor = world.inner().executor().clone();
-        Ok(Self { runtime, executor, platform, pump, idle, has_started_thread, origin })
+        let (timeline, observers) = (world.inner().timeline.clone(), world.observers_for(actor));
+        Ok(Self {
+            runtime,
+            executor,
+            actor,
+            timeline,
+            observers,
+            platform,
+            pump,
+            idle,
+            has_started_thread,
+            origin,
+        })
     }
 
     /// Runs until `main` has returned. While the runtime is idle, polls it once in each `tick`.
@@ -108,46 +131,58 @@ impl HostRuntime {
         let at = self.executor.now();
         let outer = substitute_platform(Some(Arc::clone(&self.platform)));
         self.executor.set_outer_waker(Some(Arc::clone(&self.pump).into()));
-        let panic = catch_task_panics(|| {
+        let outer_observers = observe_clients(Some(Arc::clone(&self.observers)));
+        let run = || {
             self.runtime.block_on(async {
                 let now = self.origin.1 + at.since(self.origin.0);
                 tokio::time::advance(now.saturating_duration_since(Instant::now())).await;
                 self.idle.is_set.store(false, Ordering::Relaxed);
                 self.idle.take().await;
             });
-        });
+        };
+        // Tokio catches the panics of tasks, and reports them only to a task that awaits the result.
+        let ((), panics) = panics::collect(false, || self.timeline.as_process(self.actor, run));
+        observe_clients(outer_observers);
         self.executor.set_outer_waker(None);
         substitute_platform(outer);
-        match panic {
-            Some(what) => Err(Failure::Panicked { at, what }),
+        match panics.into_iter().next() {
+            Some(what) => {
+                self.timeline.add(self.actor, EntryKind::Notice, || "panics".to_owned());
+                Err(Failure::Panicked { at, what })
+            }
             None if self.has_started_thread.load(Ordering::Relaxed) => Err(Failure::ForeignWake),
             None => Ok(()),
         }
     }
 }
 
-thread_local! {
-    /// `Some` while a host runs on this thread. Then it holds the message of the first panic.
-    static PANIC: RefCell<Option<Option<String>>> = const { RefCell::new(None) };
+/// Drives a world, also if the caller is a task of tokio, as in `#[tokio::test]`. Once that task had used up its budget, each of
+/// tokio's channels would be pending for ever.
+pub(crate) fn beside_runtime<T>(
+    config: &WorldConfig,
+    drive: impl FnOnce() -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    if !is_inside_runtime() {
+        return drive();
+    }
+    let ran = (!config.remote_clients).then(|| tokio::task::unconstrained(async { drive() }).now_or_never());
+    match ran.flatten() {
+        Some(Err(Failure::TooSlow { at, what })) => {
+            let what = format!(
+                "{what}. The tasks and timers of the test's own runtime never run. {IN_RUNTIME_ADVICE}"
+            );
+            Err(Failure::TooSlow { at, what })
+        }
+        Some(result) => result,
+        None => Err(Failure::Misused(format!(
+            "remote clients cannot run inside a tokio runtime. {IN_RUNTIME_ADVICE}"
+        ))),
+    }
 }
 
-/// Calls `run`, and returns the message of the first panic in it. Tokio itself catches the panics of tasks, and reports them only
-/// to a task that awaits the result.
-fn catch_task_panics(run: impl FnOnce()) -> Option<String> {
-    static HOOK: Once = Once::new();
-    HOOK.call_once(|| {
-        let next = std::panic::take_hook();
-        std::panic::set_hook(Box::new(move |panic| {
-            // This fails only while the thread ends.
-            let _ended = PANIC.try_with(|first| {
-                if let Some(first) = &mut *first.borrow_mut() {
-                    first.get_or_insert_with(|| panic.to_string());
-                }
-            });
-            next(panic);
-        }));
-    });
-    PANIC.set(Some(None));
-    run();
-    PANIC.take().flatten()
+/// Returns whether this thread runs a task of tokio. A thread of `spawn_blocking` has a handle too, but may block.
+fn is_inside_runtime() -> bool {
+    let refuses_to_block =
+        |handle: Handle| catch_unwind(AssertUnwindSafe(|| handle.block_on(async {}))).is_err();
+    Handle::try_current().is_ok_and(|handle| panics::collect(true, || refuses_to_block(handle)).0)
 }

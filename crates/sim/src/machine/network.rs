@@ -339,6 +339,10 @@ impl Transport for SimTransport {
         })
         .await
     }
+
+    fn has_one_cluster(&self) -> bool {
+        true
+    }
 }
 
 impl fmt::Debug for SimTransport {

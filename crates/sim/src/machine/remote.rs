@@ -3,10 +3,9 @@
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, Either, select};
+use futures::future::{BoxFuture, select};
 use futures::{FutureExt as _, StreamExt as _, stream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, ReadHalf, WriteHalf};
 
@@ -24,9 +23,6 @@ const BUFFER_LEN: usize = 64 << 10;
 
 /// How many pieces of a stream are in transit at the same time.
 const WINDOW: usize = 64;
-
-/// How often each open connection advances tokio's clock. A tokio timer may fire late by up to this duration.
-const TIMER_PERIOD: Duration = Duration::from_millis(100);
 
 /// A server as seen by a remote client: requests and deliveries travel as encoded bytes.
 pub(crate) struct RemoteServer {
@@ -101,16 +97,7 @@ impl ByteNetwork {
             let up = carry_one_way(&links, from_client, to_server);
             let down = carry_one_way(&links, from_server, to_client);
             let both = std::pin::pin!(async { futures::join!(up, down) });
-            let ticks = std::pin::pin!(async {
-                loop {
-                    links.executor.sleep(TIMER_PERIOD).await;
-                    timers.advance();
-                }
-            });
-            match select(both, ticks).await {
-                Either::Left(_) => {}
-                Either::Right((never, _)) => never,
-            }
+            select(both, std::pin::pin!(timers.keep_advancing())).await;
         }
     }
 }

@@ -20,6 +20,8 @@ pub(crate) struct SimStorage {
     pub(crate) inner: Arc<dyn Storage>,
     /// The disk that contains the files of the storage.
     pub(crate) disk: SimDisk,
+    /// Whether the storage is a host's own, whose data the test can replace unseen.
+    pub(crate) is_of_host: bool,
     /// Set when the storage was recovered for the first time.
     pub(crate) opened_before: Arc<AtomicBool>,
     pub(crate) executor: Executor,
@@ -122,7 +124,15 @@ impl Storage for SimStorage {
         }
         // A copy has a history, but no leader has recorded its disk.
         let membership = &recovered.membership;
-        if recovered.tip() > Zxid::ZERO && membership.previous.is_some() && membership.disks.is_empty() {
+        let is_copy =
+            recovered.tip() > Zxid::ZERO && membership.previous.is_some() && membership.disks.is_empty();
+        if self.is_of_host && (is_copy || recovered.disk_state != DiskState::Intact) {
+            self.checker.change_view(self.server, |view| {
+                view.damaged |= !view.is_unknown;
+                (view.is_unknown, view.pending) = (true, None);
+            });
+        }
+        if is_copy {
             self.checker.notice_restore(self.executor.now(), self.server);
         }
         self.report(&ServerEvent::Recovered(&self.with_whole_log(&recovered).await?));

@@ -52,13 +52,12 @@ pub(super) enum Operation {
 impl Operation {
     /// Returns whether a server that is started this way has the calls or settings that the operation needs.
     pub(super) fn is_offered_by(self, way: Way) -> bool {
-        let (has_list, has_files) = (!way.has_seeds(), way.parts != Parts::OwnStorage);
+        let has_list = !way.has_seeds();
         match self {
             Self::ChangeSecret => !matches!(way.parts, Parts::OwnTransport | Parts::Node),
             Self::SwitchListing | Self::AddVoterAndKeepLists | Self::AddVoterWithoutAddress => has_list,
             Self::SetVoters => way.parts != Parts::Node,
-            Self::RestoreBackup | Self::Recover => has_files,
-            Self::RestoreOnObserver => has_list && has_files,
+            Self::RestoreOnObserver => has_list,
             Self::RescueWithoutFounding => !has_list,
             Self::MoveToSeeds => has_list && way.parts != Parts::OwnTransport,
             _ => true,

@@ -1,6 +1,7 @@
-//! The transports that a host makes itself.
+//! The transports and the storages that a host makes itself.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -9,12 +10,26 @@ use parking_lot::Mutex;
 use tokio_util::compat::TokioAsyncReadCompatExt as _;
 
 use quorate::service::BoxError;
-use quorate::transport::Transport;
+use quorate::storage::MemoryStorage;
 use quorate::transport::streams::{StreamTransport, Streams};
+use quorate::transport::{Fragmenting, Transport};
 use quorate::types::{Lane, ServerId};
 
 use super::CLUSTER;
 use crate::net;
+
+/// The longest message of an own transport. It is so short that snapshots and many batches need several.
+const MAX_MESSAGE_LEN: usize = 300;
+
+/// The own storages of a host, by the directories that they belong to. A clone is another handle to them.
+#[derive(Clone, Default)]
+pub(super) struct Stores(Arc<Mutex<BTreeMap<String, MemoryStorage>>>);
+
+impl Stores {
+    pub(super) fn open(&self, dir: &str) -> MemoryStorage {
+        self.0.lock().entry(dir.to_owned()).or_insert_with(MemoryStorage::with_lost_data).clone()
+    }
+}
 
 /// Starts the links that a `TcpTransport` has, on the network of the hosts.
 pub(super) fn links(
@@ -33,22 +48,23 @@ pub(super) fn links(
     Ok(transport)
 }
 
-/// A transport that does only what the trait demands. It reaches exactly the servers of the last list that it was given.
+/// A transport with small messages. It reaches exactly the servers of the last list that it was given.
 pub(super) struct ByAddress {
     links: StreamTransport,
     listed: Mutex<BTreeSet<ServerId>>,
 }
 
 impl ByAddress {
-    pub(super) fn start(number: u64, port: u16) -> Result<Self, BoxError> {
-        Ok(Self { links: links(number, port, &BTreeMap::new())?, listed: Mutex::default() })
+    pub(super) fn start(number: u64, port: u16) -> Result<Fragmenting<Self>, BoxError> {
+        let transport = Self { links: links(number, port, &BTreeMap::new())?, listed: Mutex::default() };
+        Ok(Fragmenting::new(transport, MAX_MESSAGE_LEN)?)
     }
 }
 
 #[async_trait]
 impl Transport for ByAddress {
     fn send(&self, to: ServerId, lane: Lane, frame: Bytes) {
-        if self.listed.lock().contains(&to) {
+        if self.listed.lock().contains(&to) && frame.len() <= MAX_MESSAGE_LEN {
             self.links.send(to, lane, frame);
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate::backup::{self, BackupError, FoundingOptions, Survivor};
 use quorate::hooks::restore_from_bytes;
-use quorate::storage::{FileStorageOptions, IfEmpty};
+use quorate::storage::{FileStorageOptions, IfEmpty, MemoryStorage};
 use quorate::types::ServerId;
 
 use super::CLUSTER;
@@ -35,9 +35,7 @@ impl Operator<'_> {
         let number = self.draw(on_voter)?;
         self.start_all();
         self.site.wipe(number);
-        let disk = self.site.host(number).ok_or("it has no host")?.disk(&self.settings.dir);
-        restore_from_bytes(&saved.file, Arc::new(disk), &options(number), &FoundingOptions::default())
-            .map_err(|error| error.to_string())?;
+        self.restore(number, &saved).await?;
         self.site.start(number, &self.settings);
         self.allow_faults();
         Ok(())
@@ -49,6 +47,15 @@ impl Operator<'_> {
             let saved = self.save(true).await?;
             self.end_ensemble(&saved.writes).await;
             return self.found_from(&saved).await;
+        }
+        if self.settings.way.parts == Parts::OwnStorage {
+            let saved = self.save(true).await?;
+            self.end_ensemble(&saved.writes).await;
+            let number = self.draw(true)?;
+            self.restore(number, &saved).await?;
+            self.start_all();
+            self.allow_faults();
+            return Ok(());
         }
         let (number, writes) = self.choose_source().await?;
         let (old, host) = (self.settings.dir.clone(), self.site.host(number).ok_or("it has no host")?);
@@ -81,7 +88,7 @@ impl Operator<'_> {
         // Replicas that are cut off from all old servers cannot know of them.
         self.end_faults().await;
         let (new, mut settings) = (self.new_servers((3, 0)), self.settings.clone());
-        let parts = if settings.way.parts == Parts::Http { Parts::Http } else { Parts::Usual };
+        let parts = if settings.way.parts == Parts::Node { Parts::Usual } else { settings.way.parts };
         let way = Way { list: Listing::Seeds, parts };
         settings.list.extend(&new);
         let settings = Settings { way, voters: 3, may_found: true, ..settings };
@@ -99,6 +106,32 @@ impl Operator<'_> {
         self.found_from(&saved).await
     }
 
+    /// Restores a backup for a stopped member of a fixed list.
+    async fn restore(&self, number: u64, saved: &Saved) -> Outcome {
+        let Some(storage) = self.own_storage(number) else {
+            let disk = self.site.host(number).ok_or("it has no host")?.disk(&self.settings.dir);
+            return restore_from_bytes(
+                &saved.file,
+                Arc::new(disk),
+                &options(number),
+                &FoundingOptions::default(),
+            )
+            .map_err(|error| error.to_string());
+        };
+        let restore = async |storage: MemoryStorage| {
+            backup::restore_into(BACKUP, &storage, &FoundingOptions::default()).await.map(drop)
+        };
+        let tool = self.site.world.host("tool", move |_| restore(storage.clone()));
+        tool.disk(".").put_file(BACKUP, &saved.file);
+        tool.exited().await;
+        Ok(())
+    }
+
+    fn own_storage(&self, number: u64) -> Option<MemoryStorage> {
+        let storage = self.site.with(number, |computer| computer.stores.open(&self.settings.dir));
+        storage.filter(|_| self.settings.way.parts == Parts::OwnStorage)
+    }
+
     /// Ends the faults, and draws a member that has logged all acknowledged writes. Returns it with these writes.
     async fn choose_source(&mut self) -> Outcome<(u64, BTreeSet<u64>)> {
         self.end_faults().await;
@@ -111,6 +144,17 @@ impl Operator<'_> {
     /// Saves a backup of a running member, or rescues its directory.
     async fn save(&mut self, is_rescue: bool) -> Outcome<Saved> {
         let ((number, writes), dir) = (self.choose_source().await?, self.settings.dir.clone());
+        if let Some(storage) = self.own_storage(number).filter(|_| is_rescue) {
+            self.stop([number]).await;
+            let rescue =
+                async move |storage: MemoryStorage| backup::rescue_from(&storage, BACKUP).await.map(drop);
+            let tool = self.site.world.host("tool", move |_| rescue(storage.clone()));
+            tool.exited().await;
+            return Ok(Saved {
+                file: tool.disk(".").contents(BACKUP).ok_or("the backup is missing")?,
+                writes,
+            });
+        }
         let save = async move |process: Process| match is_rescue {
             true => Ok(backup::rescue(dir, BACKUP).await.map(drop)?),
             false => Ok(process.node.backup().await?.save(BACKUP).await.map(drop)?),

@@ -12,9 +12,9 @@ use parking_lot::{Mutex, MutexGuard};
 
 use quorate::client::{Client, ClientError};
 use quorate::service::BoxError;
-use quorate::storage::MemoryStorage;
 use quorate::{Node, Server};
 
+use super::own_parts::Stores;
 use super::tally::{self, Tally};
 use super::way::{Settings, host_name};
 use crate::{Actor, Host, World};
@@ -52,7 +52,7 @@ pub(super) struct Computer {
     /// Why the server of its last process did not start.
     pub(super) refusal: Option<String>,
     /// The data, if it has a storage of its own.
-    memory: MemoryStorage,
+    pub(super) stores: Stores,
     /// Reaches its process, once the server has started.
     jobs: Option<mpsc::UnboundedSender<Job>>,
 }
@@ -95,8 +95,8 @@ impl Site {
             }
             None => self.world.host(&host_name(number), move |_| site.clone().run(number)),
         };
-        let memory = self.with(number, |it| it.memory.clone()).unwrap_or_else(MemoryStorage::with_lost_data);
-        let computer = Computer { host, settings, is_desired: true, refusal: None, memory, jobs: None };
+        let stores = self.with(number, |it| it.stores.clone()).unwrap_or_default();
+        let computer = Computer { host, settings, is_desired: true, refusal: None, stores, jobs: None };
         self.lock().computers.insert(number, computer);
     }
 
@@ -110,7 +110,7 @@ impl Site {
     pub(super) fn wipe(&self, number: u64) {
         self.kill(number);
         self.host(number).inspect(|host| host.wipe_disk());
-        self.with(number, |computer| computer.memory = MemoryStorage::with_lost_data());
+        self.with(number, |computer| computer.stores = Stores::default());
     }
 
     /// Runs `job` on a host, whose server must have started.
@@ -175,7 +175,8 @@ impl Site {
 
     /// Runs the program of a host.
     async fn run(self, number: u64) -> Result<(), Infallible> {
-        let own = self.with(number, |it| (it.settings.clone(), it.host.clone(), it.memory.clone()));
+        let own =
+            self.with(number, |it| (it.settings.clone(), it.host.clone(), it.stores.open(&it.settings.dir)));
         let Some((settings, host, memory)) = own else { return Ok(()) };
         let process = match settings.start(number, &host, memory).await {
             Ok((node, server)) => {

@@ -45,6 +45,11 @@ fn replicas_in_an_http_port_survive_every_operation() {
 }
 
 #[test]
+fn replicas_with_an_own_storage_survive_every_operation() {
+    assert_column(Listing::Seeds, Parts::OwnStorage);
+}
+
+#[test]
 fn members_survive_every_operation() {
     assert_column(Listing::Members, Parts::Usual);
 }
@@ -60,7 +65,7 @@ fn members_with_an_own_storage_survive_every_operation() {
 }
 
 #[test]
-fn members_with_an_own_transport_survive_every_operation() {
+fn members_with_a_transport_of_small_messages_survive_every_operation() {
     assert_column(Listing::Members, Parts::OwnTransport);
 }
 

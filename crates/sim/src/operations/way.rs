@@ -1,7 +1,7 @@
 //! The ways to start a server.
 
 use std::collections::BTreeMap;
-use std::future::IntoFuture as _;
+use std::future::{IntoFuture as _, ready};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -92,7 +92,9 @@ impl Way {
         let parts = [Parts::Usual, Parts::Http, Parts::OwnStorage, Parts::OwnTransport, Parts::Node];
         let lists = [Listing::Seeds, Listing::Members, Listing::Config];
         let all = lists.into_iter().flat_map(move |list| parts.map(|parts| Self { list, parts }));
-        all.filter(|way| !way.has_seeds() || matches!(way.parts, Parts::Usual | Parts::Http))
+        all.filter(|way| {
+            !way.has_seeds() || matches!(way.parts, Parts::Usual | Parts::Http | Parts::OwnStorage)
+        })
     }
 
     pub(super) fn draw(rng: &mut SeededRng) -> Self {
@@ -138,6 +140,9 @@ impl Settings {
         let builder = match self.way.parts {
             Parts::Node => return Ok((self.start_node(number, port, host)?, None)),
             Parts::OwnTransport => self.builder(number)?.transport(Arc::new(ByAddress::start(number, port)?)),
+            Parts::OwnStorage if self.way.has_seeds() => {
+                self.secured(self.builder(number)?).open_storage(move |_, _| ready(Ok(memory.clone())))
+            }
             Parts::OwnStorage => self.secured(self.builder(number)?).storage(Arc::new(memory)),
             Parts::Usual => self.secured(self.builder(number)?),
             Parts::Http => {

@@ -5,9 +5,14 @@ use thiserror::Error;
 use quorate::peer::Status;
 use quorate::types::Time;
 
+use super::calls::shape_of;
+
 /// What to do if a world with hosts does not replay.
 pub(crate) const REPLAY_ADVICE: &str = "In a host, `select!` without `biased` and `tokio::sync::watch` choose at random. To let the \
     seed decide, set RUSTFLAGS=\"--cfg tokio_unstable\"";
+
+#[cfg(feature = "tokio-no-provider")]
+pub(crate) const IN_RUNTIME_ADVICE: &str = "Use a plain `#[test] fn`, and not `#[tokio::test]`";
 
 /// Returns the end of the message about a server whose state differs. Each server has audited the calls of its machines, which
 /// leaves only causes that change slowly.
@@ -117,6 +122,20 @@ impl Failure {
         let message = panic.downcast_ref::<String>().map(String::as_str);
         let message = message.or_else(|| panic.downcast_ref::<&str>().copied());
         Self::Panicked { at, what: message.unwrap_or("no message").to_owned() }
+    }
+
+    /// Returns whether another run has probably failed for the same reason.
+    pub(crate) fn is_like(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Panicked { what, .. }, Self::Panicked { what: other, .. }) => {
+                what.lines().next() == other.lines().next()
+            }
+            (Self::Violated { invariant, .. }, Self::Violated { invariant: other, .. }) => invariant == other,
+            (Self::HostFailed { error, .. }, Self::HostFailed { error: other, .. }) => {
+                shape_of(error) == shape_of(other)
+            }
+            _ => std::mem::discriminant(self) == std::mem::discriminant(other),
+        }
     }
 
     /// Returns the virtual time of the failure, if it has one.

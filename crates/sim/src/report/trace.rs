@@ -75,6 +75,11 @@ impl Trace {
         self.record(at, actor, kind, numbers, || (detail(), None));
     }
 
+    pub(crate) fn keep_nothing(&self) {
+        let mut state = self.state.lock();
+        (state.keep, state.events) = (KeptEvents::Nothing, VecDeque::new());
+    }
+
     /// Records the status of a server after a step.
     pub(crate) fn note_status(&self, at: Time, status: &Status) {
         let numbers = [status.committed.as_u64(), status.applied.as_u64(), status.digest];

@@ -103,7 +103,7 @@ impl Sweep {
     ///
     /// # Errors
     ///
-    /// Fails if the initial, fault-free run fails.
+    /// Fails if the initial, fault-free run fails, or as [`Misused`](Failure::Misused) if it has no point.
     pub fn run<F: Future<Output = ()>>(&self, test: impl Fn(World) -> F) -> Result<SweepReport, Failure> {
         let (operations, frames) = self.count(&test)?;
         let mut report = SweepReport {
@@ -111,6 +111,11 @@ impl Sweep {
             frames,
             ..SweepReport::default()
         };
+        if report.disk_operations + frames == 0 {
+            let what =
+                "the sweep has no point, because the world's own servers did nothing; for hosts, use `chaos`";
+            return Err(Failure::Misused(what.to_owned()));
+        }
         let disks = operations.iter().flat_map(|(server, count)| {
             (0..*count).flat_map(|at| DISK_FAULTS.map(|fault| SweepPoint::Disk(*server, at, fault)))
         });

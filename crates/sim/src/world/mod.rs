@@ -1,9 +1,11 @@
 //! A simulated ensemble with its clients, and the handles that a test uses.
 
+mod config;
 mod contender;
 mod counters;
 #[cfg(test)]
 mod directed_tests;
+mod investigation;
 mod lifecycle;
 mod process;
 mod runner;
@@ -14,10 +16,12 @@ mod slow_links_tests;
 mod upgrades_tests;
 #[cfg(test)]
 mod voters_tests;
+mod worker;
 mod workload;
 #[expect(clippy::module_inception, reason = "the module is named after its main type")]
 mod world;
 
+pub use config::WorldConfig;
 pub(crate) use contender::LONGEST_SESSION;
 pub use counters::WorldCounters;
 pub(crate) use lifecycle::STORAGE_TIMEOUT;
@@ -28,4 +32,4 @@ pub use server::SimServer;
 pub use workload::Workload;
 #[cfg(feature = "tokio-no-provider")]
 pub(crate) use world::WeakWorld;
-pub use world::{World, WorldConfig};
+pub use world::World;

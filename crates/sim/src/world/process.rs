@@ -5,15 +5,17 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use quorate::client::{Client, ClientOptions};
-use quorate::codec;
-use quorate::types::{LoggedTransaction, ServerId, SessionId, Txn, Zxid};
+use quorate::hooks::observe_clients;
+use quorate::types::{ServerId, SessionId, Zxid};
 
+use crate::checks::closed_by;
+use crate::report::timeline::EntryKind;
 use crate::{Actor, Fault, JoinHandle, World};
 
 /// A client process of a [`World`]. All its tasks are killed and paused together.
 #[derive(Clone)]
 pub struct Process {
-    world: World,
+    pub(super) world: World,
     number: u64,
 }
 
@@ -59,10 +61,12 @@ impl Process {
         let links = self.world.client_links(self.number);
         let connectors = servers.iter().filter_map(|server| Some(links.as_ref()?.connector(*server)));
         let clock = links.as_ref().map_or_else(|| self.world.clock(), |links| links.clock.clone());
+        let outer = observe_clients(Some(self.world.observers_for(self.actor())));
         let created = Client::new(connectors, Arc::new(clock), options);
+        observe_clients(outer);
         #[expect(clippy::expect_used, reason = "invalid arguments should fail the test; see `# Panics`")]
         let (client, driver) = created.expect("a client needs at least one server and valid options");
-        self.world.inner().executor().spawn(Actor::Client(self.number), "client", driver);
+        self.world.inner().executor().spawn(self.actor(), "client", driver);
         client
     }
 
@@ -71,22 +75,32 @@ impl Process {
         &self,
         future: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<T> {
-        self.world.inner().executor().spawn(Actor::Client(self.number), "task", future)
+        let (inner, actor) = (self.world.inner(), self.actor());
+        inner.chaos.lock().at_work.insert(actor);
+        let (timeline, mut future) = (inner.timeline.clone(), Box::pin(future));
+        inner.executor().spawn(
+            actor,
+            "task",
+            poll_fn(move |context| timeline.as_process(actor, || future.as_mut().poll(context))),
+        )
     }
 
     /// Kills all tasks of the process. Its connections break.
     pub fn kill(&self) {
-        self.world.inner().executor().kill(Actor::Client(self.number));
+        self.note("is killed");
+        self.world.inner().executor().kill(self.actor());
     }
 
     /// Pauses the process, like `SIGSTOP`. Time continues, and its sessions may expire.
     pub fn pause(&self) {
-        self.world.inner().executor().pause(Actor::Client(self.number));
+        self.note("is paused");
+        self.world.inner().executor().pause(self.actor());
     }
 
     /// Resumes the process.
     pub fn resume(&self) {
-        self.world.inner().executor().resume(Actor::Client(self.number));
+        self.note("resumes");
+        self.world.inner().executor().resume(self.actor());
     }
 
     /// Breaks all connections of the process. Both ends notice it.
@@ -147,18 +161,20 @@ impl Process {
     pub fn reconnect(&self) {
         self.world.apply(Fault::Reconnect(self.number));
     }
+
+    pub(crate) const fn actor(&self) -> Actor {
+        Actor::Client(self.number)
+    }
+
+    fn note(&self, fault: &str) {
+        self.world.inner().timeline.add(self.actor(), EntryKind::Fault, || fault.to_owned());
+    }
 }
 
 impl fmt::Debug for Process {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Process({})", self.number)
     }
-}
-
-/// Returns the session that a transaction closes, if it closes one.
-fn closed_by(payload: &[u8]) -> Option<SessionId> {
-    let LoggedTransaction::V1(transaction) = codec::decode::<LoggedTransaction>(payload).ok()?;
-    matches!(transaction.txn, Txn::CloseSession { .. }).then_some(transaction.session)
 }
 
 #[cfg(test)]

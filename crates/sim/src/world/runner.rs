@@ -1,18 +1,11 @@
+use std::collections::BTreeMap;
 use std::fs;
 use std::future::Future;
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::panic::resume_unwind;
 use std::path::Path;
 
-use futures::future::LocalBoxFuture;
-
-use crate::report::REPLAY_ADVICE;
-use crate::{Failure, KeptEvents, Page, World, WorldConfig};
-
-/// How many events before a failure are printed.
-const SHOWN: usize = 60;
-
-/// How many events before a failure are kept for the HTML page.
-const RECORDED: usize = 200_000;
+use super::investigation::{BoxedTest, Run, Trial};
+use crate::{Failure, Page, World, WorldConfig};
 
 /// The environment variable that names the folder for the HTML pages of failed runs.
 const PAGES: &str = "QUORATE_PAGES";
@@ -23,19 +16,17 @@ const SEED: &str = "QUORATE_SEED";
 /// The environment variable that sets the number of seeds to run.
 const SEEDS: &str = "QUORATE_SEEDS";
 
-/// A test whose type is erased, so that the code that runs it is compiled once for all tests.
-type BoxedTest<'a> = dyn Fn(World) -> LocalBoxFuture<'a, ()> + 'a;
-
 /// Runs a test once per seed, each time in a new [`World`] of three servers. Call it from a `#[test]` function to test
 /// a service that uses quorate.
 ///
 /// The test gets the world, creates clients in it and injects faults. It panics to report a failure, for example with `assert!`.
+/// A seed that fails is run again, with ever fewer faults of its [chaos](World::chaos). So create the test's state inside the test.
 ///
 /// Three environment variables change what runs:
 ///
 /// * `QUORATE_SEEDS=n` runs the seeds `0..n` instead of `seeds`, to search for rare failures.
 /// * `QUORATE_SEED=n` runs only seed `n`.
-/// * `QUORATE_PAGES=folder` runs a failed test again, and saves an HTML [`Page`] of the run in that folder.
+/// * `QUORATE_PAGES=folder` saves an HTML [`Page`] of a failed run in that folder.
 ///
 /// ```
 /// quorate_sim::check(0..3, async |world: quorate_sim::World| {
@@ -49,7 +40,7 @@ type BoxedTest<'a> = dyn Fn(World) -> LocalBoxFuture<'a, ()> + 'a;
 ///
 /// # Panics
 ///
-/// Panics if a test panics or a world fails, after printing the seed and the last events. Panics if `QUORATE_SEED` or
+/// Panics if a test panics or a world fails, after printing the seed, the faults and the calls. Panics if `QUORATE_SEED` or
 /// `QUORATE_SEEDS` is not a number.
 #[track_caller]
 pub fn check<F: Future<Output = ()>>(seeds: impl IntoIterator<Item = u64>, test: impl Fn(World) -> F) {
@@ -71,30 +62,50 @@ pub fn check_with<F: Future<Output = ()>>(
 }
 
 #[track_caller]
+#[expect(
+    clippy::panic,
+    clippy::print_stderr,
+    reason = "a failed world must fail the calling test, and explain why"
+)]
 fn check_seeds(seeds: &mut dyn Iterator<Item = u64>, config: &WorldConfig, test: &BoxedTest<'_>) {
+    let mut has_held = BTreeMap::<String, bool>::new();
     for seed in seeds {
-        let config = WorldConfig { keep: KeptEvents::Last(SHOWN), ..config.clone() };
-        let world = World::with(seed, config.clone());
-        let ran = catch_unwind(AssertUnwindSafe(|| world.run(test(world.clone()))));
-        let failed = match &ran {
-            Ok(Ok(())) => None,
-            Ok(Err(failure)) => Some(failure.to_string()),
-            Err(_) => Some("the test panicked".to_owned()),
-        };
-        if let Some(failure) = failed {
-            print_failure(&world, &failure);
-            world.end();
-            match std::env::var_os(PAGES) {
-                Some(folder) => write_page(Path::new(&folder), seed, &config, test),
-                None => print_hint(seed),
-            }
-            match ran {
-                Err(panic) => resume_unwind(panic),
-                #[expect(clippy::panic, reason = "a failed world must fail the calling test")]
-                _ => panic!("seed {seed}: {failure}"),
-            }
+        let trial = Trial { seed, config, test };
+        let Run { failed, panic, statements, .. } = trial.run();
+        statements.into_iter().for_each(|(what, holds)| *has_held.entry(what).or_default() |= holds);
+        let Some(failed) = failed else { continue };
+        let (failure, folder) = (failed.failure.clone(), std::env::var_os(PAGES));
+        let (text, page) = trial.explain(failed, folder.is_some());
+        let page = folder.map(|folder| write_page(Path::new(&folder), seed, &page));
+        let page =
+            page.unwrap_or_else(|| format!("To get a page that shows the run, set {PAGES} to a folder."));
+        eprintln!("\n{text}\nTo run only this seed, set {SEED}={seed}. {page}");
+        match panic {
+            Some(panic) => resume_unwind(panic),
+            None => panic!("seed {seed}: {failure}"),
         }
-        world.end();
+    }
+    has_held.retain(|_, has_held| !*has_held);
+    assert!(
+        has_held.is_empty() || std::env::var_os(SEED).is_some(),
+        "this should happen sometimes, but did in no seed: {:?}",
+        has_held.keys()
+    );
+}
+
+impl World {
+    /// States that `what` must happen in some seed, so that a test fails if it never gets to its subject.
+    ///
+    /// [`check`] fails unless one call with this text, in any of its seeds, had `has_happened`. A call that is never reached states
+    /// nothing, so make it at the end of the test. With `QUORATE_SEED`, it has no effect. Outside `check`, it fails the world.
+    pub fn sometimes(&self, what: &str, has_happened: bool) {
+        match &mut self.lock().statements {
+            Some(statements) => *statements.entry(what.to_owned()).or_default() |= has_happened,
+            None => self
+                .inner()
+                .checker()
+                .fail(Failure::Misused("`sometimes` needs the seeds of `check`".to_owned())),
+        }
     }
 }
 
@@ -121,6 +132,7 @@ pub fn check_determinism<F: Future<Output = ()>>(
 ) -> Result<u64, Failure> {
     let run = || {
         let world = World::with(seed, config.clone());
+        world.lock().statements = Some(BTreeMap::new());
         let ran = world.run(test(world.clone()));
         let outcome = (world.trace_hash(), world.may_not_replay());
         world.end();
@@ -133,27 +145,14 @@ pub fn check_determinism<F: Future<Output = ()>>(
     }
 }
 
-/// Runs a failed test again and writes its page.
-#[expect(clippy::print_stderr, reason = "shows the user where the HTML page was written")]
-fn write_page(folder: &Path, seed: u64, config: &WorldConfig, test: &BoxedTest<'_>) {
-    let world = World::with(seed, WorldConfig { keep: KeptEvents::Last(RECORDED), ..config.clone() });
-    let ran = catch_unwind(AssertUnwindSafe(|| world.run(test(world.clone()))));
-    let outcome = ran.unwrap_or_else(|panic| Err(Failure::from_panic(world.now(), &*panic)));
-    let page = Page::of(&world, outcome.as_ref().err());
-    world.end();
+/// Writes the page of a failed run, and returns a sentence about it.
+fn write_page(folder: &Path, seed: u64, page: &Page) -> String {
     let name = std::thread::current().name().unwrap_or("test").replace("::", "-");
     let file = folder.join(format!("{name}-seed-{seed}.html"));
     match fs::create_dir_all(folder).and_then(|()| fs::write(&file, page.to_string())) {
-        Ok(()) => eprintln!("the run is shown in {}", file.display()),
-        Err(error) => eprintln!("the page {} could not be written: {error}", file.display()),
+        Ok(()) => format!("The run is shown in {}", file.display()),
+        Err(error) => format!("The page {} could not be written: {error}", file.display()),
     }
-}
-
-#[expect(clippy::print_stderr, reason = "shows the user how to investigate the failure")]
-fn print_hint(seed: u64) {
-    eprintln!(
-        "to run only this seed, set {SEED}={seed}; to get a page that shows the run, set {PAGES} to a folder"
-    );
 }
 
 /// Parses the value of the environment variable `name`.
@@ -162,20 +161,10 @@ fn parse_number(name: &str, text: &str) -> u64 {
     text.trim().parse().unwrap_or_else(|error| panic!("{name} must be a number, but is `{text}`: {error}"))
 }
 
-#[expect(clippy::print_stderr, reason = "shows the user the events that led to the failure")]
-fn print_failure(world: &World, failure: &str) {
-    eprintln!("seed {} at {}: {failure}; last events:", world.seed(), world.now());
-    for event in world.trace().events() {
-        eprintln!("{event}");
-    }
-    if world.may_not_replay() {
-        eprintln!("This seed may not replay. {REPLAY_ADVICE}");
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;
+    use std::panic::catch_unwind;
 
     use super::*;
 
@@ -211,7 +200,8 @@ mod tests {
             let leader = world.leader().await;
             assert_eq!(leader.id().number(), 0, "no server has the id 0");
         };
-        write_page(&folder, 5, &config, &|world| Box::pin(test(world)));
+        let trial = Trial { seed: 5, config: &config, test: &|world| Box::pin(test(world)) };
+        write_page(&folder, 5, &trial.explain(trial.run().failed.unwrap(), true).1);
         let files: Vec<_> = fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()).collect();
         let page = fs::read_to_string(&files[0]).unwrap();
         fs::remove_dir_all(&folder).unwrap();

@@ -6,6 +6,7 @@ use quorate::node::Node;
 use quorate::peer::{Ensemble, Status};
 use quorate::types::{ServerId, VersionRange};
 
+use crate::report::timeline::EntryKind;
 use crate::{Actor, Fault, World};
 
 /// A handle to a server of a [`World`], to inspect it and to inject faults.
@@ -74,6 +75,10 @@ impl SimServer {
     /// so that it interrupts one of the next disk operations.)
     pub fn power_loss(&self) {
         self.world.note(Actor::World, "fault", &[self.id.number()], || format!("power loss of S{}", self.id));
+        self.world
+            .inner()
+            .timeline
+            .add(Actor::Server(self.id), EntryKind::Fault, || "loses power".to_owned());
         self.world.cut_power(self.id);
     }
 

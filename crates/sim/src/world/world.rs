@@ -8,100 +8,29 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
-use serde::{Deserialize, Serialize};
 
 use quorate::client::ClientOptions;
 use quorate::machine::Machines;
-use quorate::peer::{Ensemble, Limits, Role, Timing};
+use quorate::peer::{Ensemble, Role};
 use quorate::types::{Identity, SeededRng, ServerId, Time};
 
+use crate::chaos::Chaos;
 use crate::checks::{
     Checker, Coverage, Ensembles, Holders, Leases, Ledger, Oracle, QueueItems, Reach, Registers, SessionCheck,
 };
 #[cfg(feature = "tokio-no-provider")]
-use crate::host::Hosts;
+use crate::host::{Hosts, beside_runtime};
 #[cfg(feature = "tokio-no-provider")]
 use crate::machine::TokioTimers;
 use crate::machine::disk::FaultCounters;
 use crate::machine::{ClientLinks, Machine};
-use crate::text::{LimitsText, TimingText, duration};
+use crate::report::timeline::Timeline;
+use crate::world::worker::Worker;
 use crate::world::workload::ActiveClients;
 use crate::{
-    Actor, Executor, Failure, JoinHandle, KeptEvents, Latency, LinkFaults, Network, Process, SimClock,
-    SimServer, SimSleep, Step, StorageConfig, Trace, WorldCounters,
+    Actor, Executor, Failure, JoinHandle, KeptEvents, Network, Process, SimClock, SimServer, SimSleep, Step,
+    Trace, WorldConfig, WorldCounters,
 };
-
-/// The configuration of a [`World`].
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct WorldConfig {
-    /// The number of voters. Their ids start at 1.
-    pub voters: u64,
-    /// The number of observers. Their ids follow those of the voters.
-    pub observers: u64,
-    /// The timing of the servers.
-    #[serde(with = "TimingText")]
-    pub timing: Timing,
-    /// The limits of the servers.
-    #[serde(with = "LimitsText")]
-    pub limits: Limits,
-    /// The initial faults of the links between servers.
-    #[serde(skip)]
-    pub links: LinkFaults,
-    /// The latency between clients and servers, in each direction.
-    pub client_latency: Latency,
-    /// Whether clients connect like [`Client::connect`](quorate::Client::connect), as if they ran outside the server
-    /// processes. If so, their connections carry bytes, and can break in the middle of a message.
-    #[cfg(feature = "tokio-no-provider")]
-    pub remote_clients: bool,
-    /// The latency of disk operations.
-    pub disk_latency: Latency,
-    /// The simulated CPU time for visiting one znode or producing one output. A real server needs about 0.1 µs. A
-    /// busy server neither sends nor receives, so a step that does too much work has the same effect as a server that
-    /// is silent for that time.
-    #[serde(with = "duration")]
-    pub work_time: Duration,
-    /// The storage of the servers, and the faults of their disks.
-    pub files: StorageConfig,
-    /// Whether the seed decides the order of ready tasks. Otherwise they run in the order in which they were woken.
-    pub shuffle: bool,
-    /// Which events of the trace are kept.
-    #[serde(skip)]
-    pub keep: KeptEvents,
-    /// The maximum virtual time of one call of [`World::run`].
-    #[serde(with = "duration")]
-    pub time_limit: Duration,
-}
-
-impl Default for WorldConfig {
-    /// Three servers on a good network.
-    fn default() -> Self {
-        Self {
-            voters: 3,
-            observers: 0,
-            timing: Timing::default(),
-            limits: Limits::default(),
-            links: LinkFaults::default(),
-            client_latency: Latency::default(),
-            #[cfg(feature = "tokio-no-provider")]
-            remote_clients: false,
-            disk_latency: Latency::default(),
-            work_time: Duration::ZERO,
-            files: StorageConfig::default(),
-            shuffle: true,
-            keep: KeptEvents::Nothing,
-            time_limit: Duration::from_secs(600),
-        }
-    }
-}
-
-impl WorldConfig {
-    /// Returns the default configuration without any server, for a world whose hosts start their own.
-    #[must_use]
-    pub fn without_servers() -> Self {
-        Self { voters: 0, ..Self::default() }
-    }
-}
 
 /// A simulated ensemble with its clients, network, disks and clocks: in one thread, on virtual time, from one seed.
 ///
@@ -136,6 +65,8 @@ pub(crate) struct WorldParts {
     pub(crate) ensemble: Ensemble,
     executor: Executor,
     pub(crate) trace: Trace,
+    pub(crate) timeline: Timeline,
+    pub(crate) chaos: Chaos,
     pub(crate) network: Network,
     checker: Checker,
     pub(crate) oracle: Oracle,
@@ -161,6 +92,9 @@ pub(crate) struct WorldState {
     pub(crate) processes: BTreeMap<u64, ClientLinks>,
     /// In a rollout under faults: the program that a server gets when it stops because its own is too old.
     pub(crate) newer_program: Option<Machines>,
+    pub(super) workers: Vec<Arc<Worker>>,
+    /// Under `check`: whether each statement of [`World::sometimes`] has held.
+    pub(super) statements: Option<BTreeMap<String, bool>>,
     faults: BTreeMap<&'static str, u64>,
 }
 
@@ -198,11 +132,15 @@ impl World {
             machines,
             processes: BTreeMap::new(),
             newer_program: None,
+            workers: Vec::new(),
+            statements: None,
             faults: BTreeMap::new(),
         };
         let world = Self {
             inner: Arc::new(WorldParts {
                 seed,
+                timeline: Timeline::new(executor.clone(), config.keep != KeptEvents::Nothing),
+                chaos: Chaos::default(),
                 oracle: Oracle::new(&config.limits, coverage.clone()),
                 ensembles: Ensembles::new(checker.clone(), reach.clone(), holders.clone(), coverage.clone()),
                 reach,
@@ -226,9 +164,7 @@ impl World {
                 running: AtomicBool::new(false),
             }),
         };
-        for server in world.servers() {
-            server.restart();
-        }
+        world.inner.timeline.without_entries(|| world.servers().iter().for_each(SimServer::restart));
         world
     }
 
@@ -321,8 +257,9 @@ impl World {
         leader.map(|server| SimServer::new(self.clone(), server))
     }
 
-    /// Waits until there is an established leader, and returns it.
+    /// Waits until there is an established leader, and returns it. For servers on hosts, use `leading_host`.
     pub async fn leader(&self) -> SimServer {
+        self.demand_servers("`leader`", "use `leading_host`");
         loop {
             if let Some(leader) = self.current_leader() {
                 return leader;
@@ -390,6 +327,9 @@ impl World {
                 "`run` was called inside `run`; await the future instead".to_owned(),
             ));
         }
+        #[cfg(feature = "tokio-no-provider")]
+        let result = beside_runtime(&self.inner.config, || self.drive(pin!(future)));
+        #[cfg(not(feature = "tokio-no-provider"))]
         let result = self.drive(pin!(future));
         self.inner.running.store(false, Ordering::Relaxed);
         result
@@ -420,9 +360,12 @@ impl World {
         self.inner.executor.clear_timers();
         let mut state = self.lock();
         let nodes: Vec<_> = state.machines.values_mut().filter_map(|machine| machine.node.take()).collect();
+        let workers = std::mem::take(&mut state.workers);
         state.processes.clear();
         drop(state);
-        drop(nodes);
+        drop((nodes, workers));
+        #[cfg(feature = "tokio-no-provider")]
+        self.inner.hosts.end();
     }
 
     /// Returns the hash of the trace. Deterministic tests with equal seeds have equal hashes.
@@ -515,6 +458,16 @@ impl World {
         return !cfg!(tokio_unstable) && !self.inner.hosts.is_empty();
         #[cfg(not(feature = "tokio-no-provider"))]
         false
+    }
+
+    /// Fails the world unless it has servers of its own.
+    pub(crate) fn demand_servers(&self, call: &str, advice: &str) {
+        if self.servers().is_empty() {
+            let what = format!(
+                "{call} reaches only the world's own servers, and there are none; for hosts, {advice}"
+            );
+            self.inner.checker.fail(Failure::Misused(what));
+        }
     }
 
     pub(crate) fn inner(&self) -> &WorldParts {

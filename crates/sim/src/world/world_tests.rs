@@ -1,6 +1,8 @@
 use super::*;
+use crate::Latency;
 use crate::{Fault, Rate};
 use quorate::client::SessionState;
+use quorate::peer::Timing;
 use quorate::types::ErrorCode;
 
 #[test]

@@ -21,13 +21,13 @@ function fit(target, drawing) {
 }
 function layOut(rows) {
   top = AXIS + Math.max(1, rows) * FAULT_HEIGHT + 16;
-  const weights = lanes.map((lane) => (lane.type !== 'client' ? 1 : shown.clients ? 0.45 : 0.22));
+  const weights = lanes.map((lane) => (lane.type !== 'client' ? 1 : isAboutCalls ? 1.3 : shown.clients ? 0.45 : 0.22));
   const total = weights.reduce((sum, weight) => sum + weight, 0) || 1;
   const unit = Math.min(150, (height - top - 8) / total);
   let y = top;
   lanes.forEach((lane, index) => {
     lane.height = unit * weights[index];
-    lane.y = y + lane.height * 0.42;
+    lane.y = y + lane.height * (lane.type === 'client' ? 0.25 : 0.42);
     lane.band = lane.type === 'client' ? 2 : clamp(unit * 0.28, 7, 22);
     y += lane.height;
   });
@@ -88,6 +88,7 @@ function drawBase() {
   drawAxis();
   drawLanes();
   drawMessages();
+  drawCalls();
   drawMarks();
   drawFaults(rows);
   drawFailure();
@@ -205,6 +206,26 @@ function drawWrites() {
     boxes.push({ item: ['write', index], left: left - 1, right: Math.max(right, left + 3), upper: y - 2, lower: y + 6 });
   });
 }
+// Calls that would cover each other's texts get rows of their own. The bar of a call is drawn even if its text finds no room.
+function drawCalls() {
+  const c = context, ROW = 14;
+  const rowEnds = lanes.map((lane) => new Array(clamp(Math.floor((lane.height * 0.75 - 8) / ROW), 1, 6)).fill(0));
+  c.font = '11px system-ui, sans-serif';
+  data.calls.forEach(([number, from, to, text, hasFailed], index) => {
+    if (from > view.to || (to >= 0 && to < view.from)) return;
+    const left = Math.max(x(from), LEFT), right = Math.max(x(to < 0 ? T1 : to), left + 3), y = lanes[number].y;
+    c.fillStyle = hasFailed || to < 0 ? colours.bad : colours.proposals;
+    c.fillRect(left, y - 5, right - left, 10);
+    boxes.push({ item: ['call', index], left, right, upper: y - 5, lower: y + 5 });
+    const row = rowEnds[number].findIndex((end) => end < left);
+    if (row < 0) return;
+    const words = data.texts[text].slice(0, 60);
+    c.fillRect(left, y, 1, ROW * (row + 1) + 4);
+    c.fillText(words, left + 4, y + ROW * (row + 1));
+    rowEnds[number][row] = left + c.measureText(words).width + 12;
+  });
+  c.font = '12px system-ui, sans-serif';
+}
 function eachVisible(use) {
   const last = after(messages, view.to, (message) => message[SENT]);
   for (let block = 0; block * BLOCK < last; block++) {
@@ -316,7 +337,7 @@ function drawMarks() {
     const y = target.y - target.band / 2 - 14;
     const name = data.kinds[kind];
     c.fillStyle = ['Down', 'Ended', 'Unopened', 'WriteFailed', 'PeerMisbehaved', 'RolledBack'].includes(name) ? colours.bad
-      : ['DiskHangs', 'LinkReset', 'NotServing', 'SnapshotNotSaved'].includes(name) ? colours.fault
+      : ['DiskHangs', 'LinkReset', 'NotServing', 'SnapshotNotSaved', 'Session'].includes(name) ? colours.fault
         : ['ElectionStarted', 'VoteChanged', 'Elected', 'RoleChanged'].includes(name) ? colours.votes : colours.text;
     c.beginPath();
     c.arc(px, y, 3, 0, 7);

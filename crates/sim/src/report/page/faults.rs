@@ -37,7 +37,7 @@ impl Faults {
             return;
         }
         let ended = (!lasts(&fault)).then_some(at);
-        self.list.push(FaultPeriod { began: at, ended, fault, what: describe(&fault) });
+        self.list.push(FaultPeriod { began: at, ended, fault, what: describe_fault(&fault) });
     }
 
     /// Ends the faults of these servers and of the links between them, all random faults of links, and all faults of
@@ -144,7 +144,7 @@ fn only_latency(latency: Latency) -> LinkFaults {
 }
 
 /// Describes a fault for readers who do not know its name.
-fn describe(fault: &Fault) -> String {
+pub(crate) fn describe_fault(fault: &Fault) -> String {
     let percent = |rate: u32| f64::from(rate) / 10_000.0;
     match fault {
         Fault::Partition(a, b) => format!("S{a} and S{b} are disconnected from each other"),

@@ -20,6 +20,7 @@ function hit(px, py) {
 function timeOf(item) {
   if (item[0] === 'message') return messages[item[1]][SENT];
   if (item[0] === 'mark') return data.marks[item[1]][1];
+  if (item[0] === 'call') return data.calls[item[1]][1];
   if (item[0] === 'fault') return data.faults[item[1]][0];
   return item[0] === 'write' ? data.writes[item[1]][1] : failedAt;
 }
@@ -30,6 +31,7 @@ function describe(item) {
     return `${lanes[message[FROM]].name} → ${lanes[message[TO]].name}: ${data.kinds[message[KIND]]} ${data.texts[message[SUMMARY]]}${message[FATE] ? ` (${FATES[message[FATE]]})` : ''}`;
   }
   if (type === 'mark') return `${lanes[data.marks[index][0]].name} ${data.texts[data.marks[index][3]]}`;
+  if (type === 'call') return data.texts[data.calls[index][3]];
   if (type === 'fault') return data.texts[data.faults[index][3]];
   return type === 'write' ? `disk: ${data.texts[data.writes[index][3]]}` : failure.text;
 }
@@ -39,6 +41,7 @@ function allSteps() {
   steps = [];
   messages.forEach((message, index) => shown[groupOf[message[KIND]]] && steps.push([message[SENT], ['message', index]]));
   data.marks.forEach((mark, index) => steps.push([mark[1], ['mark', index]]));
+  data.calls.forEach((call, index) => steps.push([call[1], ['call', index]]));
   data.faults.forEach((fault, index) => fault[0] >= T0 && steps.push([fault[0], ['fault', index]]));
   if (failedAt !== null) steps.push([failedAt, ['failure', 0]]);
   steps.sort((a, b) => a[0] - b[0]);
@@ -54,6 +57,12 @@ function step(direction) {
 }
 function toFailure() {
   if (failedAt === null) return;
+  if (isAboutCalls) {
+    // The last faults and the last calls.
+    const from = Math.min(...data.faults.slice(-3).map((fault) => fault[0]), ...data.calls.slice(-8).map((call) => call[1]));
+    setView(from - (failedAt - from) * 0.1, failedAt + (failedAt - from) * 0.2);
+    return select(['failure', 0], failedAt);
+  }
   // The shortest duration before the failure in which at least four things happened.
   const count = (list, from, time) => after(list, failedAt, time) - after(list, from - 1, time);
   const kept = messages.filter((message) => shown[groupOf[message[KIND]]]);

@@ -7,14 +7,17 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::sync::Arc;
 
 use serde_json::{Value, json};
 
 use quorate::types::Time;
 
+use super::timeline::{Entry, EntryKind};
 use crate::{Actor, Case, Failure, SwarmReport, TraceEvent, World};
 
-use story::Story;
+pub(crate) use faults::describe_fault;
+use story::{Mark, Story};
 
 const TEMPLATE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("page.css");
@@ -23,7 +26,7 @@ const WORDS: &str = include_str!("words.js");
 /// The largest number of trace events that a page shows by default.
 const MAX_EVENTS: usize = 200_000;
 
-/// One run as a self-contained HTML page: a lane for each server and client, messages as arrows, roles and epochs as colours, faults, commits and
+/// One run as a self-contained HTML page: a lane for each server and client, calls as bars, messages as arrows, roles and epochs as colours, faults, commits and
 /// violations. [`Display`](fmt::Display) produces the HTML.
 ///
 /// ```
@@ -44,6 +47,8 @@ pub struct Page {
     case: Option<String>,
     servers: (u64, u64),
     events: Vec<TraceEvent>,
+    entries: Vec<Entry>,
+    names: BTreeMap<Actor, Arc<str>>,
     /// The number of events of the whole run.
     total: u64,
     ended: Time,
@@ -61,7 +66,7 @@ impl Page {
             ("virtual time", world.now().to_string()),
             ("trace hash", format!("{:016x}", world.trace_hash())),
         ];
-        let seed = world.seed();
+        let (seed, timeline) = (world.seed(), world.inner().timeline.lock());
         Self {
             title: format!("seed {seed}"),
             facts,
@@ -70,6 +75,8 @@ impl Page {
             case: None,
             servers,
             events: world.trace().events(),
+            entries: timeline.entries(),
+            names: timeline.names.clone(),
             total: world.trace().count(),
             ended: world.now(),
             from: Time::ZERO,
@@ -99,6 +106,8 @@ impl Page {
             case: Some(case.to_string()),
             servers: report.servers,
             events: report.events.clone(),
+            entries: Vec::new(),
+            names: BTreeMap::new(),
             total: report.counters.events,
             ended: Time::ZERO + report.virtual_time,
             from: Time::ZERO,
@@ -123,6 +132,13 @@ impl Page {
 
     /// Returns the start and end of the period that the page shows, and a note for the reader if the page omits any events.
     fn window(&self) -> (Time, Time, String) {
+        if self.events.is_empty() && !self.entries.is_empty() {
+            return (
+                self.from,
+                self.until.min(self.ended),
+                "This run has kept no events of the servers.".to_owned(),
+            );
+        }
         let within: Vec<_> =
             self.events.iter().filter(|event| (self.from..=self.until).contains(&event.at)).collect();
         let many = within.len() > self.max_events;
@@ -153,7 +169,15 @@ impl Page {
         let (from, until, note) = self.window();
         // Read the events before the window too: they determine the state at the start of the window.
         let before = self.events.partition_point(|event| event.at <= until);
-        let story = Story::read(self.events.get(..before).unwrap_or_default());
+        let mut story =
+            Story::read(self.events.get(..before).unwrap_or_default(), &self.names.keys().copied().collect());
+        story.marks.extend(self.entries_of(&[EntryKind::Session, EntryKind::Notice, EntryKind::Log]).map(
+            |entry| {
+                let kind = <&str>::from(entry.kind).to_owned();
+                Mark { actor: entry.actor, at: entry.began, kind, text: entry.text.clone(), number: 0 }
+            },
+        ));
+        story.marks.sort_by_key(|mark| mark.at);
         let lanes = self.lanes(&story);
         let lane = |actor: Actor| {
             lanes.iter().position(|known| *known == actor).and_then(|at| i64::try_from(at).ok()).unwrap_or(-1)
@@ -207,8 +231,32 @@ impl Page {
             let head = [json!(period.began), json!(or_never(period.ended)), json!(kind), json!(text)];
             head.into_iter().chain(period.actors().map(|actor| json!(lane(actor)))).collect::<Value>()
         });
-        let faults: Vec<_> = faults.collect();
-        let lane_types = lanes.iter().map(|actor| (actor.to_string(), self.lane_type(*actor)));
+        let mut faults: Vec<_> = faults.collect();
+        for fault in self.entries_of(&[EntryKind::Fault]).filter(|fault| is_shown(fault.began, fault.ended)) {
+            let text = texts.number(&format!("{}: {}", self.name(fault.actor), fault.text));
+            faults.push(json!([
+                fault.began,
+                or_never(fault.ended),
+                kinds.number("process"),
+                text,
+                lane(fault.actor)
+            ]));
+        }
+        faults.sort_by_key(|fault| fault.get(0).and_then(Value::as_u64));
+        let calls = self
+            .entries_of(&[EntryKind::Call, EntryKind::FailedCall])
+            .filter(|call| is_shown(call.began, call.ended));
+        let calls = calls.map(|call| {
+            json!([
+                lane(call.actor),
+                call.began,
+                or_never(call.ended),
+                texts.number(&call.text),
+                call.kind == EntryKind::FailedCall
+            ])
+        });
+        let calls: Vec<_> = calls.collect();
+        let lane_types = lanes.iter().map(|actor| (self.name(*actor), self.lane_type(*actor)));
         json!({
             "title": self.title,
             "facts": self.facts,
@@ -224,9 +272,22 @@ impl Page {
             "marks": marks,
             "writes": writes,
             "faults": faults,
+            "calls": calls,
             "kinds": kinds.list,
             "texts": texts.list,
         })
+    }
+
+    fn entries_of(&self, kinds: &'static [EntryKind]) -> impl Iterator<Item = &Entry> {
+        self.entries.iter().filter(|entry| kinds.contains(&entry.kind))
+    }
+
+    fn name(&self, actor: Actor) -> String {
+        match (self.names.get(&actor), actor) {
+            (Some(host), Actor::Server(_)) => format!("{actor} on {host}"),
+            (Some(host), _) => host.to_string(),
+            (None, _) => actor.to_string(),
+        }
     }
 
     fn failure_data(&self, failure: &Failure, lane: impl Fn(Actor) -> i64) -> Value {
@@ -257,7 +318,7 @@ impl Page {
         })
     }
 
-    /// Returns all servers, then the clients that sent or received messages.
+    /// Returns all servers, then the processes that did anything.
     fn lanes(&self, story: &Story) -> Vec<Actor> {
         let servers = (1..=self.servers.0 + self.servers.1).map(quorate::types::ServerId::new);
         let on_hosts = story.states.iter().map(|state| state.server);
@@ -266,6 +327,7 @@ impl Page {
             .messages
             .iter()
             .flat_map(|message| [message.from, message.to])
+            .chain(self.entries.iter().map(|entry| entry.actor))
             .filter(|actor| matches!(actor, Actor::Client(_)))
             .collect();
         servers.into_iter().map(Actor::Server).chain(clients).collect()

@@ -22,7 +22,7 @@ function pretty(text) {
 function renderDetails() {
   const pane = $('details');
   if (!selected) {
-    pane.innerHTML = '<p class="soft">Click an arrow, a dot, a disk write or a fault.</p>';
+    pane.innerHTML = '<p class="soft">Click a call, an arrow, a dot, a disk write or a fault.</p>';
     return;
   }
   const [type, index] = selected;
@@ -46,6 +46,10 @@ function renderDetails() {
     const until = to < 0 ? ' until the end' : to > from ? ` until ${seconds(to)} (${duration(to - from)})` : '';
     pane.innerHTML = `<p><span class="name" style="color:var(--fault)">fault: ${escape(data.kinds[kind])}</span></p>
       <p>${escape(data.texts[text])}</p><p class="soft">from ${seconds(from)}${until}</p>`;
+  } else if (type === 'call') {
+    const [lane, from, to, text] = data.calls[index];
+    pane.innerHTML = `<p><span class="name">call</span> ${escape(lanes[lane].name)}</p><p>${escape(data.texts[text])}</p>
+      <p class="soft">from ${seconds(from)}, ${to < 0 ? 'never answered' : 'took ' + duration(to - from)}</p>`;
   } else if (type === 'write') {
     const [lane, from, to, text] = data.writes[index];
     pane.innerHTML = `<p><span class="name">disk write</span> ${escape(lanes[lane].name)}</p><p>${escape(data.texts[text])}</p>
@@ -61,11 +65,11 @@ function renderState() {
   $('slider').value = String(Math.round(((cursor - T0) / (T1 - T0)) * 100000));
   const rows = servers.map((lane) => {
     const state = latest(lane.states, cursor, (state) => state[1]);
-    if (!state) return `<tr><td>${lane.name}</td><td colspan="6" class="soft">unknown before the time shown</td></tr>`;
+    if (!state) return `<tr><td>${escape(lane.name)}</td><td colspan="6" class="soft">unknown before the time shown</td></tr>`;
     const [, , role, leader, serving, epoch, logged, committed, applied] = state;
-    const word = `${ROLES[role]}${role === 1 && leader >= 0 ? ' ' + lanes[leader].name : ''}`;
+    const word = `${ROLES[role]}${role === 1 && leader >= 0 ? ' ' + escape(lanes[leader].name.split(' ')[0]) : ''}`;
     const down = role >= 4;
-    return `<tr><td><b>${lane.name}</b></td><td><span class="chip" style="background:var(--${ROLES[role]})">${word}</span></td>
+    return `<tr><td><b>${escape(lane.name.split(' ')[0])}</b></td><td><span class="chip" style="background:var(--${ROLES[role]})">${word}</span></td>
       <td>${down ? '' : serving ? 'yes' : 'no'}</td><td>${down ? '' : epoch}</td><td>${down ? '' : zxid(logged)}</td><td>${down ? '' : zxid(committed)}</td><td>${down ? '' : zxid(applied)}</td></tr>`;
   });
   const now = after(story, cursor, (entry) => entry.at) - 1;
@@ -126,7 +130,8 @@ function renderLegend() {
       The thin stripe below it has a colour for each <b>epoch</b>, the term of one leader. An arrow is a message from one lane to another, and its
       colour shows the kind (see the boxes above). A dashed arrow was still in flight at the end, or was lost if it has a red ✗. A green ◆ shows that the
       server learned of a commit; the zxid beside it is <i style="all:unset;font-style:italic">epoch.counter</i>. Grey bars below a band are disk writes.
-      Dots above it are events that the server reports. Orange marks injected faults. The red line marks a violated invariant.</p>
+      Dots above it are events that the server reports. Each thin line is a process, and its bars are calls; a red one has failed or has no answer.
+      Orange marks injected faults. The red line marks the failure.</p>
     <p class="keys">${key('looking', 'looks for a leader')}${key('leading', 'leads')}${key('following', 'follows')}${key('observing', 'observes')}${key('starting', 'starts, reads its disk')}
       <span>┄┄ down</span></p>
     <p class="soft">Drag to move, wheel to zoom, click for details. Keys: ← → step, + − zoom, f the failure, 0 the whole run, space plays.</p>`;

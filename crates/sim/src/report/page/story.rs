@@ -1,4 +1,5 @@
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::Deserialize as _;
 
@@ -6,6 +7,8 @@ use quorate::peer::{self, Status};
 use quorate::types::{ServerId, Time, Zxid};
 
 use super::faults::Faults;
+use crate::report::calls::shortened;
+use crate::report::hash_value;
 use crate::report::wording::DETAILS_SEPARATOR;
 use crate::{Actor, Fault, TraceEvent};
 
@@ -104,16 +107,46 @@ struct Pending {
 
 impl Story {
     /// Reads events, which must be in order.
-    pub(super) fn read(events: &[TraceEvent]) -> Self {
+    pub(super) fn read(events: &[TraceEvent], on_hosts: &BTreeSet<Actor>) -> Self {
         let mut story = Self::default();
         for event in events {
             match event.actor {
+                _ if event.kind == "note" => story.mark(event, "Note", &event.detail),
+                Actor::Server(server)
+                    if on_hosts.contains(&event.actor) && matches!(event.kind, "says" | "hears") =>
+                {
+                    story.read_message_on_host(server, event);
+                }
                 Actor::Server(server) => story.read_server(server, event),
                 Actor::Client(client) => story.read_client(client, event),
                 Actor::World => story.read_world(event),
             }
         }
+        let end = events.last().map_or(Time::ZERO, |event| event.at);
+        for message in
+            story.messages.iter_mut().filter(|it| it.ended.is_none() && on_hosts.contains(&it.from))
+        {
+            if end.since(message.sent) > Duration::from_millis(100) {
+                (message.ended, message.fate) = (Some(message.sent), Fate::NoReceiver);
+            }
+        }
         story
+    }
+
+    /// Between hosts, the trace has no frames. So a message is matched with the latest one of the same text.
+    fn read_message_on_host(&mut self, server: ServerId, event: &TraceEvent) {
+        let (Some(&other), Some((_, text))) = (event.numbers.first(), event.detail.split_once(": ")) else {
+            return;
+        };
+        let frame =
+            TraceEvent { numbers: vec![other, hash_value(&text), Fate::Arrived as u64], ..event.clone() };
+        if event.kind == "says" {
+            self.pending.in_flight.remove(&(server, ServerId::new(other), hash_value(&text)));
+            self.read_server(server, event);
+            self.read_send(server, &frame);
+        } else {
+            self.read_arrival(server, &frame);
+        }
     }
 
     fn read_server(&mut self, server: ServerId, event: &TraceEvent) {
@@ -364,13 +397,5 @@ impl Fate {
             3 => Self::NoReceiver,
             _ => Self::Overflowed,
         }
-    }
-}
-
-fn shortened(text: &str) -> String {
-    const SHORT: usize = 90;
-    match text.char_indices().nth(SHORT) {
-        Some((end, _)) => format!("{}…", text.get(..end).unwrap_or(text)),
-        None => text.to_owned(),
     }
 }

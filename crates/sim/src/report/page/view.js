@@ -52,8 +52,10 @@ const failedAt = failure && failure.at >= T0 && failure.at <= T1 ? failure.at : 
 const STORY_KINDS = new Set(['Elected', 'DiskHangs', 'RoleChanged', 'Serving', 'NotServing', 'LearnerSync', 'RolledBack', 'SnapshotSaved',
   'SnapshotNotSaved', 'SessionExpired', 'PeerMisbehaved', 'LinkReset', 'Started', 'Down', 'Ended', 'Unopened', 'Healed', 'WriteFailed', 'Recovered',
   'Conflict', 'StatesDiffer', 'ApplyFailed', 'NewVoters', 'OutdatedList', 'FeatureLevelRaised', 'BecameStandalone', 'OtherEnsemble', 'PeerLostWrites',
-  'TooManyEvents']);
-if (failure && lanes[failure.lane] && lanes[failure.lane].type === 'client') shown.clients = true;
+  'TooManyEvents', 'Session', 'Notice', 'Log', 'Note']);
+// A failure of a user's test is about its calls. The servers' own traffic is a click away.
+const isAboutCalls = Boolean(failure) && NO_INVARIANTS.has(failure.name) && data.calls.length > 0;
+if (isAboutCalls) for (const name of Object.keys(shown)) shown[name] = name === 'clients' || name === 'votes';
 const failureTitle = failure && (NO_INVARIANTS.has(failure.name) ? failure.name : `${failure.name} violated`);
 const story = [];
 data.marks.forEach((mark, index) => {
@@ -66,6 +68,7 @@ data.faults.forEach((fault, index) => {
   story.push({ at: fault[0], text, type: 'fault', item: ['fault', index] });
   if (fault[1] > fault[0]) story.push({ at: fault[1], text: `ended: ${text}`, type: 'fault', item: ['fault', index] });
 });
+data.calls.forEach((call, index) => story.push({ at: call[1], text: `${lanes[call[0]].name} ${data.texts[call[3]]}`, type: '', item: ['call', index] }));
 if (failedAt !== null) story.push({ at: failedAt, text: `${failureTitle}: ${failure.what}`, type: 'bad', item: ['failure', 0] });
 story.sort((a, b) => a.at - b.at || (a.type === 'bad') - (b.type === 'bad'));
 
@@ -91,7 +94,8 @@ function applyTheme() {
 let overviewBase = null;
 const epochColour = (epoch) => (epoch > 0 ? `hsl(${(epoch * 137 + 170) % 360} 62% ${theme === 'dark' ? 58 : 46}%)` : colours.line);
 
-const LEFT = 112, AXIS = 26, FAULT_HEIGHT = 17, MAX_FAULT_ROWS = 7;
+const LEFT = Math.min(260, Math.max(112, ...lanes.map((lane) => 80 + lane.name.length * 8.5)));
+const AXIS = 26, FAULT_HEIGHT = 17, MAX_FAULT_ROWS = 7;
 const canvas = $('lanes'), context = canvas.getContext('2d');
 const overview = $('overview'), overviewContext = overview.getContext('2d');
 let width = 0, height = 0, top = 0;

@@ -6,7 +6,7 @@ const FATES = ['arrived', 'lost: the link was cut', 'lost by chance', 'lost: no 
 const GROUPS = [
   ['votes', 'elections', true], ['sync', 'synchronisation', true], ['proposals', 'proposals', true],
   ['acks', 'acknowledgements', true], ['commits', 'commits', true], ['forwards', 'forwarded requests', true],
-  ['ends', 'links ended', true], ['pings', 'heartbeats', false], ['clients', 'clients', false], ['disk', 'disk writes', true],
+  ['ends', 'links ended', true], ['pings', 'heartbeats', false], ['clients', 'clients', true], ['disk', 'disk writes', true],
 ];
 const KINDS = {
   Vote: ['votes', 'A server sends its vote in the election, or reports the leader that it already follows.'],

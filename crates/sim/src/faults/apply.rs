@@ -7,12 +7,15 @@ use quorate::types::ServerId;
 use crate::checks::{Cluster, Replacement, ServerEvent};
 use crate::machine::disk::{self, OperationKind};
 use crate::machine::{ClientLinks, Listing, Machine};
-use crate::{Actor, Fault, LinkFaults, Plan, World};
+use crate::report::describe_fault;
+use crate::report::timeline::EntryKind;
+use crate::{Actor, Failure, Fault, LinkFaults, Plan, World};
 
 impl World {
     /// Applies a fault now. Some variants, such as [`Fault::Repair`], end an earlier fault.
     pub fn apply(&self, fault: Fault) {
         self.note(Actor::World, "fault", &[], || fault.to_string());
+        self.inner().timeline.add(Actor::World, EntryKind::TracedFault, || describe_fault(&fault));
         if fault.changes_directory() {
             // Check the disks before the fault changes them, so that a write lost by a server is not blamed on the operator.
             let _reported_at_the_end = self.check_disks_keep_writes();
@@ -114,8 +117,19 @@ impl World {
         Some(a != b)
     }
 
-    /// Schedules the faults of a plan, and applies its link faults at once.
+    /// Schedules the faults of a plan, and applies its link faults at once. The world fails as
+    /// [`Misused`](Failure::Misused) if the plan can hit nothing. A plan does not reach hosts.
     pub fn schedule(&self, plan: &Plan) {
+        self.demand_servers("a plan", "use `chaos`");
+        let is_host = |client| self.inner().timeline.lock().names.contains_key(&Actor::Client(client));
+        let misses = |fault: &Fault| {
+            fault.client().is_some_and(is_host)
+                || fault.servers().any(|server| self.inner().ensemble.member(server).is_none())
+        };
+        if !plan.faults.is_empty() && plan.faults.iter().all(|(_, fault)| misses(fault)) {
+            let what = "each fault of the plan names a host, or a server that the world lacks; use `chaos`";
+            self.inner().checker().fail(Failure::Misused(what.to_owned()));
+        }
         self.network().set_all_faults(plan.links);
         for (at, fault) in &plan.faults {
             let (world, fault) = (self.weak(), *fault);

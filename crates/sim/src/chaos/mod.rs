@@ -1,0 +1,216 @@
+//! Faults that are aimed at a user's processes and calls.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `strike` | the faults that a seed draws |
+//! | `observer`, `state` | how a fault meets a call |
+//! | `victim` | what it does to a server, a process or a host |
+//! | `shrink` | the search for the faults that matter |
+
+mod observer;
+mod shrink;
+mod state;
+mod strike;
+mod victim;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
+use std::time::Duration;
+
+use futures::future::{Either, select};
+
+use quorate::peer::{Role, Status};
+use quorate::types::{SeededRng, Time};
+
+use crate::report::timeline::EntryKind;
+use crate::{Actor, Failure, World};
+use strike::{Effect, Moment};
+use victim::Victim;
+
+pub(crate) use shrink::shrink;
+pub(crate) use state::Chaos;
+pub(crate) use strike::Strike;
+
+/// How often a condition is checked.
+const POLL: Duration = Duration::from_millis(50);
+
+/// The time for elections and reconnects, beside that for sessions to expire.
+const RECOVERY: Duration = Duration::from_secs(10);
+
+/// How long the processes run undisturbed at the end, so that they can react to the last expiry.
+const QUIET: Duration = Duration::from_secs(1);
+
+const NOTHING_HIT: &str =
+    "the chaos has hit nothing; start the hosts or servers first, and give it some seconds";
+
+impl World {
+    /// Injects random faults into the servers, processes and hosts for `duration`, and heals them.
+    ///
+    /// They crash and restart, lose power, pause, lag, and are cut off. Some faults last until the victim's sessions have expired.
+    /// About half strike just before or after a call, or lose its reply. None destroys synced data or changes a clock, so all of
+    /// quorate's guarantees hold. Healing a victim's links also ends the test's own cuts of them.
+    ///
+    /// It returns once all clients are connected, and the sessions of killed processes have expired. That can be some session
+    /// timeouts after `duration`.
+    ///
+    /// A [`Process`](crate::Process) is killed only if it has a [worker](crate::Process::spawn_worker) to start again. One without a
+    /// task is spared unless it makes a call, so the test can keep a client for its last checks.
+    ///
+    /// The world fails as [`Misused`](Failure::Misused) if it hits nothing, or if another chaos is running.
+    pub async fn chaos(&self, duration: Duration) {
+        let misuse = if duration < POLL {
+            NOTHING_HIT
+        } else if std::mem::replace(&mut self.inner().chaos.lock().is_running, true) {
+            "a chaos is running already; await it first"
+        } else {
+            // A task of its own heals the faults also if the caller stops waiting.
+            return self.spawn(self.clone().run_chaos(duration)).await.unwrap_or_default();
+        };
+        self.inner().checker().fail(Failure::Misused(misuse.to_owned()));
+    }
+
+    async fn run_chaos(self, duration: Duration) {
+        let (chaos, began) = (&self.inner().chaos, self.now());
+        chaos.lock().round += 1;
+        let round = chaos.lock().round;
+        if chaos.lock().ends_trace {
+            self.trace().keep_nothing();
+        }
+        let longest = duration.min(self.inner().config.time_limit);
+        let strikes =
+            chaos.lock().script.clone().unwrap_or_else(|| Strike::draw_all(self.seed(), round, longest));
+        for strike in strikes.into_iter().filter(|strike| strike.round == round && strike.after < duration) {
+            self.inject_hits(began, strike.after).await;
+            if strike.moment == Moment::AtOnce {
+                let victim = strike.victim.or_else(|| self.choose_victim(strike.lot));
+                let victim = victim.filter(|victim| chaos.lock().may_strike(*victim));
+                self.inject(began, Strike { victim, ..strike }, "");
+            } else {
+                chaos.lock().armed.push(strike);
+            }
+        }
+        self.inject_hits(began, duration).await;
+        chaos.lock().armed.clear();
+        if chaos.lock().has_missed() {
+            self.inner().checker().fail(Failure::Misused(NOTHING_HIT.to_owned()));
+        }
+        while !chaos.lock().victims.is_empty() {
+            self.sleep(POLL).await;
+        }
+        self.await_sessions(|| self.has_settled()).await;
+        self.sleep(QUIET).await;
+        chaos.lock().is_running = false;
+    }
+
+    /// Injects the faults that meet their calls, until `after` the start.
+    async fn inject_hits(&self, began: Time, after: Duration) {
+        let (chaos, executor) = (&self.inner().chaos, self.inner().executor());
+        let hit = || poll_fn(|context| chaos.poll(context, |state| !state.hits.is_empty()));
+        while let Either::Left(_) = select(hit(), executor.sleep_until(began + after)).await {
+            let hits = chaos.lock().take_hits();
+            hits.into_iter().for_each(|(strike, call)| self.inject(began, strike, &call));
+        }
+    }
+
+    /// Chooses the leader, any server, or any process.
+    fn choose_victim(&self, lot: u64) -> Option<Actor> {
+        let (mut rng, servers, chaos) =
+            (SeededRng::seed_from_u64(lot), self.running_servers(), self.inner().chaos.lock());
+        let wanted = rng.below(6);
+        let is_wanted = |actor: &Actor| match wanted {
+            0 => servers.get(actor).is_some_and(|status| status.role == Role::Leading),
+            1..3 => servers.contains_key(actor),
+            _ => chaos.at_work.contains(actor),
+        };
+        let all: BTreeSet<_> = servers.keys().chain(&chaos.at_work).copied().collect();
+        let possible =
+            all.into_iter().filter(|actor| chaos.may_strike(*actor) && Victim::of(self, *actor).is_some());
+        possible.max_by_key(|actor| (is_wanted(actor), rng.next_u64()))
+    }
+
+    /// Injects a fault into its victim, if that runs, and starts the task that heals it.
+    fn inject(&self, began: Time, mut strike: Strike, call: &str) {
+        let (chaos, timeline) = (self.inner().chaos.clone(), self.inner().timeline.clone());
+        let Some(actor) = strike.victim else { return };
+        let Some(victim) = Victim::of(self, actor) else {
+            chaos.lock().victims.remove(&actor);
+            return;
+        };
+        let mut sessions = timeline.lock().sessions.clone();
+        sessions.retain(|_, session| session.process == actor);
+        // In a later run, the fault must be waiting when its call comes.
+        let lead = Duration::from_millis((strike.moment != Moment::AtOnce).into());
+        (strike.after, strike.effect) =
+            (self.now().since(began).saturating_sub(lead), victim.closest(strike.effect));
+        strike.expires &= !sessions.is_empty() && chaos.lock().spared.is_none();
+        if strike.expires {
+            chaos.lock().spared = Some(self.running_servers().into_keys().collect());
+        }
+        chaos.lock().victims.insert(actor);
+        chaos.lock().paused.extend((strike.effect == Effect::Pause).then_some(actor));
+        chaos.lock().struck.push(strike.clone());
+        self.count_fault(if strike.moment == Moment::AtOnce { "chaos" } else { "chaos_at_call" });
+        let entry = timeline.begin(actor, EntryKind::Fault, || describe(&strike, call));
+        timeline.without_entries(|| victim.inject(self, strike.effect));
+        let world = self.clone();
+        self.spawn(async move {
+            if strike.expires {
+                world
+                    .await_sessions(|| sessions.keys().all(|id| !timeline.lock().sessions.contains_key(id)))
+                    .await;
+                chaos.lock().spared = None;
+            }
+            world.sleep(strike.length).await;
+            timeline.without_entries(|| victim.heal(&world, strike.effect));
+            timeline.end(entry, |_| ());
+            chaos.lock().release(actor);
+        });
+    }
+
+    /// Waits for `condition`, at most for as long as a session can take to expire. The test's own faults may prevent it.
+    async fn await_sessions(&self, condition: impl Fn() -> bool) {
+        let longest = self.inner().timeline.lock().sessions.values().map(|session| session.timeout).max();
+        let deadline = self.now() + longest.unwrap_or_default() + RECOVERY;
+        while !condition() && self.now() < deadline {
+            self.sleep(POLL).await;
+        }
+    }
+
+    /// Returns whether all servers serve, and the sessions are exactly those of the connected clients.
+    fn has_settled(&self) -> bool {
+        let (servers, timeline) = (self.running_servers(), self.inner().timeline.lock());
+        let of_clients =
+            timeline.clients.values().map(|client| client.session.filter(|_| client.is_connected));
+        servers.values().all(|status| status.serving)
+            && of_clients.collect::<BTreeSet<_>>() == timeline.sessions.keys().copied().map(Some).collect()
+    }
+
+    /// Returns the status of each running server, by the actor that runs it.
+    fn running_servers(&self) -> BTreeMap<Actor, Status> {
+        let own = self
+            .servers()
+            .into_iter()
+            .filter_map(|server| Some((Actor::Server(server.id()), server.status()?)));
+        #[cfg(feature = "tokio-no-provider")]
+        let own = own.chain(self.inner().hosts.servers());
+        own.collect()
+    }
+}
+
+fn describe(strike: &Strike, call: &str) -> String {
+    let effect = match strike.effect {
+        Effect::Crash => "is killed",
+        Effect::PowerLoss => "loses power",
+        Effect::Pause => "is paused",
+        Effect::Isolation => "is cut off",
+        Effect::Lag => "lags behind the other servers",
+    };
+    match strike.moment {
+        Moment::AtOnce => effect.to_owned(),
+        Moment::BeforeCall => format!("{effect} just before it sends `{call}`"),
+        Moment::AfterCall => format!("{effect} after `{call}` was executed, before its code sees the result"),
+        Moment::LostReply => {
+            format!("{effect} just as a reply arrives, while it awaits `{call}`; the write was executed")
+        }
+    }
+}

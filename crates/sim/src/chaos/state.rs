@@ -1,0 +1,123 @@
+//! What a running chaos shares with the clients.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+
+use parking_lot::{Mutex, MutexGuard};
+
+use super::strike::{Moment, Strike};
+use crate::Actor;
+use crate::report::calls::shape_of;
+
+/// A clone is another handle to the same state.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Chaos(Arc<Mutex<ChaosState>>);
+
+#[derive(Debug, Default)]
+pub(crate) struct ChaosState {
+    /// The faults to inject in place of drawn ones.
+    pub(crate) script: Option<Vec<Strike>>,
+    /// The faults that have struck, each with its victim and its call.
+    pub(crate) struck: Vec<Strike>,
+    /// The processes that have a task of the test, or have made a call during a chaos.
+    pub(crate) at_work: BTreeSet<Actor>,
+    /// Whether the trace stops keeping events. Describing them would take most of the time.
+    pub(crate) ends_trace: bool,
+    pub(super) round: u32,
+    pub(super) is_running: bool,
+    /// The faults that wait for a call.
+    pub(super) armed: Vec<Strike>,
+    /// The faults that have met their call, each with its text. The victim's clients stand still until it is injected.
+    pub(super) hits: Vec<(Strike, String)>,
+    /// Those that have a fault now.
+    pub(super) victims: BTreeSet<Actor>,
+    /// The victims that are paused. Their clients stand still also for a caller outside the process.
+    pub(super) paused: BTreeSet<Actor>,
+    /// While a fault waits for an expiry: all that run a server. An election would renew the session.
+    pub(super) spared: Option<BTreeSet<Actor>>,
+    /// The tasks that wait for `hits` or `paused` to change.
+    waiting: Vec<Waker>,
+}
+
+impl Chaos {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, ChaosState> {
+        self.0.lock()
+    }
+
+    /// Offers a moment of a call to the faults that wait. Returns whether one strikes.
+    pub(super) fn offer(&self, process: Actor, moment: Moment, call: impl FnOnce() -> String) -> bool {
+        let mut state = self.lock();
+        if !state.is_running {
+            return false;
+        }
+        state.at_work.insert(process);
+        if state.armed.is_empty() || !state.may_strike(process) {
+            return false;
+        }
+        let call = call();
+        let shape = shape_of(&call);
+        let fits = |strike: &Strike| {
+            strike.moment == moment
+                && strike.victim.is_none_or(|victim| victim == process)
+                && strike.call.as_ref().is_none_or(|wanted| *wanted == shape)
+        };
+        let Some((index, strike)) = state.armed.iter_mut().enumerate().find(|(_, strike)| fits(strike))
+        else {
+            return false;
+        };
+        if strike.skips > 0 {
+            strike.skips -= 1;
+            return false;
+        }
+        let strike = Strike { victim: Some(process), call: Some(shape), ..state.armed.remove(index) };
+        state.victims.insert(process);
+        state.hits.push((strike, call));
+        state.wake();
+        true
+    }
+
+    /// Is ready once `condition` holds for `hits` and `paused`.
+    pub(super) fn poll(
+        &self,
+        context: &Context<'_>,
+        condition: impl FnOnce(&ChaosState) -> bool,
+    ) -> Poll<()> {
+        let mut state = self.lock();
+        if condition(&state) {
+            return Poll::Ready(());
+        }
+        state.waiting.push(context.waker().clone());
+        Poll::Pending
+    }
+}
+
+impl ChaosState {
+    pub(super) fn may_strike(&self, actor: Actor) -> bool {
+        !self.victims.contains(&actor) && !self.spared.as_ref().is_some_and(|spared| spared.contains(&actor))
+    }
+
+    pub(super) fn lets_run(&self, process: Actor) -> bool {
+        !self.paused.contains(&process) && self.hits.iter().all(|(strike, _)| strike.victim != Some(process))
+    }
+
+    pub(super) fn release(&mut self, victim: Actor) {
+        self.victims.remove(&victim);
+        self.paused.remove(&victim);
+        self.wake();
+    }
+
+    /// Returns whether none of the faults that were drawn for this round has struck.
+    pub(super) fn has_missed(&self) -> bool {
+        self.script.is_none() && self.struck.iter().all(|strike| strike.round != self.round)
+    }
+
+    pub(super) fn take_hits(&mut self) -> Vec<(Strike, String)> {
+        self.wake();
+        std::mem::take(&mut self.hits)
+    }
+
+    fn wake(&mut self) {
+        self.waiting.drain(..).for_each(Waker::wake);
+    }
+}

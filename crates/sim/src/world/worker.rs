@@ -1,0 +1,124 @@
+//! Workers: functions that take a client, and start again after an expiry or a kill.
+
+use std::convert::Infallible;
+use std::fmt;
+use std::future::ready;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+
+use quorate::client::{Client, SessionState};
+use quorate::recipes::across_sessions;
+
+#[cfg(feature = "tokio-no-provider")]
+use crate::Host;
+use crate::{Failure, Process, World};
+
+type Work = dyn Fn(Client) -> BoxFuture<'static, Result<(), String>> + Send + Sync;
+
+pub(super) struct Worker {
+    process: u64,
+    work: Arc<Work>,
+}
+
+#[cfg(feature = "tokio-no-provider")]
+impl World {
+    /// Creates a [host](Self::host) that runs `work` with a client of the world's servers. Requires the feature `tokio`.
+    ///
+    /// `work` starts again with a new client after its session has expired, as in [`across_sessions`], and after each restart of the
+    /// host. Any other error fails the world. If it returns `Ok`, it never runs again: its session is closed, and the host exits.
+    pub fn worker<F, E>(&self, name: &str, work: impl Fn(Client) -> F + Send + Sync + 'static) -> Host
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: fmt::Display,
+    {
+        self.boxed_worker(name, boxed(work))
+    }
+
+    fn boxed_worker(&self, name: &str, work: Arc<Work>) -> Host {
+        self.demand_servers("`worker`", "use `host` and `Client::connect`");
+        let (servers, work) = (crate::host::connection_string(self), supervised(self, name.to_owned(), work));
+        self.host(name, move |_| {
+            let (servers, work) = (servers.clone(), Arc::clone(&work));
+            let connect = move || Client::builder(&servers).into_future();
+            across_sessions(connect, move |client| work(client))
+                .map(|ended| ended.unwrap_or_else(|error| Err(error.to_string())))
+        })
+    }
+}
+
+impl Process {
+    /// Runs `work` in this process with a new client. It is faster than a worker on a host, but has no tokio: use the client's
+    /// [clock](Client::clock), or [`World::sleep`](crate::World::sleep).
+    ///
+    /// `work` starts again with a new client after its session has expired, as in [`across_sessions`], and after the
+    /// [chaos](crate::World::chaos) has killed the process. Any other error fails the world.
+    pub fn spawn_worker<F, E>(&self, work: impl Fn(Client) -> F + Send + Sync + 'static)
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: fmt::Display,
+    {
+        let worker = Arc::new(Worker {
+            process: self.number(),
+            work: supervised(&self.world, self.actor().to_string(), boxed(work)),
+        });
+        self.world.lock().workers.push(Arc::clone(&worker));
+        self.start_worker(worker);
+    }
+
+    pub(crate) fn has_worker(&self) -> bool {
+        !self.workers().is_empty()
+    }
+
+    pub(crate) fn restart_workers(&self) {
+        self.workers().into_iter().for_each(|worker| self.start_worker(worker));
+    }
+
+    fn workers(&self) -> Vec<Arc<Worker>> {
+        self.world.lock().workers.iter().filter(|worker| worker.process == self.number()).cloned().collect()
+    }
+
+    fn start_worker(&self, worker: Arc<Worker>) {
+        let process = self.clone();
+        self.spawn(across_sessions(
+            move || ready(Ok::<_, Infallible>(process.client())),
+            move |client| (worker.work)(client),
+        ));
+    }
+}
+
+/// Handles the result of `work` at once, because the process may be killed while it closes its session.
+fn supervised(world: &World, host: String, work: Arc<Work>) -> Arc<Work> {
+    let (checker, executor) = (world.inner().checker().clone(), world.inner().executor().clone());
+    let shared = Arc::new((checker, executor, host, work, AtomicBool::new(false)));
+    Arc::new(move |client| {
+        let shared = Arc::clone(&shared);
+        Box::pin(async move {
+            let (checker, executor, host, work, is_done) = &*shared;
+            let result = if is_done.load(Ordering::Relaxed) { Ok(()) } else { work(client.clone()).await };
+            match &result {
+                Ok(()) => is_done.store(true, Ordering::Relaxed),
+                Err(_) if client.state() == SessionState::Expired => {}
+                Err(error) => checker.fail(Failure::HostFailed {
+                    at: executor.now(),
+                    host: host.clone(),
+                    error: error.clone(),
+                }),
+            }
+            result
+        })
+    })
+}
+
+fn boxed<F, E>(work: impl Fn(Client) -> F + Send + Sync + 'static) -> Arc<Work>
+where
+    F: Future<Output = Result<(), E>> + Send + 'static,
+    E: fmt::Display,
+{
+    Arc::new(move |client| {
+        let work = work(client);
+        async move { work.await.map_err(|error| error.to_string()) }.boxed()
+    })
+}
