@@ -7,9 +7,11 @@
     reason = "a test fails by panicking"
 )]
 
+mod chaos;
 mod file_storage;
 mod hosts;
 mod model;
 mod outages;
+mod own_parts;
 mod recipes;
 mod swarm;

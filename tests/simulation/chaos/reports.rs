@@ -1,0 +1,69 @@
+//! The text and the page of a failure.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use quorate::recipes::Lock;
+use quorate::service::BoxError;
+use quorate::{Client, Server};
+use quorate_sim::{Actor, KeptEvents, Page, World, WorldConfig, check, check_with};
+use serde_json::Value;
+
+use super::report_of;
+
+#[test]
+fn report_of_a_hang_has_the_awaited_node_and_the_log_as_text() {
+    async fn locks_twice(client: Client) -> Result<(), BoxError> {
+        let lock = Lock::new(&client, "/orders")?;
+        let _first = lock.acquire().await?;
+        tracing::info!(order = 7, "books\n\x1b[2J");
+        Ok(lock.acquire().await.map(drop)?)
+    }
+    let config = WorldConfig { time_limit: Duration::from_secs(5), ..WorldConfig::default() };
+    let test =
+        || check_with(0..1, &config, async |world: World| world.worker("shop", locks_twice).exited().await);
+    let Some(report) = report_of("hang", test) else { return };
+    assert!(report.contains("shop awaits a change of /orders/"), "{report}");
+    assert!(report.contains(r"s  shop  INFO books\n\u{1b}[2J order=7"), "{report}");
+    assert!(!report.contains("not replay"), "{report}");
+}
+
+#[test]
+fn seed_that_fails_only_once_is_reported_with_its_first_run() {
+    let has_run = Cell::new(false);
+    let test = async |world: World| {
+        world.client().create("/first", "").await.unwrap();
+        assert!(has_run.replace(true));
+    };
+    let Some(report) = report_of("once", || check(0..1, test)) else { return };
+    assert!(report.contains("does not replay") && report.contains("create /first"), "{report}");
+}
+
+#[test]
+fn page_of_hosts_has_their_names_calls_messages_faults_and_notes() {
+    let world = World::with(1, WorldConfig { keep: KeptEvents::All, ..WorldConfig::without_servers() });
+    let main = async |ip| {
+        let server = Server::builder("data")
+            .address(format!("{ip}:7100"))
+            .seeds(["app:7100"])
+            .secret([7; 32])
+            .start()
+            .await?;
+        server.client()?.put("/<b>", "</script>").await?;
+        std::future::pending::<Result<(), BoxError>>().await
+    };
+    let hosts = ["a.app", "b.app", "c.app"].map(|name| world.host(name, main));
+    world.run_for(Duration::from_secs(2)).unwrap();
+    world.trace().note(world.now(), Actor::World, "note", &[], || "the test ends".to_owned());
+    hosts.iter().for_each(|host| host.crash());
+    let html = Page::of(&world, None).to_string();
+    world.end();
+    let json = html.split_once(r#"id="data">"#).unwrap().1.split_once("</script>").unwrap().0;
+    let page: Value = serde_json::from_str(json).unwrap();
+    for text in [" on a.app", "put /<b>", "b.app: crash", "the test ends"] {
+        assert!(page.to_string().contains(text), "{text}");
+    }
+    let list = |name: &str| page[name].as_array().unwrap();
+    assert!(list("messages").iter().any(|message| message[3].as_i64() > message[2].as_i64()));
+    assert!(list("states").iter().rev().take(3).all(|state| state[2] == 4), "all three are down");
+}

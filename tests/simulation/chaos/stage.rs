@@ -1,0 +1,141 @@
+//! Runs two instances of an application under chaos, and then its last check.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
+use quorate::service::BoxError;
+use quorate::{Client, SeededRng, Server, Zxid};
+use quorate_sim::{World, WorldConfig, check_with};
+
+const CHAOS: Duration = Duration::from_secs(10);
+
+/// The initial value of `/a`. Those of `/b` and `/n` are 0.
+pub(super) const TOTAL: u64 = 100_000;
+
+pub(super) type Outcome = Result<(), BoxError>;
+
+#[derive(Clone, Copy)]
+pub(super) struct App {
+    pub(super) work: fn(Stage, usize, Client) -> BoxFuture<'static, Outcome>,
+    pub(super) check: fn(Stage, Client) -> BoxFuture<'static, Outcome>,
+}
+
+/// Where the instances run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Home {
+    Processes,
+    Hosts,
+    /// Hosts with their own servers.
+    Replicas,
+}
+
+#[derive(Clone)]
+pub(super) struct Stage {
+    pub(super) has_bug: bool,
+    world: World,
+    home: Home,
+    outside: Arc<Mutex<Outside>>,
+    rng: Arc<Mutex<SeededRng>>,
+}
+
+/// What survives the processes, like a database.
+#[derive(Default)]
+pub(super) struct Outside {
+    pub(super) numbers: [u64; 3],
+    pub(super) seen: BTreeSet<u64>,
+    pub(super) newest: Zxid,
+    is_over: bool,
+}
+
+impl Stage {
+    pub(super) fn outside(&self) -> MutexGuard<'_, Outside> {
+        self.outside.lock()
+    }
+
+    pub(super) async fn sleep(&self, millis: u64) {
+        match self.home {
+            Home::Processes => self.world.sleep(Duration::from_millis(millis)).await,
+            Home::Hosts | Home::Replicas => tokio::time::sleep(Duration::from_millis(millis)).await,
+        }
+    }
+
+    pub(super) async fn sleep_up_to(&self, millis: u64) {
+        let millis = self.rng.lock().below(millis);
+        self.sleep(millis).await;
+    }
+
+    /// Waits for the next piece of work, which comes ten times a second. Returns `false` after the chaos.
+    pub(super) async fn has_work(&self) -> bool {
+        self.sleep_up_to(200).await;
+        !self.outside().is_over
+    }
+
+    /// Runs `job` with a client of its own.
+    async fn once(&self, job: fn(Self, Client) -> BoxFuture<'static, Outcome>) {
+        let (stage, run) = (self.clone(), async move |stage, client: Client| {
+            client.sync().await?;
+            job(stage, client.clone()).await?;
+            Outcome::Ok(client.close().await?)
+        });
+        if self.home != Home::Replicas {
+            return run(stage, self.world.client()).await.unwrap();
+        }
+        let main =
+            move |stage| async move { run(stage, Client::builder("app:7100").secret([7; 32]).await?).await };
+        self.world.host("test", move |_| main(stage.clone())).exited().await;
+    }
+}
+
+async fn set_up(_: Stage, client: Client) -> Outcome {
+    for (path, value) in [("/jobs", 0), ("/a", TOTAL), ("/b", 0), ("/n", 0)] {
+        client.create(path, value.to_string()).await?;
+    }
+    Ok(())
+}
+
+/// The third replica only votes.
+async fn replica(stage: Stage, app: App, index: usize, address: String) -> Outcome {
+    let server = Server::builder("data").address(address).seeds(["app:7100"]).secret([7; 32]).start().await?;
+    let work = |client: Client| async {
+        while client.exists("/n").await?.is_none() {
+            stage.sleep(100).await;
+        }
+        if index < 2 { (app.work)(stage.clone(), index, client).await } else { Ok(()) }
+    };
+    server.coordinate(work).await??;
+    std::future::pending().await
+}
+
+pub(super) fn check(seeds: u64, app: App, home: Home, has_bug: bool) {
+    let config = if home == Home::Replicas { WorldConfig::without_servers() } else { WorldConfig::default() };
+    check_with(0..seeds, &config, async |world: World| {
+        let rng = Arc::new(Mutex::new(SeededRng::seed_from_u64(!world.seed())));
+        let stage = Stage { has_bug, world: world.clone(), home, outside: Arc::default(), rng };
+        for index in (0..3).filter(|_| home == Home::Replicas) {
+            let stage = stage.clone();
+            world.host(&format!("app-{index}.app"), move |ip| {
+                replica(stage.clone(), app, index, format!("{ip}:7100"))
+            });
+        }
+        if home == Home::Replicas {
+            world.leading_host().await;
+        }
+        stage.once(|stage, client| Box::pin(set_up(stage, client))).await;
+        for (index, name) in ["one", "two"].into_iter().enumerate() {
+            let stage = stage.clone();
+            let work = move |client| (app.work)(stage.clone(), index, client);
+            match home {
+                Home::Processes => world.process().spawn_worker(work),
+                Home::Hosts => drop(world.worker(name, work)),
+                Home::Replicas => {}
+            }
+        }
+        world.chaos(CHAOS).await;
+        stage.outside().is_over = true;
+        world.sleep(Duration::from_millis(500)).await;
+        stage.once(app.check).await;
+    });
+}
