@@ -42,4 +42,6 @@ mod guide {
     struct ByHand;
     #[doc = include_str!("../docs/guide/timeouts.md")]
     struct Timeouts;
+    #[doc = include_str!("../docs/guide/transport-and-storage.md")]
+    struct TransportAndStorage;
 }
