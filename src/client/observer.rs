@@ -26,6 +26,7 @@ pub trait ClientObserver: Debug + Send + Sync {
 
 /// What a client reports to its observer.
 #[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
 pub enum ClientEvent<'a> {
     /// The call with this number has a result.
     Answered(u64, Result<&'a Answer, &'a ClientError>),

@@ -71,12 +71,12 @@ impl ClientObserver for Observer {
             ClientEvent::Sent(Request::Watch(WatchRequest::Remove { path, .. })) => {
                 self.change(|view| view.watches.retain(|(watched, _)| watched != path.as_str()));
             }
-            ClientEvent::Sent(_) => {}
             ClientEvent::Disconnected => {
                 self.change(|view| view.is_connected = false);
                 self.add(EntryKind::Notice, || "is disconnected".to_owned());
             }
             ClientEvent::Ended(state) => self.ended(state),
+            _ => {}
         }
     }
 
