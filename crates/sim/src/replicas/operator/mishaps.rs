@@ -1,6 +1,8 @@
 //! The steps in which the host of a whole service misbehaves. They run only in calm worlds, so the quorum must outlast each.
 
-use futures::future::{join, join_all};
+use std::pin::pin;
+
+use futures::future::{join, join_all, select};
 
 use quorate::peer::{Detail, EnsembleProblem};
 use quorate::{ErrorCode, Node};
@@ -8,7 +10,7 @@ use quorate::{ErrorCode, Node};
 use super::super::demands;
 use super::super::program::add_replica;
 use super::super::replica::{Flaw, Order};
-use super::super::service::DIR;
+use super::super::service::{DIR, Service};
 use super::super::setup::{millis, pick, seconds};
 use super::{Operator, end, remove};
 
@@ -83,7 +85,7 @@ impl Operator<'_> {
         let state_len = node.inspect(Detail::Counts).await.unwrap_or_default().data_size;
         let room = 60_000 + 8 * state_len + self.rng.below(100_000);
         self.begin("log_fills_disks", format!("{room} bytes"));
-        self.limit_disks(Some(room));
+        limit_disks(service, &service.desired(), Some(room));
         let writes = async {
             for _ in 0..3 * room / VALUE_LEN {
                 while self.is_refused("/cursor").await {
@@ -107,11 +109,22 @@ impl Operator<'_> {
     async fn fill_disks_with_files(&mut self) {
         let service = self.service;
         self.begin("full_disks", String::new());
-        self.limit_disks(Some(0));
+        let replicas = service.desired();
+        // The other files take what a purge frees, to the end. Otherwise some disks get room, and one that alone is full stops its server.
+        let keep_full = async {
+            loop {
+                limit_disks(service, &replicas, Some(0));
+                service.world.sleep(millis(20)).await;
+            }
+        };
+        select(pin!(keep_full), pin!(self.use_full_disks())).await;
+        self.free_disks().await;
+    }
+
+    async fn use_full_disks(&mut self) {
+        let service = self.service;
         while !self.is_refused(&format!("/data-{}", service.world.now().as_micros())).await {
             service.world.sleep(millis(20)).await;
-            // The other files take what a purge frees. A disk that alone is full would stop its server.
-            self.limit_disks(Some(0));
         }
         let nodes = self.nodes();
         let mut problems = join_all(nodes.iter().map(Node::problems)).await.into_iter().flatten().flatten();
@@ -123,7 +136,6 @@ impl Operator<'_> {
         // Its set-up must wait for the disks.
         self.scale_up();
         self.sleep_up_to(seconds(10)).await;
-        self.free_disks().await;
     }
 
     /// Lets a disk hang. That must be a problem, and its replica must still end in time.
@@ -164,20 +176,22 @@ impl Operator<'_> {
 
     /// Gives all disks room, and waits until the servers have noticed.
     async fn free_disks(&self) {
-        self.limit_disks(None);
+        limit_disks(self.service, &self.service.desired(), None);
         self.service.world.sleep(seconds(11)).await;
     }
+}
 
-    /// Gives each disk this much room beyond its files and its reserve.
-    fn limit_disks(&self, room: Option<u64>) {
-        for index in self.service.desired() {
-            let files = self.image_of(index);
-            if room.is_some() && files.iter().all(|(name, _)| name != "reserve") {
-                continue;
-            }
-            let used: usize = files.iter().map(|(_, contents)| contents.len()).sum();
-            self.service.on_host(index, |host| host.disk(DIR).limit(room.map(|room| used as u64 + room)));
+/// Gives the disk of each of these replicas this much room beyond its files and its reserve.
+fn limit_disks(service: &Service, replicas: &[usize], room: Option<u64>) {
+    for index in replicas {
+        let disk = service.with(*index, |replica| replica.host.disk(DIR));
+        let files = disk.files();
+        if room.is_some() && files.iter().all(|name| name != "reserve") {
+            continue;
         }
+        let used: usize =
+            files.iter().filter_map(|name| disk.contents(name)).map(|contents| contents.len()).sum();
+        disk.limit(room.map(|room| used as u64 + room));
     }
 }
 
