@@ -65,6 +65,7 @@ pub use monitor::Monitor;
 pub(crate) use stored_state::{StatePart, StateReader, StoredState};
 
 use cluster_guard::ClusterGuard;
+use direct::Readable;
 use driver::{Command, Driver, StateRead, StatusWaiter};
 use idle::IdleDriver;
 use unsent::Budget;
@@ -122,7 +123,9 @@ struct Shared {
     host_state: Arc<HostState>,
     /// Counts and limits the unsent bytes, summed over all clients.
     unsent: Arc<Budget>,
-    idle: Arc<IdleDriver>,
+    /// The driver, for direct reads. With its type here, the debug information of the whole peer would be compiled with each part of
+    /// the host's program that has a node.
+    idle: Arc<dyn Readable>,
     config: NodeConfig,
     clock: Arc<dyn Clock>,
 }
@@ -176,6 +179,7 @@ impl Node {
         let first_client =
             SeededRng::new(config.peer.seed).next_u64() ^ ((clock.now().wall.as_millis() as u64) << 20);
         let (commands, receiver) = queue(config.connections);
+        let idle = Arc::<IdleDriver>::default();
         let shared = Arc::new(Shared {
             next_client: AtomicU64::new(first_client),
             open_connections: AtomicUsize::new(0),
@@ -185,7 +189,7 @@ impl Node {
             problems: Mutex::default(),
             host_state: Arc::default(),
             unsent: Budget::new(config.unsent_len),
-            idle: Arc::default(),
+            idle: idle.clone(),
             config,
             clock: Arc::clone(&clock),
         });
@@ -197,7 +201,6 @@ impl Node {
             shared.config.peer.first_addresses().inspect(|addresses| transport.set_peers(addresses));
             let (peer, votes) = recovery::recover(&shared.config, &*transport, &*storage, &clock).await?;
             shared.is_recovering.store(false, Ordering::Relaxed);
-            let idle = Arc::clone(&shared.idle);
             let mut driver =
                 Box::new(Driver::new(peer, shared, transport, storage, clock, receiver, monitor));
             driver.feed_early_votes(votes);
@@ -579,7 +582,7 @@ impl Shared {
         send(commands, Command::Open { request, end }).map_err(|_| OpenError::Stopped)?;
         let connection = connection.with_limit(config.peer.limits.requests_per_client);
         Ok(match config.peer.allows_direct_reads {
-            true => connection.with_reader(DirectReader::new(self.idle.clone(), client)),
+            true => connection.with_reader(DirectReader::new(Arc::clone(&self.idle), client)),
             false => connection,
         })
     }
