@@ -8,12 +8,9 @@ use quorate_server::cli::Cli;
 use quorate_server::config::{DataDirState, Properties, ServerPlan, ZooCfg};
 
 use self::markdown::{assert_lists, code, rows, section};
-use super::client::Client;
-use super::harness::{TempDir, TestServer};
 
 const KEYS: &str = "docs/reference/configuration.md";
 const COMMANDS: &str = "docs/reference/commands.md";
-const METRICS: &str = "docs/reference/metrics.md";
 
 fn read(path: &str) -> String {
     std::fs::read_to_string(format!("{}/../{path}", env!("CARGO_MANIFEST_DIR"))).unwrap()
@@ -122,6 +119,10 @@ fn exit_codes_are_those_of_the_help() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn every_metric_is_listed_with_its_type_and_meaning() {
+    use super::client::Client;
+    use super::harness::{TempDir, TestServer};
+
+    const METRICS: &str = "docs/reference/metrics.md";
     let dir = TempDir::new();
     let mut server = TestServer::standalone(&dir, "");
     server.run();
