@@ -172,7 +172,7 @@ impl RemoteClients {
         stream: impl futures::AsyncRead + futures::AsyncWrite + Send + 'static,
         identities: Vec<Identity>,
     ) -> Result<(), ServeError> {
-        self.serve(streams::boxed(stream), identities, |_| ()).await
+        self.serve(streams::lingering(stream), identities, |_| ()).await
     }
 
     async fn serve_accepted(

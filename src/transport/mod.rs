@@ -68,6 +68,8 @@ pub mod conformance;
 mod fragments;
 mod hub;
 #[cfg(feature = "tokio-no-provider")]
+mod linger;
+#[cfg(feature = "tokio-no-provider")]
 pub(crate) mod links;
 mod queue;
 #[cfg(feature = "tokio-no-provider")]

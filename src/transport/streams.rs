@@ -34,6 +34,7 @@ use tokio::sync::mpsc;
 use tokio_util::compat::FuturesAsyncReadCompatExt as _;
 
 use super::Transport;
+use super::linger::Lingering;
 use super::links::frames::Stream;
 use super::links::{
     Endpoint, Incoming, LinkStatus, Links, Port, StreamNetwork, TcpLimits, TcpNetwork, TransportError,
@@ -78,13 +79,15 @@ impl Streams {
     ///
     /// If nothing listens there, return an error of the kind [`ConnectionRefused`](io::ErrorKind::ConnectionRefused). Then the
     /// servers replace a leader whose process has ended without waiting for a timeout.
+    ///
+    /// After its last use, a stream is closed, and kept for up to two seconds until the other side closes it too.
     pub fn new<F, S>(open: impl Fn(String) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = io::Result<S>> + Send + 'static,
         S: AsyncRead + AsyncWrite + Send + 'static,
     {
         Self::opened_by(
-            Arc::new(move |address, _, _| open(address).map(|opened| opened.map(boxed)).boxed()),
+            Arc::new(move |address, _, _| open(address).map(|opened| opened.map(lingering)).boxed()),
             false,
         )
     }
@@ -101,7 +104,7 @@ impl Streams {
 
     /// Hands over a stream that another server has opened. It is dropped if no server runs, or 1,024 streams wait already.
     pub fn accept(&self, stream: impl AsyncRead + AsyncWrite + Send + 'static) {
-        self.hand_over(Box::new(|| Ok(boxed(stream))));
+        self.hand_over(Box::new(|| Ok(lingering(stream))));
     }
 
     pub(super) fn hand_over(&self, stream: Accepted) {
@@ -139,8 +142,13 @@ impl Streams {
 }
 
 /// Adapts a stream of `futures::io`.
-pub(crate) fn boxed(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> Box<dyn Stream> {
+pub(super) fn boxed(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> Box<dyn Stream> {
     Box::new(BufWriter::with_capacity(WRITE_LEN, Box::pin(stream).compat()))
+}
+
+/// Adapts a stream of the host, which may discard its unsent bytes at a drop. Call it within the runtime that uses the stream.
+pub(crate) fn lingering(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> Box<dyn Stream> {
+    Box::new(Lingering::new(boxed(stream)))
 }
 
 #[async_trait]

@@ -33,7 +33,5 @@ pub fn over_quic(endpoint: Endpoint) -> (Streams, AbortOnDropHandle<()>) {
 }
 
 fn join((send, receive): (SendStream, RecvStream)) -> impl AsyncRead + AsyncWrite {
-    // Unlike TCP, QUIC discards what is unsent when a connection is dropped. This keeps it open until the last bytes have arrived.
-    tokio::spawn(send.stopped());
     tokio::io::join(receive, send).compat()
 }
