@@ -8,7 +8,8 @@ use crate::consensus::epoch_by_clock;
 use crate::node::StatePart;
 use crate::storage::{Storage, StorageError};
 use crate::types::{
-    DiskState, EnsembleId, Epoch, LogOp, Membership, Recovered, VoterList, WallTime, WriteBatch, Zxid,
+    DiskState, EnsembleId, EntryId, Epoch, LogEntry, LogOp, Membership, Recovered, VoterList, WallTime,
+    WriteBatch, Zxid,
 };
 
 /// How many seconds an epoch may be ahead of the clock, and still count as following it. Clocks differ, and elections can come
@@ -20,19 +21,28 @@ pub(super) struct CopyWriter {
     tip: Zxid,
     /// Identifies the history up to `tip`. It is the leadership of the last entry, or else a hash of the snapshot.
     history: u64,
+    /// The last entry that an interrupted copy has written, until this one reaches it. Equal ids prove equal histories.
+    written: Option<EntryId>,
 }
 
 impl CopyWriter {
-    /// Returns `None` unless the storage with this state is empty.
+    /// Returns `None` unless the storage with this state is empty, or has an incomplete copy and this one `resumes`.
     ///
     /// A formatted storage is refused too, because its server may vote. If the restore were interrupted, that server could start a
     /// new, empty ensemble.
-    pub(super) fn begin(found: &Recovered) -> Option<Self> {
-        (found.disk_state != DiskState::Intact && is_unused(found))
-            .then_some(Self { tip: Zxid::ZERO, history: 0 })
+    pub(super) fn begin(found: &Recovered, resumes: bool) -> Option<Self> {
+        let has_room = is_unused(found) || resumes && found.current_epoch == Epoch::ZERO;
+        // A snapshot without entries is written again.
+        let written = found.log.last().map(LogEntry::id).or(found.epoch_ends.last().copied());
+        (found.disk_state != DiskState::Intact && has_room).then_some(Self {
+            tip: Zxid::ZERO,
+            history: 0,
+            written,
+        })
     }
 
     pub(super) async fn add(&mut self, storage: &dyn Storage, part: StatePart) -> Result<(), StorageError> {
+        let Some(part) = self.skip_written(part) else { return Ok(()) };
         let op = match part {
             StatePart::Snapshot(chunk) => {
                 let (zxid, is_last) = (chunk.zxid, chunk.last);
@@ -54,8 +64,26 @@ impl CopyWriter {
         storage.write(WriteBatch { ops: vec![op] }).await
     }
 
+    /// Returns what the storage lacks of `part`.
+    fn skip_written(&mut self, part: StatePart) -> Option<StatePart> {
+        let Some(written) = self.written else { return Some(part) };
+        let StatePart::Entries(mut entries) = part else { return None };
+        let rest = entries.split_off(entries.iter().position(|entry| entry.id() == written)? + 1);
+        *self = Self { tip: written.zxid, history: written.leadership.number(), written: None };
+        (!rest.is_empty()).then_some(StatePart::Entries(rest))
+    }
+
     /// Returns the batch that completes the copy. `epoch` is the last known epoch of the old ensemble.
-    pub(super) fn finish(self, epoch: Epoch, founding: &FoundingOptions) -> Result<WriteBatch, BackupError> {
+    pub(super) fn finish(
+        self,
+        storage: &dyn Storage,
+        epoch: Epoch,
+        founding: &FoundingOptions,
+    ) -> Result<WriteBatch, BackupError> {
+        if self.written.is_some() {
+            // The interrupted copy was of other data.
+            return Err(BackupError::NotEmpty(storage.location()));
+        }
         check_min_epoch(founding)?;
         let hash = XxHash3_64::oneshot_with_seed(self.history, &self.tip.as_u64().to_be_bytes());
         let follows_clock =
@@ -98,4 +126,31 @@ fn follows_clock(epoch: Epoch, time: WallTime) -> bool {
 pub(super) fn check_min_epoch(founding: &FoundingOptions) -> Result<(), BackupError> {
     let epoch = founding.min_epoch;
     if epoch > FoundingOptions::MAX_MIN_EPOCH { Err(BackupError::MinEpoch(epoch)) } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::executor::block_on;
+
+    use super::*;
+    use crate::storage::MemoryStorage;
+    use crate::types::LeadershipId;
+
+    /// Copies this many entries of one leader, and returns the batch that would complete the copy.
+    fn copy(storage: &MemoryStorage, leadership: u64, count: u32) -> Result<WriteBatch, BackupError> {
+        let (epoch, leadership) = (Epoch::new(1), LeadershipId::new(leadership));
+        let entry = |counter| LogEntry { zxid: Zxid::new(epoch, counter), leadership, payload: "x".into() };
+        let mut copy = CopyWriter::begin(&block_on(storage.recover())?, true).unwrap();
+        block_on(copy.add(storage, StatePart::Entries((1..=count).map(entry).collect())))?;
+        copy.finish(storage, epoch, &FoundingOptions::default())
+    }
+
+    #[test]
+    fn interrupted_copy_continues_only_with_the_same_history() {
+        let [whole, resumed] = [(); 2].map(|()| MemoryStorage::with_lost_data());
+        copy(&resumed, 7, 2).unwrap();
+        assert!(matches!(copy(&resumed, 8, 5), Err(BackupError::NotEmpty(_))));
+        assert_eq!(copy(&resumed, 7, 5).unwrap(), copy(&whole, 7, 5).unwrap());
+        assert_eq!(block_on(resumed.recover()).unwrap().log, block_on(whole.recover()).unwrap().log);
+    }
 }

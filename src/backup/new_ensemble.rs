@@ -83,14 +83,14 @@ pub(crate) async fn restore_recovered(
 ) -> Result<BackupFacts, BackupError> {
     check_min_epoch(founding)?;
     let refusal = if is_unused(found) { BackupError::Formatted } else { BackupError::NotEmpty };
-    let mut copy = CopyWriter::begin(found).ok_or_else(|| refusal(storage.location()))?;
+    let mut copy = CopyWriter::begin(found, founding.resumes).ok_or_else(|| refusal(storage.location()))?;
     let (facts, mut records) =
         off_the_executor(async move { Ok((check(&backup)?, file::open(&backup)?)) }).await?;
     while let (Some(part), rest) = off_the_executor(async move { Ok((records.next()?, records)) }).await? {
         records = rest;
         copy.add(storage, part).await?;
     }
-    storage.write(copy.finish(facts.epoch, &founding.clone().epoch_seen_at(facts.started))?).await?;
+    storage.write(copy.finish(storage, facts.epoch, &founding.clone().epoch_seen_at(facts.started))?).await?;
     Ok(facts)
 }
 
@@ -101,7 +101,7 @@ fn restore_records(
     options: &FileStorageOptions,
     founding: &FoundingOptions,
 ) -> Result<(), BackupError> {
-    let mut ensemble = NewEnsemble::begin(into, options)?;
+    let mut ensemble = NewEnsemble::open(into, options, founding.resumes)?;
     while let Some(part) = records.next()? {
         ensemble.add(part)?;
     }
@@ -140,6 +140,14 @@ impl NewEnsemble {
     ///
     /// Returns an error if the directory contains a server's data. In that case the directory is unchanged.
     pub fn begin(into: Arc<dyn FileSystem>, options: &FileStorageOptions) -> Result<Self, BackupError> {
+        Self::open(into, options, false)
+    }
+
+    fn open(
+        into: Arc<dyn FileSystem>,
+        options: &FileStorageOptions,
+        resumes: bool,
+    ) -> Result<Self, BackupError> {
         let location = into.display("");
         // Opening the storage would convert such data.
         if has_format_1(&*into, options)? {
@@ -148,7 +156,8 @@ impl NewEnsemble {
         let options =
             FileStorageOptions { if_empty: IfEmpty::SyncBeforeVoting, reserve: 0, ..options.clone() };
         let storage = FileStorage::open_inline(into, options)?;
-        let copy = CopyWriter::begin(&complete(storage.recover())?).ok_or(BackupError::NotEmpty(location))?;
+        let copy = CopyWriter::begin(&complete(storage.recover())?, resumes)
+            .ok_or(BackupError::NotEmpty(location))?;
         Ok(Self { storage, copy })
     }
 
@@ -186,7 +195,7 @@ impl NewEnsemble {
     ///
     /// Returns an error if the data cannot be written, or [`MinEpoch`](BackupError::MinEpoch).
     pub fn finish_with(self, epoch: Epoch, founding: &FoundingOptions) -> Result<(), BackupError> {
-        Ok(complete(self.storage.write(self.copy.finish(epoch, founding)?))?)
+        Ok(complete(self.storage.write(self.copy.finish(&self.storage, epoch, founding)?))?)
     }
 
     pub(super) fn add(&mut self, part: StatePart) -> Result<(), BackupError> {

@@ -21,6 +21,8 @@ pub struct FoundingOptions {
     pub(super) min_epoch: Epoch,
     /// A time at which the old ensemble had at most the epoch of the data, if one is known.
     pub(super) epoch_seen_at: Option<WallTime>,
+    /// Whether an interrupted restore continues. That needs the knowledge that no server has run on the storage.
+    pub(crate) resumes: bool,
 }
 
 impl FoundingOptions {

@@ -17,7 +17,8 @@ pub(super) async fn prepare(
     builder: &ServerBuilder,
     platform: &dyn Platform,
 ) -> Result<(), StartError> {
-    let founding = FoundingOptions::default().voters(to_ensemble(&identity.initial).voters());
+    let mut founding = FoundingOptions::default().voters(to_ensemble(&identity.initial).voters());
+    founding.resumes = true;
     let founding = identity.needs_format.then(|| founding.min_epoch(builder.min_epoch.unwrap_or_default()));
     if let Some(open) = &builder.open_storage {
         let storage = open(identity.cluster, identity.server).await?;
@@ -32,8 +33,13 @@ pub(super) async fn prepare(
         Some(backup) => backup::restore_with(backup, files, &options, &founding).map(drop),
         None => Ok(FileStorage::format_on(files, &options)?),
     };
-    match off_the_runtime(platform, prepare).await.map_err(EmbedError::System)? {
-        // An earlier start got this far. If its restore is incomplete, the server does not vote until it has the data.
+    accept_earlier_data(off_the_runtime(platform, prepare).await.map_err(EmbedError::System)?)
+}
+
+/// An earlier start may have prepared the storage. If it has left a part of another backup, the server does not vote until it has
+/// the data of the others.
+fn accept_earlier_data(prepared: Result<(), BackupError>) -> Result<(), StartError> {
+    match prepared {
         Ok(()) | Err(BackupError::NotEmpty(_) | BackupError::Storage(StorageError::NotEmpty(_))) => Ok(()),
         Err(BackupError::Storage(error)) => Err(error.into()),
         Err(error) => Err(error.into()),
@@ -51,19 +57,16 @@ async fn prepare_own(
     if found.membership.ensemble.is_some_and(|ensemble| !ensemble.is_copy()) {
         return Err(StorageError::NotEmpty(storage.location()).into());
     }
-    if !backup::is_unused(&found) {
-        return Ok(());
-    }
-    if found.disk_state == DiskState::Intact && found.membership.own_disk.is_none() {
+    let is_unused = backup::is_unused(&found);
+    if is_unused && found.disk_state == DiskState::Intact && found.membership.own_disk.is_none() {
         let problem = "the empty storage reports `Intact`, so a replica would vote after losing it; let it report `MaybeLost`";
         return Err(StartError::Settings(problem.to_owned()));
     }
     match (founding, builder.backup.clone()) {
-        (None, _) => Ok(()),
         (Some(founding), Some(backup)) => {
-            Ok(backup::restore_recovered(backup, storage, &found, &founding).await.map(drop)?)
+            accept_earlier_data(backup::restore_recovered(backup, storage, &found, &founding).await.map(drop))
         }
-        (Some(_), None) => {
+        (Some(_), None) if is_unused => {
             let disk =
                 DiskId::new(SeededRng::new(platform.entropy().map_err(EmbedError::System)?).next_u64());
             let membership = Membership { own_disk: Some(disk), ..Membership::default() };
@@ -73,5 +76,6 @@ async fn prepare_own(
                 })
                 .await?)
         }
+        _ => Ok(()),
     }
 }

@@ -1,6 +1,7 @@
 //! A service in the simulator: hosts, the replicas that run on them, and its own machines.
 
 mod deployments;
+mod interrupted_restore;
 mod machines;
 mod mistakes;
 mod neighbours;
