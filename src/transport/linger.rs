@@ -25,6 +25,7 @@ static PLACES: Semaphore = Semaphore::const_new(512);
 pub(super) struct Lingering {
     stream: Box<dyn Stream>,
     runtime: Handle,
+    has_written: bool,
     is_shut_down: bool,
     /// Whether the other side has closed the stream, or it has failed. Some streams must not be polled after that.
     has_ended: bool,
@@ -33,7 +34,7 @@ pub(super) struct Lingering {
 impl Lingering {
     /// Call it within the runtime that uses the stream.
     pub(super) fn new(stream: Box<dyn Stream>) -> Self {
-        Self { stream, runtime: Handle::current(), is_shut_down: false, has_ended: false }
+        Self { stream, runtime: Handle::current(), has_written: false, is_shut_down: false, has_ended: false }
     }
 
     fn poll<T>(
@@ -48,7 +49,7 @@ impl Lingering {
 
 impl Drop for Lingering {
     fn drop(&mut self) {
-        if self.has_ended {
+        if self.has_ended || !self.has_written {
             return;
         }
         let Ok(place) = PLACES.try_acquire() else { return };
@@ -84,6 +85,7 @@ impl AsyncWrite for Lingering {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.has_written = true;
         self.poll(|stream| stream.poll_write(context, bytes))
     }
 
@@ -92,6 +94,7 @@ impl AsyncWrite for Lingering {
         context: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.has_written = true;
         self.poll(|stream| stream.poll_write_vectored(context, parts))
     }
 

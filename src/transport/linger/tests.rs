@@ -33,7 +33,8 @@ async fn dropped_stream_is_closed_at_once_and_kept_for_a_limited_time() {
 #[tokio::test(start_paused = true)]
 async fn stream_is_kept_only_until_the_other_side_closes_it() {
     let tasks = || Handle::current().metrics().num_alive_tasks();
-    let (near, far) = pair();
+    let (mut near, far) = pair();
+    near.write_u8(1).await.unwrap();
     drop(near);
     sleep(LINGER / 4).await;
     assert_eq!(tasks(), 1);
@@ -41,8 +42,17 @@ async fn stream_is_kept_only_until_the_other_side_closes_it() {
     sleep(LINGER / 4).await;
     assert_eq!(tasks(), 0);
 
-    let (mut near, _) = pair();
+    let (mut near, far) = pair();
+    near.write_u8(1).await.unwrap();
+    drop(far);
     assert!(near.read_u8().await.is_err());
     drop(near);
     assert_eq!(tasks(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stream_that_has_sent_nothing_is_not_kept() {
+    let (near, mut far) = pair();
+    drop(near);
+    assert!(!is_kept_after(Duration::ZERO, &mut far).await);
 }
